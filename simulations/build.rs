@@ -1,4 +1,4 @@
-//! How is the simulator linked: so that its own `getrandom` is found before that of the C library.
+//! Linker options: the simulator's own `getrandom` must take precedence over that of the C library.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -1,14 +1,16 @@
-//! Asks the admin API for what the console shows: one address after the other until one answers.
+//! The client of the admin API. It tries the configured addresses in turn until one responds.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_api::{Call, Change, ClientError, Method, Route, client};
+use graticule_node_api::{Call, ClientError, List, Method, WhyQuery, client, client_tls};
 use http::{Request, Response, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
@@ -16,20 +18,29 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::fleet::{Answer, Source, Wanted};
+use crate::fleet::Answer;
 use crate::state::{Event, Link};
+use crate::wanted::{Command, RequestFilter, Subscriptions, Told};
 
-/// Whom to ask, and as whom.
+mod orders;
+mod updates;
+
+use orders::DrainRequests;
+pub use updates::{Message, Messages};
+
+/// Addresses and credentials for the admin API.
 #[derive(Clone)]
 pub struct Access {
     /// The admin addresses of nodes, at least one.
     pub addresses: Vec<String>,
-    /// A token, if the nodes want one.
+    /// The bearer token, if the nodes require one.
     pub token: Option<String>,
+    /// Certificates of the authorities to trust, as PEM or DER; the public web roots if `None`.
+    pub authorities: Option<Vec<u8>>,
 }
 
 impl fmt::Debug for Access {
-    /// Without the token.
+    /// Omits the token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Access").field("addresses", &self.addresses).finish_non_exhaustive()
     }
@@ -37,23 +48,38 @@ impl fmt::Debug for Access {
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// Keeps asking for the lists in `wanted` and sends the answers to `events`, until its receiver is dropped.
-pub async fn run(access: Access, wanted: watch::Receiver<Wanted>, events: mpsc::Sender<Event>) {
-    let client = Client::builder(TokioExecutor::new()).build_http();
+/// The connection's ends of the channels to the console.
+pub struct ConnectionChannels {
+    /// The data that the console subscribes to.
+    pub wanted: watch::Receiver<Subscriptions>,
+    /// One-off requests of the operator.
+    pub commands: mpsc::Receiver<Command>,
+    /// Responses and connection changes.
+    pub events: mpsc::Sender<Event>,
+}
+
+/// Forwards data from the admin API until the receiver of events is dropped. Returns an error message if
+/// the authorities cannot be loaded.
+pub async fn run(access: Access, mut ends: ConnectionChannels) -> Result<(), String> {
+    let tls = client_tls(access.authorities.as_deref())
+        .map_err(|error| format!("cannot load the certificate authorities: {error}"))?;
+    let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
+    let client = Client::builder(TokioExecutor::new()).build(connector);
     let mut pause = PAUSE_MIN;
     for address in access.addresses.iter().cycle() {
         let node = Node { client: client.clone(), address, token: access.token.as_deref() };
-        let Err(error) = node.follow(wanted.clone(), &events, &mut pause).await else { return };
+        let Err(error) = node.follow(&mut ends, &mut pause).await else { return Ok(()) };
         let lost = Link::Lost(address.clone(), root_cause(&*error));
-        if events.send(Event::Link(lost)).await.is_err() {
-            return;
+        if ends.events.send(Event::Link(lost)).await.is_err() {
+            return Ok(());
         }
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
+    Ok(())
 }
 
-/// The library's own errors only say that a request failed.
+/// Returns the innermost cause, because the client library's own errors only say that a request failed.
 fn root_cause(error: &(dyn Error + 'static)) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
@@ -62,98 +88,176 @@ fn root_cause(error: &(dyn Error + 'static)) -> String {
     cause.to_string()
 }
 
-/// One node that is asked.
+/// A client of one node's admin API.
 struct Node<'a> {
-    client: Client<HttpConnector, Empty<Bytes>>,
+    client: Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
     address: &'a str,
     token: Option<&'a str>,
 }
 
 impl Node<'_> {
-    /// Sends requests until the node fails or the receiver of `events` is dropped. Resets `pause` if the node answers.
-    async fn follow(
-        &self,
-        wanted: watch::Receiver<Wanted>,
-        events: &mpsc::Sender<Event>,
-        pause: &mut Duration,
-    ) -> Result<(), BoxError> {
+    /// Sends requests until the node fails or the receiver of events is dropped. Resets `pause` if the
+    /// node answers.
+    async fn follow(&self, ends: &mut ConnectionChannels, pause: &mut Duration) -> Result<(), BoxError> {
         let health = self.call(&client::health()).await?;
+        let session = match self.call(&client::session()).await {
+            Err(error) if error.is::<ClientError>() && !is_unauthorized(&*error) => {
+                return Err("the node's release is too old for this console; use `graticule status`".into());
+            }
+            session => session?,
+        };
         *pause = PAUSE_MIN;
-        for event in
-            [Event::Link(Link::Connected(self.address.to_owned())), Event::Answer(Answer::Health(health))]
-        {
+        let ConnectionChannels { wanted, commands, events } = ends;
+        let first = [
+            Event::Link(Link::Connected(self.address.to_owned())),
+            Event::Answer(Box::new(Answer::Health(health))),
+            Event::Answer(Box::new(Answer::Session(session))),
+        ];
+        for event in first {
             if events.send(event).await.is_err() {
                 return Ok(());
             }
         }
-        let changes = async {
-            // Without it, the other screens still work.
-            let _ = self.pass_on_changes(events).await;
-            std::future::pending::<()>().await;
+        let orders = DrainRequests::default();
+        let ended = tokio::select! {
+            ended = self.watch(wanted.clone(), events) => ended,
+            () = self.explain(wanted.clone(), events) => Ok(()),
+            () = self.run_commands(commands, &orders, events) => Ok(()),
         };
-        tokio::select! {
-            ended = self.refresh(wanted, events) => ended,
-            () = changes => Ok(()),
+        // Pending commands are cancelled: carried out after a reconnect, they would surprise the
+        // operator.
+        let waiting = std::iter::from_fn(|| commands.try_recv().ok());
+        for replies in orders.cancel_all(waiting) {
+            let _ = events.send(Event::Answer(Box::new(Answer::Told(replies)))).await;
         }
+        ended
     }
 
-    /// Asks for all wanted lists again and again.
-    async fn refresh(
+    /// Streams updates of the wanted lists.
+    async fn watch(
         &self,
-        mut wanted: watch::Receiver<Wanted>,
+        mut wanted: watch::Receiver<Subscriptions>,
         events: &mpsc::Sender<Event>,
     ) -> Result<(), BoxError> {
+        let mut known = BTreeMap::<List, String>::new();
+        let mut asked = Subscriptions::default();
         loop {
-            let Wanted { sources, why } = wanted.borrow_and_update().clone();
-            if let Some(query) = why {
-                // Only a node that does not answer is given up, and not one that refuses the question.
-                let why = match self.call(&client::why(&query)).await {
-                    Err(error) if error.is::<ClientError>() => Err(error.to_string()),
-                    answer => Ok(answer?),
+            let now = wanted.borrow_and_update().clone();
+            if now.requests != asked.requests {
+                known.remove(&List::Requests);
+            }
+            asked = now;
+            let positions =
+                asked.lists.iter().filter_map(|list| Some(format!("{}:{}", list.name(), known.get(list)?)));
+            let positions = positions.collect::<Vec<_>>().join(",");
+            let query = asked.query((!positions.is_empty()).then_some(positions));
+            let response = match self.open(&client::watch_path(&query)).await {
+                // The operator's filter is invalid, so wait for another one.
+                Err(error) if asked.requests != RequestFilter::default() && error.is::<ClientError>() => {
+                    let refused = Event::Unselected(root_cause(&*error));
+                    if events.send(refused).await.is_err() || wanted.changed().await.is_err() {
+                        return Ok(());
+                    }
+                    continue;
+                }
+                response => response?,
+            };
+            let mut messages = Messages::new(response.into_body());
+            loop {
+                let message = tokio::select! {
+                    message = timeout(SILENCE_MAX, messages.next()) => message.map_err(|_| "the event stream has stalled")??,
+                    changed = wanted.changed() => {
+                        if changed.is_err() {
+                            return Ok(());
+                        }
+                        let new = wanted.borrow();
+                        if (&new.lists, &new.requests) == (&asked.lists, &asked.requests) {
+                            continue;
+                        }
+                        break;
+                    }
                 };
-                if events.send(Event::Answer(Answer::Why(why))).await.is_err() {
+                let event = match message {
+                    Message::Update { positions, update } => {
+                        known.extend(positions);
+                        Event::Answer(Box::new(Answer::List(*update)))
+                    }
+                    Message::Nothing => Event::Heard,
+                    // The stream can be resumed from the known positions.
+                    Message::End => {
+                        sleep(PAUSE_MIN).await;
+                        break;
+                    }
+                };
+                if events.send(event).await.is_err() {
                     return Ok(());
                 }
-            }
-            for source in sources {
-                let answer = self.ask(*source).await?;
-                if events.send(Event::Answer(answer)).await.is_err() {
-                    return Ok(());
-                }
-            }
-            if matches!(timeout(REFRESH_INTERVAL, wanted.changed()).await, Ok(Err(_))) {
-                return Ok(());
             }
         }
     }
 
-    async fn pass_on_changes(&self, events: &mpsc::Sender<Event>) -> Result<(), BoxError> {
-        let (mut body, mut received) =
-            (self.send(Method::Get, Route::Events.path()).await?.into_body(), Vec::new());
-        while let Some(frame) = body.frame().await {
-            received.extend_from_slice(frame?.data_ref().map_or(&[], |data| &data[..]));
-            while let Some(end) = received.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = received.drain(..=end).collect();
-                if let Some(change) = change(&line) {
-                    events.send(Event::Answer(Answer::Change(change))).await?;
+    /// Requests the wanted routing decision periodically, and whenever the query changes.
+    async fn explain(&self, mut wanted: watch::Receiver<Subscriptions>, events: &mpsc::Sender<Event>) {
+        loop {
+            let query = wanted.borrow_and_update().why.clone();
+            if let Some(query) = query {
+                let why = self.why(&query).await;
+                if events.send(Event::Answer(Box::new(Answer::Why(why)))).await.is_err() {
+                    return;
                 }
             }
-            if received.len() > EVENT_BYTES_MAX {
-                return Err("an event that is too long".into());
+            if matches!(timeout(WHY_INTERVAL, wanted.changed()).await, Ok(Err(_))) {
+                return;
             }
         }
-        Ok(())
     }
 
-    async fn ask(&self, source: Source) -> Result<Answer, BoxError> {
-        Ok(match source {
-            Source::Nodes => Answer::Nodes(self.call(&client::nodes()).await?),
-            Source::Regions => Answer::Regions(self.call(&client::regions()).await?),
-            Source::Tunnels => Answer::Tunnels(self.call(&client::tunnels()).await?),
-            Source::Pools => Answer::Pools(self.call(&client::pools()).await?),
-            Source::Tenants => Answer::Tenants(self.call(&client::tenants()).await?),
-            Source::Reloads => Answer::Reloads(self.call(&client::reloads()).await?),
-        })
+    async fn why(&self, query: &WhyQuery) -> Result<graticule_node_api::Why, String> {
+        self.call(&client::why(query)).await.map_err(|error| root_cause(&*error))
+    }
+
+    /// Executes the operator's commands in order.
+    async fn run_commands(
+        &self,
+        commands: &mut mpsc::Receiver<Command>,
+        orders: &DrainRequests,
+        events: &mpsc::Sender<Event>,
+    ) {
+        while let Some(command) = commands.recv().await {
+            let answer = match command {
+                Command::Forecast(query) => {
+                    let forecast = self.call(&client::forecast(&query)).await;
+                    Answer::Forecast(query, forecast.map_err(|error| root_cause(&*error)))
+                }
+                Command::Tell(told, queries) => {
+                    orders.begin(&queries);
+                    for query in &queries {
+                        let call = match told {
+                            Told::Drain => client::drain(query),
+                            Told::Undrain => client::undrain(query),
+                        };
+                        orders.answered(self.call(&call).await.map_err(|error| root_cause(&*error)));
+                    }
+                    Answer::Told(orders.take())
+                }
+            };
+            if events.send(Event::Answer(Box::new(answer))).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Sends a GET request, and returns a successful response whose body is still being received.
+    async fn open(&self, path: &str) -> Result<Response<Incoming>, BoxError> {
+        let response =
+            timeout(ANSWER_TIMEOUT, self.send(Method::Get, path)).await.map_err(|_| "timed out")??;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let (status, body) = (response.status().as_u16(), response.into_body());
+        let body = timeout(ANSWER_TIMEOUT, Limited::new(body, ANSWER_BYTES_MAX).collect()).await;
+        let body = body.map_err(|_| "timed out")??.to_bytes();
+        Err(client::health().read(status, &body).err().map_or("unexpected response".into(), Into::into))
     }
 
     async fn call<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, BoxError> {
@@ -163,19 +267,17 @@ impl Node<'_> {
             let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
             Ok::<_, BoxError>(call.read(status, &body)?)
         };
-        timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| "no answer")?
+        timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| "timed out")?
     }
 
     async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, BoxError> {
-        if self.address.starts_with("https://") {
-            return Err("the admin API has no TLS; use http://".into());
-        }
-        let host = self.address.trim_start_matches("http://").trim_end_matches('/');
+        let address = self.address.trim_end_matches('/');
+        let scheme = if address.contains("://") { "" } else { "http://" };
         let method = match method {
             Method::Get => http::Method::GET,
             Method::Post => http::Method::POST,
         };
-        let mut request = Request::builder().method(method).uri(format!("http://{host}{path}"));
+        let mut request = Request::builder().method(method).uri(format!("{scheme}{address}{path}"));
         if let Some(token) = self.token.map(str::trim).filter(|token| !token.is_empty()) {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
@@ -183,76 +285,18 @@ impl Node<'_> {
     }
 }
 
-/// Reads the `data` line of an event.
-fn change(line: &[u8]) -> Option<Change> {
-    serde_json::from_slice(line.strip_prefix(b"data:")?).ok()
+fn is_unauthorized(error: &(dyn Error + Send + Sync + 'static)) -> bool {
+    matches!(error.downcast_ref(), Some(ClientError::Problem(problem)) if problem.status == 401)
 }
 
-/// How often lists are asked for.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Before the next address is tried.
+/// The admin API sends at least a keep-alive every 10 s.
+const SILENCE_MAX: Duration = Duration::from_secs(25);
+const WHY_INTERVAL: Duration = Duration::from_secs(2);
+/// The initial backoff before the next address is tried.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
-const EVENT_BYTES_MAX: usize = 64 * 1024;
 
 #[cfg(test)]
-mod tests {
-    use std::io::{Read, Write};
-    use std::net::{TcpListener, TcpStream};
-
-    use super::*;
-
-    const HEALTH: &str = r#"{"node":"eu-1","region":"eu","software":"0.2.0"}"#;
-
-    /// Answers every request of a connection with `HEALTH` or an empty list.
-    fn answer(mut stream: TcpStream) {
-        let mut buffer = [0; 4_096];
-        while let Some(read) = stream.read(&mut buffer).ok().filter(|read| *read > 0) {
-            let request = String::from_utf8_lossy(&buffer[..read]).into_owned();
-            assert!(request.contains("authorization: Bearer secret\r\n"), "{request}");
-            let body = if request.starts_with("GET /v1/health") { HEALTH } else { "[]" };
-            let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-            if stream.write_all(answer.as_bytes()).is_err() {
-                return;
-            }
-        }
-    }
-
-    #[tokio::test]
-    async fn next_address_is_asked_if_one_fails() {
-        let [listener, closed] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [good, free] =
-            [&listener, &closed].map(|listener| format!("http://{}/", listener.local_addr().unwrap()));
-        drop(closed);
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                std::thread::spawn(|| answer(stream));
-            }
-        });
-        let access = Access { addresses: vec![free.clone(), good.clone()], token: Some("secret\n".into()) };
-        let (events, mut received) = mpsc::channel(8);
-        let (_wanted, wants) = watch::channel(Wanted { sources: &[Source::Nodes], why: None });
-        let told = async {
-            let mut told = Vec::new();
-            while told.len() < 4 {
-                told.push(received.recv().await.unwrap());
-            }
-            told
-        };
-        let told = tokio::select! { told = told => told, () = run(access, wants, events) => Vec::new() };
-        let [lost, link, health, nodes] = &told[..] else { panic!("{told:?}") };
-        assert!(matches!(lost, Event::Link(Link::Lost(address, _)) if *address == free), "{lost:?}");
-        assert!(matches!(link, Event::Link(Link::Connected(address)) if *address == good), "{link:?}");
-        assert!(matches!(health, Event::Answer(Answer::Health(_))), "{health:?}");
-        assert!(matches!(nodes, Event::Answer(Answer::Nodes(nodes)) if nodes.is_empty()), "{nodes:?}");
-    }
-
-    #[test]
-    fn events_are_read_and_comments_ignored() {
-        let line = br#"data: {"topic":"node","subject":"eu-1","was":null,"is":"alive"}"#;
-        assert_eq!(change(line).map(|change| change.subject), Some("eu-1".to_owned()));
-        assert!(change(b": from now on\n").is_none() && change(b"data: x\n").is_none());
-    }
-}
+mod tests;

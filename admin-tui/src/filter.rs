@@ -1,4 +1,4 @@
-//! Which rows an operator wants to see.
+//! The filter for rows.
 
 use regex::{Regex, RegexBuilder};
 
@@ -11,7 +11,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Reads a filter. Text that is no regular expression is searched for as it is.
+    /// Parses a filter. Text that is not a valid regular expression is matched literally.
     pub fn new(text: &str) -> Self {
         let (is_inverted, wanted) = text.strip_prefix('!').map_or((false, text), |wanted| (true, wanted));
         let build = |pattern: &str| RegexBuilder::new(pattern).case_insensitive(true).build().ok();

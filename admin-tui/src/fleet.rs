@@ -1,133 +1,178 @@
-//! What the console knows of the fleet: the last answer to each question, and when it came.
+//! The console's copy of the fleet's state: the lists of the admin API, and when each was last updated.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use graticule_node_api::{Change, Health, Node, Pool, Region, Reload, Tenant, Tunnel, Why, WhyQuery};
+use graticule_node_api::history::HistoryChange;
+use graticule_node_api::{
+    Drained, Event, Forecast, ForecastQuery, Health, List, ListUpdate, LoggedRequest, Node, Pool, Region,
+    Reload, Reported, Session, Status, Tenant, Traffic, Tunnel, Update, Why,
+};
+use serde::{Deserialize, Serialize};
 
-/// A list that the admin API can be asked for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Source {
-    /// `/v1/nodes`
-    Nodes,
-    /// `/v1/regions`
-    Regions,
-    /// `/v1/tunnels`
-    Tunnels,
-    /// `/v1/pools`
-    Pools,
-    /// `/v1/tenants`
-    Tenants,
-    /// `/v1/reloads`
-    Reloads,
-}
+use crate::history::History;
 
-/// What the console needs now.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Wanted {
-    /// These lists.
-    pub sources: &'static [Source],
-    /// And this decision.
-    pub why: Option<WhyQuery>,
-}
-
-/// An answer of the admin API.
-#[derive(Debug, Clone)]
-#[expect(missing_docs, reason = "each is the answer to the question of the same name")]
+/// A response or a list update from the admin API.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[expect(missing_docs, reason = "each is the response to the request of the same name")]
 pub enum Answer {
     Health(Health),
-    Nodes(Vec<Node>),
-    Regions(Vec<Region>),
-    Tunnels(Vec<Tunnel>),
-    Pools(Vec<Pool>),
-    Tenants(Vec<Tenant>),
-    Reloads(Vec<Reload>),
+    Session(Session),
+    List(ListUpdate),
     Why(Result<Why, String>),
-    Change(Change),
+    Forecast(ForecastQuery, Result<Forecast, String>),
+    /// The results of a drain or undrain command.
+    Told(Vec<DrainResult>),
 }
 
-/// A list with the time of its last answer; `None` before the first one.
+/// The result of one drain or undrain request.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct DrainResult {
+    /// The node or region.
+    pub target: String,
+    /// The responses of its nodes, or an error message.
+    pub result: Result<Vec<Drained>, String>,
+}
+
+/// The current state of a list.
 #[derive(Debug, Clone)]
-pub struct Known<T> {
-    /// The list.
-    pub list: Vec<T>,
-    /// When it came, since the console was started.
+pub struct KeyedList<T> {
+    /// Its items, by key.
+    pub items: BTreeMap<String, T>,
+    /// The time of the last update, since the console was started; `None` before the first one.
     pub updated: Option<Duration>,
 }
 
-/// Everything that is known.
-#[derive(Debug, Clone, Default)]
-#[expect(missing_docs, reason = "each is the last answer to the question of the same name")]
-pub struct Fleet {
-    /// The node that answers.
-    pub health: Option<Health>,
-    pub nodes: Known<Node>,
-    pub regions: Known<Region>,
-    pub tunnels: Known<Tunnel>,
-    pub pools: Known<Pool>,
-    pub tenants: Known<Tenant>,
-    pub reloads: Known<Reload>,
-    /// The decision that was asked for, or why there is none.
-    pub why: Option<Result<Why, String>>,
-    /// What has changed, the newest first.
-    pub changes: VecDeque<Seen>,
-}
-
-/// A change that was reported.
+/// A list of records, the newest first.
 #[derive(Debug, Clone)]
-pub struct Seen {
-    /// The number of changes until then, itself included.
-    pub number: u64,
-    /// When it came, since the console was started.
-    pub time: Duration,
-    /// What has changed.
-    pub change: Change,
+pub struct RecordList<T> {
+    /// Its items with their keys.
+    pub items: VecDeque<(String, T)>,
+    /// As in [`KeyedList`].
+    pub updated: Option<Duration>,
 }
 
-impl<T> Default for Known<T> {
+/// The known state of the fleet.
+#[derive(Debug, Clone, Default)]
+#[expect(missing_docs, reason = "each is the list, or the last response, of the same name")]
+pub struct Fleet {
+    /// The node that the console is connected to.
+    pub health: Option<Health>,
+    pub session: Option<Session>,
+    pub nodes: KeyedList<Node>,
+    pub regions: KeyedList<Region>,
+    pub tenants: KeyedList<Tenant>,
+    pub rollouts: KeyedList<HistoryChange>,
+    pub status: KeyedList<Reported<Status>>,
+    pub tunnels: KeyedList<Reported<Tunnel>>,
+    pub pools: KeyedList<Reported<Pool>>,
+    pub reloads: KeyedList<Reported<Reload>>,
+    pub traffic: KeyedList<Reported<Traffic>>,
+    pub events: RecordList<Reported<Event>>,
+    pub requests: RecordList<Reported<LoggedRequest>>,
+    pub why: Option<Result<Why, String>>,
+    pub forecast: Option<(ForecastQuery, Result<Forecast, String>)>,
+    /// Request rates and latencies of the last minutes.
+    pub history: History,
+}
+
+impl<T> Default for KeyedList<T> {
     fn default() -> Self {
-        Self { list: Vec::new(), updated: None }
+        Self { items: BTreeMap::new(), updated: None }
     }
 }
 
-impl<T> Known<T> {
-    fn set(&mut self, list: Vec<T>, now: Duration) {
-        *self = Self { list, updated: Some(now) };
+impl<T> Default for RecordList<T> {
+    fn default() -> Self {
+        Self { items: VecDeque::new(), updated: None }
+    }
+}
+
+impl<T> KeyedList<T> {
+    fn apply(&mut self, update: Update<T>, now: Duration) {
+        if update.complete {
+            self.items.clear();
+        }
+        for key in &update.removed {
+            self.items.remove(key);
+        }
+        self.items.extend(update.items);
+        self.updated = Some(now);
+    }
+}
+
+impl<T> RecordList<T> {
+    /// Adds records, the newest first by `time`. Records remain valid, so a complete update does not
+    /// remove those that it lacks.
+    fn apply<O: Ord>(&mut self, update: Update<T>, now: Duration, time: impl Fn(&T) -> O) {
+        self.items.retain(|(key, _)| !update.items.contains_key(key));
+        self.items.extend(update.items);
+        self.items.make_contiguous().sort_by_cached_key(|(_, item)| Reverse(time(item)));
+        self.items.truncate(RECORDS_MAX);
+        self.updated = Some(now);
     }
 }
 
 impl Fleet {
-    /// Takes in an answer that came at `now`.
-    pub fn learn(&mut self, answer: Answer, now: Duration) {
+    /// Applies a response that arrived at `now`.
+    pub(crate) fn apply_response(&mut self, answer: Answer, now: Duration) {
         match answer {
             Answer::Health(health) => self.health = Some(health),
-            Answer::Nodes(list) => self.nodes.set(list, now),
-            Answer::Regions(list) => self.regions.set(list, now),
-            Answer::Tunnels(list) => self.tunnels.set(list, now),
-            Answer::Pools(list) => self.pools.set(list, now),
-            Answer::Tenants(list) => self.tenants.set(list, now),
-            Answer::Reloads(list) => self.reloads.set(list, now),
+            Answer::Session(session) => self.session = Some(session),
             Answer::Why(why) => self.why = Some(why),
-            Answer::Change(change) => {
-                self.changes.truncate(CHANGES_MAX - 1);
-                let number = self.changes.front().map_or(1, |last| last.number + 1);
-                self.changes.push_front(Seen { number, time: now, change });
+            Answer::Forecast(query, forecast) => self.forecast = Some((query, forecast)),
+            Answer::List(update) => self.update(update, now),
+            // `State` shows these results as a notice.
+            Answer::Told(_) => {}
+        }
+    }
+
+    fn update(&mut self, update: ListUpdate, now: Duration) {
+        match update {
+            ListUpdate::Nodes(update) => self.nodes.apply(update, now),
+            ListUpdate::Regions(update) => self.regions.apply(update, now),
+            ListUpdate::Tenants(update) => self.tenants.apply(update, now),
+            ListUpdate::Rollouts(update) => self.rollouts.apply(update, now),
+            ListUpdate::Tunnels(update) => self.tunnels.apply(update, now),
+            ListUpdate::Pools(update) => self.pools.apply(update, now),
+            ListUpdate::Reloads(update) => self.reloads.apply(update, now),
+            ListUpdate::Traffic(update) => self.traffic.apply(update, now),
+            ListUpdate::Events(update) => self.events.apply(update, now, |event| event.item.time_ms),
+            ListUpdate::Requests(update) => {
+                self.requests.apply(update, now, |request| request.item.time.clone());
+            }
+            ListUpdate::Status(update) => {
+                self.status.apply(update, now);
+                self.history.observe(self.status.items.values().map(|status| &status.item), now);
             }
         }
     }
 
-    /// Returns when a list was last updated.
-    pub fn updated(&self, source: Source) -> Option<Duration> {
-        match source {
-            Source::Nodes => self.nodes.updated,
-            Source::Regions => self.regions.updated,
-            Source::Tunnels => self.tunnels.updated,
-            Source::Pools => self.pools.updated,
-            Source::Tenants => self.tenants.updated,
-            Source::Reloads => self.reloads.updated,
+    /// Returns when a list was last updated; `None` before the first update.
+    pub fn updated(&self, list: List) -> Option<Duration> {
+        match list {
+            List::Nodes => self.nodes.updated,
+            List::Regions => self.regions.updated,
+            List::Tenants => self.tenants.updated,
+            List::Rollouts => self.rollouts.updated,
+            List::Status => self.status.updated,
+            List::Tunnels => self.tunnels.updated,
+            List::Pools => self.pools.updated,
+            List::Reloads => self.reloads.updated,
+            List::Traffic => self.traffic.updated,
+            List::Events => self.events.updated,
+            List::Requests => self.requests.updated,
         }
+    }
+
+    /// Returns the status of a node, or `None` if it is unknown.
+    pub(crate) fn status_of(&self, node: &str) -> Option<&Status> {
+        let reported = self.status.items.get(&format!("{node}/status"))?;
+        Some(&reported.item).filter(|status| status.error.is_none() && status.stage != "unknown")
     }
 }
 
-/// Older changes are forgotten.
-const CHANGES_MAX: usize = 1_000;
+/// The maximum length of a list of records. The oldest ones are dropped.
+const RECORDS_MAX: usize = 1_000;

@@ -1,10 +1,10 @@
-//! What each key does. Help and key handling read the same table.
+//! Key bindings. Help and key handling use the same table.
 
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
-/// What an operator can do outside of prompts.
+/// An action that a key triggers outside of prompts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the table below says what each does")]
+#[expect(missing_docs, reason = "the table below describes each action")]
 pub enum Action {
     Quit,
     Back,
@@ -22,27 +22,46 @@ pub enum Action {
     Mark,
     Pause,
     Help,
+    Drain,
+    Undrain,
+    StepForward,
+    StepBack,
+    JumpForward,
+    JumpBack,
+}
+
+/// When a binding applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// On every screen.
+    Always,
+    /// On screens whose rows can be drained.
+    Drainable,
+    /// While a recording is replayed.
+    Replay,
 }
 
 /// The keys of one action.
 #[derive(Debug, Clone, Copy)]
 pub struct Binding {
-    /// What they do.
+    /// The action that the keys trigger.
     pub action: Action,
-    /// Any of them does it.
+    /// The keys, each of which triggers the action.
     pub keys: &'static [KeyCode],
-    /// The keys as help shows them; empty if they are shown with those before them.
+    /// The keys as help shows them; empty if the previous binding's label includes them.
     pub label: &'static str,
-    /// What they do, in a few words.
+    /// A short description for help.
     pub summary: &'static str,
+    /// When the binding applies.
+    pub scope: Scope,
 }
 
 /// Every binding, in the order in which help shows them.
-pub const BINDINGS: [Binding; 16] = [
+pub(crate) const BINDINGS: [Binding; 22] = [
     binding(Action::Go, &[KeyCode::Char(':')], ":", "go to a screen; Tab completes its name"),
     binding(Action::Filter, &[KeyCode::Char('/')], "/", "show matching rows only; ! inverts"),
     binding(Action::Open, &[KeyCode::Enter], "Enter", "open the row"),
-    binding(Action::Back, &[KeyCode::Esc], "Esc", "go back, or remove the filter"),
+    binding(Action::Back, &[KeyCode::Esc], "Esc", "go back, or remove filter or marks"),
     binding(Action::Up, &[KeyCode::Up, KeyCode::Char('k')], "Up Down", "select another row; also k j"),
     binding(Action::Down, &[KeyCode::Down, KeyCode::Char('j')], "", ""),
     binding(Action::PageUp, &[KeyCode::PageUp], "PgUp PgDn", "go to another page"),
@@ -54,10 +73,19 @@ pub const BINDINGS: [Binding; 16] = [
         "go to the first or last row; also g G",
     ),
     binding(Action::Last, &[KeyCode::End, KeyCode::Char('G')], "", ""),
-    binding(Action::SortNext, &[KeyCode::Char('s')], "s", "sort by the next column"),
+    binding(Action::SortNext, &[KeyCode::Char('s')], "s", "sort by the next column, or click on its title"),
     binding(Action::Reverse, &[KeyCode::Char('r')], "r", "reverse the order"),
     binding(Action::Mark, &[KeyCode::Char(' ')], "Space", "mark the row"),
     binding(Action::Pause, &[KeyCode::Char('p')], "p", "pause, or go on"),
+    binding(Action::Drain, &[KeyCode::Char('d')], "d", "drain the marked rows, or the selected one")
+        .within(Scope::Drainable),
+    binding(Action::Undrain, &[KeyCode::Char('u')], "u", "let them stay after all").within(Scope::Drainable),
+    binding(Action::StepForward, &[KeyCode::Char('.')], ". ,", "go to the next or previous event")
+        .within(Scope::Replay),
+    binding(Action::StepBack, &[KeyCode::Char(',')], "", "").within(Scope::Replay),
+    binding(Action::JumpForward, &[KeyCode::Char('>')], "> <", "go 10 s forward or back")
+        .within(Scope::Replay),
+    binding(Action::JumpBack, &[KeyCode::Char('<')], "", "").within(Scope::Replay),
     binding(Action::Help, &[KeyCode::Char('?')], "?", "show this help"),
     binding(Action::Quit, &[KeyCode::Char('q')], "q", "quit; also Ctrl-C"),
 ];
@@ -68,10 +96,16 @@ const fn binding(
     label: &'static str,
     summary: &'static str,
 ) -> Binding {
-    Binding { action, keys, label, summary }
+    Binding { action, keys, label, summary, scope: Scope::Always }
 }
 
-/// Returns what a key does outside of prompts.
+impl Binding {
+    const fn within(self, scope: Scope) -> Self {
+        Self { scope, ..self }
+    }
+}
+
+/// Returns the action that a key triggers outside of prompts.
 pub fn action(key: KeyEvent) -> Option<Action> {
     if is_interrupt(key) {
         return Some(Action::Quit);
@@ -82,8 +116,8 @@ pub fn action(key: KeyEvent) -> Option<Action> {
     BINDINGS.iter().find(|binding| binding.keys.contains(&key.code)).map(|binding| binding.action)
 }
 
-/// Returns whether a key ends the console everywhere.
-pub fn is_interrupt(key: KeyEvent) -> bool {
+/// Returns whether a key quits the console in every mode.
+pub(crate) fn is_interrupt(key: KeyEvent) -> bool {
     key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL)
 }
 

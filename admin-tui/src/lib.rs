@@ -1,14 +1,19 @@
-//! A terminal console for the whole fleet: events change a state, and a view draws it.
+//! A terminal console for the whole fleet: events update a state, and a view renders it.
 //!
-//! [`State`](state::State) and everything it is made of are pure, so that a screen can be tested as text.
+//! [`State`](state::State) and all its parts are pure, so that tests can compare screens as text.
 
 pub mod connection;
 pub mod console;
+pub mod contexts;
 pub mod filter;
 pub mod fleet;
+pub mod history;
 pub mod keys;
+pub mod links;
 pub mod options;
+pub mod recording;
 pub mod screens;
 pub mod state;
 pub mod theme;
 pub mod view;
+pub mod wanted;

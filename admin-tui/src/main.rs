@@ -10,7 +10,9 @@ fn main() -> ExitCode {
     match console::run(&Options::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("graticule-tui: {error}");
+            // The error may contain text from a server, so control characters are removed.
+            let text = error.replace(|letter: char| letter.is_control() && letter != '\n', " ");
+            eprintln!("graticule-tui: {text}");
             ExitCode::FAILURE
         }
     }

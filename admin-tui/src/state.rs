@@ -1,27 +1,44 @@
-//! What the console shows, and how it reacts to keys and answers. Pure: the time comes with each event.
+//! The state of the console, and how events change it. Pure: the time is an argument.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use graticule_node_api::WhyQuery;
-use ratatui::crossterm::event::{KeyCode, KeyEvent};
+use graticule_node_api::{List, WhyQuery};
+use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use crate::filter::Filter;
-use crate::fleet::{Answer, Fleet, Wanted};
+use crate::fleet::{Answer, Fleet};
 use crate::keys::{self, Action};
 use crate::screens::{Row, SCREENS, Screen};
-use crate::theme::Theme;
+use crate::theme::{Level, Theme};
+use crate::wanted::{Command, RequestFilter, Subscriptions, Told};
 
-/// Something that the console reacts to.
+mod changes;
+mod table;
+
+pub use changes::Change;
+use table::Step;
+pub use table::Table;
+
+/// An event that changes the state.
 #[derive(Debug, Clone)]
 pub enum Event {
     /// A key was pressed.
     Key(KeyEvent),
+    /// A row was clicked, by its position.
+    Row(usize),
+    /// The title of a column was clicked.
+    Title(usize),
+    /// The mouse wheel was turned, down if this is positive.
+    Wheel(i8),
     /// The terminal has this many lines.
     Resized(u16),
-    /// The admin API has answered.
-    Answer(Answer),
+    /// The admin API has sent a response or a list update.
+    Answer(Box<Answer>),
+    /// The admin API has sent a keep-alive.
+    Heard,
+    /// The admin API has rejected the filter for requests for this reason.
+    Unselected(String),
     /// The connection has changed.
     Link(Link),
     /// Time has passed.
@@ -29,30 +46,33 @@ pub enum Event {
 }
 
 /// The connection to the admin API.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Link {
-    /// None yet.
+    /// Not connected yet.
     Connecting,
-    /// To this address.
+    /// Connected to this address.
     Connected(String),
-    /// This address cannot be used for this reason, and the next one is tried.
+    /// The connection to this address failed with this error. The next address is tried.
     Lost(String, String),
 }
 
-/// What is on the screen beside its header.
+/// The contents of the screen below its header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Mode {
     /// The rows.
     Rows,
-    /// Everything about the row with this key, from this line on.
+    /// The details of the row with this key, from this line on.
     Detail(String, u16),
-    /// The keys.
+    /// The help.
     Help,
-    /// The rows, and a text that is being typed.
+    /// The rows, and a prompt with the text typed so far.
     Prompt(Prompt, String),
+    /// The rows, and a confirmation dialog.
+    Confirm(Change),
 }
 
-/// What a text is typed for.
+/// The purpose of a prompt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prompt {
     /// The name of a screen.
@@ -61,59 +81,39 @@ pub enum Prompt {
     Filter,
 }
 
-/// Everything that the console shows.
+/// The state of the console.
 #[derive(Debug, Clone)]
 pub struct State {
     /// The time since the start.
     pub now: Duration,
-    /// What is known.
+    /// The latest data.
     pub fleet: Fleet,
-    /// The connection.
+    /// The data at the time of the pause, while the console is paused.
+    paused: Option<Box<Fleet>>,
+    /// When the last message from the admin API arrived.
+    pub heard: Duration,
+    /// The state of the connection.
     pub link: Link,
-    /// What is shown.
+    /// The contents of the screen.
     pub mode: Mode,
     /// The colours.
     pub theme: Theme,
-    /// Whether answers are ignored.
-    pub is_paused: bool,
-    /// The request whose decision is shown.
+    /// Why draining is disabled, if it is.
+    pub read_only: Option<&'static str>,
+    /// The playback progress, if a recording is replayed.
+    pub replay: Option<String>,
+    /// The result of the last command.
+    pub notice: Option<(String, Level)>,
+    /// Commands that are not yet sent to the admin API.
+    commands: Vec<Command>,
+    /// The request whose routing decision is shown.
     why: Option<WhyQuery>,
+    requests: RequestFilter,
     screen: usize,
     /// The screens to go back to.
     history: Vec<usize>,
     tables: [Table; SCREENS.len()],
     lines: u16,
-}
-
-/// A movement of the selection, or of a text.
-#[derive(Debug, Clone, Copy)]
-enum Step {
-    Back(usize),
-    On(usize),
-}
-
-impl Step {
-    fn from(self, position: usize) -> usize {
-        match self {
-            Self::Back(lines) => position.saturating_sub(lines),
-            Self::On(lines) => position.saturating_add(lines),
-        }
-    }
-}
-
-/// How an operator has arranged the rows of one screen.
-#[derive(Debug, Clone, Default)]
-pub struct Table {
-    /// The key of the row that keys apply to; the first one without.
-    selected: Option<String>,
-    /// Which rows are shown.
-    pub filter: Filter,
-    /// The column that the rows are sorted by.
-    pub sorted_by: Option<usize>,
-    /// Whether the last row comes first.
-    pub is_reversed: bool,
-    /// The keys of the marked rows.
-    pub marked: BTreeSet<String>,
 }
 
 impl State {
@@ -122,11 +122,17 @@ impl State {
         Self {
             now: Duration::ZERO,
             fleet: Fleet::default(),
+            paused: None,
+            heard: Duration::ZERO,
             link: Link::Connecting,
             mode: Mode::Rows,
             theme,
-            is_paused: false,
+            read_only: None,
+            replay: None,
+            notice: None,
+            commands: Vec::new(),
             why: None,
+            requests: RequestFilter::default(),
             screen: 0,
             history: Vec::new(),
             tables: Default::default(),
@@ -134,83 +140,138 @@ impl State {
         }
     }
 
+    /// Returns the data to show: the latest, or that at the time of the pause.
+    pub fn shown(&self) -> &Fleet {
+        self.paused.as_deref().unwrap_or(&self.fleet)
+    }
+
+    /// Returns whether a recording is replayed.
+    pub(crate) fn is_replay(&self) -> bool {
+        self.replay.is_some()
+    }
+
+    /// Returns whether the console is paused.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused.is_some()
+    }
+
     /// Returns the current screen.
     pub fn screen(&self) -> &'static Screen {
         &SCREENS[self.screen]
     }
 
-    /// Returns how its rows are arranged.
+    /// Returns the arrangement of the current screen's rows.
     pub fn table(&self) -> &Table {
         &self.tables[self.screen]
     }
 
-    /// Returns what the current screen needs.
-    pub fn wanted(&self) -> Wanted {
-        Wanted {
-            sources: self.screen().sources,
-            why: self.why.clone().filter(|_| self.screen().name == "why"),
+    fn table_mut(&mut self) -> &mut Table {
+        &mut self.tables[self.screen]
+    }
+
+    /// Returns the filter for requests.
+    pub(crate) fn request_filter(&self) -> &RequestFilter {
+        &self.requests
+    }
+
+    /// Returns the data that the current screen needs.
+    pub fn wanted(&self) -> Subscriptions {
+        let mut lists: Vec<_> = ALWAYS.into_iter().chain(self.screen().lists.iter().copied()).collect();
+        lists.sort_unstable();
+        lists.dedup();
+        let is_shown = |name| self.screen().name == name;
+        Subscriptions {
+            lists,
+            requests: if is_shown("requests") { self.requests.clone() } else { RequestFilter::default() },
+            why: self.why.clone().filter(|_| is_shown("why")),
         }
     }
 
-    /// Goes to the screen that `command` names. What follows the name `why` describes a request. Returns whether there is such
-    /// a screen.
-    pub fn go(&mut self, command: &str) -> bool {
+    /// Takes the commands to send to the admin API.
+    pub(crate) fn take_commands(&mut self) -> Vec<Command> {
+        std::mem::take(&mut self.commands)
+    }
+
+    /// Switches to the screen that `command` names. The arguments of `why` describe a request, and those
+    /// of `requests` filter requests. Returns an error message if the screen or an argument is invalid.
+    pub fn go(&mut self, command: &str) -> Result<(), String> {
         let mut words = command.split_whitespace();
-        let Some(screen) = words.next().and_then(Screen::find) else { return false };
-        if let Some(tenant) = words.next().filter(|_| SCREENS[screen].name == "why") {
-            let mut query = WhyQuery { tenant: tenant.to_owned(), ..WhyQuery::default() };
-            for word in words {
-                match (word.parse(), word.strip_prefix('/')) {
-                    (Ok(address), _) => query.ip = Some(address),
-                    (_, Some(_)) => query.path = Some(word.to_owned()),
-                    _ => query.edge = word.parse().ok(),
+        let name = words.next().unwrap_or_default();
+        let screen = Screen::find(name).ok_or_else(|| {
+            let names: Vec<_> = SCREENS.iter().map(|screen| screen.name).collect();
+            format!("there is no screen `{name}`; there are {}", names.join(", "))
+        })?;
+        match SCREENS[screen].name {
+            "requests" => {
+                let filter = RequestFilter::parse(words)?;
+                self.fleet.requests.items.retain(|(_, request)| filter.admits(&request.item));
+                self.requests = filter;
+            }
+            "why" => {
+                if let Some(tenant) = words.next() {
+                    (self.why, self.fleet.why) = (Some(why(tenant, words)?), None);
                 }
             }
-            (self.why, self.fleet.why) = (Some(query), None);
+            _ => {}
         }
-        self.history.push(std::mem::replace(&mut self.screen, screen));
-        true
+        if screen != self.screen {
+            self.history.push(std::mem::replace(&mut self.screen, screen));
+        }
+        Ok(())
     }
 
-    /// Returns the rows to show, in their order.
+    /// Returns the filtered and sorted rows.
     pub fn rows(&self) -> Vec<Row> {
-        let (screen, table) = (self.screen(), self.table());
-        let mut rows = (screen.rows)(&self.fleet, self.now);
-        rows.retain(|row| table.filter.admits(row.cells.iter().map(|cell| cell.text.as_str())));
-        if let Some(column) = table.sorted_by {
-            rows.sort_by(|one, two| one.cells[column].compare(&two.cells[column]));
-        }
-        if table.is_reversed {
-            rows.reverse();
-        }
-        rows
+        self.table().arrange((self.screen().rows)(self.shown(), self.now))
     }
 
-    /// Returns the position of the selected row.
-    pub fn selected(&self, rows: &[Row]) -> usize {
-        let selected = self.table().selected.as_ref();
-        selected.and_then(|key| rows.iter().position(|row| row.key == *key)).unwrap_or(0)
-    }
-
-    /// Reacts to an event at `now`. Breaks if the console is to end.
+    /// Handles an event at `now`. Returns `Break` if the operator quits.
     pub fn handle(&mut self, event: Event, now: Duration) -> ControlFlow<()> {
         self.now = now;
         match event {
             Event::Key(key) if keys::is_interrupt(key) => return ControlFlow::Break(()),
             Event::Key(key) => return self.handle_key(key),
+            Event::Row(position) => self.step(Step::To(position)),
+            Event::Title(column) => {
+                let table = self.table_mut();
+                table.is_reversed = table.sorted_by == Some(column) && !table.is_reversed;
+                table.sorted_by = Some(column);
+            }
+            Event::Wheel(1..) => self.step(Step::On(WHEEL_LINES)),
+            Event::Wheel(_) => self.step(Step::Back(WHEEL_LINES)),
             Event::Resized(lines) => self.lines = lines,
-            Event::Answer(answer) if !self.is_paused => self.fleet.learn(answer, now),
+            Event::Answer(answer) => {
+                self.heard = now;
+                if let Answer::Told(replies) = &*answer {
+                    self.notice = Some(changes::result(replies));
+                }
+                self.fleet.apply_response(*answer, now);
+            }
+            Event::Heard => self.heard = now,
+            Event::Unselected(reason) => {
+                self.notice = Some((reason, Level::Warning));
+                self.requests = RequestFilter::default();
+            }
             Event::Link(link) => self.link = link,
-            Event::Answer(_) | Event::Tick => {}
+            Event::Tick => {}
         }
         ControlFlow::Continue(())
     }
 
     fn handle_key(&mut self, key: KeyEvent) -> ControlFlow<()> {
-        if let Mode::Prompt(prompt, typed) = &self.mode {
-            let (prompt, typed) = (*prompt, typed.clone());
-            self.type_key(key.code, prompt, typed);
-            return ControlFlow::Continue(());
+        self.notice = None;
+        match &mut self.mode {
+            Mode::Prompt(prompt, typed) => {
+                let (prompt, typed) = (*prompt, std::mem::take(typed));
+                self.type_key(key, prompt, typed);
+                return ControlFlow::Continue(());
+            }
+            Mode::Confirm(change) => {
+                let change = change.clone();
+                self.handle_confirmation_key(key.code, change);
+                return ControlFlow::Continue(());
+            }
+            Mode::Rows | Mode::Detail(..) | Mode::Help => {}
         }
         let Some(action) = keys::action(key) else { return ControlFlow::Continue(()) };
         match action {
@@ -220,34 +281,47 @@ impl State {
             Action::Go => self.mode = Mode::Prompt(Prompt::Screen, String::new()),
             Action::Filter => self.mode = Mode::Prompt(Prompt::Filter, self.table().filter.text().to_owned()),
             Action::Help => self.mode = Mode::Help,
-            Action::Pause => self.is_paused = !self.is_paused,
-            Action::SortNext => {
-                let next = self.table().sorted_by.map_or(0, |column| column + 1);
-                self.tables[self.screen].sorted_by = (next < self.screen().columns.len()).then_some(next);
+            Action::Pause => {
+                self.paused = if self.is_paused() { None } else { Some(Box::new(self.fleet.clone())) };
             }
-            Action::Reverse => self.tables[self.screen].is_reversed ^= true,
+            Action::SortNext => {
+                let columns = (self.screen().columns)(self.shown()).len();
+                let next = self.table().sorted_by.map_or(0, |column| column + 1);
+                self.table_mut().sorted_by = (next < columns).then_some(next);
+            }
+            Action::Reverse => self.table_mut().is_reversed ^= true,
             Action::Mark => self.mark(),
             Action::Up => self.step(Step::Back(1)),
             Action::Down => self.step(Step::On(1)),
             Action::PageUp => self.step(Step::Back(self.page())),
             Action::PageDown => self.step(Step::On(self.page())),
-            Action::First => self.step(Step::Back(usize::MAX)),
-            Action::Last => self.step(Step::On(usize::MAX)),
+            Action::First => self.step(Step::To(0)),
+            Action::Last => self.step(Step::To(usize::MAX)),
+            Action::Drain => self.open_confirmation(Told::Drain),
+            Action::Undrain => self.open_confirmation(Told::Undrain),
+            // During a replay, the event loop has already handled these keys.
+            Action::StepForward | Action::StepBack | Action::JumpForward | Action::JumpBack => {}
         }
         ControlFlow::Continue(())
     }
 
     /// Edits the text of a prompt. A filter takes effect while it is typed.
-    fn type_key(&mut self, key: KeyCode, prompt: Prompt, mut typed: String) {
-        match key {
+    fn type_key(&mut self, key: KeyEvent, prompt: Prompt, mut typed: String) {
+        let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
+        match key.code {
+            KeyCode::Char('u') if is_control => typed.clear(),
+            KeyCode::Char(_) if is_control => {}
             KeyCode::Esc => {
                 self.mode = Mode::Rows;
                 return;
             }
             KeyCode::Enter => {
                 self.mode = Mode::Rows;
-                if prompt == Prompt::Screen {
-                    self.go(&typed);
+                if prompt == Prompt::Screen
+                    && !typed.trim().is_empty()
+                    && let Err(error) = self.go(&typed)
+                {
+                    self.notice = Some((error, Level::Warning));
                 }
                 return;
             }
@@ -260,7 +334,7 @@ impl State {
             _ => {}
         }
         if prompt == Prompt::Filter {
-            self.tables[self.screen].filter = Filter::new(&typed);
+            self.table_mut().filter = Filter::new(&typed);
         }
         self.mode = Mode::Prompt(prompt, typed);
     }
@@ -269,7 +343,9 @@ impl State {
         if self.mode != Mode::Rows {
             self.mode = Mode::Rows;
         } else if !self.table().filter.text().is_empty() {
-            self.tables[self.screen].filter = Filter::default();
+            self.table_mut().filter = Filter::default();
+        } else if !self.table().marked.is_empty() {
+            self.table_mut().marked.clear();
         } else if let Some(screen) = self.history.pop() {
             self.screen = screen;
         }
@@ -277,30 +353,24 @@ impl State {
 
     fn open(&mut self) {
         let rows = self.rows();
-        if let Some(row) = rows.get(self.selected(&rows)).filter(|_| self.mode == Mode::Rows) {
+        if let Some(row) = rows.get(self.table().selected(&rows)).filter(|_| self.mode == Mode::Rows) {
             self.mode = Mode::Detail(row.key.clone(), 0);
         }
     }
 
     fn mark(&mut self) {
         let rows = self.rows();
-        let Some(row) = rows.get(self.selected(&rows)) else { return };
-        let marked = &mut self.tables[self.screen].marked;
-        if !marked.remove(&row.key) {
-            marked.insert(row.key.clone());
-        }
-        self.step(Step::On(1));
+        self.table_mut().mark(&rows);
     }
 
-    /// Moves the text if there is one, or else the selection.
+    /// Scrolls the details if they are open; otherwise moves the selection.
     fn step(&mut self, step: Step) {
         if let Mode::Detail(_, first) = &mut self.mode {
             *first = step.from(usize::from(*first)).min(DETAIL_LINES_MAX) as u16;
             return;
         }
         let rows = self.rows();
-        let selected = step.from(self.selected(&rows)).min(rows.len().saturating_sub(1));
-        self.tables[self.screen].selected = rows.get(selected).map(|row| row.key.clone());
+        self.table_mut().step(step, &rows);
     }
 
     /// Returns the number of rows on a page.
@@ -309,103 +379,33 @@ impl State {
     }
 }
 
+/// Parses the arguments of `why`: a tenant, then an address, a path and an edge node in any order.
+fn why<'w>(tenant: &str, words: impl Iterator<Item = &'w str>) -> Result<WhyQuery, String> {
+    let mut query = WhyQuery { tenant: tenant.to_owned(), ..WhyQuery::default() };
+    for word in words {
+        if word.starts_with('/') {
+            query.path = Some(word.to_owned());
+        } else if let Ok(address) = word.parse() {
+            query.ip = Some(address);
+        } else {
+            let edge = word.parse().map_err(|_| {
+                format!(
+                    "invalid argument `{word}`; expected an address, a path that begins with /, or a node"
+                )
+            })?;
+            query.edge = Some(edge);
+        }
+    }
+    Ok(query)
+}
+
+/// Lists that every screen needs.
+const ALWAYS: [List; 4] = [List::Nodes, List::Regions, List::Status, List::Events];
 /// The header, the footer, the frame of the rows and their titles.
-const LINES_AROUND_ROWS: u16 = 5;
+const LINES_AROUND_ROWS: u16 = 6;
+const WHEEL_LINES: usize = 3;
 const TYPED_BYTES_MAX: usize = 200;
 const DETAIL_LINES_MAX: usize = 10_000;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::view::testing;
-
-    fn press(state: &mut State, keys: &str) -> ControlFlow<()> {
-        let code = |key| match key {
-            '\n' => KeyCode::Enter,
-            '\t' => KeyCode::Tab,
-            '\u{1b}' => KeyCode::Esc,
-            '\u{8}' => KeyCode::Backspace,
-            key => KeyCode::Char(key),
-        };
-        keys.chars().try_for_each(|key| state.handle(Event::Key(code(key).into()), Duration::ZERO))
-    }
-
-    fn keys(state: &State) -> Vec<String> {
-        state.rows().into_iter().map(|row| row.key).collect()
-    }
-
-    #[test]
-    fn screens_are_found_by_the_beginning_of_their_names_and_left_again() {
-        let mut state = testing::state("fleet");
-        let _ = press(&mut state, ":nod\t\n:ten\n");
-        assert_eq!(state.screen().name, "tenants");
-        let _ = press(&mut state, "\u{1b}");
-        assert_eq!(state.screen().name, "nodes");
-        let _ = press(&mut state, ":nowhere\n:\u{1b}\u{1b}");
-        assert_eq!(state.screen().name, "fleet");
-    }
-
-    #[test]
-    fn request_is_described_after_the_name_of_its_screen() {
-        let mut state = testing::state("fleet");
-        let _ = press(&mut state, ":why acme 2001:db8::1 /a eu-1\n");
-        let wanted = state.wanted().why.unwrap();
-        assert_eq!((wanted.tenant.as_str(), wanted.path.as_deref()), ("acme", Some("/a")));
-        assert_eq!((wanted.ip, wanted.edge), ("2001:db8::1".parse().ok(), "eu-1".parse().ok()));
-        let _ = press(&mut state, ":nodes\n");
-        assert_eq!(state.wanted().why, None);
-    }
-
-    #[test]
-    fn rows_are_filtered_while_the_filter_is_typed() {
-        let mut state = testing::state("nodes");
-        let all = keys(&state);
-        let _ = press(&mut state, "/us-");
-        assert_eq!(keys(&state), ["us-east-1"]);
-        let _ = press(&mut state, "\n/\u{8}\u{8}\u{8}!us\n");
-        assert_eq!(keys(&state).len(), all.len() - 1);
-        let _ = press(&mut state, "\u{1b}");
-        assert_eq!(keys(&state), all);
-    }
-
-    #[test]
-    fn any_column_sorts_and_the_selection_stays_with_its_row() {
-        let mut state = testing::state("tunnels");
-        let _ = press(&mut state, "G");
-        let selected = |state: &State| keys(state)[state.selected(&state.rows())].clone();
-        let before = selected(&state);
-        for _ in state.screen().columns {
-            let _ = press(&mut state, "sr");
-            assert_eq!(selected(&state), before);
-        }
-        assert_eq!(state.table().sorted_by, Some(state.screen().columns.len() - 1));
-        let _ = press(&mut state, "s");
-        assert_eq!(state.table().sorted_by, None);
-    }
-
-    #[test]
-    fn paused_console_ignores_answers() {
-        let mut state = testing::state("nodes");
-        let answer = || Event::Answer(Answer::Nodes(Vec::new()));
-        let _ = press(&mut state, "p");
-        let _ = state.handle(answer(), Duration::from_secs(9));
-        assert!(!keys(&state).is_empty());
-        let _ = press(&mut state, "p");
-        let _ = state.handle(answer(), Duration::from_secs(9));
-        assert!(keys(&state).is_empty());
-        let _ = press(&mut state, "jkG \n");
-        assert_eq!(state.mode, Mode::Rows, "there is nothing to open");
-    }
-
-    #[test]
-    fn marks_follow_their_rows_and_q_ends_the_console() {
-        let mut state = testing::state("nodes");
-        let _ = press(&mut state, "  ");
-        assert_eq!(state.table().marked.len(), 2);
-        let _ = press(&mut state, "g \n");
-        assert_eq!(state.table().marked.len(), 1);
-        assert!(matches!(state.mode, Mode::Detail(..)));
-        assert!(press(&mut state, "\u{1b}/q\n").is_continue(), "a letter in a prompt is text");
-        assert!(press(&mut state, "q").is_break());
-    }
-}
+mod tests;

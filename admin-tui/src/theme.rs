@@ -1,4 +1,4 @@
-//! Colours, which only repeat what the text says.
+//! Colour themes. Colours only repeat what the text says.
 
 use clap::ValueEnum;
 use ratatui::style::{Color, Modifier, Style};
@@ -14,21 +14,21 @@ pub enum Theme {
     None,
 }
 
-/// What a text means for an operator.
+/// The severity of a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Level {
-    /// As it should be.
+    /// No action is needed.
     #[default]
     Normal,
-    /// To be looked at some time.
+    /// The operator should look at it at some time.
     Warning,
-    /// To be looked at now.
+    /// The operator should look at it immediately.
     Error,
 }
 
 impl Theme {
-    /// Returns the theme of a terminal without further options. See <https://no-color.org>.
-    pub fn of_environment() -> Self {
+    /// Returns the default theme, which depends on `NO_COLOR`. See <https://no-color.org>.
+    pub(crate) fn of_environment() -> Self {
         let is_colourless = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         if is_colourless { Self::None } else { Self::Dark }
     }
@@ -54,6 +54,22 @@ impl Theme {
         }
     }
 
+    /// Returns the background of a heat map cell with an intensity from 0 to 4.
+    pub(crate) fn heat(self, heat: u8) -> Style {
+        let green = match heat {
+            0 => return Style::new(),
+            1 => 22,
+            2 => 28,
+            3 => 34,
+            _ => 40,
+        };
+        match self {
+            Self::None => Style::new(),
+            Self::Dark => Style::new().bg(Color::Indexed(green)),
+            Self::Light => Style::new().fg(Color::White).bg(Color::Indexed(green)),
+        }
+    }
+
     /// Returns the style of titles and column names.
     pub fn title(self) -> Style {
         match self {
@@ -63,8 +79,8 @@ impl Theme {
         }
     }
 
-    /// Returns the style of what is less important.
-    pub fn faint(self) -> Style {
+    /// Returns the style of less important text.
+    pub(crate) fn faint(self) -> Style {
         match self {
             Self::Dark | Self::Light => Style::new().fg(Color::DarkGray),
             Self::None => Style::new(),

@@ -1,85 +1,118 @@
-//! Draws a state. The layout works from 80 columns and 24 lines.
+//! Renders the state. The layout works from 80 columns and 24 lines.
 
 use std::time::Duration;
 
-use ratatui::backend::TestBackend;
-use ratatui::buffer::{Buffer, Cell};
+use graticule_node_api::connection_advice;
+use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Block, Paragraph, Wrap};
-use ratatui::{Frame, Terminal};
+use ratatui::widgets::{Block, Clear, Paragraph, Wrap};
 
-use crate::keys::BINDINGS;
-use crate::screens::{SCREENS, ago};
+use crate::screens::{SCREENS, format_duration};
 use crate::state::{Link, Mode, Prompt, State};
 use crate::theme::Level;
+use crate::wanted::Told;
 
+mod detail;
+mod help;
+mod history;
 mod map;
+mod question;
 mod rows;
+mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;
 
-/// Draws everything.
+pub use rows::{Hit, hit};
+pub use snapshot::{as_svg, as_text};
+
+/// Draws the whole screen.
 pub fn draw(state: &State, frame: &mut Frame<'_>) {
-    let lines = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
-    let [header, body, footer] = Layout::vertical(lines).areas(frame.area());
-    frame.render_widget(self::header(state), header);
-    frame.render_widget(self::footer(state), footer);
+    let areas = Areas::of(state, frame.area());
+    frame.render_widget(header(state), areas.header);
+    frame.render_widget(footer(state), areas.footer);
     match &state.mode {
-        Mode::Help => frame.render_widget(help(state), body),
-        Mode::Detail(key, first) => frame.render_widget(detail(state, key, *first), body),
-        Mode::Rows | Mode::Prompt(..)
-            if state.screen().has_map && body.height >= MAP_LINES_MIN + ROWS_LINES_MIN =>
-        {
-            let rows = (state.fleet.regions.list.len() as u16 + FRAME_LINES)
-                .clamp(ROWS_LINES_MIN, body.height - MAP_LINES_MIN);
-            let [map, below] = Layout::vertical([Constraint::Fill(1), Constraint::Length(rows)]).areas(body);
-            map::draw(state, frame, map);
-            rows::draw(state, frame, below);
+        Mode::Help => frame.render_widget(help::draw(state), areas.body),
+        Mode::Detail(key, first) => frame.render_widget(detail::draw(state, key, *first), areas.body),
+        Mode::Rows | Mode::Prompt(..) | Mode::Confirm(_) => {
+            if let Some(area) = areas.history {
+                history::draw(state, frame, area);
+            }
+            if let Some(area) = areas.map {
+                map::draw(state, frame, area);
+            }
+            rows::draw(state, frame, areas.rows);
         }
-        Mode::Rows | Mode::Prompt(..) => rows::draw(state, frame, body),
+    }
+    if let Mode::Confirm(change) = &state.mode {
+        let (text, area) = question::draw(state, change, areas.body);
+        frame.render_widget(Clear, area);
+        frame.render_widget(text, area);
     }
 }
 
-/// Returns what a terminal of this width and height would show, as lines.
-pub fn as_text(state: &State, (width, height): (u16, u16)) -> String {
-    let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
-    // Drawing into memory cannot fail.
-    if let Ok(mut terminal) = Terminal::new(TestBackend::new(width, height))
-        && terminal.draw(|frame| draw(state, frame)).is_ok()
-    {
-        buffer = terminal.backend().buffer().clone();
-    }
-    let lines = buffer.content().chunks(usize::from(width.max(1)));
-    let line = |cells: &[Cell]| cells.iter().map(Cell::symbol).collect::<String>();
-    lines.map(|cells| line(cells).trim_end().to_owned() + "\n").collect()
+/// The layout of the screen.
+struct Areas {
+    header: Rect,
+    /// Everything between header and footer.
+    body: Rect,
+    history: Option<Rect>,
+    map: Option<Rect>,
+    rows: Rect,
+    footer: Rect,
 }
 
-/// Who answers, and how old the data is.
+impl Areas {
+    fn of(state: &State, area: Rect) -> Self {
+        let lines = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
+        let [header, body, footer] = Layout::vertical(lines).areas(area);
+        let (screen, mut rows, mut history, mut map) = (state.screen(), body, None, None);
+        if screen.has_history && body.height >= HISTORY_BODY_LINES_MIN {
+            let [first, rest] = Layout::vertical([Constraint::Length(1), Constraint::Fill(1)]).areas(rows);
+            (history, rows) = (Some(first), rest);
+        }
+        if screen.has_map && rows.height >= MAP_LINES_MIN + ROWS_LINES_MIN {
+            let regions = state.shown().regions.items.len() as u16 + FRAME_LINES;
+            let below = regions.clamp(ROWS_LINES_MIN, rows.height - MAP_LINES_MIN);
+            let [above, rest] =
+                Layout::vertical([Constraint::Fill(1), Constraint::Length(below)]).areas(rows);
+            (map, rows) = (Some(above), rest);
+        }
+        Self { header, body, history, map, rows, footer }
+    }
+}
+
+/// Returns the header: the connected node, and the age of the data if it is old.
 fn header(state: &State) -> Line<'static> {
     let theme = state.theme;
     let (text, level) = match &state.link {
         Link::Connecting => ("connecting".to_owned(), Level::Warning),
-        Link::Lost(url, error) => (format!("no connection to {url}: {error}"), Level::Error),
-        Link::Connected(url) => match &state.fleet.health {
+        Link::Lost(url, error) => {
+            let advice = connection_advice(error).map(|advice| format!("; {advice}")).unwrap_or_default();
+            (format!("no connection to {url}: {error}{advice}"), Level::Error)
+        }
+        Link::Connected(url) => match &state.shown().health {
             Some(health) => (format!("{} in {}, {url}", health.node, health.region), Level::Normal),
             None => (url.clone(), Level::Normal),
         },
     };
     let mut spans = vec![Span::styled("graticule ", theme.title()), Span::styled(text, theme.text(level))];
-    if state.is_paused {
+    if let Some(progress) = &state.replay {
+        spans.push(Span::styled(format!("  {progress}"), theme.text(Level::Warning)));
+    }
+    if state.is_paused() {
         spans.push(Span::styled("  paused", theme.text(Level::Warning)));
     }
-    let updated = state.screen().sources.first().and_then(|source| state.fleet.updated(*source));
-    if let Some(age) =
-        updated.map(|updated| state.now.saturating_sub(updated)).filter(|age| *age >= STALE_AFTER)
-    {
-        spans.push(Span::styled(format!("  {} old", ago(age)), theme.text(Level::Warning)));
+    let (age, is_known) = (state.now.saturating_sub(state.heard), state.shown().health.is_some());
+    let is_stale =
+        age >= STALE_AFTER || matches!(state.link, Link::Lost(..)) && age >= Duration::from_secs(1);
+    if is_known && is_stale {
+        spans.push(Span::styled(format!("  {} old", format_duration(age)), theme.text(Level::Warning)));
     }
     Line::from(spans)
 }
 
-/// What is being typed, or the most important keys.
+/// Returns the footer: the prompt, the result of the last command, or the most important keys.
 fn footer(state: &State) -> Line<'static> {
     match &state.mode {
         Mode::Prompt(Prompt::Screen, typed) => {
@@ -94,64 +127,19 @@ fn footer(state: &State) -> Line<'static> {
             ])
         }
         Mode::Prompt(Prompt::Filter, typed) => Line::raw(format!("/{typed}_")),
+        _ if let Some((notice, level)) = &state.notice => {
+            Line::styled(notice.clone(), state.theme.text(*level))
+        }
         Mode::Rows => {
-            Line::styled(": screen   / filter   Enter open   s sort   ? help   q quit", state.theme.faint())
+            let drain = if state.screen().target.is_some() { "d drain   " } else { "" };
+            let keys = format!(": screen   / filter   Enter open   s sort   {drain}? help   q quit");
+            Line::styled(keys, state.theme.faint())
         }
+        Mode::Confirm(change) if change.told == Told::Drain && state.forecast(change).is_none() => {
+            Line::styled("Esc no", state.theme.faint())
+        }
+        Mode::Confirm(_) => Line::styled("y yes   Esc no", state.theme.faint()),
         Mode::Detail(..) | Mode::Help => Line::styled("Esc back", state.theme.faint()),
-    }
-}
-
-/// Every key and every screen.
-fn help(state: &State) -> Paragraph<'static> {
-    let line = |name: &str, summary: &str| {
-        let name = Span::styled(format!(" {name:<11}"), state.theme.title());
-        Line::from(vec![name, Span::raw(summary.to_owned())])
-    };
-    let shown = BINDINGS.iter().filter(|binding| !binding.label.is_empty());
-    let keys = shown.map(|binding| line(binding.label, binding.summary)).chain([Line::default()]);
-    let screens = SCREENS.iter().map(|screen| line(&format!(":{}", screen.name), screen.summary));
-    Paragraph::new(keys.chain(screens).collect::<Vec<_>>())
-}
-
-/// Every field of one row.
-fn detail(state: &State, key: &str, first: u16) -> Paragraph<'static> {
-    let value = (state.screen().detail)(&state.fleet, key);
-    let text = value.map_or_else(|| "This row has been removed.".to_owned(), |value| fields(&value));
-    let title = format!(" {} {key} ", state.screen().name);
-    Paragraph::new(text).wrap(Wrap { trim: false }).scroll((first, 0)).block(Block::bordered().title(title))
-}
-
-/// Writes a value as lines, of which each begins with the name of a field.
-fn fields(value: &serde_json::Value) -> String {
-    use serde_json::Value;
-    let mut lines = Vec::new();
-    let mut pending = vec![(String::new(), value)];
-    while let Some((name, value)) = pending.pop() {
-        let child = |part: &dyn std::fmt::Display| {
-            if name.is_empty() { part.to_string() } else { format!("{name}.{part}") }
-        };
-        match value {
-            Value::Object(fields) if !fields.is_empty() => {
-                pending.extend(fields.iter().rev().map(|(field, value)| (child(field), value)));
-            }
-            Value::Array(items) if items.iter().any(|item| item.is_object() || item.is_array()) => {
-                pending.extend(items.iter().enumerate().rev().map(|(at, value)| (child(&at), value)));
-            }
-            Value::Array(items) => {
-                let items: Vec<_> = items.iter().map(plain).collect();
-                lines.push(format!("{name}: {}", items.join(", ")));
-            }
-            value => lines.push(format!("{name}: {}", plain(value))),
-        }
-    }
-    lines.join("\n")
-}
-
-fn plain(value: &serde_json::Value) -> String {
-    match value {
-        serde_json::Value::String(text) => text.clone(),
-        serde_json::Value::Null => "-".to_owned(),
-        value => value.to_string(),
     }
 }
 
@@ -160,63 +148,19 @@ fn within(area: Rect) -> Rect {
     Block::bordered().inner(area)
 }
 
-/// Older data is marked. It is requested every second.
-const STALE_AFTER: Duration = Duration::from_secs(5);
-/// Smaller maps cannot be read.
+fn framed(text: String, title: String) -> Paragraph<'static> {
+    Paragraph::new(text).wrap(Wrap { trim: false }).block(Block::bordered().title(title))
+}
+
+/// The age from which data is marked as old. The admin API sends at least a keep-alive every 10 s.
+const STALE_AFTER: Duration = Duration::from_secs(15);
+/// Smaller maps are unreadable.
 const MAP_LINES_MIN: u16 = 12;
 /// A frame, titles and two regions.
 const ROWS_LINES_MIN: u16 = 5;
 const FRAME_LINES: u16 = 3;
+/// Smaller screens need every line for their rows.
+const HISTORY_BODY_LINES_MIN: u16 = 10;
 
 #[cfg(test)]
-mod tests {
-    use insta::assert_snapshot;
-    use ratatui::crossterm::event::KeyCode;
-
-    use super::*;
-    use crate::state::Event;
-
-    #[test]
-    fn every_screen_fits_small_and_large_terminals() {
-        for screen in SCREENS {
-            for size in [(80, 24), (160, 50)] {
-                let text = as_text(&testing::state(screen.name), size);
-                assert_snapshot!(format!("{}-{}x{}", screen.name, size.0, size.1), text);
-            }
-        }
-    }
-
-    #[test]
-    fn row_shows_everything_that_is_known_of_it() {
-        let mut state = testing::state("documents");
-        let _ = state.handle(Event::Key(KeyCode::Enter.into()), Duration::ZERO);
-        assert_snapshot!(as_text(&state, (80, 24)));
-    }
-
-    #[test]
-    fn help_fits_a_small_terminal() {
-        let mut state = testing::state("fleet");
-        let _ = state.handle(Event::Key(KeyCode::Char('?').into()), Duration::ZERO);
-        assert_snapshot!(as_text(&state, (80, 24)));
-    }
-
-    #[test]
-    fn console_without_data_says_why() {
-        let mut state = State::new(crate::theme::Theme::None);
-        assert!(state.go("nodes"));
-        let before = as_text(&state, (80, 6));
-        let lost = Link::Lost("http://127.0.0.1:1".into(), "connection refused".into());
-        let _ = state.handle(Event::Link(lost), Duration::ZERO);
-        let lost = as_text(&state, (80, 6));
-        let _ = state.handle(Event::Link(Link::Connected("http://127.0.0.1:1".into())), Duration::ZERO);
-        assert_snapshot!([before, lost, as_text(&state, (80, 6))].join("\n"));
-    }
-
-    #[test]
-    fn old_data_and_a_pause_are_shown() {
-        let mut state = testing::state("nodes");
-        let _ = state.handle(Event::Key(KeyCode::Char('p').into()), Duration::from_secs(65));
-        let header = as_text(&state, (100, 10)).lines().next().unwrap().to_owned();
-        assert!(header.ends_with("paused  65 s old"), "{header}");
-    }
-}
+mod tests;

@@ -41,7 +41,7 @@ groups:
   - name: graticule-pools
     rules:
       - alert: GraticulePoolDown
-        # Also for a pool without any backend, as one whose name nobody resolves.
+        # Also for a pool without any backend, such as one whose name cannot be resolved.
         expr: sum by (instance, tenant, pool) (graticule_pool_backends{condition="usable"}) == 0
         for: 1m
         labels:
@@ -139,7 +139,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} refuses its {{ $labels.what }} as they are; what was before them stays"
-          action: /v1/reloads says what is wrong. Mend it before anything restarts the node, which may not start with it.
+          action: /v1/reloads shows the cause. Fix it before the node restarts, because it may not start with this file.
       - alert: GraticuleControlBlocked
         # Peers suspect a node that is silent for 0.15 s.
         expr: graticule_control_poll_seconds_max > 0.05
@@ -163,4 +163,39 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} loses lines of its access log"
-          action: The disk is full or slow, or whoever reads standard output is; the log says which.
+          action: The disk or the reader of standard output is full or slow. The log shows which.
+  - name: graticule-history
+    rules:
+      - alert: GraticuleHistoryWithoutLeader
+        expr: max by (job) (graticule_history_has_leader) == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Documents cannot be changed, because their history has no leader
+          action: Requests are served as before. graticule voter list names the voters; start those that are down.
+      - alert: GraticuleRolloutFailed
+        expr: |
+          max by (job, state) (graticule_history_changes{state="halted"}) > 0
+            or max by (job, state) (delta(graticule_history_changes{state="rolled-back"}[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A change of documents was {{ $labels.state }}"
+          action: graticule history show has the reason. Correct the documents and publish them again.
+      - alert: GraticuleHistoryLags
+        # What the others had a minute ago, so that nodes may be scraped at different times.
+        expr: graticule_history_index < on (job) group_left () max by (job) (graticule_history_index offset 1m)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not receive changes of documents"
+          action: It continues with its last documents. graticule status shows which nodes it does not reach; its log may say why.
+      - alert: GraticuleDocumentsRejected
+        expr: increase(graticule_history_documents_rejected_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has rejected documents because of their signatures"
+          action: Its log names document, version and reason. If no signer has tried to publish it, a key or a node may be compromised.

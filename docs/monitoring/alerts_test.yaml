@@ -205,7 +205,7 @@ tests:
           - exp_labels: {instance: a, what: documents, severity: warning}
             exp_annotations:
               summary: a refuses its documents as they are; what was before them stays
-              action: /v1/reloads says what is wrong. Mend it before anything restarts the node, which may not start with it.
+              action: /v1/reloads shows the cause. Fix it before the node restarts, because it may not start with this file.
   - name: a task that repeatedly blocks the control runtime alerts, a single long poll does not
     interval: 1m
     input_series:
@@ -221,6 +221,87 @@ tests:
             exp_annotations:
               summary: "a: health checks repeatedly blocks the control runtime for 200ms"
               action: Peers may suspect the node, and relayed requests fail. This is a defect; please report it with the task's name.
+  - name: the history has a leader if one voter knows it
+    interval: 1m
+    input_series:
+      - series: graticule_history_has_leader{job="graticule",instance="a"}
+        values: 1x5 0x10
+      - series: graticule_history_has_leader{job="graticule",instance="b"}
+        values: 0x15
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: GraticuleHistoryWithoutLeader
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: GraticuleHistoryWithoutLeader
+        exp_alerts:
+          - exp_labels: {job: graticule, severity: warning}
+            exp_annotations:
+              summary: Documents cannot be changed, because their history has no leader
+              action: Requests are served as before. graticule voter list names the voters; start those that are down.
+  - name: a halted change alerts until it is replaced, and one that was rolled back for 15 minutes
+    interval: 1m
+    input_series:
+      - series: graticule_history_changes{job="graticule",instance="a",state="rolling"}
+        values: 1x60
+      - series: graticule_history_changes{job="graticule",instance="a",state="halted"}
+        values: 0x9 1x40 0x10
+      - series: graticule_history_changes{job="graticule",instance="a",state="rolled-back"}
+        values: 3x9 4x50
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: GraticuleRolloutFailed
+        exp_alerts: []
+      - eval_time: 12m
+        alertname: GraticuleRolloutFailed
+        exp_alerts:
+          - exp_labels: {job: graticule, state: halted, severity: warning}
+            exp_annotations:
+              summary: A change of documents was halted
+              action: graticule history show has the reason. Correct the documents and publish them again.
+          - exp_labels: {job: graticule, state: rolled-back, severity: warning}
+            exp_annotations:
+              summary: A change of documents was rolled-back
+              action: graticule history show has the reason. Correct the documents and publish them again.
+      - eval_time: 40m
+        alertname: GraticuleRolloutFailed
+        exp_alerts:
+          - exp_labels: {job: graticule, state: halted, severity: warning}
+            exp_annotations:
+              summary: A change of documents was halted
+              action: graticule history show has the reason. Correct the documents and publish them again.
+      - eval_time: 55m
+        alertname: GraticuleRolloutFailed
+        exp_alerts: []
+  - name: a node that receives no changes alerts, and one that is scraped later does not
+    interval: 1m
+    input_series:
+      - series: graticule_history_index{job="graticule",instance="a"}
+        values: 1+1x20
+      - series: graticule_history_index{job="graticule",instance="late"}
+        values: 1 1+1x19
+      - series: graticule_history_index{job="graticule",instance="stuck"}
+        values: 1 2 3x18
+      - series: graticule_history_documents_rejected_total{job="graticule",instance="a"}
+        values: 0x5 1x15
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: GraticuleHistoryLags
+        exp_alerts:
+          - exp_labels: {job: graticule, instance: stuck, severity: warning}
+            exp_annotations:
+              summary: stuck does not receive changes of documents
+              action: It continues with its last documents. graticule status shows which nodes it does not reach; its log may say why.
+      - eval_time: 4m
+        alertname: GraticuleDocumentsRejected
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: GraticuleDocumentsRejected
+        exp_alerts:
+          - exp_labels: {job: graticule, instance: a, severity: warning}
+            exp_annotations:
+              summary: a has rejected documents because of their signatures
+              action: Its log names document, version and reason. If no signer has tried to publish it, a key or a node may be compromised.
   - name: slow requests, skew, lost lines, faulty certificates, panics and limits alert
     interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-//! How long it takes to find an address, to tell a distance, and to open a database.
+//! Benchmarks for locating an address, computing a distance, and opening a database.
 
 use std::hint::black_box;
 use std::net::IpAddr;
@@ -10,7 +10,8 @@ fn main() {
     divan::main();
 }
 
-/// Addresses all over one family's public space, by a fixed sequence: caches see them as from many clients.
+/// Returns addresses from the whole public space of one family, in a fixed sequence. For caches, they
+/// are like many clients.
 fn addresses(v6: bool) -> Vec<IpAddr> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = || {
@@ -18,7 +19,7 @@ fn addresses(v6: bool) -> Vec<IpAddr> {
         state ^ (state >> 29)
     };
     let v4_address = |bits: u64| IpAddr::V4(((bits >> 32) as u32).into());
-    // In 2a00::/12 the registries have given out most of what is in use.
+    // Most IPv6 addresses in use are allocated from 2a00::/12.
     let v6_address = |high: u64| IpAddr::V6(((0x2a0_u128 << 116) | (u128::from(high) << 52)).into());
     (0..ADDRESSES).map(|_| if v6 { v6_address(next()) } else { v4_address(next()) }).collect()
 }
@@ -46,13 +47,13 @@ fn embedded_v4_same_address(bencher: Bencher<'_, '_>) {
     bencher.bench_local(|| locator.locate(black_box(address)));
 }
 
-/// A hit among as many overrides as are allowed, all of them `/24`.
+/// Looks up an address among as many overrides as are allowed, all of them `/24`.
 #[divan::bench(args = [10, 100_000])]
 fn override_hit(bencher: Bencher<'_, '_>, overrides: u32) {
     let prefix = |number: u32| ipnet::IpNet::new(IpAddr::V4((number << 8).into()), 24);
     let builder = (0..overrides)
         .filter_map(|number| prefix(number).ok())
-        .fold(Locator::builder(), |builder, prefix| builder.overriding(prefix, Location::Unknown));
+        .fold(Locator::builder(), |builder, prefix| builder.with_override(prefix, Location::Unknown));
     let Ok(locator) = builder.build() else { return };
     let address = IpAddr::V4(((overrides / 2) << 8).into());
     bencher.bench_local(|| locator.locate(black_box(address)));
@@ -64,7 +65,7 @@ fn distance(bencher: Bencher<'_, '_>) {
     bencher.bench_local(|| black_box(here).distance(black_box(there)));
 }
 
-/// As a reload does it: with every check. The file has 8 MB.
+/// Opens the embedded file of 8 MB with every check, as a reload does.
 #[divan::bench(sample_count = 20)]
 fn open_and_check(bencher: Bencher<'_, '_>) {
     let bytes: &'static [u8] = include_bytes!("../data/dbip-country-lite.mmdb");

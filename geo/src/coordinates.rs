@@ -1,6 +1,4 @@
-//! How far: points on the Earth and the great-circle distance between them.
-
-use std::fmt;
+//! Points on the Earth, and the great-circle distance between them.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +14,7 @@ pub struct Coordinates {
     longitude: f64,
 }
 
-/// Two numbers that somebody wrote, not yet known to be a point.
+/// Deserialized coordinates that have not been validated.
 #[derive(Deserialize)]
 struct Written {
     latitude: f64,
@@ -31,29 +29,20 @@ impl TryFrom<Written> for Coordinates {
     }
 }
 
-/// A latitude or longitude out of range, or not a number.
-#[derive(Debug, Clone, Copy, PartialEq)]
+/// The error for a latitude or longitude that is out of range or not a number.
+#[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
+#[error(
+    "{latitude}, {longitude} is no point on the Earth: expected latitude -90 to 90 and longitude -180 to 180"
+)]
 pub struct CoordinatesError {
     latitude: f64,
     longitude: f64,
 }
 
-impl fmt::Display for CoordinatesError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}, {} is no point on the Earth: expected latitude -90 to 90 and longitude -180 to 180",
-            self.latitude, self.longitude
-        )
-    }
-}
-
-impl std::error::Error for CoordinatesError {}
-
 impl Coordinates {
-    /// A point, if both numbers are in range.
+    /// Creates a point. Returns an error if a number is out of range.
     pub const fn new(latitude: f64, longitude: f64) -> Result<Self, CoordinatesError> {
-        // `abs` of something that is not a number is at most nothing.
+        // Comparisons with NaN are false.
         if latitude.abs() <= 90.0 && longitude.abs() <= 180.0 {
             Ok(Self { latitude, longitude })
         } else {
@@ -61,17 +50,18 @@ impl Coordinates {
         }
     }
 
-    /// Degrees north.
+    /// Returns the latitude in degrees north.
     pub const fn latitude(self) -> f64 {
         self.latitude
     }
 
-    /// Degrees east.
+    /// Returns the longitude in degrees east.
     pub const fn longitude(self) -> f64 {
         self.longitude
     }
 
-    /// Great-circle distance by the haversine formula on a sphere of the Earth's mean radius (error below 0.6 %).
+    /// Returns the great-circle distance, computed by the haversine formula on a sphere with the Earth's
+    /// mean radius (error below 0.6 %).
     pub fn distance(self, other: Self) -> Kilometers {
         let (lat_a, lat_b) = (self.latitude.to_radians(), other.latitude.to_radians());
         let half_lat = ((lat_b - lat_a) / 2.0).sin();
@@ -81,7 +71,7 @@ impl Coordinates {
     }
 }
 
-/// Mean radius of the Earth (IUGG).
+/// The mean radius of the Earth (IUGG).
 const EARTH_RADIUS_KM: f64 = 6_371.008_8;
 
 #[cfg(test)]

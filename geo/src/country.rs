@@ -1,4 +1,4 @@
-//! Which country: an ISO 3166-1 alpha-2 code, and a set of them.
+//! Countries, identified by their ISO 3166-1 alpha-2 codes, and sets of them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,37 +7,26 @@ use serde::{Deserialize, Serialize};
 
 mod middles;
 
-/// An ISO 3166-1 alpha-2 country code, such as `DE`. Two ASCII capitals; whether it is assigned is not checked.
+/// An ISO 3166-1 alpha-2 country code, such as `DE`: two ASCII capital letters. It need not be assigned.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Country([u8; 2]);
 
-/// Why a text is no country code.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The error for text that is not a country code.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("`{written}` is no country code: expected two capital letters (ISO 3166-1), such as `DE`")]
 pub struct CountryError {
     written: String,
 }
 
-impl fmt::Display for CountryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "`{}` is no country code: expected two capital letters (ISO 3166-1), such as `DE`",
-            self.written
-        )
-    }
-}
-
-impl std::error::Error for CountryError {}
-
 impl Country {
-    /// The two capital letters.
+    /// Returns the two capital letters.
     pub fn as_str(&self) -> &str {
         // Only ASCII capitals are ever stored, so this is always valid UTF-8.
         std::str::from_utf8(&self.0).unwrap_or("ZZ")
     }
 
-    /// Position among all 676 possible codes, for tables and bit sets.
+    /// Returns the position among all 676 possible codes, for tables and bit sets.
     pub fn index(self) -> usize {
         index_of(self.0)
     }
@@ -91,22 +80,22 @@ pub struct CountrySet {
 }
 
 impl CountrySet {
-    /// Adds one country.
+    /// Adds a country.
     pub fn insert(&mut self, country: Country) {
         self.bits[country.index() / 64] |= 1 << (country.index() % 64);
     }
 
-    /// Whether `country` is a member.
+    /// Returns whether `country` is a member.
     pub fn contains(&self, country: Country) -> bool {
         self.bits[country.index() / 64] & (1 << (country.index() % 64)) != 0
     }
 
-    /// Whether the set has no member.
+    /// Returns whether the set has no members.
     pub fn is_empty(&self) -> bool {
         self.bits.iter().all(|word| *word == 0)
     }
 
-    /// The members, in alphabetical order.
+    /// Returns the members in alphabetical order.
     pub fn iter(&self) -> impl Iterator<Item = Country> {
         let codes = (b'A'..=b'Z').flat_map(|a| (b'A'..=b'Z').map(move |b| Country([a, b])));
         codes.filter(|country| self.contains(*country))
@@ -133,7 +122,7 @@ impl fmt::Debug for CountrySet {
     }
 }
 
-/// How many codes can be written.
+/// The number of possible codes.
 const CODES: usize = 26 * 26;
 const WORDS: usize = CODES.div_ceil(64);
 

@@ -1,6 +1,6 @@
-//! Where is an address, how far is it, and under which law: databases, places and distance.
+//! Locates IP addresses, measures distances, and matches regions with the places that rules name.
 //!
-//! Pure: bytes in, values out. Files are read and watched by the node.
+//! The crate performs no I/O: the node reads and watches the files.
 
 mod coordinates;
 mod country;
@@ -12,6 +12,6 @@ mod testing;
 
 pub use coordinates::{Coordinates, CoordinatesError, Kilometers};
 pub use country::{Country, CountryError, CountrySet};
-pub use database::{ATTRIBUTION, Database, DatabaseError, Families};
-pub use locator::{Location, Locator, LocatorBuilder, LocatorError, Source};
-pub use place::{Label, Place, PlaceError, PlaceSets, STARTER_SETS, SetName, UndefinedSet};
+pub use database::{ATTRIBUTION, AddressFamilies, Database, DatabaseError};
+pub use locator::{DatabaseInfo, Location, Locator, LocatorBuilder, LocatorError};
+pub use place::{CountrySets, Label, Place, PlaceError, STARTER_SETS, SetName, UndefinedSet};

@@ -1,8 +1,9 @@
-//! Where is an address: overrides first, then databases in order, then the embedded default.
+//! Locates addresses: by overrides first, then by databases in order, and finally by the embedded
+//! database.
 
 use std::net::IpAddr;
 
-use crate::{Coordinates, Country, Database, Families};
+use crate::{AddressFamilies, Coordinates, Country, Database};
 
 mod builder;
 mod overrides;
@@ -13,9 +14,10 @@ pub use builder::{LocatorBuilder, LocatorError};
 use overrides::Overrides;
 use recent::LocatorId;
 
-/// Answers where addresses are. Immutable: a reload builds a new one, and until that has succeeded the old one answers.
+/// Locates addresses. It is immutable: a reload builds a new locator, and the old one stays in use until
+/// that has succeeded.
 ///
-/// The default has the embedded database alone.
+/// The default locator has only the embedded database.
 #[derive(Debug)]
 pub struct Locator {
     id: LocatorId,
@@ -23,32 +25,32 @@ pub struct Locator {
     databases: Vec<NamedDatabase>,
 }
 
-/// Where an address is, as far as is known.
+/// The location of an address, as far as it is known.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Location {
-    /// Nobody knows.
+    /// The location is not known.
     Unknown,
-    /// In this country.
+    /// The address is in this country.
     Known {
-        /// Which.
+        /// The country.
         country: Country,
-        /// Where in it: from the database, or else the country's middle.
+        /// The position: from the database, or else the representative point of the country.
         coordinates: Option<Coordinates>,
     },
 }
 
-/// One database that a locator asks, as the operator wants to see it.
+/// A database of a locator, as shown to operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Source<'a> {
-    /// The name it was given, or [`Locator::EMBEDDED_NAME`].
+pub struct DatabaseInfo<'a> {
+    /// The configured name, or [`Locator::EMBEDDED_NAME`].
     pub name: &'a str,
-    /// What its maker calls it, such as `GeoLite2-City`.
+    /// The type that the publisher has assigned, such as `GeoLite2-City`.
     pub database_type: &'a str,
-    /// When it was built, in seconds since 1970.
+    /// When the database was built, in seconds since 1970.
     pub built_s: u64,
-    /// Which addresses it can be asked about.
-    pub families: Families,
-    /// The nodes of its search tree: grows with what it knows.
+    /// The address families that the database covers.
+    pub families: AddressFamilies,
+    /// The number of nodes in the search tree, which indicates the size of the database.
     pub tree_nodes: u32,
 }
 
@@ -59,20 +61,21 @@ struct NamedDatabase {
 }
 
 impl Locator {
-    /// What [`Locator::sources`] calls the database that is part of the program.
+    /// The name of the embedded database in [`Locator::sources`].
     pub const EMBEDDED_NAME: &str = "embedded";
 
-    /// A locator of no overrides and the embedded database, until told otherwise.
+    /// Creates a builder for a locator without overrides, with only the embedded database.
     pub fn builder() -> LocatorBuilder {
         LocatorBuilder::default()
     }
 
-    /// Where `address` is: what the longest matching override says; else unknown if it is nobody's in public (private,
-    /// loopback, documentation and the like); else what the first database says that knows it.
-    /// An IPv4 address written as IPv6 (`::ffff:192.0.2.1`) is the IPv4 address.
+    /// Returns the location of `address`. The longest matching override takes precedence. Otherwise,
+    /// addresses without a public owner (private, loopback, documentation and the like) are unknown, and
+    /// for others the first database that contains them counts. An IPv4-mapped IPv6 address
+    /// (`::ffff:192.0.2.1`) is treated as the IPv4 address.
     pub fn locate(&self, address: IpAddr) -> Location {
         let address = address.to_canonical();
-        self.id.recall(address, || self.search(address))
+        self.id.get_or_locate(address, || self.search(address))
     }
 
     fn search(&self, address: IpAddr) -> Location {
@@ -86,9 +89,9 @@ impl Locator {
         answers.find(Location::is_known).unwrap_or(Location::Unknown)
     }
 
-    /// The databases, in the order in which they are asked.
-    pub fn sources(&self) -> impl Iterator<Item = Source<'_>> {
-        self.databases.iter().map(|NamedDatabase { name, database }| Source {
+    /// Returns the databases in the order of lookup.
+    pub fn sources(&self) -> impl Iterator<Item = DatabaseInfo<'_>> {
+        self.databases.iter().map(|NamedDatabase { name, database }| DatabaseInfo {
             name,
             database_type: database.database_type(),
             built_s: database.built_s(),
@@ -97,7 +100,7 @@ impl Locator {
         })
     }
 
-    /// How many prefixes are overridden.
+    /// Returns the number of overridden prefixes.
     pub fn overrides(&self) -> usize {
         self.overrides.prefixes()
     }
@@ -105,8 +108,8 @@ impl Locator {
 
 impl Default for Locator {
     fn default() -> Self {
-        // Opening the embedded data cannot fail (a test proves it). If it did, everything would be unknown: the answer
-        // on which every tenant has said what to do.
+        // Opening the embedded database cannot fail, which a test checks. If it did, all locations would
+        // be unknown, and every tenant's rules define what happens then.
         let embedded = builder::embedded().ok();
         Self {
             id: LocatorId::next(),
@@ -117,12 +120,12 @@ impl Default for Locator {
 }
 
 impl Location {
-    /// Somewhere in `country`: its middle, as far as it has one.
+    /// Returns a location in `country`, at its representative point if it has one.
     pub fn in_country(country: Country) -> Self {
         Self::Known { country, coordinates: country.middle() }
     }
 
-    /// The country, if it is known.
+    /// Returns the country, if it is known.
     pub fn country(&self) -> Option<Country> {
         match self {
             Self::Unknown => None,
@@ -130,7 +133,7 @@ impl Location {
         }
     }
 
-    /// Whether anybody knows.
+    /// Returns whether the location is known.
     pub fn is_known(&self) -> bool {
         matches!(self, Self::Known { .. })
     }

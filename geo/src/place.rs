@@ -1,4 +1,4 @@
-//! What rules speak of: `country:DE`, `set:EU`, `label:x`.
+//! Places, by which rules refer to regions: `country:DE`, `set:EU`, `label:x`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,9 +9,10 @@ use crate::{Country, CountryError};
 
 mod sets;
 
-pub use sets::{PlaceSets, STARTER_SETS, UndefinedSet};
+pub use sets::{CountrySets, STARTER_SETS, UndefinedSet};
 
-/// The name of a set of countries defined in the fleet document: letters, digits, `-` and `_`, at most 63.
+/// The name of a set of countries defined in the fleet document: letters, digits, `-` and `_`, at most
+/// 63.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct SetName(String);
@@ -21,43 +22,30 @@ pub struct SetName(String);
 #[serde(try_from = "String", into = "String")]
 pub struct Label(String);
 
-/// One place, as an operator writes it.
+/// A place in the syntax that operators use.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Place {
-    /// `country:DE`.
+    /// `country:DE`: every region in that country.
     Country(Country),
-    /// `set:EU`: every country of a set from the fleet document.
+    /// `set:EU`: every region in a country of that set, which the fleet document defines.
     Set(SetName),
     /// `label:x`: every region with that label.
     Label(Label),
 }
 
-/// Why a text is no place.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The error for text that is not a place.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlaceError {
-    /// No `country:`, `set:` or `label:` in front.
+    /// The text does not start with `country:`, `set:` or `label:`.
+    #[error("`{0}` is no place: expected `country:DE`, `set:EU` or `label:x`")]
     Kind(String),
-    /// `country:` with something that is no country code.
+    /// `country:` is followed by an invalid country code.
+    #[error(transparent)]
     Country(CountryError),
-    /// A set or label name with characters that names may not have.
+    /// The name of a set or label contains characters that are not allowed.
+    #[error("`{0}` is no name: expected 1 to 63 letters, digits, `-`, `_` or `.`")]
     Name(String),
 }
-
-impl fmt::Display for PlaceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Kind(text) => {
-                write!(f, "`{text}` is no place: expected `country:DE`, `set:EU` or `label:x`")
-            }
-            Self::Country(error) => error.fmt(f),
-            Self::Name(text) => {
-                write!(f, "`{text}` is no name: expected 1 to 63 letters, digits, `-`, `_` or `.`")
-            }
-        }
-    }
-}
-
-impl std::error::Error for PlaceError {}
 
 impl FromStr for Place {
     type Err = PlaceError;
@@ -83,14 +71,14 @@ impl fmt::Display for Place {
 }
 
 impl SetName {
-    /// The name as written.
+    /// Returns the name.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
 impl Label {
-    /// The label as written.
+    /// Returns the label.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -1,4 +1,4 @@
-//! Databases made for tests, of both schemas, and short ways to write what tests speak of.
+//! Creates databases of both schemas for tests, and the values that tests compare.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::LazyLock;
@@ -8,12 +8,12 @@ use mmdb_writer::{IpVersion, Value, Writer};
 
 use crate::{Coordinates, Country, Location};
 
-/// A record of the flat schema, without coordinates.
+/// Returns a record of the flat schema without coordinates.
 pub(crate) fn flat(code: &str) -> Value {
     Value::map([("country_code", Value::from(code))])
 }
 
-/// A record of the flat schema, as city files have it.
+/// Returns a record of the flat schema, like those in city databases.
 pub(crate) fn flat_city(code: &str, north: f64, east: f64) -> Value {
     Value::map([
         ("city", Value::from("Somewhere")),
@@ -24,12 +24,13 @@ pub(crate) fn flat_city(code: &str, north: f64, east: f64) -> Value {
     ])
 }
 
-/// A record of the nested schema, without coordinates.
+/// Returns a record of the nested schema without coordinates.
 pub(crate) fn nested(code: &str) -> Value {
     Value::map([("country", coded(code)), ("continent", Value::map([("code", Value::from("EU"))]))])
 }
 
-/// A record of the nested schema, as `GeoLite2-City` has it, with names that are to be skipped.
+/// Returns a record of the nested schema, like those in `GeoLite2-City`, with names that have to be
+/// skipped.
 pub(crate) fn nested_city(code: &str, north: f64, east: f64) -> Value {
     Value::map([
         ("city", Value::map([("names", Value::map([("en", Value::from("Somewhere"))]))])),
@@ -40,7 +41,7 @@ pub(crate) fn nested_city(code: &str, north: f64, east: f64) -> Value {
     ])
 }
 
-/// A record of the nested schema that says only to whom the addresses were given.
+/// Returns a record of the nested schema that contains only the registered country.
 pub(crate) fn registered(code: &str) -> Value {
     Value::map([("registered_country", coded(code))])
 }
@@ -53,12 +54,12 @@ pub(crate) fn coded(code: &str) -> Value {
     ])
 }
 
-/// A file for both families.
+/// Creates a file for both address families.
 pub(crate) fn file(networks: &[(&str, Value)]) -> Vec<u8> {
     file_of(IpVersion::V6, networks)
 }
 
-/// A file for IPv4 alone.
+/// Creates a file for IPv4 only.
 pub(crate) fn file_v4(networks: &[(&str, Value)]) -> Vec<u8> {
     file_of(IpVersion::V4, networks)
 }
@@ -71,8 +72,9 @@ fn file_of(version: IpVersion, networks: &[(&str, Value)]) -> Vec<u8> {
     writer.to_bytes().unwrap()
 }
 
-/// A file like a real one, of some thousands of networks, so that tree, data and metadata are all longer than a page.
-/// Block `n` of 4,096 addresses from 1.0.0.0 has the `n`-th country, at latitude `n`.
+/// Returns a realistic file with some thousands of networks, so that tree, data and metadata are all
+/// longer than a page. Block `n` of 4,096 addresses from 1.0.0.0 has the `n`-th country, at latitude
+/// `n`.
 pub(crate) fn large_file() -> Vec<u8> {
     static LARGE: LazyLock<Vec<u8>> = LazyLock::new(make_large_file);
     LARGE.to_vec()
@@ -104,7 +106,7 @@ pub(crate) fn point(north: f64, east: f64) -> Coordinates {
     Coordinates::new(north, east).unwrap()
 }
 
-/// Known to be in a country, at a point.
+/// Returns a known location.
 pub(crate) fn at(code: &str, north: f64, east: f64) -> Location {
     Location::Known { country: country(code), coordinates: Some(point(north, east)) }
 }

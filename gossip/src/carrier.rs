@@ -1,4 +1,4 @@
-//! What takes gossip to peers and brings it from them: two bounded queues that somebody else serves.
+//! The interface to the transport of gossip: two bounded queues, whose other ends the mesh serves.
 
 use std::net::SocketAddr;
 
@@ -6,11 +6,12 @@ use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use tokio::sync::mpsc;
 
-/// Both ends of the road, as gossip holds them.
+/// Gossip's ends of the queues to and from peers.
 ///
-/// Gossip never waits for the carrier: a message that finds `outbound` full is dropped and counted, and chitchat says
-/// the same things again within an interval or two. The carrier, in turn, should drop rather than wait when
-/// `inbound` is full. Either queue may be closed; gossip then hears or says nothing, and goes on.
+/// Gossip never waits for the carrier: if `outbound` is full, a message is dropped and counted, and
+/// chitchat sends its contents again within an interval or two. The carrier, in turn, should drop
+/// messages rather than wait when `inbound` is full. If a queue is closed, gossip continues without
+/// sending or receiving.
 #[derive(Debug)]
 pub struct Carrier {
     /// To peers.
@@ -22,8 +23,9 @@ pub struct Carrier {
 /// A message to a peer.
 #[derive(Debug, Clone)]
 pub struct Outbound {
-    /// The peer's advertised base address, as [`MeshAddress::base`](graticule_gossip_core::MeshAddress::base). It may be
-    /// hearsay: a liar can name any address here, and the carrier decides whether to dial it.
+    /// The peer's advertised base address, as
+    /// [`MeshAddress::base`](graticule_gossip_core::MeshAddress::base). It is not verified: a hostile
+    /// member can announce any address, and the carrier decides whether to dial it.
     pub to: SocketAddr,
     /// At most [`MESSAGE_BYTES_MAX`] bytes.
     pub message: Bytes,
@@ -32,8 +34,8 @@ pub struct Outbound {
 /// A message from a peer.
 #[derive(Debug, Clone)]
 pub struct Inbound {
-    /// The peer's advertised base address, known first-hand: it was dialled there, or said so itself in its tunnel.
-    /// Replies are sent to it.
+    /// The peer's advertised base address: the one at which it was dialled, or which it reported in its
+    /// tunnel. Replies are sent to it.
     pub from: SocketAddr,
     /// The name in the peer's certificate.
     pub node: NodeName,
@@ -41,5 +43,5 @@ pub struct Inbound {
     pub message: Bytes,
 }
 
-/// No message is longer: chitchat's own limit, the largest payload of an IPv4 datagram.
+/// The maximum length of a message: chitchat's own limit, the largest payload of an IPv4 datagram.
 pub const MESSAGE_BYTES_MAX: usize = 65_507;

@@ -1,46 +1,30 @@
-//! How a message of chitchat becomes bytes and is read back.
+//! The interface of codecs for chitchat's messages.
 
-use std::fmt;
 use std::io;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use chitchat::ChitchatEnvelope;
 
-/// Turns envelopes into bytes and back. Chitchat has such a codec and keeps it private.
+/// Encodes and decodes envelopes. Chitchat's own codec is private.
 ///
-/// Either call may be given up half-way; the next call must work all the same.
+/// Either call may be cancelled at any point, and the next call must still work.
 #[async_trait]
 pub trait Codec: Send {
-    /// The bytes of `envelope`, at most [`MESSAGE_BYTES_MAX`](crate::MESSAGE_BYTES_MAX).
+    /// Encodes `envelope` as at most [`MESSAGE_BYTES_MAX`](crate::MESSAGE_BYTES_MAX) bytes.
     async fn encode(&mut self, envelope: ChitchatEnvelope) -> Result<Bytes, CodecError>;
 
-    /// The envelope that `message` carries. The bytes may be anything.
+    /// Decodes `message`, which is untrusted.
     async fn decode(&mut self, message: Bytes) -> Result<ChitchatEnvelope, CodecError>;
 }
 
-/// Why one message was not encoded or decoded. The next one may be.
-#[derive(Debug)]
+/// An error for one message. Later messages are not affected.
+#[derive(Debug, thiserror::Error)]
 pub enum CodecError {
-    /// The bytes are no message, or the message has no bytes that others would accept. The sender's fault.
+    /// The bytes are not a valid message, or the envelope has no valid encoding. A retry fails too.
+    #[error("malformed gossip message")]
     Malformed,
-    /// The codec itself failed: this machine's fault, and it may be tried again.
-    Failed(io::Error),
-}
-
-impl fmt::Display for CodecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed => f.write_str("no gossip message"),
-            Self::Failed(error) => write!(f, "the gossip codec failed: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for CodecError {}
-
-impl From<io::Error> for CodecError {
-    fn from(error: io::Error) -> Self {
-        Self::Failed(error)
-    }
+    /// The codec failed because of a local I/O error. A retry may succeed.
+    #[error("the gossip codec failed: {0}")]
+    Failed(#[from] io::Error),
 }

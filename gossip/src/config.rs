@@ -1,4 +1,4 @@
-//! How gossip is set up: who we are, whom we ask first, how often, and how patient we are.
+//! The configuration of gossip: identity, seeds, and timing.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -7,17 +7,18 @@ use std::time::Duration;
 use chitchat::{ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersion};
 use graticule_gossip_core::{Announcement, Generation, MeshName};
 
-/// What [`Gossip::start`](crate::Gossip::start) needs to know.
+/// The configuration for [`Gossip::start`](crate::Gossip::start).
 pub struct GossipConfig {
-    /// The mesh; messages of another one are refused.
+    /// The name of the mesh. Messages of other meshes are rejected.
     pub mesh: MeshName,
-    /// What this node says of itself at first. Its generation must be higher than any that this name has used.
+    /// This node's initial announcement. Its generation must be higher than any that this name has used.
     pub announcement: Announcement,
-    /// Advertised base addresses of nodes to ask first; this node's own among them does no harm.
+    /// Advertised base addresses of the nodes to contact first. They may include this node's own
+    /// address.
     pub seeds: Vec<SocketAddr>,
-    /// How often and how patiently.
+    /// The interval of gossip, and the limits for failure detection.
     pub timing: Timing,
-    /// Asked when chitchat has to be started again: the next generation from the counter on disk.
+    /// Returns a new generation for each restart of chitchat.
     pub next_generation: Box<dyn FnMut() -> Generation + Send>,
 }
 
@@ -32,36 +33,38 @@ impl fmt::Debug for GossipConfig {
     }
 }
 
-/// How often a node gossips, and when it gives up on others. Chitchat takes these once, at its start; in a fleet that
-/// turns out to be larger than they are for, some of its rounds are left out.
+/// The interval of gossip, and the limits for failure detection. Chitchat reads them only at its start;
+/// if the fleet is larger than they are intended for, some of its rounds are skipped.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Timing {
-    /// Between two rounds of gossip; each round speaks with three live nodes.
+    /// The time between two rounds of gossip. Each round contacts three live nodes.
     pub interval: Duration,
-    /// How many mean intervals of silence make a node dead.
+    /// The number of mean heartbeat intervals without a heartbeat after which a node counts as dead.
     pub suspicion_phi: f64,
-    /// How long a dead node is remembered; it is spoken of for the first half.
+    /// How long a dead node is remembered. It is included in gossip for the first half of that time.
     pub dead_grace: Duration,
 }
 
 impl Timing {
-    /// What suits a fleet of about `nodes`: an interval of 250 ms up to 50 nodes, growing evenly to 1 s at 200.
+    /// Returns the timing for a fleet of about `nodes`: an interval of 250 ms up to 50 nodes, growing
+    /// linearly to 1 s at 200.
     ///
-    /// At 250 ms a death is seen within 2 to 3 s. A faster detector was measured to call living nodes dead.
-    pub fn for_fleet(nodes: usize) -> Self {
+    /// At 250 ms, a failure is detected within 2 to 3 s. In measurements, faster detection reported live
+    /// nodes as dead.
+    pub(crate) fn for_fleet(nodes: usize) -> Self {
         let beyond = nodes.clamp(FAST_NODES_MAX, SLOW_NODES_MIN) - FAST_NODES_MAX;
         let span = (SLOW_NODES_MIN - FAST_NODES_MAX) as u32;
         let growth = INTERVAL_GROWTH * beyond as u32 / span;
         Self { interval: INTERVAL_MIN + growth, suspicion_phi: SUSPICION_PHI, dead_grace: DEAD_GRACE }
     }
 
-    /// How long a node is silent before it is held for dead, when the network is well.
-    pub fn silence_max(&self) -> Duration {
+    /// Returns the time without heartbeats after which a node counts as dead if the network is healthy.
+    pub(crate) fn silence_max(&self) -> Duration {
         self.interval.mul_f64(self.suspicion_phi)
     }
 
-    /// The same for a fleet that gossips every `interval`.
-    pub(crate) fn silence_of(interval: Duration) -> Duration {
+    /// Returns [`Timing::silence_max`] for a fleet that gossips every `interval`.
+    pub(crate) fn silence_max_for(interval: Duration) -> Duration {
         interval.mul_f64(SUSPICION_PHI)
     }
 
@@ -82,7 +85,7 @@ impl Default for Timing {
     }
 }
 
-/// Chitchat's own configuration for one start of it.
+/// Returns the configuration for one start of chitchat.
 pub(crate) fn chitchat_config(
     mesh: &MeshName,
     own: &Announcement,
@@ -94,10 +97,10 @@ pub(crate) fn chitchat_config(
         cluster_id: mesh.to_string(),
         gossip_interval: timing.interval,
         listen_addr: own.mesh.base,
-        // Addresses are taken as they are; only names would make chitchat resolve them by itself.
+        // Chitchat resolves host names by itself, but uses IP addresses as they are.
         seed_nodes: seeds.iter().map(SocketAddr::to_string).collect(),
         failure_detector_config: timing.failure_detector(),
-        // Nothing of an announcement is ever deleted; only what others smuggle into it is.
+        // Only values that other members have injected into this node's state are ever deleted.
         marked_for_deletion_grace_period: timing.dead_grace,
         catchup_callback: None,
         extra_liveness_predicate: None,
@@ -108,13 +111,14 @@ pub(crate) fn chitchat_config(
 const INTERVAL_MIN: Duration = Duration::from_millis(250);
 const FAST_NODES_MAX: usize = 50;
 const SLOW_NODES_MIN: usize = 200;
-/// From the one fleet to the other.
+/// The growth of the interval between these two sizes of a fleet.
 const INTERVAL_GROWTH: Duration = Duration::from_millis(750);
 const SUSPICION_PHI: f64 = 8.0;
 const DEAD_GRACE: Duration = Duration::from_mins(15);
-/// Of each node, to know its mean interval. Chitchat holds eight bytes for each, also of nodes that a liar made up.
+/// The number of heartbeats from which the mean interval of a node is computed. Chitchat stores eight
+/// bytes for each, even for nodes that a hostile member has made up.
 const HEARTBEATS_REMEMBERED_MAX: usize = 200;
-/// A longer gap says nothing about how regular a node is.
+/// Longer gaps are excluded from the mean interval.
 const MISSED_HEARTBEATS_MAX: u32 = 40;
 
 #[cfg(test)]
@@ -122,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_interval_grows_with_the_fleet() {
+    fn interval_grows_with_the_fleet() {
         let millis = |nodes| Timing::for_fleet(nodes).interval.as_millis();
         assert_eq!([0, 6, 50].map(millis), [250, 250, 250]);
         assert_eq!([51, 100, 125, 199].map(millis), [255, 500, 625, 995]);
@@ -130,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_fleet_sees_a_death_after_two_seconds_of_silence() {
+    fn small_fleet_detects_a_failure_after_two_seconds() {
         assert_eq!(Timing::default().silence_max(), Duration::from_secs(2));
     }
 }

@@ -1,4 +1,5 @@
-//! Keeps chitchat going: says what there is to say, publishes what is heard, starts it again when it falls.
+//! Supervises chitchat: updates this node's announcement, publishes the view, and restarts chitchat when
+//! it fails.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -11,31 +12,31 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use crate::config::{Timing, chitchat_config};
-use crate::harvest::{Harvest, Witness, harvest};
-use crate::heard::Heard;
-use crate::lane::Lane;
-use crate::pace::Pace;
-use crate::patience::Patience;
+use crate::detection_pause::DetectionSuspension;
+use crate::gossip_interval::GossipInterval;
+use crate::heartbeats::LastHeartbeats;
+use crate::message_counters::GossipCounters;
+use crate::senders::VerifiedSenders;
 use crate::session::{Failure, Session, SessionEvent};
-use crate::speakers::Speakers;
-use crate::tally::Tally;
+use crate::transport::GossipTransport;
+use crate::view_builder::{ViewContext, ViewUpdate, build_view};
 
-/// The driver, which lives as long as gossip does.
+/// The supervisor of chitchat. It runs until gossip is stopped.
 pub(crate) struct Driver {
     pub(crate) mesh: MeshName,
-    /// What this node says, with the generation of the session that says it.
+    /// This node's announcement, with the generation of the current session.
     pub(crate) own: Announcement,
     pub(crate) seeds: Vec<SocketAddr>,
     pub(crate) timing: Timing,
     pub(crate) next_generation: Box<dyn FnMut() -> Generation + Send>,
-    pub(crate) lane: Lane,
-    pub(crate) pace: Pace,
-    pub(crate) speakers: Rc<RefCell<Speakers>>,
+    pub(crate) transport: GossipTransport,
+    pub(crate) pace: GossipInterval,
+    pub(crate) speakers: Rc<RefCell<VerifiedSenders>>,
     pub(crate) announced: watch::Receiver<Announcement>,
     pub(crate) view: watch::Sender<Arc<View>>,
-    pub(crate) tally: Arc<Tally>,
-    pub(crate) patience: Patience,
-    pub(crate) heard: Heard,
+    pub(crate) counters: Arc<GossipCounters>,
+    pub(crate) suspension: DetectionSuspension,
+    pub(crate) heard: LastHeartbeats,
     pub(crate) swept: Instant,
     pub(crate) example: Option<String>,
 }
@@ -43,13 +44,14 @@ pub(crate) struct Driver {
 impl Driver {
     /// Starts chitchat once.
     ///
-    /// It asks the seeds, and those whom an earlier start has met: seeds may have gone since.
+    /// It contacts the seeds, and up to [`KNOWN_NODES_CONTACTED_MAX`] live nodes of the last view in
+    /// case the seeds are gone.
     pub(crate) async fn session(&self) -> anyhow::Result<Session> {
         let view = Arc::clone(&self.view.borrow());
-        let met = view.live().map(|announcement| announcement.mesh.base).take(MET_ASKED_MAX);
+        let met = view.live().map(|announcement| announcement.mesh.base).take(KNOWN_NODES_CONTACTED_MAX);
         let seeds: Vec<_> = self.seeds.iter().copied().chain(met).collect();
         let config = chitchat_config(&self.mesh, &self.own, &seeds, &self.timing);
-        Session::start(config, &self.own, &self.lane).await
+        Session::start(config, &self.own, &self.transport).await
     }
 
     /// Runs until `stop` is sent or dropped.
@@ -60,17 +62,13 @@ impl Driver {
             let failure = tokio::select! {
                 biased;
                 _ = &mut stop => return session.stop().await,
-                failure = self.attend(&mut session) => failure,
+                failure = self.serve_session(&mut session) => failure,
             };
             drop(session);
             if since.elapsed() >= HEALTHY_AFTER {
                 pause = RESTART_PAUSE_MIN;
             }
-            tracing::error!(
-                ?failure,
-                ?pause,
-                "gossip fell and is started again; the last view stands meanwhile"
-            );
+            tracing::error!(?failure, ?pause, "gossip stopped; restarting with the last known view");
             session = tokio::select! {
                 biased;
                 _ = &mut stop => return,
@@ -79,13 +77,14 @@ impl Driver {
         }
     }
 
-    /// Serves one session until it has to be given up.
-    async fn attend(&mut self, session: &mut Session) -> Failure {
+    /// Serves one session until it fails.
+    async fn serve_session(&mut self, session: &mut Session) -> Failure {
         let mut ticks = interval_at(Instant::now() + self.timing.interval, self.timing.interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let served = tokio::select! {
-                // Ticks first: after a lag they tell of it, before what chitchat makes of the lag is believed.
+                // Ticks have priority: they detect a lag of this task before chitchat reports nodes as
+                // dead because of it.
                 biased;
                 due = ticks.tick() => self.turn(session, due).await,
                 Ok(()) = self.announced.changed() => self.say(session).await,
@@ -100,10 +99,10 @@ impl Driver {
         }
     }
 
-    /// What is due every interval.
+    /// Performs the work that is due every interval.
     async fn turn(&mut self, session: &Session, due: Instant) -> Result<(), Failure> {
         let now = Instant::now();
-        self.patience.turn(due, now);
+        self.suspension.turn(due, now);
         self.speakers.borrow_mut().begin_interval(now);
         session.check().await?;
         if now.saturating_duration_since(self.swept) < SWEEP_INTERVAL {
@@ -113,7 +112,8 @@ impl Driver {
         self.say(session).await
     }
 
-    /// Says what was last announced. Who speaks, and from where, stays as it was at the start.
+    /// Updates this node's values to the last announcement. Its identity and address stay those of the
+    /// start.
     async fn say(&mut self, session: &Session) -> Result<(), Failure> {
         self.take_announcement();
         session.say(&self.own).await?;
@@ -122,25 +122,27 @@ impl Driver {
 
     fn take_announcement(&mut self) {
         let announced = self.announced.borrow_and_update().clone();
-        let Announcement { node, region, generation, mesh, .. } = self.own.clone();
-        self.own = Announcement { node, region, generation, mesh, ..announced };
+        let before = std::mem::replace(&mut self.own, announced);
+        let Announcement { node, region, generation, mesh, .. } = before;
+        (self.own.node, self.own.region) = (node, region);
+        (self.own.generation, self.own.mesh) = (generation, mesh);
     }
 
-    /// Publishes the view, if it is another one.
+    /// Publishes the view if it has changed.
     pub(crate) async fn publish(&mut self, session: &Session) -> Result<(), Failure> {
         let now = Instant::now();
         let held = Arc::clone(&self.view.borrow());
-        let harvest = session
+        let update = session
             .look(|chitchat| {
                 self.heard.note(chitchat, now);
                 let speakers = &self.speakers.borrow();
-                harvest(
+                build_view(
                     chitchat,
-                    &Witness {
+                    &ViewContext {
                         own: &self.own,
                         speakers,
                         held: &held,
-                        doubts_itself: self.patience.doubts_itself(now),
+                        doubts_itself: self.suspension.is_detection_suspended(now),
                         heard: &self.heard,
                         silence_max: self.pace.silence_max(),
                         now,
@@ -148,51 +150,53 @@ impl Driver {
                 )
             })
             .await?;
-        self.report(&harvest);
-        if let Some(timing) = self.pace.follow(harvest.view.live().count()) {
-            self.patience.expect_silence(timing.silence_max());
+        self.report(&update);
+        if let Some(timing) = self.pace.follow(update.view.live().count()) {
+            self.suspension.set_silence_max(timing.silence_max());
         }
-        if *held != harvest.view {
-            self.view.send_replace(Arc::new(harvest.view));
+        if *held != update.view {
+            self.view.send_replace(Arc::new(update.view));
         }
         Ok(())
     }
 
-    fn report(&mut self, harvest: &Harvest) {
-        self.tally.members_rejected.set(harvest.rejected);
-        if self.example != harvest.example {
-            self.example.clone_from(&harvest.example);
+    fn report(&mut self, update: &ViewUpdate) {
+        self.counters.members_rejected.set(update.rejected);
+        if self.example != update.example {
+            self.example.clone_from(&update.example);
             if let Some(example) = &self.example {
-                let rejected = harvest.rejected;
-                tracing::warn!(rejected, example, "announcements were left out of the view");
+                let rejected = update.rejected;
+                tracing::warn!(rejected, example, "announcements were rejected");
             }
         }
     }
 
-    /// Starts chitchat again, later and later if it keeps falling.
+    /// Restarts chitchat, with exponential backoff if it keeps failing.
     async fn restart(&mut self, pause: &mut Duration) -> Session {
         loop {
             sleep(*pause).await;
             *pause = (*pause * 2).min(RESTART_PAUSE_MAX);
-            self.tally.restarts.one();
+            self.counters.restarts.one();
             let generation = (self.next_generation)();
-            // A counter that fails to rise must not make peers deaf to what is said from now on.
+            // Peers ignore announcements of older generations, so it must increase even if
+            // `next_generation` fails to.
             self.own.generation = generation.max(Generation(self.own.generation.0.saturating_add(1)));
             self.take_announcement();
-            self.patience.begin_again(Instant::now());
+            self.suspension.record_restart(Instant::now());
             match self.session().await {
                 Ok(session) => return session,
-                Err(error) => tracing::error!(%error, "gossip could not be started"),
+                Err(error) => tracing::error!(%error, "cannot start gossip"),
             }
         }
     }
 }
 
-/// How often what nobody tells of is looked for: dead nodes forgotten, own values tampered with.
+/// How often to check for changes without a notification: dead nodes that were removed, and forged
+/// values of this node.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// One that answers is enough.
-const MET_ASKED_MAX: usize = 16;
+/// The number of known nodes to contact after a restart. One that responds is enough.
+const KNOWN_NODES_CONTACTED_MAX: usize = 16;
 const RESTART_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A session that lasted this long did not fall because of how it was started.
+/// After a session of this length, the backoff is reset.
 const HEALTHY_AFTER: Duration = Duration::from_mins(1);

@@ -1,7 +1,6 @@
-//! The node's handle on gossip: what it says, what it believes, and when it stops.
+//! The handle of running gossip.
 
 use std::cell::RefCell;
-use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -13,51 +12,38 @@ use tokio::time::Instant;
 use crate::carrier::Carrier;
 use crate::codec::Codec;
 use crate::config::GossipConfig;
+use crate::detection_pause::DetectionSuspension;
 use crate::driver::Driver;
-use crate::heard::Heard;
-use crate::lane::lane;
-use crate::pace::{Pace, Rounds};
-use crate::patience::Patience;
+use crate::gossip_interval::{GossipInterval, RoundFilter};
+use crate::heartbeats::LastHeartbeats;
+use crate::message_counters::{Counters, GossipCounters};
 use crate::pump::Pump;
-use crate::speakers::Speakers;
-use crate::tally::{Counters, Tally};
+use crate::senders::VerifiedSenders;
+use crate::transport::transport;
 
-/// Gossip as it runs. It ends when this is dropped.
+/// Running gossip. It stops when this handle is dropped.
 #[derive(Debug)]
 pub struct Gossip {
     announced: watch::Sender<Announcement>,
     view: watch::Receiver<Arc<View>>,
-    tally: Arc<Tally>,
+    counters: Arc<GossipCounters>,
     stop: oneshot::Sender<()>,
     task: AbortOnDrop,
 }
 
-/// Why gossip could not be started.
-#[derive(Debug)]
+/// The reason why gossip did not start.
+#[derive(Debug, thiserror::Error)]
 pub enum GossipError {
-    /// The announcement's mesh address is none that others could dial.
+    /// Other nodes cannot dial the announced mesh address.
+    #[error("other nodes cannot dial {} with {} workers; set `mesh.advertise`", .0.base, .0.workers)]
     NotDialable(MeshAddress),
-    /// Chitchat would not start.
+    /// Chitchat failed to start.
+    #[error("cannot start gossip: {0}")]
     Chitchat(String),
 }
 
-impl fmt::Display for GossipError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotDialable(mesh) => write!(
-                f,
-                "others cannot dial {} with {} workers: set the address to advertise",
-                mesh.base, mesh.workers
-            ),
-            Self::Chitchat(error) => write!(f, "gossip could not be started: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for GossipError {}
-
 impl Gossip {
-    /// Starts to gossip. To be called on a `LocalRuntime` or in a `LocalSet`, where its tasks then run.
+    /// Starts gossip. Must be called on a `LocalRuntime` or in a `LocalSet`, on which its tasks run.
     pub async fn start(
         config: GossipConfig,
         codec: Box<dyn Codec>,
@@ -67,34 +53,35 @@ impl Gossip {
         if MeshAddress::dialable(own.mesh.base, own.mesh.workers).is_none() {
             return Err(GossipError::NotDialable(own.mesh));
         }
-        let tally = Arc::new(Tally::default());
-        let speakers = Rc::new(RefCell::new(Speakers::default()));
-        let pace = Pace::new(&timing);
-        let (lane, lane_end) = lane(own.mesh.base, &tally, Rounds::new(&pace, timing.interval));
+        let counters = Arc::new(GossipCounters::default());
+        let speakers = Rc::new(RefCell::new(VerifiedSenders::default()));
+        let pace = GossipInterval::new(&timing);
+        let (transport, queues) =
+            transport(own.mesh.base, &counters, RoundFilter::new(&pace, timing.interval));
         let (announced, announcements) = watch::channel(own.clone());
         let (views, view) = watch::channel(Arc::new(view_of_one(&own)));
         let pump = Pump {
             mesh: mesh.clone(),
             codec,
             carrier,
-            lane: lane_end,
+            transport: queues,
             speakers: Rc::clone(&speakers),
-            tally: Arc::clone(&tally),
+            counters: Arc::clone(&counters),
         };
         let driver = Driver {
             mesh,
             own,
             seeds,
-            patience: Patience::new(timing.interval, timing.silence_max()),
-            heard: Heard::default(),
+            suspension: DetectionSuspension::new(timing.interval, timing.silence_max()),
+            heard: LastHeartbeats::default(),
             timing,
             next_generation,
-            lane,
+            transport,
             pace,
             speakers,
             announced: announcements,
             view: views,
-            tally: Arc::clone(&tally),
+            counters: Arc::clone(&counters),
             swept: Instant::now(),
             example: None,
         };
@@ -107,27 +94,28 @@ impl Gossip {
                 () = pump.run() => {}
             }
         });
-        Ok(Self { announced, view, tally, stop, task: AbortOnDrop(task) })
+        Ok(Self { announced, view, counters, stop, task: AbortOnDrop(task) })
     }
 
-    /// What this node believes of the mesh; it changes only when there is something new to believe. At first it knows
-    /// only itself.
+    /// Returns a receiver of this node's view of the mesh, which is only notified when the view changes.
+    /// The initial view contains only this node.
     pub fn view(&self) -> watch::Receiver<Arc<View>> {
         self.view.clone()
     }
 
-    /// Says `announcement` from now on. Name, region, generation and address stay those given at the start; what is
-    /// said already is not said again.
+    /// Replaces this node's announcement. Name, region, generation and address stay those given at the
+    /// start. Values that have not changed are not sent again.
     pub fn announce(&self, announcement: Announcement) {
         self.announced.send_replace(announcement);
     }
 
-    /// What was counted so far.
+    /// Returns the current counters.
     pub fn counters(&self) -> Counters {
-        self.tally.counters()
+        self.counters.counters()
     }
 
-    /// Stops within a second. Peers are not told: they see this node die, or saw it say before that it drains.
+    /// Stops within a second. Peers are not notified: they detect the failure, or know that this node
+    /// was draining.
     pub async fn stop(self) {
         let Self { stop, mut task, .. } = self;
         let _ = stop.send(());

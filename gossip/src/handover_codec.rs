@@ -1,11 +1,11 @@
-//! How gossip crosses a simulated network: a ticket travels, the envelope is handed over inside the process.
+//! The codec for simulations: messages contain a ticket number, and envelopes are passed in memory.
 //!
-//! The bytes that cross are a ticket number padded to the size that chitchat's own encoding has, so that the
-//! simulated links see gossip of the right size. A ticket that is lost, repeated, cut or altered on the way decodes
-//! to nothing. Nothing here waits, reads a clock or draws a random number.
+//! Messages are padded to the size of chitchat's own encoding, so that simulated links transfer the
+//! right number of bytes. A ticket that is repeated, truncated or altered is malformed. The codec never
+//! waits for anything outside this process, and uses neither clocks nor random numbers.
 //!
-//! Chitchat shows the size of an encoding only by making it and reading it back, which costs more than all the rest of
-//! gossip together. So it is made only where the size cannot be known otherwise.
+//! Chitchat only reveals the size of an encoding by encoding and decoding it, which costs more than the
+//! rest of gossip together. So this is done only if the size cannot be determined otherwise.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -19,25 +19,25 @@ use chitchat::{ChitchatEnvelope, ChitchatMessage, ProtocolVersion, Serializable}
 use crate::carrier::MESSAGE_BYTES_MAX;
 use crate::codec::{Codec, CodecError};
 
-/// The table on which all nodes of one process leave their envelopes. Clones are the same table.
+/// A store for the envelopes of all nodes in one process. Clones share the same store.
 #[derive(Debug, Clone, Default)]
-pub struct Handover {
+pub struct EnvelopeStore {
     table: Arc<Mutex<Table>>,
 }
 
-impl Handover {
-    /// A codec for one node.
-    pub fn codec(&self) -> HandoverCodec {
-        HandoverCodec { handover: self.clone(), scale: None, last: None }
+impl EnvelopeStore {
+    /// Returns a codec for one node.
+    pub fn codec(&self) -> EnvelopeStoreCodec {
+        EnvelopeStoreCodec { handover: self.clone(), scale: None, last: None }
     }
 
-    /// How many envelopes lie on the table: those under way, and those lost on the way that nobody will fetch.
+    /// Returns the number of stored envelopes: those in transit, and those of lost messages.
     pub fn held(&self) -> usize {
         self.with_table(|table| table.envelopes.len())
     }
 
-    /// All that was ever left on the table.
-    pub fn carried(&self) -> Carried {
+    /// Returns the totals of all envelopes that were ever stored.
+    pub fn carried(&self) -> MessageTotals {
         self.with_table(|table| table.carried)
     }
 
@@ -54,40 +54,41 @@ impl Handover {
     }
 }
 
-/// Gossip that all nodes of one process have said, with the sizes that it has between processes.
+/// Totals of the gossip of all nodes in one process, with the sizes of chitchat's own encoding.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Carried {
-    /// Messages.
+pub struct MessageTotals {
+    /// The number of messages.
     pub messages: u64,
-    /// Their bytes.
+    /// Their total size.
     pub bytes: u64,
 }
 
-/// Encodes by leaving envelopes on a [`Handover`], decodes by fetching them. For one process only.
-pub struct HandoverCodec {
-    handover: Handover,
-    scale: Option<Scale>,
-    /// What was said last, while it lies on the table.
-    last: Option<Left>,
+/// A codec that stores envelopes in a [`EnvelopeStore`] and fetches them from there. Works only within
+/// one process.
+pub struct EnvelopeStoreCodec {
+    handover: EnvelopeStore,
+    scale: Option<EncodingMeter>,
+    /// The last encoded envelope.
+    last: Option<StoredEnvelope>,
 }
 
-/// An envelope that was left on the table.
+/// The ticket and the size of a stored envelope.
 #[derive(Debug, Clone, Copy)]
-struct Left {
+struct StoredEnvelope {
     ticket: u64,
     bytes: usize,
 }
 
 #[async_trait]
-impl Codec for HandoverCodec {
+impl Codec for EnvelopeStoreCodec {
     async fn encode(&mut self, envelope: ChitchatEnvelope) -> Result<Bytes, CodecError> {
-        let (envelope, bytes) = match self.said_before(&envelope) {
+        let (envelope, bytes) = match self.repeated_message_size(&envelope) {
             Some(bytes) => (envelope, bytes),
             None => self.weigh(envelope).await?,
         };
         let bytes = bytes.max(TICKET_BYTES);
         let ticket = self.handover.leave(envelope, bytes);
-        self.last = Some(Left { ticket, bytes });
+        self.last = Some(StoredEnvelope { ticket, bytes });
         let mut message = BytesMut::zeroed(bytes);
         message[..TICKET_BYTES].copy_from_slice(&ticket.to_be_bytes());
         Ok(message.freeze())
@@ -102,18 +103,20 @@ impl Codec for HandoverCodec {
     }
 }
 
-impl HandoverCodec {
-    /// How long the encoding is, if the same was said last: in one round, chitchat asks all its peers the same.
-    fn said_before(&self, envelope: &ChitchatEnvelope) -> Option<usize> {
-        let Left { ticket, bytes } = self.last?;
+impl EnvelopeStoreCodec {
+    /// Returns the size of the encoding if `envelope` equals the last one: in one round, chitchat sends
+    /// the same request to several peers.
+    fn repeated_message_size(&self, envelope: &ChitchatEnvelope) -> Option<usize> {
+        let StoredEnvelope { ticket, bytes } = self.last?;
         self.handover.with_table(|table| table.holds(ticket, envelope)).then_some(bytes)
     }
 
     async fn weigh(&mut self, envelope: ChitchatEnvelope) -> Result<(ChitchatEnvelope, usize), CodecError> {
-        // Taken while in use: whoever gives up half-way leaves no half-used scale behind.
+        // The scale is taken out while in use, so that a cancelled call does not leave messages in its
+        // sockets.
         let mut scale = match self.scale.take() {
             Some(scale) => scale,
-            None => Scale::new().await.ok_or(CodecError::Malformed)?,
+            None => EncodingMeter::new().await.ok_or(CodecError::Malformed)?,
         };
         let weighed = scale.weigh(envelope).await.ok_or(CodecError::Malformed)?;
         self.scale = Some(scale);
@@ -124,7 +127,7 @@ impl HandoverCodec {
 #[derive(Debug, Default)]
 struct Table {
     next: u64,
-    carried: Carried,
+    carried: MessageTotals,
     envelopes: BTreeMap<u64, (usize, ChitchatEnvelope)>,
 }
 
@@ -153,16 +156,17 @@ impl Table {
     }
 }
 
-/// Finds out how long an envelope's encoding is: chitchat's own transport for tests encodes, decodes and counts.
-struct Scale {
+/// Measures the size of an envelope's encoding with chitchat's transport for tests, which encodes,
+/// decodes and counts.
+struct EncodingMeter {
     from: Box<dyn Socket>,
     to: Box<dyn Socket>,
     address: SocketAddr,
-    /// What comes before the body of every message.
+    /// The size of the header of every message.
     head_bytes: usize,
 }
 
-impl Scale {
+impl EncodingMeter {
     async fn new() -> Option<Self> {
         let transport = ChannelTransport::with_mtu(MESSAGE_BYTES_MAX);
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
@@ -178,7 +182,7 @@ impl Scale {
 
     async fn weigh(&mut self, envelope: ChitchatEnvelope) -> Option<(ChitchatEnvelope, usize)> {
         match &envelope.message {
-            // A delta knows how long it is.
+            // A delta provides its encoded size.
             ChitchatMessage::Ack { delta } => {
                 let bytes = self.head_bytes + delta.serialized_len();
                 (bytes <= MESSAGE_BYTES_MAX).then_some((envelope, bytes))
@@ -195,7 +199,8 @@ impl Scale {
 }
 
 const TICKET_BYTES: usize = size_of::<u64>();
-/// Enough for every node of the largest simulation to have an exchange under way; the oldest are given up first.
+/// Enough for every node of the largest simulation to have an exchange in progress. Above it, the oldest
+/// are dropped.
 const ENVELOPES_HELD_MAX: usize = 16 * 1024;
 
 #[cfg(test)]

@@ -1,41 +1,41 @@
 //! Runs chitchat over the mesh and publishes the view.
 //!
-//! What is published is hearsay: good for finding nodes, comparing versions and showing the fleet, never for routing.
-//! A [`Carrier`], which somebody else provides, takes messages to peers through authenticated tunnels and says from
-//! whose certificate each one came. What that proves is little: a member of the mesh sent it. Chitchat's messages
-//! are about every node at once and carry no signatures, so one member can relay a lie about a third. What is visible
-//! is refused: messages of another mesh, and whoever announces an address as its own from which another certificate
-//! is heard (see [`GossipConfig`] for the rest of the limits).
+//! The view is not verified. It is used to find nodes, compare versions and display the fleet, never for
+//! routing. The mesh provides a [`Carrier`], which transfers messages through authenticated tunnels and
+//! reports the certificate of each sender. This only proves that a member of the mesh sent the message:
+//! chitchat's messages contain data of many nodes and have no signatures, so a member can forge the data
+//! of others. Detectable forgeries are rejected: messages of another mesh, and announced addresses from
+//! which only other certificates send (see [`GossipConfig`] for further limits).
 //!
-//! Nothing that arrives can end more than one start of chitchat: its task may panic on remote data, and is then
-//! started again under a newer generation while the last view stands.
+//! Remote data can make chitchat's task panic. It is then restarted with a newer generation, and the
+//! last view remains available.
 //!
-//! In production bytes cross the carrier ([`LoopbackCodec`]). In a simulation bytes still cross it, so that gossip
-//! rides the simulated network with its delays, losses and sizes, but each message is only a ticket: the envelope
-//! itself is handed over inside the process ([`Handover`]).
+//! In production, [`LoopbackCodec`] encodes messages. In simulations, messages have the same size, and
+//! are subject to the delays and losses of the simulated network, but contain only a ticket:
+//! [`EnvelopeStore`] passes the envelopes in memory.
 
 mod carrier;
 mod codec;
 mod config;
-mod contain;
+mod detection_pause;
 mod driver;
 mod gossip;
+mod gossip_interval;
 mod handover_codec;
-mod harvest;
-mod heard;
-mod lane;
+mod heartbeats;
 mod loopback_codec;
-mod pace;
-mod patience;
+mod message_counters;
+mod panics;
 mod pump;
+mod senders;
 mod session;
-mod speakers;
-mod tally;
+mod transport;
+mod view_builder;
 
 pub use carrier::{Carrier, Inbound, MESSAGE_BYTES_MAX, Outbound};
 pub use codec::{Codec, CodecError};
 pub use config::{GossipConfig, Timing};
 pub use gossip::{Gossip, GossipError};
-pub use handover_codec::{Carried, Handover, HandoverCodec};
+pub use handover_codec::{EnvelopeStore, EnvelopeStoreCodec, MessageTotals};
 pub use loopback_codec::LoopbackCodec;
-pub use tally::Counters;
+pub use message_counters::Counters;

@@ -1,14 +1,15 @@
-//! How gossip crosses a real network: the workaround for chitchat's private codec, all of it.
+//! The codec for real networks, which works around chitchat's private codec.
 //!
-//! Chitchat can write an envelope as bytes and read it back, but only inside its own UDP socket. So that socket is kept
-//! here, on loopback, next to one of ours: what it sends to ours is the encoding, what we send to it comes out of it
-//! decoded. Ours takes datagrams of that one sender only, and of what comes out of it only what ours has sent counts.
+//! Chitchat only encodes and decodes envelopes inside its own UDP socket. So this codec binds such a
+//! socket and a plain one on loopback. The datagrams that chitchat's socket sends to the plain one are
+//! the encoding, and datagrams in the other direction are decoded. Both sockets ignore other senders.
 //!
-//! Its `recv` swallows what it cannot read and waits on. A fence therefore follows every message: a valid message of a
-//! length that no other can have. When the fence comes out first, there was no message before it.
+//! `recv` of chitchat's socket silently skips malformed datagrams. So every message is followed by a
+//! fence, which is a valid message of a length that no other can have. If the fence is received first,
+//! the message was malformed.
 //!
-//! Chitchat's decoder also unpacks without a limit: 64 KiB of bytes could become 200 MiB. [`is_well_framed`] looks
-//! at the frame first.
+//! Chitchat's decoder also decompresses without a limit: 64 KiB could become 200 MiB. [`is_well_framed`]
+//! checks the frame first.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -24,10 +25,11 @@ use tokio::time::timeout;
 use crate::carrier::MESSAGE_BYTES_MAX;
 use crate::codec::{Codec, CodecError};
 
-/// Two UDP sockets on loopback that make bytes of envelopes and envelopes of bytes. Needs real time.
+/// Encodes and decodes envelopes with two UDP sockets on loopback. Does not work with paused time.
 pub struct LoopbackCodec {
     pair: Pair,
-    /// False while a call is under way, and after one that was given up: datagrams may then lie in the sockets.
+    /// False during a call, and after a cancelled one, because the sockets may then contain old
+    /// datagrams.
     in_step: bool,
 }
 
@@ -80,7 +82,7 @@ impl Pair {
         let theirs = ChitchatSocket::open(any).await.map_err(io::Error::other)?;
         let their_address = theirs.local_addr().map_err(io::Error::other)?;
         let ours = UdpSocket::bind(any).await?;
-        // From here on the kernel drops what anybody else sends to ours.
+        // From here on, the kernel drops datagrams from other senders.
         ours.connect(their_address).await?;
         let our_address = ours.local_addr()?;
         Ok(Self { ours, our_address, theirs, their_address, buffer: vec![0; MESSAGE_BYTES_MAX].into() })
@@ -89,7 +91,7 @@ impl Pair {
     async fn encode(&mut self, envelope: ChitchatEnvelope) -> io::Result<Bytes> {
         self.theirs.send(self.our_address, envelope).await.map_err(io::Error::other)?;
         loop {
-            // Whatever came between binding and connecting is still there, from whomever.
+            // Datagrams that arrived between `bind` and `connect` may be from other senders.
             let (length, from) = self.ours.recv_from(&mut self.buffer).await?;
             if from == self.their_address {
                 return Ok(Bytes::copy_from_slice(&self.buffer[..length]));
@@ -116,8 +118,9 @@ impl Pair {
     }
 }
 
-/// Whether `message` has the frame of a message of chitchat's protocol V1, whole and without a byte too many, in no more
-/// blocks than an honest one has. Chitchat unpacks a block to at most 64 KiB.
+/// Returns whether `message` is a complete frame of chitchat's protocol V1, without trailing bytes and
+/// with at most [`BLOCKS_MAX`] blocks for each digest or delta. Chitchat decompresses a block to at most
+/// 64 KiB.
 fn is_well_framed(message: &[u8]) -> bool {
     let Some((header, body)) = message.split_first_chunk::<4>() else { return false };
     let rest = match *header {
@@ -130,7 +133,8 @@ fn is_well_framed(message: &[u8]) -> bool {
     rest.is_some_and(<[u8]>::is_empty)
 }
 
-/// What follows the blocks of a digest or delta: each a type, a length of two bytes, and as many bytes.
+/// Returns the bytes after the blocks of a digest or delta. Each block has a type, a length of two
+/// bytes, and contents.
 fn after_blocks(mut bytes: &[u8]) -> Option<&[u8]> {
     for _ in 0..=BLOCKS_MAX {
         let (kind, rest) = bytes.split_first()?;
@@ -153,15 +157,18 @@ const SYN: [u8; 4] = [0x53, 0xB0, 1, 0];
 const SYN_ACK: [u8; 4] = [0x53, 0xB0, 1, 1];
 const ACK: [u8; 4] = [0x53, 0xB0, 1, 2];
 const BAD_CLUSTER: [u8; 4] = [0x53, 0xB0, 1, 3];
-/// Chitchat reads the first four bytes and ignores the fifth; a message with one too many is refused before.
+/// Chitchat ignores the fifth byte. A message with a trailing byte is rejected before it could be
+/// mistaken for the fence.
 const FENCE: [u8; 5] = [0x53, 0xB0, 1, 3, 0];
 
 const NO_MORE_BLOCKS: u8 = 0;
 const COMPRESSED_BLOCK: u8 = 1;
 const PLAIN_BLOCK: u8 = 2;
-/// Of each digest or delta. Chitchat fills blocks with 16 KiB, so that this is 1 MiB of what 1,024 nodes say in 400 KiB.
+/// The maximum number of blocks in a digest or delta. Chitchat fills blocks with 16 KiB, so this allows
+/// 1 MiB; 1,024 nodes need 400 KiB.
 const BLOCKS_MAX: usize = 64;
-/// For one call. Loopback takes microseconds; a datagram that the kernel dropped never comes.
+/// The timeout of one call. Loopback takes microseconds, but a datagram that the kernel has dropped
+/// never arrives.
 const STEP_MAX: Duration = Duration::from_millis(200);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Moves messages between chitchat's lane and the carrier, as bytes on one side and envelopes on the other.
+//! Transfers messages between chitchat and the carrier, and encodes and decodes them.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,19 +12,19 @@ use tokio::time::Instant;
 
 use crate::carrier::{Carrier, Inbound, MESSAGE_BYTES_MAX, Outbound};
 use crate::codec::{Codec, CodecError};
-use crate::contain::contain_future;
-use crate::lane::LaneEnd;
-use crate::speakers::Speakers;
-use crate::tally::Tally;
+use crate::message_counters::GossipCounters;
+use crate::panics::catch_panic_in_future;
+use crate::senders::VerifiedSenders;
+use crate::transport::TransportQueues;
 
-/// The pump, which lives as long as gossip does, whatever becomes of chitchat.
+/// The task that transfers messages. It outlives restarts of chitchat.
 pub(crate) struct Pump {
     pub(crate) mesh: MeshName,
     pub(crate) codec: Box<dyn Codec>,
     pub(crate) carrier: Carrier,
-    pub(crate) lane: LaneEnd,
-    pub(crate) speakers: Rc<RefCell<Speakers>>,
-    pub(crate) tally: Arc<Tally>,
+    pub(crate) transport: TransportQueues,
+    pub(crate) speakers: Rc<RefCell<VerifiedSenders>>,
+    pub(crate) counters: Arc<GossipCounters>,
 }
 
 impl Pump {
@@ -33,7 +33,7 @@ impl Pump {
         loop {
             tokio::select! {
                 biased;
-                Some((to, envelope)) = self.lane.outbound.recv() => {
+                Some((to, envelope)) = self.transport.outbound.recv() => {
                     if let Some(message) = self.encode(envelope).await {
                         self.post(Outbound { to, message });
                     }
@@ -51,39 +51,39 @@ impl Pump {
     fn post(&self, outbound: Outbound) {
         let bytes = outbound.message.len();
         if self.carrier.outbound.try_send(outbound).is_ok() {
-            self.tally.sent.one();
-            self.tally.sent_bytes.add(bytes);
+            self.counters.sent.one();
+            self.counters.sent_bytes.add(bytes);
         } else {
-            self.tally.dropped.one();
+            self.counters.dropped.one();
         }
     }
 
     fn is_welcome(&self, inbound: &Inbound) -> bool {
-        self.tally.received.one();
-        self.tally.received_bytes.add(inbound.message.len());
+        self.counters.received.one();
+        self.counters.received_bytes.add(inbound.message.len());
         let welcome = self.speakers.borrow_mut().hear(inbound.from, &inbound.node, Instant::now());
         if !welcome {
-            self.tally.refused.one();
+            self.counters.refused.one();
         }
         welcome
     }
 
     fn deliver(&self, inbound: &Inbound, envelope: ChitchatEnvelope) {
         if !is_of_mesh(&envelope.message, &self.mesh) {
-            tracing::debug!(node = %inbound.node, "refused gossip of another mesh");
-            return self.tally.refused.one();
+            tracing::debug!(node = %inbound.node, "rejected a gossip message of another mesh");
+            return self.counters.refused.one();
         }
         let num_bytes_received = inbound.message.len();
         let outcome = RecvOutcome { from_addr: inbound.from, envelope, num_bytes_received };
-        if self.lane.inbound.try_send(outcome).is_err() {
-            self.tally.dropped.one();
+        if self.transport.inbound.try_send(outcome).is_err() {
+            self.counters.dropped.one();
         }
     }
 
     async fn encode(&mut self, envelope: ChitchatEnvelope) -> Option<Bytes> {
-        let encoded = contain_future(self.codec.encode(envelope)).await;
+        let encoded = catch_panic_in_future(self.codec.encode(envelope)).await;
         let encoded = encoded.unwrap_or(Err(CodecError::Malformed));
-        let encoded = encoded.inspect_err(|error| tracing::warn!(%error, "could not write gossip")).ok();
+        let encoded = encoded.inspect_err(|error| tracing::warn!(%error, "cannot encode gossip")).ok();
         self.counted(encoded.filter(|message| message.len() <= MESSAGE_BYTES_MAX))
     }
 
@@ -91,23 +91,23 @@ impl Pump {
         if inbound.message.len() > MESSAGE_BYTES_MAX {
             return self.counted(None);
         }
-        let decoded = contain_future(self.codec.decode(inbound.message.clone())).await;
+        let decoded = catch_panic_in_future(self.codec.decode(inbound.message.clone())).await;
         let decoded = decoded.unwrap_or(Err(CodecError::Malformed));
         let node = &inbound.node;
         let decoded =
-            decoded.inspect_err(|error| tracing::debug!(%error, %node, "could not read gossip")).ok();
+            decoded.inspect_err(|error| tracing::debug!(%error, %node, "cannot decode gossip")).ok();
         self.counted(decoded)
     }
 
     fn counted<T>(&self, converted: Option<T>) -> Option<T> {
         if converted.is_none() {
-            self.tally.malformed.one();
+            self.counters.malformed.one();
         }
         converted
     }
 }
 
-/// The first message of an exchange names the mesh. Of a digest or delta nothing can be seen from outside chitchat.
+/// Returns whether a message may belong to `mesh`. Only the first message of an exchange names the mesh.
 fn is_of_mesh(message: &ChitchatMessage, mesh: &MeshName) -> bool {
     match message {
         ChitchatMessage::Syn { cluster_id, .. } => cluster_id == mesh.as_str(),

@@ -1,4 +1,4 @@
-//! One start of chitchat, from its first message to its end, whether asked for or not.
+//! One running instance of chitchat, from its start until it is stopped or fails.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -10,32 +10,32 @@ use graticule_gossip_core::{Announcement, NODES_MAX};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::contain::{Panicked, contain};
-use crate::lane::Lane;
+use crate::panics::{Panicked, catch_panic};
+use crate::transport::GossipTransport;
 
-/// A running chitchat. It ends when this is dropped.
+/// A running instance of chitchat, which is aborted on drop.
 pub(crate) struct Session {
     handle: ChitchatHandle,
     changes: watch::Receiver<BTreeMap<ChitchatId, NodeState>>,
     ended: Pin<Box<dyn Future<Output = anyhow::Result<()>>>>,
 }
 
-/// What happened to a session.
+/// An event of a session.
 pub(crate) enum SessionEvent {
-    /// What it holds has changed.
+    /// The live nodes or their values have changed.
     Changed,
-    /// It is over.
+    /// The session has ended.
     Ended(Failure),
 }
 
-/// Why a session is over, or has to be.
+/// The reason why a session has ended or must be ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// Its task has ended: it met remote data that it asserts against.
+    /// Its task has ended, because remote data violated an assertion of chitchat.
     Died,
-    /// A call into it panicked: its own state was tampered with.
+    /// A call panicked, because another member has manipulated its state.
     Panicked,
-    /// It holds more than any fleet says: somebody floods it.
+    /// Its state is larger than that of any valid fleet, because another member floods it.
     Flooded,
 }
 
@@ -46,20 +46,20 @@ impl From<Panicked> for Failure {
 }
 
 impl Session {
-    /// Starts chitchat on `lane`, saying `own`.
+    /// Starts chitchat on `transport` with the announcement `own`.
     pub(crate) async fn start(
         config: ChitchatConfig,
         own: &Announcement,
-        lane: &Lane,
+        transport: &GossipTransport,
     ) -> anyhow::Result<Self> {
         let values = own.to_values().into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-        let handle = spawn_chitchat(config, values, lane).await?;
+        let handle = spawn_chitchat(config, values, transport).await?;
         let changes = handle.chitchat().lock().await.live_nodes_watcher();
         let ended = Box::pin(handle.termination_watcher());
         Ok(Self { handle, changes, ended })
     }
 
-    /// Waits until there is something to see. Not to be called again after it has ended.
+    /// Waits for the next event. Must not be called again after [`SessionEvent::Ended`].
     pub(crate) async fn event(&mut self) -> SessionEvent {
         tokio::select! {
             biased;
@@ -71,26 +71,26 @@ impl Session {
         }
     }
 
-    /// Says `own` from now on, and nothing else: what others have smuggled into this node's values is mended too.
+    /// Sets this node's values to those of `own`, which also reverts manipulations by other members.
     pub(crate) async fn say(&self, own: &Announcement) -> Result<(), Failure> {
         self.with(|chitchat| say(chitchat, own)).await
     }
 
-    /// Looks at what chitchat holds.
+    /// Reads chitchat's state.
     pub(crate) async fn look<T>(&self, look: impl FnOnce(&Chitchat) -> T) -> Result<T, Failure> {
         self.with(|chitchat| look(chitchat)).await
     }
 
-    /// Refuses to hold more than any fleet says.
+    /// Returns an error if chitchat's state exceeds its limits.
     pub(crate) async fn check(&self) -> Result<(), Failure> {
         let within_limits = self.look(is_within_limits).await?;
         if within_limits { Ok(()) } else { Err(Failure::Flooded) }
     }
 
-    /// Ends it in order, or not, within [`STOP_MAX`].
+    /// Shuts chitchat down gracefully, or aborts it after [`STOP_MAX`].
     pub(crate) async fn stop(mut self) {
         if self.handle.initiate_shutdown().is_ok() {
-            // Dropping aborts what has not ended by then.
+            // If the task is still running then, dropping `self` aborts it.
             let _ = timeout(STOP_MAX, &mut self.ended).await;
         }
     }
@@ -98,7 +98,7 @@ impl Session {
     async fn with<T>(&self, call: impl FnOnce(&mut Chitchat) -> T) -> Result<T, Failure> {
         let chitchat = self.handle.chitchat();
         let mut chitchat = chitchat.lock().await;
-        Ok(contain(|| call(&mut chitchat))?)
+        Ok(catch_panic(|| call(&mut chitchat))?)
     }
 }
 
@@ -135,11 +135,11 @@ fn is_within_limits(chitchat: &Chitchat) -> bool {
         })
 }
 
-/// A node that restarts leaves its earlier starts behind for the dead grace.
+/// Several for each node, because earlier generations of a restarted node are kept like dead nodes.
 const STARTS_HELD_MAX: usize = 4 * NODES_MAX;
-/// Keys and values of everybody. An honest fleet of the largest size stays below a quarter.
+/// The maximum size of all keys and values. The largest valid fleet needs less than a quarter.
 const HELD_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// For chitchat to end by itself.
+/// The timeout of a graceful shutdown.
 const STOP_MAX: Duration = Duration::from_millis(500);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The admin server: what the node knows, as JSON, for operators and other nodes.
+//! The admin server: serves the node's state as JSON to operators and other nodes.
 
 use std::error::Error;
 use std::future::poll_fn;
@@ -13,137 +13,186 @@ use axum::routing::{MethodRouter, get, post};
 use graticule_gossip_core::{NodeName, RegionName, View};
 use graticule_node_api::{Problem, Route};
 use graticule_node_core::framing::{AdminAnswer, AdminCall};
+use graticule_node_core::mesh::TunnelStatus;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::sync::{mpsc, oneshot, watch};
+use rustls::ServerConfig;
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 
-use crate::shared::{Departure, Shared, TunnelStatus};
+use crate::history::HistoryHandle;
+use crate::node_state::{DrainControl, NodeState};
 use crate::task::{self, Background};
-use crate::world::{Clock, Listener, Stream, Taking};
+use crate::world::{Clock, Listener, Stream, WriteTimeoutStream};
 
 mod access;
-mod answers;
+mod connection_slots;
 mod drain;
+mod event_stream;
 mod events;
+mod forecast;
 mod handlers;
+mod history;
 mod host;
+mod lists;
 mod metrics_page;
 mod paced;
-mod places;
+mod peer_calls;
+mod problems;
 mod remote;
+mod responses;
+mod tls;
 mod why;
 
 pub use access::Access;
+use connection_slots::{ConnectionSlot, ConnectionSlots, GuardedBody, SlotOutcome};
 pub use events::Subscribers;
+pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
 use paced::Paced;
-use places::{Answer, Place, Places, Taken};
 
-/// What the admin server shows; cheap to clone.
-#[derive(Debug, Clone)]
+/// The state that the admin server serves.
+#[derive(Debug)]
 pub struct AdminState {
-    /// Snapshot, load and drain.
-    pub shared: Arc<Shared>,
-    /// Where the node is told to leave.
-    pub departure: Arc<Departure>,
-    /// What gossip says.
+    /// Snapshot, load and drain state.
+    pub shared: Arc<NodeState>,
+    /// Receives drain and undrain commands.
+    pub departure: Arc<DrainControl>,
+    /// The members of the mesh that gossip knows.
     pub view: watch::Receiver<Arc<View>>,
     /// The peers that control tunnels are kept to.
     pub tunnels: watch::Receiver<Arc<Vec<TunnelStatus>>>,
     /// Carries calls to other nodes.
     pub remote: mpsc::Sender<RemoteCall>,
-    /// Who this is.
+    /// The name of this node.
     pub node: NodeName,
     /// The region in this node's certificate.
     pub region: RegionName,
-    /// What time it is.
+    /// The node's clock.
     pub clock: Arc<dyn Clock>,
-    /// Where clients come in.
+    /// The address of the HTTP listener.
     pub http: SocketAddr,
-    /// Where those come in that want TLS.
+    /// The address of the HTTPS listener, if there is one.
     pub https: Option<SocketAddr>,
-    /// Writes the page for Prometheus.
+    /// Renders the metrics for Prometheus.
     pub metrics: MetricsPage,
-    /// Whom it answers.
+    /// Authorizes callers and limits their rate.
     pub access: Arc<Access>,
-    /// Those who listen to events.
+    /// The subscribers to events.
     pub subscribers: Arc<Subscribers>,
+    /// Lists of this node's own state.
+    pub own_lists: Arc<OwnLists>,
+    /// Lists that are collected from the whole fleet.
+    pub fleet_lists: Arc<FleetLists>,
+    /// Limits the number of clients that watch lists.
+    pub watchers: Arc<Semaphore>,
     /// The background thread that computes large responses.
     pub background: Arc<Background>,
+    /// The history of the fleet's documents, if this node takes part in it.
+    pub history: Option<HistoryHandle>,
 }
 
-/// An admin call on its way to another node.
+/// An admin call that is sent to another node.
 #[derive(Debug)]
 pub struct RemoteCall {
-    /// Which node is asked.
+    /// The node that the call is for.
     pub node: NodeName,
-    /// What it is asked.
+    /// The call.
     pub call: AdminCall,
-    /// Where its answer goes.
+    /// Whether another node of its region may forward the call, if there is no tunnel to it.
+    pub may_pass_on: bool,
+    /// Receives the response, or the reason why there is none.
     pub answer: oneshot::Sender<Result<AdminAnswer, String>>,
 }
 
-/// Serves the admin API until the future is dropped.
-pub async fn run(listener: Box<dyn Listener>, state: AdminState) {
-    serve(listener, state, LIMITS).await;
+/// Returns the semaphore that limits the number of clients that watch lists.
+pub fn watchers() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(lists::WATCHERS_MAX))
 }
 
-/// What those who ask may take of the node.
+/// Serves the admin API until the future is dropped, with TLS if `tls` is set.
+pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, state: Arc<AdminState>) {
+    serve(listener, tls, state, LIMITS).await;
+}
+
+/// Limits on the connections of clients.
 #[derive(Debug, Clone, Copy)]
 struct Limits {
-    /// Connections open at once. For a further one, the one goes that has waited longest without asking anything; if all
-    /// are answered, it waits.
+    /// The maximum number of open connections. Another one replaces the connection that has been idle
+    /// longest. If all are processing requests, it waits.
     connections_max: usize,
-    /// Of them from one address. For a further one, one of its own goes; if all are answered, it is closed.
+    /// The maximum number of open connections from one address. Another one replaces the address's
+    /// longest idle connection. If all are processing requests, it is closed.
     per_address_max: usize,
-    /// From the beginning of a connection, or its last answer, to the end of the next request's head.
+    /// The time from the start of a connection, or its last response, to the end of the next request
+    /// head.
     head_timeout: Duration,
-    /// How long somebody may take nothing of an answer.
+    /// How long a client may read nothing of a response.
     take_timeout: Duration,
 }
 
-async fn serve(listener: Box<dyn Listener>, state: AdminState, limits: Limits) {
-    let places = Places::new(limits.connections_max, limits.per_address_max);
+async fn serve(
+    listener: Box<dyn Listener>,
+    tls: Option<Arc<ServerConfig>>,
+    state: Arc<AdminState>,
+    limits: Limits,
+) {
+    let places = ConnectionSlots::new(limits.connections_max, limits.per_address_max);
     let service = TowerToHyperService::new(router(state));
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(limits.head_timeout);
     loop {
         let (stream, peer) = accept(&*listener).await;
         let place = match places.take(peer.ip().to_canonical()).await {
-            Taken::Free(place) => place,
-            Taken::Instead(place) => {
-                // Whoever asks at once is heard before others have taken every place after this one.
+            SlotOutcome::Free(place) => place,
+            SlotOutcome::Instead(place) => {
+                // Gives the client time to send its request before later connections can replace its
+                // own.
                 tokio::time::sleep(DISMISSAL_PAUSE).await;
                 place
             }
-            Taken::Refused => continue,
+            SlotOutcome::Refused => continue,
         };
-        let stream = TokioIo::new(Paced::new(Taking::new(stream, limits.take_timeout)));
-        task::spawn_detached("admin connection", converse(server.clone(), stream, service.clone(), place));
+        let stream: Stream = Box::new(WriteTimeoutStream::new(stream, limits.take_timeout));
+        let secured = timeout(limits.head_timeout, tls::secure(stream, tls.clone()));
+        task::spawn_detached(
+            "admin connection",
+            serve_client(server.clone(), secured, service.clone(), place),
+        );
     }
 }
 
-/// Answers on one connection until it ends, or has to make room for another one.
-async fn converse(
+/// Serves one connection until it ends or is closed to make room for another one.
+async fn serve_client(
     server: http1::Builder,
-    stream: TokioIo<Paced<Taking>>,
+    secured: impl Future<Output = Result<std::io::Result<Stream>, Elapsed>>,
     service: TowerToHyperService<Router>,
-    place: Place,
+    place: ConnectionSlot,
 ) {
     let place = Rc::new(place);
     let answering = Rc::clone(&place);
     let counted = service_fn(move |request| {
-        let (answering, answer) = (answering.answering(), service.call(request));
-        async move { answer.await.map(|answer| answer.map(|body| Answer::new(body, answering))) }
+        let (answering, answer) = (answering.begin_request(), service.call(request));
+        async move { answer.await.map(|answer| answer.map(|body| GuardedBody::new(body, answering))) }
     });
-    let connection = server.serve_connection(stream, counted);
+    let connection = async {
+        match secured.await {
+            Ok(Ok(stream)) => {
+                let ended = server.serve_connection(TokioIo::new(Paced::new(stream)), counted).await;
+                ended.map_err(|error| error.to_string())
+            }
+            Ok(Err(error)) => Err(format!("the TLS handshake failed: {error}")),
+            Err(_) => Err("the TLS handshake timed out".to_owned()),
+        }
+    };
     tokio::select! {
         ended = connection => if let Err(error) = ended {
-            tracing::debug!(%error, "an admin connection ended");
+            tracing::debug!(%error, "admin connection ended");
         },
-        () = place.gone() => tracing::debug!("an admin connection that asked nothing made room for another one"),
+        () = place.evicted() => tracing::debug!("closed an idle admin connection to make room for a new one"),
     }
 }
 
@@ -152,27 +201,27 @@ async fn accept(listener: &dyn Listener) -> (Stream, SocketAddr) {
         match poll_fn(|cx| listener.poll_accept(cx)).await {
             Ok(arrival) => return (arrival.stream, arrival.peer),
             Err(error) => {
-                tracing::warn!(%error, "the admin server cannot accept a connection; trying again");
+                tracing::warn!(%error, "admin server cannot accept a connection; retrying");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
 }
 
-/// Answers a call that another node has passed on: about this node only.
-pub fn answer_remote(state: &AdminState, call: &AdminCall) -> AdminAnswer {
-    remote::answer(state, call)
+/// Responds to a call from another node. A call for a third node is forwarded to it once.
+pub(crate) async fn answer_remote(state: Arc<AdminState>, call: AdminCall) -> AdminAnswer {
+    peer_calls::answer(&state, call).await
 }
 
-fn router(state: AdminState) -> Router {
-    let add = |router: Router<AdminState>, route: Route| router.route(route.path(), handler(route));
+fn router(state: Arc<AdminState>) -> Router {
+    let add = |router: Router<Arc<AdminState>>, route: Route| router.route(route.path(), handler(route));
     let router = Route::ALL.into_iter().fold(Router::new(), add);
-    let guard = axum::middleware::from_fn_with_state(state.clone(), access::guard);
+    let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard);
     router.fallback(handlers::unknown).layer(guard).with_state(state)
 }
 
-/// Who answers.
-fn handler(route: Route) -> MethodRouter<AdminState> {
+/// Returns the handler of a route.
+fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
     match route {
         Route::Health => get(handlers::health),
         Route::Ready => get(handlers::ready),
@@ -184,14 +233,24 @@ fn handler(route: Route) -> MethodRouter<AdminState> {
         Route::Reloads => get(handlers::reloads),
         Route::Why => get(handlers::why),
         Route::Events => get(handlers::events),
+        Route::Watch => get(handlers::watch),
+        Route::Forecast => get(handlers::forecast),
+        Route::Session => get(handlers::session),
         Route::Drain | Route::Undrain => post(handlers::drain),
+        Route::History => get(history::overview),
+        Route::HistoryDocuments => get(history::documents),
+        Route::HistoryFound => post(history::found).layer(history::body_limit()),
+        Route::HistoryRecover => post(history::recover),
+        Route::HistoryChanges => post(history::change).layer(history::body_limit()),
+        Route::HistoryVoters => post(history::voters),
+        Route::HistoryHalt => post(history::halt),
         Route::Metrics => get(handlers::metrics),
         Route::OpenApi => get(handlers::openapi),
     }
 }
 
-/// What is wrong with a query, in words about the query.
-fn unreadable(query: &QueryRejection) -> String {
+/// Returns why a query was rejected, without the prefix of axum's own message.
+fn rejection_reason(query: &QueryRejection) -> String {
     query.source().map_or_else(|| "the query cannot be read".to_owned(), ToString::to_string)
 }
 
@@ -200,12 +259,13 @@ fn problem(status: u16, kind: &str, title: &str, detail: String) -> Problem {
 }
 
 const LIMITS: Limits = Limits {
-    connections_max: 64,
-    per_address_max: 32,
+    connections_max: 128,
+    per_address_max: 64,
     head_timeout: Duration::from_secs(10),
     take_timeout: Duration::from_secs(10),
 };
-/// After a connection had to go: so long times the places of an address is what each has to ask something.
+/// The pause after a connection was closed to make room. Multiplied by the connections per address, it
+/// is the time that each new connection has to send a request.
 const DISMISSAL_PAUSE: Duration = Duration::from_millis(1);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 

@@ -1,6 +1,7 @@
-//! Which certificate does a client see? A directory of certificates and keys, chosen by the names in them.
+//! The certificates that clients are served: a directory of certificates and keys, selected by server
+//! name.
 //!
-//! `NAME.pem` and `NAME.key` are a pair. A pair that is broken, or becomes so, touches its own names only.
+//! `NAME.pem` and `NAME.key` are a pair. An invalid pair affects only its own names.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
-use graticule_node_core::policy::ShownCertificate;
+use graticule_node_core::policy::PresentedCertificate;
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
@@ -32,18 +33,18 @@ struct Inner {
     directory: PathBuf,
     world: World,
     provider: Arc<CryptoProvider>,
-    current: ArcSwap<Shelf>,
+    current: ArcSwap<CertificateTable>,
 }
 
-/// What handshakes use: replaced whole.
+/// The certificates that handshakes use. A reload replaces them as a whole.
 #[derive(Default)]
-struct Shelf {
-    pairs: BTreeMap<String, Held>,
+struct CertificateTable {
+    pairs: BTreeMap<String, PairState>,
     by_name: HashMap<Box<str>, Arc<CertifiedKey>>,
 }
 
-/// One pair of files as they were last.
-struct Held {
+/// One pair of files at the last reload.
+struct PairState {
     contents: Contents,
     pair: Option<Arc<Pair>>,
     /// Why the files in their current state cannot be used.
@@ -55,7 +56,7 @@ struct Held {
 /// Digests of the certificate file and the key file, or why they cannot be read.
 type Contents = [Result<[u8; 32], io::ErrorKind>; 2];
 
-impl Held {
+impl PairState {
     fn problem(&self) -> Option<&String> {
         self.fault.as_ref().or(self.conflict.as_ref())
     }
@@ -63,7 +64,7 @@ impl Held {
 
 impl Certificates {
     /// The file extensions of certificates and keys.
-    pub const EXTENSIONS: &[&str] = &[CERTIFICATE, KEY];
+    pub(crate) const EXTENSIONS: &[&str] = &[CERTIFICATE, KEY];
 
     /// Reads the directory. Pairs that cannot be used are left out and reported in the returned list.
     pub fn load(directory: PathBuf, world: &World) -> io::Result<(Self, Vec<String>)> {
@@ -75,13 +76,13 @@ impl Certificates {
         Ok((certificates, problems.unwrap_or_default()))
     }
 
-    /// Compares `files`, which must be all files of the directory, with the pairs in use by their contents, and loads
-    /// the pairs that have changed. Later handshakes use the new certificates. Returns `None` if nothing has changed,
-    /// and otherwise the problems that are new since the last call. A pair stays in use until both of its files are
-    /// removed.
+    /// Compares `files`, which must be all files of the directory, with the pairs in use by their
+    /// contents, and loads the pairs that have changed. Later handshakes use the new certificates.
+    /// Returns `None` if nothing has changed, and otherwise the problems that are new since the last
+    /// call. A pair stays in use until both of its files are removed.
     pub fn reload(&self, files: &[PathBuf]) -> Option<Vec<String>> {
         let old = self.0.current.load();
-        let mut next = Shelf::default();
+        let mut next = CertificateTable::default();
         let mut has_changed = false;
         for name in names(files) {
             let before = old.pairs.get(&name);
@@ -89,8 +90,8 @@ impl Certificates {
             let unchanged = before.filter(|before| before.contents == contents);
             has_changed |= unchanged.is_none();
             let held = match unchanged {
-                Some(Held { pair, fault, .. }) => {
-                    Held { contents, pair: pair.clone(), fault: fault.clone(), conflict: None }
+                Some(PairState { pair, fault, .. }) => {
+                    PairState { contents, pair: pair.clone(), fault: fault.clone(), conflict: None }
                 }
                 None => self.read(&name, contents, before),
             };
@@ -99,8 +100,8 @@ impl Certificates {
         if !has_changed && next.pairs.len() == old.pairs.len() {
             return None;
         }
-        let is_new = |(name, held): (&String, &Held)| {
-            let before = old.pairs.get(name).and_then(Held::problem);
+        let is_new = |(name, held): (&String, &PairState)| {
+            let before = old.pairs.get(name).and_then(PairState::problem);
             held.problem().filter(|problem| Some(*problem) != before).cloned()
         };
         let problems = next.pairs.iter().filter_map(is_new).collect();
@@ -113,41 +114,47 @@ impl Certificates {
         &self.0.directory
     }
 
-    /// What clients are shown.
-    pub fn shown(&self) -> Vec<ShownCertificate> {
+    /// Returns the names of each certificate that clients are served.
+    pub fn shown(&self) -> Vec<PresentedCertificate> {
         let current = self.0.current.load();
-        let shown = |(name, held): (&String, &Held)| {
+        let shown = |(name, held): (&String, &PairState)| {
             let names = held.pair.as_ref()?.names.clone();
-            Some(ShownCertificate { file: self.certificate(name).display().to_string(), names })
+            Some(PresentedCertificate { file: self.certificate(name).display().to_string(), names })
         };
         current.pairs.iter().filter_map(shown).collect()
     }
 
+    /// Returns whether there is a certificate for clients that send no server name.
+    pub(crate) fn has_default(&self) -> bool {
+        self.0.current.load().pairs.get(DEFAULT).is_some_and(|held| held.pair.is_some())
+    }
+
     /// Returns a warning for the operator if there is no certificate at all.
-    pub fn missing_certificate_warning(&self) -> Option<String> {
+    pub(crate) fn missing_certificate_warning(&self) -> Option<String> {
         let directory = self.0.directory.display();
         let is_empty = self.0.current.load().pairs.is_empty();
         is_empty.then(|| format!("{directory} holds no certificate, so every TLS handshake fails"))
     }
 
-    /// When the certificates in use end, by the names that their files begin with.
-    pub fn expiries(&self) -> Vec<(String, SystemTime)> {
+    /// Returns when each certificate in use expires, by the name of its pair.
+    pub(crate) fn expiries(&self) -> Vec<(String, SystemTime)> {
         let current = self.0.current.load();
-        let ends = |(name, held): (&String, &Held)| Some((name.clone(), held.pair.as_ref()?.not_after));
+        let ends = |(name, held): (&String, &PairState)| Some((name.clone(), held.pair.as_ref()?.not_after));
         current.pairs.iter().filter_map(ends).collect()
     }
 
-    /// What is wrong with pairs, one text for each.
+    /// Returns the problems of the pairs, at most one for each.
     pub fn problems(&self) -> Vec<String> {
         self.0.current.load().pairs.values().filter_map(|held| held.problem().cloned()).collect()
     }
 
-    /// Pairs with which something is wrong; an older form of one may be in use.
+    /// Returns the number of pairs with a problem. The previous version of such a pair may still be in
+    /// use.
     pub fn faulty(&self) -> usize {
         self.0.current.load().pairs.values().filter(|held| held.problem().is_some()).count()
     }
 
-    /// What TLS needs to serve clients with them.
+    /// Returns the TLS configuration for serving HTTP/2 and HTTP/1.1 with these certificates.
     pub fn server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
         let clock = Arc::new(WallClock(Arc::clone(&self.0.world.clock)));
         let mut tls = ServerConfig::builder_with_details(Arc::clone(&self.0.provider), clock)
@@ -155,7 +162,8 @@ impl Certificates {
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(self.clone()));
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        // Clients keep their sessions themselves; the library resumes one only for the name it was made for.
+        // Sessions are resumed by tickets. The library accepts one only for the server name that it was
+        // issued for.
         tls.session_storage = Arc::new(NoServerSessionStorage {});
         tls.ticketer = aws_lc_rs::Ticketer::new()?;
         tls.send_tls13_tickets = 1;
@@ -163,8 +171,16 @@ impl Certificates {
         Ok(Arc::new(tls))
     }
 
-    /// Loads a pair that has changed since `before`. If that fails, the certificate of `before` stays in use.
-    fn read(&self, name: &str, contents: Contents, before: Option<&Held>) -> Held {
+    /// Returns the TLS configuration for serving only HTTP/1.1 with these certificates.
+    pub(crate) fn http1_server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let mut tls = ServerConfig::clone(&*self.server_config()?);
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Arc::new(tls))
+    }
+
+    /// Loads a pair that has changed since `before`. If that fails, the certificate of `before` stays in
+    /// use.
+    fn read(&self, name: &str, contents: Contents, before: Option<&PairState>) -> PairState {
         let Inner { world, provider, .. } = &*self.0;
         let files = (self.certificate(name), self.key(name));
         match Pair::load((&files.0, &files.1), name == DEFAULT, &*world.disk, provider) {
@@ -173,23 +189,22 @@ impl Certificates {
                     && let Some(valid) = self.valid(before) =>
             {
                 let file = files.0.display();
-                let fault =
-                    format!("{file}: has expired, so the certificate before it stays in use; renew it");
-                Held { contents, pair: Some(valid), fault: Some(fault), conflict: None }
+                let fault = format!("{file}: has expired; the previous certificate stays in use; renew it");
+                PairState { contents, pair: Some(valid), fault: Some(fault), conflict: None }
             }
             Ok(pair) => {
                 log_warnings(world, &files.0);
-                Held { contents, pair: Some(Arc::new(pair)), fault: None, conflict: None }
+                PairState { contents, pair: Some(Arc::new(pair)), fault: None, conflict: None }
             }
             Err(error) => {
                 let pair = before.and_then(|before| before.pair.clone());
-                Held { contents, pair, fault: Some(error.to_string()), conflict: None }
+                PairState { contents, pair, fault: Some(error.to_string()), conflict: None }
             }
         }
     }
 
     /// Returns the certificate of `held` if it has not expired.
-    fn valid(&self, held: Option<&Held>) -> Option<Arc<Pair>> {
+    fn valid(&self, held: Option<&PairState>) -> Option<Arc<Pair>> {
         held?.pair.clone().filter(|pair| pair.not_after >= self.0.world.clock.wall())
     }
 
@@ -209,12 +224,13 @@ impl Certificates {
     }
 }
 
-impl Shelf {
-    /// Adds a pair; a name that another pair has stays with that.
-    fn put(&mut self, name: String, mut held: Held) {
+impl CertificateTable {
+    /// Adds a pair. A name that another pair already serves stays with that pair and is reported as a
+    /// conflict.
+    fn put(&mut self, name: String, mut held: PairState) {
         let pair = held.pair.clone();
         let names = pair.iter().flat_map(|pair| &pair.names).map(String::as_str);
-        let unnamed = pair.iter().filter(|_| name == DEFAULT).map(|_| NOBODY);
+        let unnamed = pair.iter().filter(|_| name == DEFAULT).map(|_| NO_SERVER_NAME);
         for host in names.chain(unnamed) {
             if self.by_name.contains_key(host) {
                 let problem = format!(
@@ -229,7 +245,7 @@ impl Shelf {
     }
 
     fn find(&self, host: Option<&str>) -> Option<&Arc<CertifiedKey>> {
-        let Some(host) = host else { return self.by_name.get(NOBODY) };
+        let Some(host) = host else { return self.by_name.get(NO_SERVER_NAME) };
         let host = host.trim_end_matches('.');
         self.by_name.get(host).or_else(|| {
             let (_, parent) = host.split_once('.')?;
@@ -250,7 +266,7 @@ impl fmt::Debug for Certificates {
     }
 }
 
-/// What pairs there are, by the names that their files begin with.
+/// Returns the names of the pairs in `files`, sorted: the file names without their extensions.
 fn names(files: &[PathBuf]) -> Vec<String> {
     let name = |path: &Path| {
         let ending = path.extension()?.to_str()?;
@@ -266,13 +282,13 @@ fn names(files: &[PathBuf]) -> Vec<String> {
 
 const CERTIFICATE: &str = "pem";
 const KEY: &str = "key";
-/// The pair for clients that ask for no name.
+/// The pair for clients that send no server name.
 const DEFAULT: &str = "default";
-/// How such clients stand in the table: no host has this name.
-const NOBODY: &str = "";
+/// The key of that pair in the table of names. No host has this name.
+const NO_SERVER_NAME: &str = "";
 /// Size limit for the digest of a file. Larger files are rejected when they are loaded, too.
 const CONTENTS_BYTES_MAX: usize = 1 << 20;
-/// Pairs in one directory.
+/// Maximum number of pairs in one directory.
 const PAIRS_MAX: usize = 10_000;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! The command line: what an operator types, and where it goes.
+//! The command line interface.
 
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
@@ -11,20 +11,25 @@ use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 use graticule_node_core::document::Source;
 
-use crate::demo::{self, DemoOptions};
-
+mod apply;
 mod ca;
 mod check;
 pub(crate) mod client;
+mod demo;
 mod descriptors;
 mod drain;
+mod history;
 mod init;
 pub mod output;
+mod published;
 pub(crate) mod run;
+mod signer;
 mod status;
 mod token;
+mod voter;
 mod why;
 
+use client::Caller;
 pub use output::Failure;
 
 /// An edge-distributed, geo-aware gateway mesh.
@@ -38,14 +43,14 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a fleet of three regions on this machine, with backends and tenants, until Ctrl-C
-    Demo(DemoOptions),
+    Demo(demo::DemoOptions),
     /// Run one node
     Node(run::NodeOptions),
     /// Check documents or a node's configuration; exit 1 with every error's line and column
     Check(check::CheckOptions),
     /// Write starter documents and a node's configuration
     Init(init::InitOptions),
-    /// Make certificates for the mesh
+    /// Create certificates for the mesh
     Ca(ca::CaOptions),
     /// Show the fleet as one node sees it
     Status(status::StatusOptions),
@@ -54,8 +59,20 @@ enum Command {
     /// Shut down a node, or all nodes of a region, without losing a request
     Drain(drain::DrainOptions),
     /// Cancel a shutdown while the node is still running
-    Undrain(drain::DrainOptions),
-    /// Draw a token for the admin API
+    Undrain(drain::UndrainOptions),
+    /// Create keys for signing documents
+    Signer(signer::SignerOptions),
+    /// Begin, show and roll back the history of the fleet's documents
+    History(history::HistoryOptions),
+    /// Manage the nodes that decide about changes of documents
+    Voter(voter::VoterOptions),
+    /// Show what would change if the documents of a directory were published
+    Plan(apply::CompareOptions),
+    /// Publish the documents of a directory to the fleet, and follow the rollout
+    Apply(apply::ApplyOptions),
+    /// Check that the fleet uses the documents of a directory; exit 1 if not
+    Verify(apply::CompareOptions),
+    /// Generate a token for the admin API
     Token(token::TokenOptions),
     /// Write shell completions to standard output
     Completions {
@@ -67,28 +84,31 @@ enum Command {
     DemoBackend(demo::BackendOptions),
 }
 
-/// Where the admin API of a node is.
+/// The address of a node's admin API, and how to use it.
 #[derive(Debug, clap::Args)]
 struct AdminOptions {
-    /// Address of a node's admin API
+    /// Address of a node's admin API; `https://HOST:PORT` if it has TLS
     #[arg(long, env = "GRATICULE_ADMIN", default_value = "127.0.0.1:9901", value_name = "HOST:PORT")]
     admin: String,
-    /// A token that the admin API knows
+    /// Token for the admin API
     #[arg(long, env = "GRATICULE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     token: Option<String>,
+    /// CA certificates to trust for an `https://` address, instead of those that browsers trust
+    #[arg(long, env = "GRATICULE_ADMIN_CA", value_name = "FILE")]
+    admin_ca: Option<PathBuf>,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
 impl AdminOptions {
-    /// Where to ask, and as whom.
-    fn at(&self) -> (&str, Option<&str>) {
-        (&self.admin, self.token.as_deref())
+    /// Returns the address and credentials for calls.
+    fn at(&self) -> Caller<'_> {
+        Caller { admin: &self.admin, token: self.token.as_deref(), authorities: self.admin_ca.as_deref() }
     }
 }
 
-/// Reads the command line and does what it says.
+/// Runs the command in the command line.
 pub fn main() -> ExitCode {
     output::result("graticule", dispatch(Arguments::parse().command))
 }
@@ -96,17 +116,23 @@ pub fn main() -> ExitCode {
 fn dispatch(command: Command) -> Result<(), Failure> {
     match command {
         Command::Demo(options) => demo::run(&options),
-        Command::Node(options) => run::run(&options),
+        Command::Node(options) => run::run(options),
         Command::Check(options) => check::run(&options),
         Command::Init(options) => init::run(&options),
         Command::Ca(options) => ca::run(options),
         Command::Status(options) => status::run(&options.admin),
-        Command::Why(options) => why::run(&options),
+        Command::Why(options) => why::run(options),
         Command::Drain(options) => drain::drain(&options),
         Command::Undrain(options) => drain::undrain(&options),
+        Command::Signer(options) => signer::run(&options),
+        Command::History(options) => history::run(&options),
+        Command::Voter(options) => voter::run(options),
+        Command::Plan(options) => apply::plan(&options),
+        Command::Apply(options) => apply::apply(options),
+        Command::Verify(options) => apply::verify(&options),
         Command::Token(options) => token::run(&options),
         Command::Completions { shell } => {
-            // Into memory first: the generator panics if its reader has gone away.
+            // Generated in memory first, because the generator panics if standard output is closed.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "graticule", &mut script);
             output::print(String::from_utf8_lossy(&script).trim_end());
@@ -116,11 +142,12 @@ fn dispatch(command: Command) -> Result<(), Failure> {
     }
 }
 
-/// Version, and whose data is inside.
+/// The version, and the attribution of the embedded data.
 static VERSION: LazyLock<String> =
     LazyLock::new(|| format!("{}\n{}", env!("CARGO_PKG_VERSION"), graticule_geo::ATTRIBUTION));
 
-/// The `GRATICULE_*` environment, as overrides of a node's configuration: `GRATICULE_INGRESS__HTTP` is `ingress.http`.
+/// Returns the `GRATICULE_*` environment variables as overrides of a node's configuration:
+/// `GRATICULE_INGRESS__HTTP` is `ingress.http`.
 fn environment() -> Result<Vec<(String, String)>, Failure> {
     overrides(std::env::vars_os())
 }
@@ -129,8 +156,7 @@ fn overrides(
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Vec<(String, String)>, Failure> {
     let read = |text: OsString, name: &str| {
-        let failed =
-            |_| Failure::Failed(format!("the variable {name} is not UTF-8; unset it or write it anew"));
+        let failed = |_| Failure::Failed(format!("the variable {name} is not UTF-8; unset or correct it"));
         text.into_string().map_err(failed)
     };
     variables
@@ -140,24 +166,25 @@ fn overrides(
         .collect()
 }
 
-/// A file as a source of settings or documents; none that is larger than those are.
+/// Reads a file as a source of settings or documents, up to one byte more than their size limit.
 fn source(path: &Path) -> Result<Source, Failure> {
-    let failed = |error| Failure::doing(format!("cannot read {}", shown(path)), error);
+    let failed = |error| Failure::with_cause(format!("cannot read {}", shown(path)), error);
     let mut text = Vec::new();
-    // One byte too many says that it is too large; a pipe from another command is as good as a file.
+    // The additional byte shows that the file is too large. The file may be a pipe from another command.
     let read =
         File::open(path).and_then(|file| file.take(Source::BYTES_MAX as u64 + 1).read_to_end(&mut text));
     read.map_err(failed)?;
     Ok(Source::new(shown(path), text))
 }
 
-/// A path as it is shown in messages.
+/// Returns a path as text for messages.
 fn shown(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Variables that say where and as whom commands ask, and are no settings of a node.
-const FOR_COMMANDS: [&str; 2] = ["GRATICULE_ADMIN", "GRATICULE_TOKEN"];
+/// Variables that configure commands, and are not settings of a node.
+const FOR_COMMANDS: [&str; 5] =
+    ["GRATICULE_ADMIN", "GRATICULE_ADMIN_CA", "GRATICULE_CONTEXTS", "GRATICULE_KEY", "GRATICULE_TOKEN"];
 
 #[cfg(test)]
 mod tests;

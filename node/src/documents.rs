@@ -1,4 +1,4 @@
-//! Reads the documents on disk: fleet.toml and tenants/*.toml, checked together.
+//! Reads the documents on disk, fleet.toml and tenants/*.toml, and validates them together.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use graticule_node_core::document::{
-    self, AuthorityFile, Diagnostic, DocumentCache, Loaded, Reloaded, Severity, Source,
+    self, AuthorityFile, Diagnostic, DocumentCache, LoadedDocuments, ReloadedDocuments, Severity, Source,
 };
 
 use crate::identity::{inspection, read_roots};
@@ -23,18 +23,18 @@ impl Documents {
     /// The file extension of tenant documents.
     pub const EXTENSION: &str = "toml";
 
-    /// The documents in `directory`.
+    /// Creates a reader for the documents in `directory`.
     pub fn new(directory: PathBuf, disk: Arc<dyn Disk>) -> Self {
         Self { directory, disk }
     }
 
-    /// Reads and checks all documents. Returns what they mean, or all errors.
-    pub fn load(&self) -> Result<Loaded, Vec<Diagnostic>> {
+    /// Reads and validates all documents. Returns the policy with warnings, or all errors.
+    pub fn load(&self) -> Result<LoadedDocuments, Vec<Diagnostic>> {
         self.load_cached(&mut DocumentCache::default())
     }
 
     /// Like [`load`](Self::load), and records in `cache` what was read, for [`Documents::reload`].
-    pub fn load_cached(&self, cache: &mut DocumentCache) -> Result<Loaded, Vec<Diagnostic>> {
+    pub fn load_cached(&self, cache: &mut DocumentCache) -> Result<LoadedDocuments, Vec<Diagnostic>> {
         let files = self
             .disk
             .list(&self.tenants())
@@ -51,8 +51,8 @@ impl Documents {
         if errors.is_empty() { Ok(loaded) } else { Err(errors) }
     }
 
-    /// Files of authorities that pools name and that cannot be used. Asked before a node starts; while it runs, what was
-    /// read before stays.
+    /// Returns an error for each unusable CA file that pools refer to. Only called before a node starts:
+    /// a running node keeps the CA certificates that it has read before.
     fn unusable_authorities(&self, documents: &document::Documents) -> Vec<Diagnostic> {
         let files = documents.tenants.iter().flat_map(|tenant| tenant.authority_files());
         let error = |file: AuthorityFile| {
@@ -62,8 +62,13 @@ impl Documents {
         files.filter_map(error).collect()
     }
 
-    /// Returns warnings about the readable CA files that pools refer to, for example that a certificate expires soon.
-    pub fn authority_warnings(&self, documents: &document::Documents, now: SystemTime) -> Vec<Diagnostic> {
+    /// Returns warnings about the readable CA files that pools refer to, for example that a certificate
+    /// expires soon.
+    pub(crate) fn authority_warnings(
+        &self,
+        documents: &document::Documents,
+        now: SystemTime,
+    ) -> Vec<Diagnostic> {
         let files = documents.tenants.iter().flat_map(|tenant| tenant.authority_files());
         // Several pools may refer to the same file.
         let mut known = BTreeMap::new();
@@ -78,26 +83,27 @@ impl Documents {
         warnings
     }
 
-    /// Reads the fleet document and the tenant documents, and checks those that have changed. `tenants` lists the files
-    /// of the tenant documents, or says why they cannot be listed; then nothing is reloaded. A document that is invalid
-    /// or unreadable keeps its last known good version, which is in `previous`.
+    /// Reads the fleet document and the tenant documents, and checks those that have changed. `tenants`
+    /// lists the files of the tenant documents, or says why they cannot be listed; then nothing is
+    /// reloaded. A document that is invalid or unreadable keeps its last known good version, which is in
+    /// `previous`.
     pub fn reload(
         &self,
         tenants: Result<&[PathBuf], &str>,
         previous: &document::Documents,
         cache: &mut DocumentCache,
-    ) -> Reloaded {
+    ) -> ReloadedDocuments {
         match tenants {
             Ok(tenants) => {
                 let tenants: Vec<_> = tenants.iter().map(|path| self.source(path)).collect();
                 let fleet = self.source(&self.fleet());
-                let mut reloaded = document::load_keeping(Some(previous), &fleet, &tenants, cache);
-                // A document that was renamed by mistake is gone without another word.
+                let mut reloaded = document::load_or_keep_previous(Some(previous), &fleet, &tenants, cache);
+                // Without this warning, a document that was renamed by mistake would disappear silently.
                 let files = self.disk.list(&self.tenants()).unwrap_or_default();
                 reloaded.diagnostics.extend(document::misnamed(&files));
                 reloaded
             }
-            Err(fault) => Reloaded {
+            Err(fault) => ReloadedDocuments {
                 loaded: None,
                 kept: previous.tenants.iter().map(|tenant| tenant.id().clone()).collect(),
                 absent: Vec::new(),
@@ -111,8 +117,9 @@ impl Documents {
         &self.directory
     }
 
-    /// Returns the path of `file` relative to the directory of the documents, or `file` itself if it is elsewhere.
-    pub fn relative_name<'f>(&self, file: &'f str) -> &'f str {
+    /// Returns the path of `file` relative to the directory of the documents, or `file` itself if it is
+    /// elsewhere.
+    pub(crate) fn relative_name<'f>(&self, file: &'f str) -> &'f str {
         let inside = Path::new(file).strip_prefix(&self.directory).ok().and_then(Path::to_str);
         inside.unwrap_or(file)
     }
@@ -138,7 +145,7 @@ impl Documents {
         }
     }
 
-    /// What cannot be read is an error of that document alone.
+    /// Reads a document. If that fails, the error is reported for this document only.
     fn source(&self, path: &Path) -> Source {
         let name = path.display().to_string();
         match self.disk.read(path, Source::BYTES_MAX) {

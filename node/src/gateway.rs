@@ -1,4 +1,4 @@
-//! A request's way through this node: facts, decision, dispatch, answer.
+//! Serves requests: reads their heads, routes them, and returns the responses.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -7,21 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_core::access_log::Entry;
 use graticule_node_core::frame_meter::Flood;
-use graticule_node_core::headers::{self, ClientAddressRule, Headers, OwnLines, RecentHosts};
+use graticule_node_core::headers::{self, ClientAddressRule, Headers, NodeHeaders, RecentHosts};
 use graticule_node_core::outcome::{Outcome, Protocol};
-use graticule_node_core::policy::{Balance, HashKey, Policy, PoolIndex, TenantIndex};
-use graticule_node_core::shared::{InFlight, Tallies};
-use graticule_node_core::{Reason, RegionIndex, Snapshot};
+use graticule_node_core::policy::{HashKey, Policy, PoolIndex, TenantIndex};
+use graticule_node_core::shared::{InFlight, Rejection, RequestCounters};
+use graticule_node_core::{Moment, Reason, RegionIndex, Snapshot};
 use http::Version;
 use rand::RngCore;
 
-use crate::body::ResponseBody;
 use crate::ingress::{Client, Handler, Upload};
 use crate::message::{ClientRequest, Response};
-use crate::pool::{Asked, Connections};
+use crate::node_state::{AccessLogBuffer, NodeState, SpanSender};
 use crate::relay::Tunnels;
-use crate::shared::{AccessLane, Rejection, Shared, TraceLane};
+use crate::response_body::ResponseBody;
+use crate::upstream::{Connections, TargetPool};
 use crate::world::World;
 
 mod account;
@@ -36,44 +37,44 @@ mod slots;
 use date::DateCache;
 use slots::Slots;
 
-/// What a gateway needs to know from the node's configuration.
+/// The part of the node's configuration that a gateway needs.
 #[derive(Debug)]
 pub struct GatewaySettings {
-    /// Which header carries the client's address, and who may say so.
+    /// The header that carries the client's address, and the proxies that are trusted to set it.
     pub client_address: ClientAddressRule,
     /// The node's name.
     pub name: NodeName,
-    /// How long a request's body may rest from piece to piece.
+    /// The maximum pause between two chunks of a request body.
     pub body_timeout: Duration,
-    /// How long a request waits for a place in a tunnel.
+    /// How long a request waits for a free stream in a tunnel.
     pub open_timeout: Duration,
-    /// Requests this worker takes at once.
+    /// The maximum number of requests in flight on this worker.
     pub requests_in_flight_max: u32,
-    /// Which worker this is.
+    /// The index of this worker.
     pub worker: usize,
     /// The path of the readiness check for load balancers; `None` disables the check.
     pub ready_path: Option<String>,
-    /// Where clients find TLS, if this node has it and it is not where everybody looks.
+    /// The port of this node for HTTPS, if it has one and it is not the default port.
     pub https_port: Option<u16>,
 }
 
-/// Where one worker tells what became of its requests, beside counters.
+/// Outputs for one worker's finished requests, in addition to counters.
 #[derive(Debug, Default)]
 pub struct Recorders {
-    /// Lines of the access log, if there is one.
-    pub access_log: Option<AccessLane>,
-    /// Spans of traces, if they are wanted.
-    pub traces: Option<TraceLane>,
+    /// The access log, if it is enabled.
+    pub access_log: Option<AccessLogBuffer>,
+    /// The exported spans, if tracing is enabled.
+    pub traces: Option<SpanSender>,
 }
 
 /// One worker's gateway.
 #[derive(Debug)]
 pub struct Gateway {
-    shared: Arc<Shared>,
+    shared: Arc<NodeState>,
     world: World,
     backends: Connections,
     tunnels: Rc<Tunnels>,
-    own_lines: OwnLines,
+    own_lines: NodeHeaders,
     settings: GatewaySettings,
     in_flight: InFlight,
     slots: Rc<Slots>,
@@ -81,21 +82,22 @@ pub struct Gateway {
     chance: RefCell<Chance>,
     dates: DateCache,
     hosts: RecentHosts,
-    current: RefCell<Current>,
-    active: RefCell<Rc<Active>>,
+    /// The newest snapshot, with its number.
+    current: RefCell<(u64, SharedSnapshot)>,
+    active: RefCell<Rc<ActivePolicy>>,
 }
 
-/// What of a snapshot is needed until a request is over. It changes with the documents; a snapshot changes all the time,
-/// and is too large to be kept by every request that takes its time.
+/// The part of a snapshot that is needed until a request has ended. It changes only with the documents,
+/// while a snapshot changes all the time and is too large for every slow request to keep one.
 #[derive(Debug)]
-struct Active {
+struct ActivePolicy {
     policy: Arc<Policy>,
-    tallies: Arc<Tallies>,
+    tallies: Arc<RequestCounters>,
     /// This node's region in the policy.
     region: RegionIndex,
 }
 
-impl Active {
+impl ActivePolicy {
     fn of(snapshot: &Snapshot) -> Self {
         let Snapshot { policy, tallies, here, .. } = snapshot;
         Self { policy: Arc::clone(policy), tallies: Arc::clone(tallies), region: here.region }
@@ -106,8 +108,9 @@ impl Active {
     }
 }
 
-/// The snapshot as one worker holds it: counted by the worker alone, so that workers do not contend for one counter.
-type Current = Rc<Arc<Snapshot>>;
+/// A worker's reference to a snapshot, with a count of its own, so that workers do not contend for one
+/// counter.
+type SharedSnapshot = Rc<Arc<Snapshot>>;
 
 struct Chance(Box<dyn RngCore + Send>);
 
@@ -118,9 +121,9 @@ impl std::fmt::Debug for Chance {
 }
 
 impl Gateway {
-    /// The gateway of one worker.
+    /// Creates the gateway of one worker.
     pub fn new(
-        shared: Arc<Shared>,
+        shared: Arc<NodeState>,
         world: World,
         (backends, tunnels): (Connections, Rc<Tunnels>),
         settings: GatewaySettings,
@@ -129,14 +132,15 @@ impl Gateway {
         let slots = Slots::new(Arc::clone(&shared), settings.worker);
         let chance = RefCell::new(Chance(world.chance.generator()));
         let snapshot = shared.snapshot();
-        let active = RefCell::new(Rc::new(Active::of(&snapshot)));
-        let current = RefCell::new(Rc::new(snapshot));
+        let active = RefCell::new(Rc::new(ActivePolicy::of(&snapshot)));
+        // The first request loads another one if this is not the node's first snapshot.
+        let current = RefCell::new((0, Rc::new(snapshot)));
         Self {
             shared,
             world,
             backends,
             tunnels,
-            own_lines: OwnLines::new(&settings.name),
+            own_lines: NodeHeaders::new(&settings.name),
             settings,
             in_flight,
             slots,
@@ -149,61 +153,81 @@ impl Gateway {
         }
     }
 
-    /// Whether requests are written to an access log.
-    pub fn is_logging(&self) -> bool {
+    /// Returns whether requests are written to an access log.
+    pub(crate) fn is_logging(&self) -> bool {
         self.recorders.access_log.is_some()
     }
 
-    /// Hands over what waits for the access log.
+    /// Flushes the buffer of the access log.
     pub fn flush(&self) {
         if let Some(lane) = &self.recorders.access_log {
             lane.flush();
         }
     }
 
-    fn count(&self, active: &Active, tenant: Option<TenantIndex>, outcome: &Outcome) {
+    /// Returns whether requests that end at `now` are logged or watched.
+    fn is_recording(&self, now: Moment) -> bool {
+        self.recorders.access_log.is_some() || self.shared.request_tails.is_watched(now)
+    }
+
+    /// Writes an entry to the access log, and to the consumers that watch requests.
+    fn record(&self, entry: &Entry<'_>, now: Moment) {
+        if let Some(lane) = &self.recorders.access_log {
+            lane.write(entry);
+        }
+        self.shared.request_tails.record(entry, now);
+    }
+
+    fn count(&self, active: &ActivePolicy, tenant: Option<TenantIndex>, outcome: &Outcome) {
         active.tallies.count(tenant, self.settings.worker, outcome);
     }
 
-    /// The newest snapshot; costs no shared write while nothing has changed.
-    fn snapshot(&self) -> Current {
-        let mut current = self.current.borrow_mut();
-        if let Some(newer) = self.shared.snapshot_if_newer(&current) {
+    /// Returns the newest snapshot. Writes no shared memory while nothing has changed.
+    fn snapshot(&self) -> SharedSnapshot {
+        let (number, current) = &mut *self.current.borrow_mut();
+        if let Some(newer) = self.shared.snapshot_if_newer(number) {
             *current = Rc::new(newer);
         }
-        Rc::clone(&current)
+        Rc::clone(current)
     }
 
-    /// What of a snapshot is needed until a request is over.
-    fn active(&self, snapshot: &Snapshot) -> Rc<Active> {
+    /// Replaces the references to an earlier snapshot, which would otherwise remain in memory until the next
+    /// request.
+    pub fn refresh(&self) {
+        self.active(&self.snapshot());
+    }
+
+    /// Returns the part of a snapshot that is needed until a request has ended.
+    fn active(&self, snapshot: &Snapshot) -> Rc<ActivePolicy> {
         let mut active = self.active.borrow_mut();
         if !active.is_of(snapshot) {
-            *active = Rc::new(Active::of(snapshot));
+            *active = Rc::new(ActivePolicy::of(snapshot));
         }
         Rc::clone(&active)
     }
 
-    /// A pool of this region, for a request with these headers as they go to backends.
+    /// Returns a pool of this region for a request with these headers, which are those that backends
+    /// receive.
     fn asked<'s>(
         &self,
         snapshot: &'s Snapshot,
         (tenant, index): (TenantIndex, PoolIndex),
         headers: &Headers,
-    ) -> Option<Asked<'s>> {
+    ) -> Option<TargetPool<'s>> {
         let pool = snapshot.policy.tenant(tenant)?.pool_at(snapshot.here.region, index)?;
         let pools = snapshot.pools.of(tenant)?;
-        let by_address = pool.balance == Balance::Maglev(HashKey::Address);
+        let by_address = pool.balance.hash_key() == Some(&HashKey::Address);
         let rule = &self.settings.client_address;
-        let client = by_address.then(|| headers::carried_client_address(headers, rule)).flatten();
+        let client = by_address.then(|| headers::forwarded_client_address(headers, rule)).flatten();
         let (state, budget) = (pools.pool(index)?, &*pools.budget);
-        Some(Asked { tenant, index, pool, state, budget, client, trail: None })
+        Some(TargetPool { tenant, index, pool, state, budget, client, trail: None })
     }
 
     fn chance(&self) -> u32 {
         self.chance.borrow_mut().0.next_u32()
     }
 
-    /// Whether a request without a trace begins one.
+    /// Decides at random whether a request without a trace begins one.
     fn begins_trace(&self) -> bool {
         self.recorders.traces.as_ref().is_some_and(|traces| traces.samples(self.chance()))
     }
@@ -217,22 +241,14 @@ impl Gateway {
 impl Handler for Gateway {
     fn handle(
         self: Rc<Self>,
-        request: ClientRequest<Upload>,
+        request: Box<ClientRequest<Upload>>,
         client: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-        let client = client.clone();
-        // Boxed: it would be moved several times otherwise, and it is a few thousand bytes. The box comes first, so that the
-        // future is made in it.
-        Box::into_pin(Box::write(Box::new_uninit(), async move {
-            let gateway = Rc::clone(&self);
-            let mut response = self.serve(request, client).await;
-            gateway.dates.add_to(&mut response, || gateway.world.clock.wall());
-            response
-        }))
+        self.serve(request, client)
     }
 
     fn refused(&self, version: Version, reason: Reason) {
-        account::refused_at_once(self, Protocol::of(version), |_| None, reason);
+        account::record_early_refusal(self, Protocol::of(version), |_| None, reason);
     }
 
     fn flooded(&self, flood: Flood) {

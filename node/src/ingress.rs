@@ -1,4 +1,4 @@
-//! Where clients come in: accepts connections and reads requests of HTTP/1 and HTTP/2, within limits.
+//! Accepts client connections, and reads HTTP/1 and HTTP/2 requests within limits.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -12,152 +12,157 @@ use std::time::Duration;
 use graticule_node_core::Reason;
 use graticule_node_core::frame_meter::Flood;
 use graticule_node_core::shared::InFlight;
+use graticule_node_core::shared::Rejection;
 use http::Version;
 use ipnet::IpNet;
 use rustls::ServerConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use crate::body::ResponseBody;
 use crate::message::{ClientRequest, Response};
-use crate::shared::{Phase, Rejection};
+use crate::node_state::Phase;
+use crate::response_body::ResponseBody;
 use crate::task;
-use crate::world::{Arrival, Listener};
+use crate::world::{IncomingConnection, Listener};
 
-mod announced;
-mod answering;
 mod client_io;
-mod closing;
 mod connection;
-mod early;
+mod connection_monitor;
 mod handshake;
 mod http1;
 mod http2;
+mod informational;
 mod limits;
-mod parting;
+mod lingering_close;
+mod pending_response;
 mod probe;
+mod proxy_header;
 mod remainder;
+mod responder;
+mod server;
+mod shutdown_notice;
 mod stream;
-mod takeover;
+mod upgraded_connection;
 mod upload;
-mod watching;
 
-use closing::Closing;
-use connection::Server;
-pub use early::EarlyWriter;
+pub use informational::InformationalWriter;
 pub use limits::IngressLimits;
+use server::Server;
+use shutdown_notice::ShutdownSignal;
 pub use upload::Upload;
 
-/// Answers requests; the rest of the node, as the ingress sees it.
+/// Handles requests: the interface between the ingress and the rest of the node.
 pub trait Handler: 'static {
-    /// Answers one request. Dropped when the client goes away.
+    /// Handles one request. The future is dropped if the client disconnects.
     fn handle(
         self: Rc<Self>,
-        request: ClientRequest<Upload>,
+        request: Box<ClientRequest<Upload>>,
         client: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<Self>;
 
-    /// Hears of a request that was answered without it, because its head broke the rules or was over its limits.
+    /// Called for a request that was refused before [`handle`](Self::handle), because its head was
+    /// invalid or exceeded a limit.
     fn refused(&self, version: Version, reason: Reason);
 
-    /// Hears of a client that was cut off because it sent too many frames of a kind.
+    /// Called for a client that was disconnected because it sent too many frames of a kind.
     fn flooded(&self, flood: Flood);
 
-    /// Hears of a connection that was closed before its first request.
+    /// Called for a connection that was closed before its first request.
     fn rejected(&self, rejection: Rejection);
 }
 
-/// Whoever is at the other end of a connection.
+/// The client of a connection.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// The TCP peer.
+    /// The address of the TCP peer, or the one in its PROXY header.
     pub address: IpAddr,
-    /// What TLS has found out, if there is TLS.
-    pub secured: Option<Rc<Secured>>,
-    /// Where informational responses are said, if they can be.
-    pub early: Option<EarlyWriter>,
+    /// The result of the TLS handshake, if the connection uses TLS.
+    pub secured: Option<Rc<TlsInfo>>,
+    /// Sends informational responses, if the connection supports them.
+    pub early: Option<InformationalWriter>,
 }
 
-/// What the TLS handshake of a connection has found out.
+/// The result of a client's TLS handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Secured {
+pub struct TlsInfo {
     /// The host name that the client requested (SNI), in lower case and without a trailing dot.
     pub server_name: Option<String>,
 }
 
-/// One way in: where connections come from, and what TLS is to be made with, if there is to be any.
+/// A listener for clients, and the protocols that its connections begin with.
 #[derive(Debug)]
-pub struct Entrance {
-    /// Where connections are accepted.
+pub struct ListenerConfig {
+    /// Accepts the connections.
     pub listener: Box<dyn Listener>,
-    /// Whose connections begin with a PROXY header, before anything else.
+    /// The networks of load balancers, whose connections begin with a PROXY header.
     pub announcing: Arc<[IpNet]>,
-    /// With it, connections begin with a TLS handshake.
+    /// The TLS configuration, if connections begin with a TLS handshake.
     pub tls: Option<Arc<ServerConfig>>,
 }
 
-/// Accepts and serves connections until `phase` says that the node closes; serves those that it has to their ends, which
-/// outlive this future. `open` counts them, and the listeners for as long as they accept.
+/// Accepts and serves connections until `phase` leaves `Serving`. Open connections are served to their
+/// ends, even if this future is dropped. `open` counts them, and the listeners as one more while they
+/// accept.
 pub async fn run<H: Handler>(
-    entrances: Vec<Entrance>,
+    entrances: Vec<ListenerConfig>,
     limits: IngressLimits,
     handler: Rc<H>,
     (open, mut phase): (InFlight, watch::Receiver<Phase>),
 ) {
     let listening = open.try_enter(u32::MAX);
     let slots = Arc::new(Semaphore::new(limits.client.connections_max as usize));
-    let closing = Closing::default();
+    let closing = ShutdownSignal::default();
     let server = Rc::new(Server::new(limits, handler, closing.clone()));
-    let door = Door { entrances, turn: Cell::new(0), slots, server, open, closing };
+    let door = Acceptor { entrances, turn: Cell::new(0), slots, server, open, closing };
     tokio::select! {
         biased;
-        // An error means that the node is gone, and this with it.
+        // An error means that the node has been dropped.
         _ = phase.wait_for(|phase| *phase != Phase::Serving) => {}
         () = door.accept() => {}
     }
     door.closing.begin();
     door.accept_queued().await;
     drop((door, listening));
-    // A task that has ended is a sign of trouble.
+    // A task that completes is treated as a failure.
     std::future::pending::<()>().await;
 }
 
 /// A connection that was just accepted.
 struct Accepted {
-    arrival: Arrival,
+    arrival: IncomingConnection,
     is_announced: bool,
     tls: Option<Arc<ServerConfig>>,
 }
 
-/// Where connections come in.
-struct Door<H> {
-    entrances: Vec<Entrance>,
-    /// Which entrance is looked at first; they take turns.
+/// Accepts connections from all listeners of a worker.
+struct Acceptor<H> {
+    entrances: Vec<ListenerConfig>,
+    /// The number of polls so far. Each begins with the next listener, for fairness.
     turn: Cell<usize>,
     slots: Arc<Semaphore>,
     server: Rc<Server<H>>,
     open: InFlight,
-    closing: Closing,
+    closing: ShutdownSignal,
 }
 
-impl<H: Handler> Door<H> {
-    /// Accepts without end.
+impl<H: Handler> Acceptor<H> {
+    /// Accepts connections forever.
     async fn accept(&self) {
         // The semaphore lives as long as this loop and is never closed.
         while let Ok(slot) = Arc::clone(&self.slots).acquire_owned().await {
             match poll_fn(|cx| self.poll_accept(cx)).await {
                 Ok(accepted) => self.serve(accepted, slot),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection; trying again");
+                    tracing::warn!(%error, "cannot accept a connection; retrying");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
         }
     }
 
-    /// Accepts what the kernel has accepted already: closing the listener would reset it.
+    /// Accepts the connections in the kernel's queue, because closing the listener would reset them.
     async fn accept_queued(&self) {
         for _ in 0..QUEUE_LOOKS {
-            // Whether there is more is known only after the runtime has asked the kernel.
+            // Further connections are detected only when the runtime polls the kernel.
             tokio::time::sleep(QUEUE_LOOK_INTERVAL).await;
             while let Ok(slot) = Arc::clone(&self.slots).acquire_owned().await {
                 let accepted = poll_fn(|cx| Poll::Ready(self.poll_accept(cx))).await;
@@ -171,7 +176,7 @@ impl<H: Handler> Door<H> {
         self.turn.set(self.turn.get().wrapping_add(1));
         let first = self.turn.get() % self.entrances.len().max(1);
         let (after, before) = self.entrances.split_at(first);
-        for Entrance { listener, announcing, tls } in before.iter().chain(after) {
+        for ListenerConfig { listener, announcing, tls } in before.iter().chain(after) {
             if let Poll::Ready(accepted) = listener.poll_accept(cx) {
                 let passed_on_by = |peer: SocketAddr| {
                     let address = peer.ip().to_canonical();
@@ -196,10 +201,10 @@ impl<H: Handler> Door<H> {
     }
 }
 
-/// How often a closing node looks for connections that wait to be accepted.
+/// How often a node that shuts down checks for connections that wait to be accepted.
 const QUEUE_LOOKS: usize = 3;
 const QUEUE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// After a failed accept, which is most often a lack of file descriptors.
+/// The pause after a failed accept, which is mostly caused by a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

@@ -1,27 +1,28 @@
-//! The node: sockets, TLS, QUIC, pools and the admin server around the pure cores.
+//! The node: sockets, TLS, QUIC, backend pools and the admin server, built on the pure core crates.
+
+pub use graticule_local_fleet as local_fleet;
+pub use graticule_node_identity as identity;
+pub use graticule_node_runtime::{buffers, task, ticker, world};
 
 pub mod admin;
 pub mod body;
-pub mod buffers;
 pub mod certificates;
 pub mod cli;
-pub mod demo;
 pub mod documents;
-pub mod early;
 pub mod gateway;
+pub mod history;
 pub mod http1;
-pub mod identity;
+pub mod informational;
 pub mod ingress;
-pub mod mesh;
 pub mod message;
 pub mod node;
-pub mod pool;
+pub mod node_state;
+pub mod peers;
 pub mod relay;
-pub mod shared;
-pub mod task;
+mod replication;
+pub mod response_body;
 pub mod telemetry;
 #[cfg(test)]
 mod testing;
-pub mod ticker;
 pub mod tunnel;
-pub mod world;
+pub mod upstream;

@@ -1,4 +1,4 @@
-//! The command `graticule`.
+//! The `graticule` command.
 
 use std::process::ExitCode;
 

@@ -4,7 +4,7 @@ use graticule_node_core::headers::Headers;
 use http::uri::{self, Authority, PathAndQuery};
 use http::{Method, StatusCode, Version};
 
-/// A request as a client has sent it.
+/// A request as a client has sent it. It is large, so it is boxed where it is moved.
 #[derive(Debug)]
 pub struct ClientRequest<B> {
     /// The method.
@@ -28,11 +28,12 @@ pub struct UpstreamRequest {
     pub method: Method,
     /// The path and query.
     pub target: PathAndQuery,
-    /// The host and port that the client has asked for.
+    /// The host and port that the client has requested.
     pub authority: Authority,
-    /// All headers, including `host`, but none that concern a single connection other than `te` and `upgrade`.
+    /// All headers, including `host`, but none that concern a single connection other than `te` and
+    /// `upgrade`.
     pub headers: Headers,
-    /// Whether the request asks for another protocol on its connection.
+    /// Whether the request asks for a protocol upgrade of its connection.
     pub is_upgrade: bool,
 }
 
@@ -50,8 +51,8 @@ impl<B> Response<B> {
         Self::from_parts(StatusCode::OK, Headers::new(), body)
     }
 
-    /// Creates a response of its parts.
-    pub fn from_parts(status: StatusCode, headers: Headers, body: B) -> Self {
+    /// Creates a response from its parts.
+    pub(crate) fn from_parts(status: StatusCode, headers: Headers, body: B) -> Self {
         Self { status, headers, body }
     }
 
@@ -65,7 +66,7 @@ impl<B> Response<B> {
         self.status
     }
 
-    /// Returns the status to change it.
+    /// Returns a mutable reference to the status.
     pub fn status_mut(&mut self) -> &mut StatusCode {
         &mut self.status
     }
@@ -75,7 +76,7 @@ impl<B> Response<B> {
         &self.headers
     }
 
-    /// Returns the headers to change them.
+    /// Returns a mutable reference to the headers.
     pub fn headers_mut(&mut self) -> &mut Headers {
         &mut self.headers
     }
@@ -85,12 +86,12 @@ impl<B> Response<B> {
         &self.body
     }
 
-    /// Returns the body to change it.
+    /// Returns a mutable reference to the body.
     pub fn body_mut(&mut self) -> &mut B {
         &mut self.body
     }
 
-    /// Returns the body alone.
+    /// Returns the body and drops the rest.
     pub fn into_body(self) -> B {
         self.body
     }
@@ -100,3 +101,6 @@ impl<B> Response<B> {
         Response { status: self.status, headers: self.headers, body: body(self.body) }
     }
 }
+
+/// Why a body ended early.
+pub type BodyError = Box<dyn std::error::Error + Send + Sync>;

@@ -1,9 +1,9 @@
-//! The one place where the node's parts are joined: start, run, stop.
+//! Assembles a node from its parts, and starts and stops it.
 
 use std::fmt;
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -16,48 +16,49 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::identity::IdentityError;
-use crate::shared::{Departure, Phase, Shared};
+use crate::node_state::{DrainControl, NodeState, Phase};
 use crate::task::Task;
 pub use crate::task::Threads;
 use crate::telemetry::AccessLog;
-use crate::tunnel::{EndpointError, FAREWELL_TIMEOUT, Farewell, Parting};
+use crate::tunnel::{EndpointError, EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 use crate::world::World;
 
 mod activate;
 mod announce;
+mod check;
 mod control;
 mod fault;
 mod generation;
-mod geo;
-mod leaving;
 mod reload;
+mod resources;
+mod shutdown;
 mod start;
 mod warnings;
 mod worker;
 
-/// How gossip crosses the mesh.
+/// The encoding of gossip messages between nodes.
 pub enum GossipCodec {
-    /// As bytes.
+    /// Messages are encoded as bytes.
     Bytes,
-    /// As something else: simulations pass values.
+    /// Another codec. Simulations pass messages as values.
     Other(Box<dyn Codec>),
 }
 
-/// A running node. Dropping it stops it at once.
+/// A running node. Dropping it stops the node immediately.
 #[derive(Debug)]
 pub struct Node {
     addresses: Addresses,
-    shared: Arc<Shared>,
-    departure: Arc<Departure>,
+    shared: Arc<NodeState>,
+    departure: Arc<DrainControl>,
     view: watch::Receiver<Arc<View>>,
-    ended: watch::Receiver<Option<Farewell>>,
+    ended: watch::Receiver<Option<ShutdownReason>>,
     /// Requests a reload of certificates and documents, and of geo databases.
     reload: [mpsc::Sender<oneshot::Sender<()>>; 2],
     phase: watch::Sender<Phase>,
-    parting: Option<Parting>,
+    parting: Option<EndpointGuard>,
     control: Vec<Task>,
     workers: Vec<Worker>,
-    /// Last, so that it has what the workers write at their end.
+    /// Stopped last, because workers write their remaining entries when they stop.
     access_log: Option<AccessLog>,
 }
 
@@ -67,91 +68,73 @@ enum Worker {
     Here(#[expect(dead_code, reason = "held to keep it running")] Task),
 }
 
-/// Where a node listens.
+/// The listen addresses of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Addresses {
-    /// For clients.
+    /// The HTTP listener for clients.
     pub http: SocketAddr,
-    /// For clients that want TLS.
+    /// The HTTPS listener for clients, if it is configured.
     pub https: Option<SocketAddr>,
-    /// The control endpoint; workers are on the ports after it.
+    /// The control endpoint for other nodes. Workers use the ports after it.
     pub mesh: SocketAddr,
-    /// For operators.
+    /// The listener of the admin API.
     pub admin: SocketAddr,
 }
 
-/// Why a node could not start: what failed, on whom, and what to do.
-#[derive(Debug)]
+/// An error that prevents the start of a node. The message contains advice for the operator.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub enum StartError {
-    /// The documents have errors.
+    /// The documents are invalid.
+    #[error(fmt = write_diagnostics)]
     Documents(Vec<Diagnostic>),
     /// The certificate's region is not in the fleet document.
     Region(String),
-    /// The certificate names another node than the configuration.
+    /// The certificate and the configuration name different nodes.
     Name(String),
     /// The certificates cannot be used.
-    Identity(IdentityError),
-    /// A TCP address cannot be listened on.
-    Listen(SocketAddr, std::io::Error),
-    /// A UDP address cannot be bound.
-    Endpoint(EndpointError),
-    /// The directory of clients' certificates cannot be used.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// A TCP listener cannot be bound.
+    #[error(fmt = write_listen_error)]
+    Listen(SocketAddr, io::Error),
+    /// A QUIC endpoint cannot be bound.
+    #[error(transparent)]
+    Endpoint(#[from] EndpointError),
+    /// The certificates for clients cannot be used.
     Certificates(String),
+    /// The certificates of the admin API cannot be used.
+    AdminCertificates(String),
     /// A geo database cannot be used.
     Geo(String),
     /// The access log cannot be opened.
-    AccessLog(PathBuf, std::io::Error),
-    /// Gossip cannot begin.
+    #[error(
+        "cannot write the access log at {path}: {1}; set `access_log.path` to a file in an existing directory, or \
+         to `-` for standard output", path = .0.display()
+    )]
+    AccessLog(PathBuf, io::Error),
+    /// The history of documents cannot be opened.
+    #[error("cannot open the history of the fleet's documents: {0}")]
+    History(String),
+    /// Gossip cannot be started.
+    #[error("cannot start gossip: {0}")]
     Gossip(GossipError),
-    /// A thread could not be made, or ended before it was ready.
+    /// A thread cannot be started, or ended before it was ready.
     Thread(String),
 }
 
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Documents(diagnostics) => {
-                writeln!(f, "the documents have errors; mend them and check with `graticule check`:")?;
-                diagnostics.iter().try_for_each(|diagnostic| writeln!(f, "{diagnostic}"))
-            }
-            Self::Region(message)
-            | Self::Name(message)
-            | Self::Geo(message)
-            | Self::Certificates(message)
-            | Self::Thread(message) => f.write_str(message),
-            Self::Identity(error) => error.fmt(f),
-            Self::Listen(address, error) if error.kind() == std::io::ErrorKind::AddrNotAvailable => {
-                let advice = "start the node once the address is configured, or choose another one";
-                write!(
-                    f,
-                    "cannot listen on {address}: no interface of this machine has this address; {advice}"
-                )
-            }
-            Self::Listen(address, error) => {
-                write!(f, "cannot listen on {address}: {error}; choose another address or stop what has it")
-            }
-            Self::Endpoint(error) => error.fmt(f),
-            Self::AccessLog(path, error) => write!(
-                f,
-                "cannot write the access log at {}: {error}; name a file in a directory that is there, or `-` for standard output, in `access_log.path`",
-                path.display()
-            ),
-            Self::Gossip(error) => write!(f, "cannot start gossip: {error}"),
-        }
-    }
+fn write_diagnostics(diagnostics: &[Diagnostic], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    writeln!(f, "invalid documents; fix them and run `graticule check`:")?;
+    diagnostics.iter().try_for_each(|diagnostic| writeln!(f, "{diagnostic}"))
 }
 
-impl std::error::Error for StartError {}
-
-impl From<IdentityError> for StartError {
-    fn from(error: IdentityError) -> Self {
-        Self::Identity(error)
-    }
-}
-
-impl From<EndpointError> for StartError {
-    fn from(error: EndpointError) -> Self {
-        Self::Endpoint(error)
+fn write_listen_error(address: &SocketAddr, error: &io::Error, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    write!(f, "cannot listen on {address}: ")?;
+    if error.kind() == io::ErrorKind::AddrNotAvailable {
+        let advice = "start the node once the address is configured, or choose another one";
+        write!(f, "no interface of this machine has this address; {advice}")
+    } else {
+        write!(f, "{error}; choose another address or stop what uses it")
     }
 }
 
@@ -162,44 +145,46 @@ impl Node {
         Self::start_in(world, config, Threads::Own, GossipCodec::Bytes).await
     }
 
-    /// Everything that would keep a node of this configuration from starting, or some of its clients from being served, as
-    /// far as the files tell that it names, and what is hardly meant. Nothing is written or bound.
+    /// Checks a configuration and the files that it names without writing files or binding sockets.
+    /// Returns errors that would prevent the start of the node or affect some of its clients, and
+    /// warnings about probable mistakes.
     pub fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
-        start::faults(world, config)
+        check::faults(world, config)
     }
 
-    /// Starts a node in any world.
+    /// Starts a node in the given world.
     pub async fn start_in(
         world: World,
         config: NodeConfig,
         threads: Threads,
         codec: GossipCodec,
     ) -> Result<Self, StartError> {
-        start::start(world, Rc::new(config), threads, codec).await
+        // Boxed, because this future is large, and needed only once.
+        Box::pin(start::start(world, config, threads, codec)).await
     }
 
-    /// Where it listens.
+    /// Returns the listen addresses.
     pub fn addresses(&self) -> Addresses {
         self.addresses
     }
 
-    /// What its runtimes share.
-    pub fn shared(&self) -> &Arc<Shared> {
+    /// Returns the state that the node's runtimes share.
+    pub fn shared(&self) -> &Arc<NodeState> {
         &self.shared
     }
 
-    /// Where it is told to leave, or to stay.
-    pub fn departure(&self) -> &Arc<Departure> {
+    /// Returns the control for draining and shutting down the node.
+    pub fn drain_control(&self) -> &Arc<DrainControl> {
         &self.departure
     }
 
-    /// What it believes of the mesh by gossip.
+    /// Returns the members of the mesh according to gossip.
     pub fn view(&self) -> watch::Receiver<Arc<View>> {
         self.view.clone()
     }
 
-    /// Reads all files again now, even if no change was detected, and reopens the access log. Returns once the files
-    /// have been read.
+    /// Reads all files again now, even if no change was detected, and reopens the access log. Returns
+    /// once the files have been read.
     pub async fn reload(&self) {
         if let Some(log) = &self.access_log {
             log.reopen();
@@ -214,51 +199,52 @@ impl Node {
         }
     }
 
-    /// Waits until it takes nothing new any more.
+    /// Waits until the node stops accepting connections and requests.
     pub async fn closing(&self) {
-        // It cannot go away: this node has it.
+        // Cannot fail, because this node holds the sender.
         let _ = self.phase.subscribe().wait_for(|phase| *phase != Phase::Serving).await;
     }
 
-    /// Waits until it has met the mesh, as far as that can be met.
+    /// Waits until the node has joined the mesh, or has stopped waiting for unreachable regions.
     pub async fn joined(&self) {
-        // It cannot go away: this node has it.
+        // Cannot fail, because this node holds the sender.
         let _ = self.shared.joining.subscribe().wait_for(|joining| !joining).await;
     }
 
-    /// What does not answer within `patience`, for whoever supervises the process; nothing if all is well. The caller is
-    /// on the control runtime, so that this itself says that it runs.
-    pub async fn ailments(&self, patience: Duration) -> Vec<String> {
-        let silent = self.shared.pulse.silent(patience).await;
+    /// Returns descriptions of workers that do not respond within `limit` and of failed tasks, for the
+    /// supervisor of the process. Must be called on the control runtime, whose own liveness is thereby
+    /// checked as well.
+    pub(crate) async fn ailments(&self, limit: Duration) -> Vec<String> {
+        let silent = self.shared.pulse.silent(limit).await;
         let workers = silent.into_iter().map(|worker| format!("worker {worker} does not answer"));
         let ended = self.control.iter().any(Task::has_ended);
-        workers.chain(ended.then(|| "a task of the control runtime has ended".to_owned())).collect()
+        workers.chain(ended.then(|| "a task of the control runtime has stopped".to_owned())).collect()
     }
 
-    /// Waits until it has left, and gives what to say then to [`Node::stop`].
-    pub async fn left(&self) -> Farewell {
+    /// Waits until the node has drained. Returns the reason to pass to [`Node::stop`].
+    pub async fn left(&self) -> ShutdownReason {
         let mut ended = self.ended.clone();
         match ended.wait_for(Option::is_some).await {
-            Ok(farewell) => farewell.unwrap_or(Farewell::Stopped),
-            Err(_) => Farewell::Stopped,
+            Ok(shutdown_reason) => shutdown_reason.unwrap_or(ShutdownReason::Stopped),
+            Err(_) => ShutdownReason::Stopped,
         }
     }
 
-    /// Says `farewell` on every tunnel and ends everything. Takes a second at most: a worker that has not ended by then
-    /// is left alone, and ends with the process.
-    pub async fn stop(mut self, farewell: Farewell) {
+    /// Closes all tunnels with the given reason and stops the node. Takes at most a second: a worker
+    /// that has not stopped by then is abandoned and ends with the process.
+    pub async fn stop(mut self, shutdown_reason: ShutdownReason) {
         self.shared.drain.finish();
-        self.phase.send_replace(Phase::Ended(farewell));
+        self.phase.send_replace(Phase::Ended(shutdown_reason));
         let (parting, control) = (self.parting.take(), std::mem::take(&mut self.control));
         let control_ends = async {
             if let Some(parting) = parting {
-                parting.say(farewell, control).await;
+                parting.close_and_wait(shutdown_reason, control).await;
             }
         };
         // Each worker keeps a receiver until it has stopped.
         let workers_end = timeout(STOP_TIMEOUT, self.phase.closed());
         if let ((), Err(_)) = tokio::join!(control_ends, workers_end) {
-            tracing::error!("a worker does not end; leaving without it");
+            tracing::error!("worker did not stop in time; exiting without it");
             self.workers.clear();
         }
         if let Some(log) = self.access_log.take() {
@@ -270,12 +256,12 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         self.shared.drain.finish();
-        self.phase.send_replace(Phase::Ended(Farewell::Stopped));
+        self.phase.send_replace(Phase::Ended(ShutdownReason::Stopped));
         self.parting.take();
         self.control.clear();
         for worker in &mut self.workers {
             if let Worker::Thread(thread) = worker {
-                // A worker that panicked has said so.
+                // A panic of the worker was already logged.
                 let _ = thread.take().map(JoinHandle::join);
             }
         }
@@ -295,8 +281,8 @@ impl GossipCodec {
     }
 }
 
-/// Where the gossip codec's sockets are.
+/// The address that the gossip codec binds its sockets to.
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
-/// How long the workers may take to stop. Each waits for its peers, and for the whole [`FAREWELL_TIMEOUT`] if one of
-/// them is unreachable.
-const STOP_TIMEOUT: Duration = FAREWELL_TIMEOUT.saturating_mul(2);
+/// Maximum time for the workers to stop. Each waits for its peers, and for the whole
+/// [`TUNNEL_CLOSE_TIMEOUT`] if one of them is unreachable.
+const STOP_TIMEOUT: Duration = TUNNEL_CLOSE_TIMEOUT.saturating_mul(2);

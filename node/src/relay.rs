@@ -1,4 +1,4 @@
-//! Requests through tunnels: sent by an edge, served by another region's node.
+//! Relays requests through tunnels: an edge sends them, and a node of another region serves them.
 
 mod body;
 mod limit;
@@ -8,6 +8,6 @@ mod tunnels;
 mod upload;
 
 pub use body::TunnelBody;
-pub use send::{Relayed, send};
-pub use serve::{Server, serve_connection};
+pub use send::{TunnelRequest, send};
+pub use serve::{RelayHandler, serve_connection};
 pub use tunnels::{Tunnel, TunnelGuard, Tunnels};

@@ -1,4 +1,4 @@
-//! What a node tells about itself and its requests: log lines on standard error, and the access log.
+//! The telemetry of a node: log lines on standard error, the access log, metrics and traces.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,18 +17,18 @@ pub use access_log::{AccessLog, LogCounts};
 pub use metrics::{Metrics, MetricsSources};
 pub use otlp::{Export, Resource, export};
 
-/// Why logging does not begin or change.
+/// The reason why logging cannot be started or changed.
 pub type LogError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Changes what is logged. Whoever drops it waits for the last lines.
+/// Changes the log level. When this is dropped, it waits until the last lines are written.
 pub struct LogControl {
     reload: Box<dyn Fn(EnvFilter) -> Result<(), LogError>>,
     lines: LogLines,
 }
 
 impl LogControl {
-    /// Logs from now on what is as grave as `level`, or graver.
-    pub fn set_level(&self, level: LogLevel) -> Result<(), LogError> {
+    /// Sets the log level. Messages below `level` are dropped.
+    pub(crate) fn set_level(&self, level: LogLevel) -> Result<(), LogError> {
         (self.reload)(filter(level)?)
     }
 }
@@ -45,14 +45,15 @@ impl Drop for LogControl {
     }
 }
 
-/// How many log lines of this process nobody has read: there was no room for them, or they could not be written.
-pub fn log_lines_lost() -> u64 {
+/// Returns how many log lines of this process were lost, because the queue was full or they could not be
+/// written.
+pub(crate) fn log_lines_lost() -> u64 {
     LOG_LINES_LOST.load(Ordering::Relaxed)
 }
 
 static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 
-/// Starts logging as the configuration says.
+/// Starts logging with the configured level and format.
 pub fn start(config: &NodeConfig) -> Result<LogControl, LogError> {
     let builder = tracing_subscriber::fmt().with_env_filter(filter(config.log_level)?);
     let lines = LogLines::start(std::io::stderr(), &LOG_LINES_LOST)?;
@@ -82,9 +83,9 @@ fn filter(level: LogLevel) -> Result<EnvFilter, ParseError> {
         LogLevel::Debug => "debug",
         LogLevel::Trace => "trace",
     };
-    // Libraries do not know whose data may be recorded where: what they say below warnings can name paths and hosts. The
-    // gossip library warns of each message that it cannot read, and the HTTP library of each client that floods it; those
-    // are counted.
+    // Libraries do not know where which data may be recorded, and their messages below warnings can
+    // contain paths and hosts. The gossip library warns of each message that it cannot read, and the
+    // HTTP library of each client that floods it; metrics count both.
     let libraries = if level == "error" { level } else { "warn" };
     EnvFilter::try_new(format!("{libraries},chitchat=error,h2=error,graticule={level}"))
 }

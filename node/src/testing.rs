@@ -1,15 +1,15 @@
-//! What tests of several parts need: two nodes with a tunnel between them, documents, bodies, and plain HTTP.
+//! Helpers for tests: two nodes with a tunnel between them, documents, bodies, and plain HTTP requests.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::pool::checks::CheckedPolicy;
+use crate::upstream::checks::CheckedPolicy;
 use async_trait::async_trait;
 use bytes::Bytes;
 use graticule_geo::Locator;
-use graticule_node_core::decide::Here;
+use graticule_node_core::decide::LocalNode;
 use graticule_node_core::document::{self, Source};
 use graticule_node_core::mesh::{Condition, Cost, MeshState, PeerId, PeerState, Preference, RegionState};
 use graticule_node_core::pool::Resolved;
@@ -22,10 +22,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::identity::testing::{authority, identity};
-use crate::identity::{Expect, Identity};
-use crate::shared::PeerTarget;
+use crate::identity::{ExpectedPeer, Identity};
+use crate::node_state::PeerTarget;
 use crate::task;
-use crate::tunnel::{self, Carries, Dial};
+use crate::tunnel::{self, Dial, TunnelPurpose};
 use crate::world::{Names, World};
 
 pub(crate) const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -64,7 +64,7 @@ impl Names for Addresses {
     }
 }
 
-/// One end of a pair.
+/// One end of a [`Pair`].
 pub(crate) struct End {
     pub(crate) identity: Identity,
     pub(crate) endpoint: Endpoint,
@@ -79,15 +79,15 @@ pub(crate) struct Pair {
 
 pub(crate) fn endpoint(identity: &Identity) -> Endpoint {
     let server = (identity.server_config().unwrap(), &identity.tunnel_secret());
-    tunnel::bind(&World::system(), LOOPBACK, server, Carries::Requests).unwrap()
+    tunnel::bind(&World::system(), LOOPBACK, server, TunnelPurpose::Requests).unwrap()
 }
 
 pub(crate) fn dial_to(endpoint: &Endpoint) -> Dial {
     Dial {
         address: endpoint.local_addr().unwrap(),
-        expect: Expect::ANY,
+        expect: ExpectedPeer::ANY,
         expected_rtt: Duration::from_millis(1),
-        carries: Carries::Requests,
+        carries: TunnelPurpose::Requests,
     }
 }
 
@@ -140,7 +140,8 @@ pub(crate) fn policy(tenants: &[String]) -> Policy {
     document::load(&Source::new("fleet.toml", FLEET), &tenants).expect("the documents are good").policy
 }
 
-/// A tenant at `<id>.example` that may be served in these countries, with a pool in each of `pools`.
+/// Returns the document of a tenant at `<id>.example` that may be served in these countries, with these
+/// pools.
 pub(crate) fn tenant(id: &str, countries: &[&str], pools: &[(&str, SocketAddr)]) -> String {
     let countries: Vec<_> = countries.iter().map(|country| format!("\"country:{country}\"")).collect();
     let pools: Vec<_> = pools
@@ -154,7 +155,7 @@ pub(crate) fn tenant(id: &str, countries: &[&str], pools: &[(&str, SocketAddr)])
     )
 }
 
-/// A snapshot of `node` in `region`, with these peers in other regions, each usable.
+/// Returns a snapshot of `node` in `region` with these peers, all of them usable.
 pub(crate) fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[PeerTarget]) -> Snapshot {
     let here = policy.fleet.region_by_name(&region.parse().unwrap()).unwrap();
     let peer = |target: &PeerTarget| PeerState {
@@ -164,7 +165,7 @@ pub(crate) fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[Pe
         exceptions: Arc::default(),
         load: None,
         rtt: None,
-        patience: Duration::from_millis(150),
+        acceptance_timeout: Duration::from_millis(150),
     };
     let state = |region: &graticule_node_core::policy::Region| RegionState {
         cost: Cost(1_000),
@@ -181,11 +182,11 @@ pub(crate) fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[Pe
         mesh: Arc::new(MeshState { regions, preference: Preference::default() }),
         pools,
         tallies: Arc::default(),
-        here: Here { node: node.parse().unwrap(), region: here },
+        here: LocalNode { node: node.parse().unwrap(), region: here },
     }
 }
 
-/// Data and trailers of a body, to its end.
+/// Reads a body to its end and returns its data and trailers.
 pub(crate) async fn collect<B: Body<Data = Bytes> + Unpin>(
     body: &mut B,
 ) -> Result<(Vec<u8>, Option<HeaderMap>), B::Error> {
@@ -207,12 +208,12 @@ pub(crate) fn as_http<B>(response: crate::message::Response<B>) -> http::Respons
     response
 }
 
-/// The only value of its name.
+/// Returns a header map with these names and values.
 pub(crate) fn fields(lines: &[(&'static str, &str)]) -> HeaderMap {
     lines.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
 }
 
-/// A body of these frames, of unknown length.
+/// Returns a body of unknown length with these frames.
 pub(crate) fn frames(
     frames: Vec<Result<Frame<Bytes>, std::io::Error>>,
 ) -> impl Body<Data = Bytes, Error = std::io::Error> + Send + 'static {
@@ -220,15 +221,15 @@ pub(crate) fn frames(
     for frame in frames {
         sender.try_send(frame).unwrap();
     }
-    crate::pool::testing::ChannelBody(receiver)
+    crate::upstream::testing::ChannelBody(receiver)
 }
 
-/// Sends `request` as it is and reads what comes back until the connection ends.
+/// Sends `request` unchanged, and returns everything that is received until the connection is closed.
 pub(crate) async fn raw(address: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
-    // A reset after an answer is an end, too.
+    // The server may reset the connection after its response.
     let _ = stream.read_to_end(&mut answer).await;
     String::from_utf8_lossy(&answer).into_owned()
 }

@@ -1,18 +1,20 @@
-//! QUIC between nodes: endpoints, their transport, and the frames of one stream.
+//! QUIC tunnels between nodes: endpoints, transport settings, connections and framed streams.
 
 mod backlog;
-mod door;
 mod endpoint;
-mod farewell;
+mod limiter;
 mod peering;
-mod room;
+mod shutdown_reason;
 mod stream;
+mod stream_limit;
 mod transport;
 
-pub use backlog::{Backlog, StreamsCut, WatchedBody};
+pub use backlog::{AbortedStreamCount, Backlog, WatchedBody};
 pub use endpoint::{EndpointError, bind};
-pub use farewell::{FAREWELL_TIMEOUT, Farewell, Parting};
-pub use peering::{CONNECT_DEADLINE, Dial, PeeringError, accept, admit, dial, dial_afresh, until_closed};
-pub use room::{Place, StreamRoom};
+pub use peering::{
+    CONNECT_DEADLINE, Dial, PeeringError, accept, admit, dial, dial_with_restart, until_closed,
+};
+pub use shutdown_reason::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 pub use stream::{FrameReader, FrameWriter, ReadError, Reset, kind};
-pub use transport::{Carries, TransportSettings, close_text, transport};
+pub use stream_limit::{OpenStream, StreamLimit};
+pub use transport::{TransportSettings, TunnelPurpose, close_text, transport};

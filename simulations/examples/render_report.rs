@@ -1,4 +1,5 @@
-//! Makes the page of a report again from its JSON: `cargo run --example render_report -- DIR/report.json DIR`.
+//! Regenerates the HTML page of a report from its JSON: `cargo run --example render_report --
+//! DIR/report.json DIR`.
 
 use std::path::Path;
 use std::{env, fs, io};

@@ -1,4 +1,4 @@
-//! Where do random numbers come from: every generator is derived from the run's seed and what it is for.
+//! Random number generators: each is derived from the run's seed and its purpose.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,7 +6,7 @@ use graticule::world::Chance;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
-/// One host's generators: each is another one, in the order they are asked for.
+/// The random source of one host: every call returns a different generator, in a fixed order.
 #[derive(Debug)]
 pub(crate) struct SeededChance {
     seed: u64,
@@ -14,7 +14,7 @@ pub(crate) struct SeededChance {
 }
 
 impl SeededChance {
-    /// The generators of a host.
+    /// Returns the random source of a host.
     pub(crate) fn new(seed: u64, host: u64) -> Self {
         Self { seed: derive(seed, &[Purpose::Host as u64, host]), drawn: AtomicU64::new(0) }
     }
@@ -30,26 +30,28 @@ impl Chance for SeededChance {
 /// What a generator is for; two purposes never share one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Purpose {
-    /// What a node draws.
+    /// Random numbers drawn by a node.
     Host = 1,
-    /// Jitter and loss of one direction between two hosts.
+    /// Jitter and packet loss in one direction between two hosts.
     Link = 2,
-    /// When a host's boot clock started.
+    /// The start value of a host's boot clock.
     Clock = 3,
-    /// When requests of a load come.
+    /// Arrival times of a load's requests.
     Load = 4,
     /// Which requests backends fail.
     Backend = 5,
-    /// Which faults are made up.
+    /// Generated faults.
     Fault = 6,
+    /// What crashes leave of unsynced files.
+    Disk = 7,
 }
 
-/// A generator that depends on the seed and `path` alone.
+/// Returns a generator that depends only on the seed, the purpose and `path`.
 pub(crate) fn generator(seed: u64, purpose: Purpose, path: &[u64]) -> SmallRng {
     SmallRng::seed_from_u64(derive(derive(seed, &[purpose as u64]), path))
 }
 
-/// A new seed from a seed and a path of numbers (`SplitMix64` finaliser at each step).
+/// Derives a new seed from a seed and a path of numbers (`SplitMix64` finaliser at each step).
 fn derive(seed: u64, path: &[u64]) -> u64 {
     path.iter().fold(mix(seed), |seed, step| mix(seed ^ mix(*step)))
 }
@@ -73,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_and_host_draw_the_same() {
+    fn same_seed_and_host_draw_the_same_numbers() {
         assert_eq!(drawn(7, 1), drawn(7, 1));
     }
 

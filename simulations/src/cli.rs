@@ -1,4 +1,4 @@
-//! The command line: what is rehearsed, with which seeds, and what is printed of it.
+//! The command line of `graticule-sim`.
 
 use std::process::ExitCode;
 
@@ -18,7 +18,7 @@ mod source;
 
 use graticule::cli::output::{self, Failure};
 
-/// Rehearses failures with the production node in a deterministic world.
+/// Simulates failures with the production node in a deterministic environment.
 #[derive(Debug, Parser)]
 #[command(name = "graticule-sim", version, arg_required_else_help = true)]
 struct Arguments {
@@ -28,7 +28,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a scenario in memory; exit 1 if an objective was missed or something happened that never may
+    /// Run a scenario in memory; exit 1 if an objective was missed or an invariant violated
     Run(run::RunOptions),
     /// Run a scenario with real processes on this machine; exit 1 as `run` does
     Live(live::LiveOptions),
@@ -55,7 +55,7 @@ enum Command {
     },
 }
 
-/// Reads the command line and does what it says.
+/// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
     output::result("graticule-sim", dispatch(Arguments::parse().command))
 }
@@ -76,7 +76,8 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         }
         Command::Check(options) => check::run(&options),
         Command::Completions { shell } => {
-            // Into memory first: the generator panics if its reader has gone away.
+            // Generates into memory first, because the generator panics if its reader has closed the
+            // pipe.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "graticule-sim", &mut script);
             output::print(String::from_utf8_lossy(&script).trim_end());

@@ -1,4 +1,4 @@
-//! What time is it on a host: the runtime's paused time, seen through the host's own clocks.
+//! Clocks of a simulated host, derived from the runtime's paused time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -8,7 +8,7 @@ use graticule::world::Clock;
 use graticule_node_core::Moment;
 use tokio::time::Instant;
 
-/// One host's clocks.
+/// The clocks of one host.
 #[derive(Debug)]
 pub(crate) struct HostClock {
     origin: Instant,
@@ -17,12 +17,12 @@ pub(crate) struct HostClock {
     cpu_micros: AtomicU64,
 }
 
-/// How the host's own time follows the runtime's.
+/// Maps the runtime's time to the host's time.
 #[derive(Debug, Clone, Copy, Default)]
 struct Pace {
-    /// Until here it is settled, in the runtime's time and in the host's.
+    /// The last change of drift, in runtime time and in host time.
     since: (Duration, Duration),
-    /// From there on the host's runs so much too fast, in millionths.
+    /// Drift of the host's clock since then, in parts per million; positive if fast.
     drift_ppm: i32,
 }
 
@@ -34,19 +34,20 @@ impl Pace {
 }
 
 impl HostClock {
-    /// Clocks of a host that had been up for `booted_before` when the simulation began at `origin`.
+    /// Returns the clocks of a host that had been up for `booted_before` when the simulation began at
+    /// `origin`.
     pub(crate) fn new(origin: Instant, booted_before: Duration) -> Self {
         Self { origin, booted_before, pace: Mutex::default(), cpu_micros: AtomicU64::new(0) }
     }
 
-    /// Lets the host's clocks run so much too fast from now on, in millionths; too slow if it is negative.
+    /// Sets the drift of the host's clocks from this moment on, in parts per million; negative if slow.
     pub(crate) fn drift(&self, drift_ppm: i32) {
         let elapsed = self.origin.elapsed();
         let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
         *pace = Pace { since: (elapsed, pace.at(elapsed)), drift_ppm };
     }
 
-    /// The host's own time since the simulation began.
+    /// Returns the host time since the simulation began.
     fn elapsed(&self) -> Duration {
         let pace = *self.pace.lock().unwrap_or_else(PoisonError::into_inner);
         if pace.drift_ppm == 0 && pace.since.0 == pace.since.1 {
@@ -56,7 +57,7 @@ impl HostClock {
         }
     }
 
-    /// Lets the host's process have used more processor time.
+    /// Adds to the CPU time that the host's process has used.
     pub(crate) fn add_cpu_time(&self, used: Duration) {
         self.cpu_micros.fetch_add(u64::try_from(used.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -76,7 +77,7 @@ impl Clock for HostClock {
     }
 }
 
-/// The wall clock when a simulation begins, after the Unix epoch: 1 January 2027, 00:00 UTC.
+/// The wall clock when a simulation begins, as time since the Unix epoch: 1 January 2027, 00:00 UTC.
 const WALL_AT_START: Duration = Duration::from_hours(499_656);
 
 #[cfg(test)]
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_clock_that_ran_wrong_stays_where_it_came_to() {
+    async fn a_clock_keeps_its_offset_after_drift_ends() {
         let clock = HostClock::new(Instant::now(), Duration::ZERO);
         tokio::time::sleep(Duration::from_secs(10)).await;
         clock.drift(500_000);
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn processor_time_is_what_it_is_told_to_be() {
+    async fn cpu_time_is_the_sum_of_added_time() {
         let clock = HostClock::new(Instant::now(), Duration::ZERO);
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(clock.cpu_time(), Duration::ZERO);

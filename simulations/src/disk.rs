@@ -1,15 +1,21 @@
-//! Which files does a host have: a small file system in memory.
+//! The file system of a simulated host, in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use graticule::world::Disk;
+use graticule::world::{Disk, DiskFile};
+use rand::Rng;
 
-/// A host's files. Cheap to clone; clones are the same disk. It outlives a crash of its host.
+mod unsynced;
+
+use unsynced::Unsynced;
+
+/// The files of a host. Clones share the same files, which survive a crash of the host.
 ///
-/// Every replacement is atomic and durable at once.
+/// Every replacement is atomic and immediately durable, and so is everything except for changes of
+/// [opened](Disk::open) files.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryDisk(Arc<Mutex<Files>>);
 
@@ -20,14 +26,18 @@ struct Files {
     changes: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct File {
     contents: Vec<u8>,
     stamp: u64,
+    /// The handle that has the file open. Those from before a crash or a replacement are invalid.
+    handle: Option<u64>,
+    /// The changes that a crash may undo.
+    unsynced: Option<Unsynced>,
 }
 
 impl MemoryDisk {
-    /// Writes a file and makes the directories above it, as an operator would before a node starts.
+    /// Writes a file and creates its parent directories, as an operator would before a node starts.
     pub fn put(&self, path: impl AsRef<Path>, contents: impl Into<Vec<u8>>) {
         let path = path.as_ref();
         let mut files = self.files();
@@ -35,15 +45,15 @@ impl MemoryDisk {
         files.write(path, contents.into());
     }
 
-    /// Removes a file, if there is one.
+    /// Removes a file if it exists.
     pub fn remove(&self, path: impl AsRef<Path>) {
         let mut files = self.files();
         files.changes += 1;
         files.by_path.remove(path.as_ref());
     }
 
-    /// Removes a directory with all that is in it, if there is one.
-    pub fn remove_directory(&self, directory: impl AsRef<Path>) {
+    /// Removes a directory and its contents if it exists.
+    pub(crate) fn remove_directory(&self, directory: impl AsRef<Path>) {
         let directory = directory.as_ref();
         let mut files = self.files();
         files.changes += 1;
@@ -51,7 +61,7 @@ impl MemoryDisk {
         files.directories.retain(|path| !path.starts_with(directory));
     }
 
-    /// Takes what stands in a file; it is empty then. Nothing of a file that is missing.
+    /// Returns the contents of a file and truncates it. Returns nothing if the file does not exist.
     pub fn take(&self, path: impl AsRef<Path>) -> Vec<u8> {
         let mut files = self.files();
         files
@@ -59,6 +69,16 @@ impl MemoryDisk {
             .get_mut(path.as_ref())
             .map(|file| std::mem::take(&mut file.contents))
             .unwrap_or_default()
+    }
+
+    /// Crashes the host: closes all open files, and undoes some of the changes that were not synced.
+    pub fn crash(&self, chance: &mut impl Rng) {
+        for file in self.files().by_path.values_mut() {
+            file.handle = None;
+            if let Some(unsynced) = file.unsynced.take() {
+                file.contents = unsynced.after_crash(chance);
+            }
+        }
     }
 
     fn files(&self) -> MutexGuard<'_, Files> {
@@ -99,7 +119,8 @@ impl Disk for MemoryDisk {
 
     fn stamp(&self, path: &Path) -> io::Result<u64> {
         let files = self.files();
-        // The stamp of a directory counts the changes of the whole disk, which include those of the directory.
+        // The stamp of a directory counts the changes of the whole disk, which include those of the
+        // directory.
         if files.is_directory(path) { Ok(files.changes) } else { Ok(files.file(path)?.stamp) }
     }
 
@@ -109,18 +130,25 @@ impl Disk for MemoryDisk {
     }
 
     fn append(&self, path: &Path) -> io::Result<Box<dyn Write + Send>> {
-        let mut files = self.files();
-        if !files.by_path.contains_key(path) {
-            if !files.is_directory(parent(path)) {
-                return Err(absent(parent(path)));
-            }
-            files.write(path, Vec::new());
-        }
+        self.files().create_if_missing(path)?;
         Ok(Box::new(Appender { disk: self.clone(), path: path.to_owned() }))
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
+        let mut files = self.files();
+        files.create_if_missing(path)?;
+        files.changes += 1;
+        let handle = files.changes;
+        let file = files.file_mut(path)?;
+        if file.handle.is_some() {
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "open in another process"));
+        }
+        file.handle = Some(handle);
+        Ok(Box::new(OpenFile { disk: self.clone(), path: path.to_owned(), handle }))
     }
 }
 
-/// Writes behind what a file has.
+/// Appends to a file.
 struct Appender {
     disk: MemoryDisk,
     path: PathBuf,
@@ -128,7 +156,7 @@ struct Appender {
 
 impl Write for Appender {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // A file that was removed while it was open has no name any more: nobody will read it.
+        // Data written to a removed file is lost, as it can no longer be read.
         if let Some(file) = self.disk.files().by_path.get_mut(&self.path) {
             file.contents.extend_from_slice(bytes);
         }
@@ -140,14 +168,92 @@ impl Write for Appender {
     }
 }
 
+/// A file that is open for reading and writing.
+#[derive(Debug)]
+struct OpenFile {
+    disk: MemoryDisk,
+    path: PathBuf,
+    handle: u64,
+}
+
+impl OpenFile {
+    fn with<T>(&self, act: impl FnOnce(&mut File) -> T) -> io::Result<T> {
+        let mut files = self.disk.files();
+        let file = files.file_mut(&self.path)?;
+        if file.handle != Some(self.handle) {
+            return Err(io::Error::other("the file was closed by a crash or replaced"));
+        }
+        Ok(act(file))
+    }
+}
+
+impl DiskFile for OpenFile {
+    fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+        self.with(|file| {
+            let stored = file.contents.get(position as usize..).and_then(|rest| rest.get(..buffer.len()));
+            stored.map(|stored| buffer.copy_from_slice(stored)).ok_or(io::ErrorKind::UnexpectedEof.into())
+        })?
+    }
+
+    fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.with(|file| {
+            let length = file.contents.len().max(position as usize + bytes.len());
+            file.change(position as usize, bytes, length);
+        })
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        self.with(|file| file.contents.len() as u64)
+    }
+
+    fn set_length(&self, length: u64) -> io::Result<()> {
+        self.with(|file| file.change(0, &[], length as usize))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.with(|file| file.unsynced = None)
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        // Fails if the file is no longer open.
+        let _ = self.with(|file| file.handle = None);
+    }
+}
+
+impl File {
+    fn change(&mut self, position: usize, bytes: &[u8], length: usize) {
+        let unsynced = self.unsynced.get_or_insert_with(|| Unsynced::since(&self.contents));
+        unsynced.record(position, bytes, length);
+        self.contents.resize(length, 0);
+        self.contents[position..][..bytes.len()].copy_from_slice(bytes);
+    }
+}
+
 impl Files {
     fn file(&self, path: &Path) -> io::Result<&File> {
         self.by_path.get(path).ok_or_else(|| absent(path))
     }
 
+    fn file_mut(&mut self, path: &Path) -> io::Result<&mut File> {
+        self.by_path.get_mut(path).ok_or_else(|| absent(path))
+    }
+
+    fn create_if_missing(&mut self, path: &Path) -> io::Result<()> {
+        if !self.by_path.contains_key(path) {
+            if !self.is_directory(parent(path)) {
+                return Err(absent(parent(path)));
+            }
+            self.write(path, Vec::new());
+        }
+        Ok(())
+    }
+
     fn write(&mut self, path: &Path, contents: Vec<u8>) {
         self.changes += 1;
-        self.by_path.insert(path.to_owned(), File { contents, stamp: self.changes });
+        let file = File { contents, stamp: self.changes, ..File::default() };
+        self.by_path.insert(path.to_owned(), file);
     }
 
     fn is_directory(&self, path: &Path) -> bool {
@@ -159,7 +265,7 @@ impl Files {
     }
 }
 
-/// The directory of a file; a bare name is in the working directory.
+/// Returns the directory of a file; a bare name is in the working directory.
 fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
@@ -170,6 +276,9 @@ fn absent(path: &Path) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use rand::SeedableRng;
+    use rand::rngs::SmallRng;
+
     use super::*;
 
     fn kind<T: std::fmt::Debug>(result: io::Result<T>) -> io::ErrorKind {
@@ -177,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_put_or_replaced_is_read() {
+    fn replaced_file_returns_new_contents() {
         let disk = MemoryDisk::default();
         disk.put("/etc/graticule/node.toml", "old");
         disk.replace(Path::new("/etc/graticule/node.toml"), b"new").unwrap();
@@ -185,14 +294,14 @@ mod tests {
     }
 
     #[test]
-    fn a_file_over_the_limit_is_refused() {
+    fn reading_a_file_over_the_limit_fails() {
         let disk = MemoryDisk::default();
         disk.put("a", "four");
         assert_eq!(kind(disk.read(Path::new("a"), 3)), io::ErrorKind::FileTooLarge);
     }
 
     #[test]
-    fn a_stamp_changes_with_every_replacement_even_by_the_same_contents() {
+    fn stamp_changes_with_every_replacement_even_with_equal_contents() {
         let disk = MemoryDisk::default();
         disk.put("a", "1");
         let before = disk.stamp(Path::new("a")).unwrap();
@@ -215,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_has_the_files_of_one_directory_in_order() {
+    fn listing_contains_files_of_one_directory_in_order() {
         let disk = MemoryDisk::default();
         for path in ["/t/b.toml", "/t/a.toml", "/t/deep/c.toml", "/other/d.toml"] {
             disk.put(path, "");
@@ -224,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_absent_is_an_error_as_on_a_real_disk() {
+    fn missing_files_and_directories_return_errors() {
         let disk = MemoryDisk::default();
         assert_eq!(kind(disk.read(Path::new("/a"), 9)), io::ErrorKind::NotFound);
         assert_eq!(kind(disk.list(Path::new("/d"))), io::ErrorKind::NotFound);
@@ -241,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_appended_stands_behind_the_rest_and_is_taken_once() {
+    fn appended_data_is_taken_once() {
         let disk = MemoryDisk::default();
         disk.put("/log/a", "1");
         let mut file = disk.append(Path::new("/log/a")).unwrap();
@@ -257,7 +366,28 @@ mod tests {
     }
 
     #[test]
-    fn clones_are_the_same_disk() {
+    fn opened_file_keeps_what_was_synced_before_a_crash() {
+        let disk = MemoryDisk::default();
+        let file = disk.open(Path::new("a")).unwrap();
+        assert_eq!(kind(disk.open(Path::new("a"))), io::ErrorKind::ResourceBusy);
+        file.set_length(4).unwrap();
+        file.write_all_at(b"12", 1).unwrap();
+        file.sync().unwrap();
+        let mut read = [0; 2];
+        file.read_exact_at(&mut read, 2).unwrap();
+        assert_eq!(&read, b"2\0");
+        assert_eq!(kind(file.read_exact_at(&mut read, 3)), io::ErrorKind::UnexpectedEof);
+        file.write_all_at(b"3", 3).unwrap();
+        disk.crash(&mut SmallRng::seed_from_u64(1));
+        assert!(file.sync().is_err(), "a crash closes the file");
+        let other = disk.open(Path::new("a")).unwrap();
+        drop(file);
+        assert_eq!(other.length().unwrap(), 4);
+        assert_eq!(disk.read(Path::new("a"), 4).unwrap()[..3], *b"\x0012");
+    }
+
+    #[test]
+    fn clones_share_the_same_files() {
         let disk = MemoryDisk::default();
         disk.clone().put("a", "1");
         assert_eq!(disk.read(Path::new("a"), 1).unwrap(), b"1");

@@ -1,9 +1,10 @@
-//! Where do libraries draw from that ask the system for randomness: from the seed, on threads of simulations.
+//! Deterministic entropy: on simulation threads, the seed replaces the system's random numbers.
 //!
-//! The standard library's hash maps, `rand`'s thread generator and the runtime's `select!` all begin with
-//! `getrandom(2)`. A simulation must decide that too, so this program has a `getrandom` of its own, which its build
-//! script makes the dynamic linker find first. On every other thread it reads the system's. It is the one place with
-//! `unsafe` in the repository, and only the simulator has it: the node is linked without this crate.
+//! The standard library's hash maps, `rand`'s thread generator and the runtime's `select!` are all
+//! seeded by `getrandom(2)`. To control them, this program defines its own `getrandom`, and the build
+//! script makes the dynamic linker prefer it. On other threads it reads from the system. This is the
+//! only `unsafe` code in the repository, and only the simulator contains it: the node is linked without
+//! this crate.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -16,17 +17,19 @@ thread_local! {
     static STREAM: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
-/// From now on all that this thread draws from the system comes from `seed`.
+/// Derives all random numbers that this thread requests from the system from `seed`.
 ///
-/// To be called before the thread draws anything: what was drawn is remembered, for one, by hash maps.
+/// Call it before the thread requests any, because hash maps, for example, keep their first random
+/// numbers.
 pub(crate) fn decide(seed: u64) {
-    // Names the function, so that no linker leaves it out.
+    // References the function, so that no linker removes it.
     let own: extern "C" fn(*mut u8, usize, u32) -> isize = getrandom;
     std::hint::black_box(own);
     STREAM.with_borrow_mut(|stream| *stream = Some(SmallRng::seed_from_u64(seed)));
 }
 
-/// Fills `buffer` from this thread's stream, if it has one, or from the system. Whether that was possible.
+/// Fills `buffer` from this thread's generator, if it has one, or from the system. Returns whether that
+/// succeeded.
 fn fill(buffer: &mut [u8]) -> bool {
     let decided = STREAM.try_with(|stream| {
         stream
@@ -40,15 +43,15 @@ fn fill(buffer: &mut [u8]) -> bool {
     File::open("/dev/urandom").and_then(|mut system| system.read_exact(buffer)).is_ok()
 }
 
-/// `getrandom(2)` as the C library declares it, for all code of this process.
-#[expect(unsafe_code, reason = "interposing a function of the C library cannot be said otherwise")]
+/// Replaces the C library's `getrandom(2)` for all code in this process.
+#[expect(unsafe_code, reason = "a function of the C library can only be replaced with unsafe code")]
 #[unsafe(no_mangle)]
 extern "C" fn getrandom(buffer: *mut u8, bytes: usize, _flags: u32) -> isize {
     let Ok(filled) = isize::try_from(bytes) else { return -1 };
     if buffer.is_null() {
         return -1;
     }
-    // SAFETY: callers of getrandom(2) pass a buffer of so many bytes, which is theirs to be written.
+    // SAFETY: callers of getrandom(2) pass a writable buffer of `bytes` bytes.
     let buffer = unsafe { std::slice::from_raw_parts_mut(buffer, bytes) };
     if fill(buffer) { filled } else { -1 }
 }
@@ -60,7 +63,7 @@ mod tests {
 
     use super::*;
 
-    /// The order of a hash set, and a number of the thread's generator, on a new thread.
+    /// Returns the order of a hash set and a number from the thread's generator, both from a new thread.
     fn drawn(seed: Option<u64>) -> (Vec<u32>, u64) {
         let draw = move || {
             if let Some(seed) = seed {
@@ -72,14 +75,14 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_decides_what_its_thread_draws_from_the_system() {
+    fn seed_determines_system_entropy_of_its_thread() {
         assert_eq!(drawn(Some(7)), drawn(Some(7)));
         assert_ne!(drawn(Some(7)).0, drawn(Some(8)).0);
         assert_ne!(drawn(Some(7)).1, drawn(Some(8)).1);
     }
 
     #[test]
-    fn other_threads_draw_from_the_system() {
+    fn other_threads_use_system_entropy() {
         assert_ne!(drawn(None).0, drawn(None).0);
         assert_ne!(drawn(None).1, drawn(None).1);
     }

@@ -1,4 +1,4 @@
-//! A fleet in a simulation: the nodes of several regions with their backends and clients, each on a host of its own.
+//! A simulated fleet: nodes, backends and clients in several regions, each on its own host.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule::identity::ca::Authority;
 use graticule_geo::Country;
-use graticule_gossip::Handover;
+use graticule_gossip::EnvelopeStore;
 use graticule_node_api as api;
 use graticule_node_core::mesh::{Condition, TUNNELS_PER_REGION_MAX};
 use http::{Request, header};
@@ -23,18 +23,18 @@ use crate::{Host, Link, Process, Simulation};
 pub(crate) mod backend;
 pub(crate) mod client;
 pub(crate) mod geo;
+pub(crate) mod history;
 mod machine;
-mod plan;
 
-pub use backend::Receipt;
+use crate::plan::{self, ACCESS_LOG, ADMIN_PORT, BACKEND_PORT, GEO, HOME, NodePlan, Role, tenant_path};
+pub use crate::plan::{FleetPlan, RegionPlan, TenantPlan};
+pub(crate) use crate::plan::{HTTP_PORT, MESH, MESH_PORT};
+pub use backend::ReceivedRequest;
 use backend::{Journal, Site};
 pub use client::Answer;
 pub use machine::Machine;
-use plan::{ACCESS_LOG, ADMIN_PORT, BACKEND_PORT, GEO, HOME, NodePlan, Role};
-pub use plan::{FleetPlan, RegionPlan, TenantPlan};
-pub(crate) use plan::{HTTP_PORT, MESH, MESH_PORT};
 
-/// A fleet. Everything of it ends with it.
+/// A running fleet. Dropping it stops all its processes.
 #[derive(Debug)]
 pub struct Fleet {
     simulation: Simulation,
@@ -42,16 +42,16 @@ pub struct Fleet {
     machines: BTreeMap<String, Machine>,
     clients: BTreeMap<String, Host>,
     travellers: RefCell<BTreeMap<(String, Option<Country>), Host>>,
-    handover: Handover,
+    handover: EnvelopeStore,
     journal: Journal,
     _backends: Vec<Process>,
 }
 
 impl Fleet {
-    /// Makes every host of `plan` and starts backends and nodes. Returns when all nodes listen; they may not have met
-    /// yet. Errors: what the plan says is no legal configuration.
+    /// Creates every host of `plan` and starts backends and nodes. Returns when all nodes listen; they
+    /// may not be connected to each other yet. Fails if the plan results in an invalid configuration.
     pub async fn start(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Self> {
-        let (handover, journal) = (Handover::default(), Journal::default());
+        let (handover, journal) = (EnvelopeStore::default(), Journal::default());
         let (mut clients, mut backends) = (BTreeMap::new(), Vec::new());
         for (number, region) in (1..).zip(&plan.regions) {
             let host = |role, kind: &str| {
@@ -74,61 +74,62 @@ impl Fleet {
         let fleet =
             Self { simulation, plan, machines, clients, travellers, handover, journal, _backends: backends };
         fleet.shape_ways();
-        for machine in fleet.machines.values() {
+        fleet.begin_history().await?;
+        for machine in fleet.machines().filter(|machine| !machine.is_running()) {
             machine.start().await?;
         }
         Ok(fleet)
     }
 
-    /// Gives every way between nodes what the plan says of it.
+    /// Applies the plan's jitter to every link between nodes.
     fn shape_ways(&self) {
         if self.plan.jitter.is_zero() {
             return;
         }
         for (from, to) in self.machines().flat_map(|from| self.machines().map(move |to| (from, to))) {
             if let Some(link) = self.base_link(from.name(), to.name()).filter(|_| from.name() != to.name()) {
-                self.simulation.shape(from.host(), to.host(), |shaped| *shaped = link);
+                self.simulation.change_link(from.host(), to.host(), |shaped| *shaped = link);
             }
         }
     }
 
-    /// The way from one node to another when nothing is wrong with it.
-    pub fn base_link(&self, from: &str, to: &str) -> Option<Link> {
+    /// Returns the properties of the link from one node to another without faults.
+    pub(crate) fn base_link(&self, from: &str, to: &str) -> Option<Link> {
         self.plan.base_link(from, to)
     }
 
-    /// The machine of a node; an error if there is none of that name.
+    /// Returns the machine of a node, or an error if there is no node with that name.
     pub fn machine(&self, node: &str) -> io::Result<&Machine> {
         self.machines.get(node).ok_or_else(|| absent("node", node))
     }
 
-    /// Every machine, by the name of its node.
+    /// Returns all machines, sorted by node name.
     pub fn machines(&self) -> impl Iterator<Item = &Machine> {
         self.machines.values()
     }
 
-    /// The host that the clients of a region are on; an error if there is no such region.
+    /// Returns the host of a region's clients, or an error if there is no such region.
     pub fn client(&self, region: &str) -> io::Result<&Host> {
         self.clients.get(region).ok_or_else(|| absent("region", region))
     }
 
-    /// What it is made of.
+    /// Returns the plan that the fleet was started from.
     pub fn plan(&self) -> &FleetPlan {
         &self.plan
     }
 
-    /// The simulation it is in.
+    /// Returns the simulation that the fleet runs in.
     pub fn simulation(&self) -> &Simulation {
         &self.simulation
     }
 
-    /// Where its nodes leave what they gossip.
-    pub fn gossip(&self) -> &Handover {
+    /// Returns the store through which the nodes exchange gossip messages.
+    pub fn gossip(&self) -> &EnvelopeStore {
         &self.handover
     }
 
-    /// A host of clients near a region whose addresses are in `country`, or in none.
-    pub fn traveller(&self, region: &str, country: Option<Country>) -> io::Result<Host> {
+    /// Returns a client host near a region, with an address in `country`, or in no known country.
+    pub(crate) fn client_in_country(&self, region: &str, country: Option<Country>) -> io::Result<Host> {
         let key = (region.to_owned(), country);
         if let Some(host) = self.travellers.borrow().get(&key) {
             return Ok(host.clone());
@@ -142,27 +143,39 @@ impl Fleet {
         Ok(host)
     }
 
-    /// Lets the backends of some regions do something wrong until [`Fleet::mend_backends`] with the same number: for
-    /// requests to `host`, or for all.
-    pub fn hurt_backends(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault) {
+    /// Starts a fault of the backends in some regions, for requests to `host` or for all requests. It
+    /// lasts until [`Fleet::end_backend_fault`] is called with the same `id`.
+    pub(crate) fn start_backend_fault(
+        &self,
+        id: u64,
+        regions: &[String],
+        host: Option<String>,
+        how: BackendFault,
+    ) {
         self.journal.begin(id, regions, host, how);
     }
 
-    /// Ends what [`Fleet::hurt_backends`] began.
-    pub fn mend_backends(&self, id: u64) {
+    /// Ends a fault that [`Fleet::start_backend_fault`] started.
+    pub(crate) fn end_backend_fault(&self, id: u64) {
         self.journal.end(id);
     }
 
-    /// Replaces a tenant's document on a node's disk.
-    pub fn put_document(&self, node: &str, tenant: &str, version: u64, residency: &str) -> io::Result<()> {
+    /// Replaces a tenant document on a node's disk.
+    pub(crate) fn put_document(
+        &self,
+        node: &str,
+        tenant: &str,
+        version: u64,
+        residency: &str,
+    ) -> io::Result<()> {
         let tenant = self.plan.tenant(tenant).ok_or_else(|| absent("tenant", tenant))?;
         let document = self.plan.tenant_document(tenant, version, residency);
-        self.machine(node)?.host().disk().put(document_path(&tenant.id), document);
+        self.machine(node)?.host().disk().put(format!("{HOME}/{}", tenant_path(&tenant.id)), document);
         Ok(())
     }
 
-    /// Replaces a node's geo database; with nothing, puts the right one there again.
-    pub fn put_geo(&self, node: &str, how: Option<GeoFault>) -> io::Result<()> {
+    /// Replaces a node's geo database with a faulty one, or restores the valid one if `how` is `None`.
+    pub(crate) fn put_geo(&self, node: &str, how: Option<GeoFault>) -> io::Result<()> {
         let disk = self.machine(node)?.host().disk();
         match geo::found(how) {
             Some(database) => disk.put(GEO, database),
@@ -171,7 +184,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Gives a node's name the addresses of other nodes, or none.
+    /// Makes a node's DNS name resolve to the addresses of other nodes, or to none.
     pub fn rename(&self, node: &str, to: &[String]) -> io::Result<()> {
         let machines = to.iter().map(|name| self.machine(name)).collect::<io::Result<Vec<_>>>()?;
         let addresses: Vec<_> =
@@ -180,19 +193,19 @@ impl Fleet {
         Ok(())
     }
 
-    /// What all backends have received so far from the one at this position on, in order.
-    pub fn received_from(&self, position: usize) -> Vec<Receipt> {
+    /// Returns the requests that all backends have received, in order, starting at `position`.
+    pub(crate) fn received_from(&self, position: usize) -> Vec<ReceivedRequest> {
         self.journal.receipts_from(position)
     }
 
-    /// What all backends have received so far, in order.
-    pub fn received(&self) -> Vec<Receipt> {
+    /// Returns all requests that backends have received, in order.
+    pub fn received(&self) -> Vec<ReceivedRequest> {
         self.journal.receipts()
     }
 
-    /// Sends a request from a client in the region of `edge` to that node, over a connection of its own.
+    /// Sends a request from a client in the region of `edge` to that node, over a new connection.
     ///
-    /// Errors: no connection, or no whole answer within 30 s.
+    /// Fails if there is no connection, or no complete response within 30 s.
     pub async fn send(&self, edge: &str, request: Request<Full<Bytes>>) -> io::Result<Answer> {
         let machine = self.machine(edge)?;
         let client = self.client(machine.region())?;
@@ -200,37 +213,43 @@ impl Fleet {
         client::ask(&client.world(), SocketAddr::new(*to, HTTP_PORT), request).await
     }
 
-    /// Sends a GET for `path` of `host`, as [`Fleet::send`] does.
+    /// Sends a GET request for `path` on `host`, like [`Fleet::send`].
     pub async fn get(&self, edge: &str, host: &str, path: &str) -> io::Result<Answer> {
         self.send(edge, get(host, path)?).await
     }
 
-    /// Asks the admin API of `node`, on its own machine.
+    /// Sends a GET request to the admin API of `node`, from the same machine.
     pub async fn admin(&self, node: &str, path: &str) -> io::Result<Answer> {
-        let to = SocketAddr::from((Ipv4Addr::LOCALHOST, ADMIN_PORT));
-        client::ask(&self.machine(node)?.host().world(), to, get("localhost", path)?).await
+        self.ask_admin(node, get("localhost", path)?).await
     }
 
-    /// What `edge` would do with a request of a tenant, by its admin API.
+    /// Sends a request to the admin API of `node`, from the same machine.
+    pub(crate) async fn ask_admin(&self, node: &str, request: Request<Full<Bytes>>) -> io::Result<Answer> {
+        let to = SocketAddr::from((Ipv4Addr::LOCALHOST, ADMIN_PORT));
+        client::ask(&self.machine(node)?.host().world(), to, request).await
+    }
+
+    /// Returns how `edge` would route a request of a tenant, from its admin API.
     pub async fn why(&self, edge: &str, tenant: &str) -> io::Result<api::Why> {
         read(&self.admin(edge, &format!("/v1/why?tenant={tenant}")).await?)
     }
 
-    /// The nodes that `node` knows of, by its admin API.
+    /// Returns the nodes that `node` knows, from its admin API.
     pub async fn view(&self, node: &str) -> io::Result<Vec<api::Node>> {
         read(&self.admin(node, "/v1/nodes").await?)
     }
 
-    /// What `node` thinks of a peer at the moment; `None` if it does not know it.
+    /// Returns the condition that `node` currently assigns to a peer; `None` if it does not know the
+    /// peer.
     pub fn condition(&self, node: &str, peer: &str) -> io::Result<Option<Condition>> {
         let snapshot = self.machine(node)?.snapshot()?;
         let mut peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
         Ok(peers.find(|known| known.node.as_str() == peer).map(|known| known.condition))
     }
 
-    /// Whether every node that runs can give requests to every other that runs; of a large region, to as many of its
-    /// nodes as a node keeps tunnels to.
-    pub fn is_whole(&self) -> io::Result<bool> {
+    /// Returns whether every running node considers every other running node usable. In a large region,
+    /// only as many nodes count as a node keeps tunnels to.
+    pub fn is_fully_connected(&self) -> io::Result<bool> {
         let running: BTreeMap<_, _> = self
             .machines()
             .filter(|machine| machine.is_running())
@@ -253,20 +272,20 @@ impl Fleet {
         Ok(true)
     }
 
-    /// Whether gossip tells every node that runs the same: that all who run are alive, and nobody else.
-    pub fn agrees(&self) -> bool {
+    /// Returns whether the gossip view of every running node lists exactly the running nodes as alive.
+    pub fn views_agree(&self) -> bool {
         let running = self.machines().filter(|machine| machine.is_running());
         let running: BTreeSet<_> = running.map(Machine::name).collect();
         let mut views = self.machines().filter_map(Machine::view);
         views.all(|view| view.live().map(|member| member.node.as_str()).eq(running.iter().copied()))
     }
 
-    /// Waits until [`Fleet::agrees`], and says for how long; an error if it takes longer than `limit`.
-    pub async fn until_agreed(&self, limit: Duration) -> io::Result<Duration> {
+    /// Waits until [`Fleet::views_agree`] and returns how long that took, or an error after `limit`.
+    pub async fn wait_until_agreed(&self, limit: Duration) -> io::Result<Duration> {
         let began = Instant::now();
-        while !self.agrees() {
+        while !self.views_agree() {
             if began.elapsed() >= limit {
-                let message = format!("the nodes did not agree on who there is within {limit:?}");
+                let message = format!("the nodes' gossip views did not agree within {limit:?}");
                 return Err(io::Error::new(io::ErrorKind::TimedOut, message));
             }
             sleep(LOOK_INTERVAL).await;
@@ -274,12 +293,13 @@ impl Fleet {
         Ok(began.elapsed())
     }
 
-    /// Waits until [`Fleet::is_whole`], and says for how long; an error if it takes longer than `limit`.
-    pub async fn until_whole(&self, limit: Duration) -> io::Result<Duration> {
+    /// Waits until [`Fleet::is_fully_connected`] and returns how long that took, or an error after
+    /// `limit`.
+    pub async fn wait_until_connected(&self, limit: Duration) -> io::Result<Duration> {
         let began = Instant::now();
-        while !self.is_whole()? {
+        while !self.is_fully_connected()? {
             if began.elapsed() >= limit {
-                let message = format!("the fleet was not whole within {limit:?}");
+                let message = format!("nodes did not connect within {limit:?}");
                 return Err(io::Error::new(io::ErrorKind::TimedOut, message));
             }
             sleep(LOOK_INTERVAL).await;
@@ -298,10 +318,10 @@ fn backend_site(simulation: &Simulation, host: &Host) -> Site {
     }
 }
 
-/// What an operator puts on a disk: paths with contents.
+/// The initial files of a machine: paths and contents.
 type Image = Vec<(String, Vec<u8>)>;
 
-/// Makes the host of every node, and what an operator would put on its disk.
+/// Creates the host of every node and the initial files of its disk.
 fn hosts(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Vec<(NodePlan, Host, Image)>> {
     let nodes = plan.nodes();
     for node in &nodes {
@@ -310,6 +330,10 @@ fn hosts(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Vec<(NodePlan,
     let seeds = plan.seeds();
     let database = geo::database();
     let mesh = MESH.parse().map_err(io::Error::other)?;
+    let (documents, settings) = match plan.history_voters {
+        0 => (plan.documents(), String::new()),
+        _ => (Vec::new(), history::settings()?),
+    };
     let mut authority = None;
     let mut hosts = Vec::new();
     for node in nodes {
@@ -322,26 +346,20 @@ fn hosts(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Vec<(NodePlan,
         let (region, name) = (node.region.name.parse(), node.name.parse());
         let (region, name) = (region.map_err(io::Error::other)?, name.map_err(io::Error::other)?);
         let issued = authority.issue(&region, &name, VALID_DAYS, now).map_err(io::Error::other)?;
+        let configuration = node.configuration(&seeds, plan.requests_in_flight_max) + &settings;
         let mut image = vec![
             (format!("{HOME}/ca.pem"), authority.certificate().into()),
             (format!("{HOME}/node.pem"), issued.certificate.into()),
             (format!("{HOME}/node.key"), issued.key.into()),
-            (format!("{HOME}/node.toml"), node.configuration(&seeds, plan.requests_in_flight_max).into()),
-            (format!("{HOME}/fleet.toml"), plan.document().into()),
+            (format!("{HOME}/node.toml"), configuration.into()),
             (GEO.to_owned(), database.clone()),
             (ACCESS_LOG.to_owned(), Vec::new()),
         ];
-        for tenant in &plan.tenants {
-            let document = plan.tenant_document(tenant, 1, &tenant.residency);
-            image.push((document_path(&tenant.id), document.into()));
-        }
+        let files = documents.iter().map(|(path, text)| (format!("{HOME}/{path}"), text.clone().into()));
+        image.extend(files);
         hosts.push((node, host, image));
     }
     Ok(hosts)
-}
-
-fn document_path(tenant: &str) -> String {
-    format!("{HOME}/tenants/{tenant}.toml")
 }
 
 fn get(host: &str, path: &str) -> io::Result<Request<Full<Bytes>>> {
@@ -357,6 +375,6 @@ fn absent(what: &str, name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("the fleet has no {what} `{name}`"))
 }
 
-/// Of certificates.
+/// Validity of certificates.
 const VALID_DAYS: u32 = 365;
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);

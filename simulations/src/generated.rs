@@ -1,6 +1,6 @@
-//! Faults that nobody thought of: a scenario made up from a seed, over a fleet of nine nodes.
+//! Generated scenarios: random faults for a fleet of nine nodes, derived from a seed.
 //!
-//! It is made up as text, so that one that found something can be kept as a file.
+//! They are generated as text, so that a scenario that reveals a bug can be saved as a file.
 
 use std::fmt::Write;
 use std::io;
@@ -12,17 +12,17 @@ use rand::rngs::SmallRng;
 use crate::chance::{Purpose, generator};
 use crate::scenario::Scenario;
 
-/// The scenario of a seed.
-pub fn scenario(seed: u64) -> io::Result<Scenario> {
+/// Reads the scenario that was generated for a seed.
+pub fn parse(seed: u64, text: String) -> io::Result<Scenario> {
     let name = format!("generated-{seed}");
-    let (scenario, found) = Scenario::parse(&name, &Source::new(format!("{name}.toml"), text(seed)));
+    let (scenario, found) = Scenario::parse(&name, &Source::new(format!("{name}.toml"), text));
     scenario.ok_or_else(|| {
         let lines: Vec<_> = found.iter().map(ToString::to_string).collect();
         io::Error::other(lines.join("\n"))
     })
 }
 
-/// The same as text.
+/// Returns the text of a seed's scenario.
 pub fn text(seed: u64) -> String {
     let mut chance = generator(seed, Purpose::Fault, &[]);
     let mut text = format!("title = \"Generated faults of seed {seed}\"\nseed = {seed}\n{STAGE}");
@@ -32,31 +32,54 @@ pub fn text(seed: u64) -> String {
         let at_ms = chance.random_range(quiet_from..FAULTS_BEGIN_BEFORE_MS);
         let lasts_ms = chance.random_range(LASTING_MS);
         // Writing to a string cannot fail.
-        let _ =
-            write!(text, "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{}", fault(&mut chance));
+        let _ = write!(
+            text,
+            "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{}",
+            fault(&mut chance, 3)
+        );
         quiet_from = 2_000;
     }
     text
 }
 
-/// The keys of one fault.
-fn fault(chance: &mut SmallRng) -> String {
+/// Returns the text of a seed's scenario for a fleet with a history of documents. One of them changes, and
+/// faults interrupt its rollout.
+pub fn text_with_history(seed: u64) -> String {
+    let mut chance = generator(seed, Purpose::Fault, &[1]);
+    let mut text = format!(
+        "title = \"A document and generated faults of seed {seed}\"\nseed = {seed}\n{HISTORY_STAGE}\n[[fault]]\nkind = \"publish\"\nat = \"{}ms\"\n{}",
+        chance.random_range(1_000..8_000),
+        one_of(&mut chance, &PUBLISHED),
+    );
+    for _ in 0..chance.random_range(FAULTS) {
+        let (at_ms, lasts_ms) = (chance.random_range(1_000..14_000), chance.random_range(200..8_000));
+        let _ = write!(
+            text,
+            "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{}",
+            fault(&mut chance, 2)
+        );
+    }
+    text
+}
+
+/// Returns the keys of one fault. Each region has this number of `nodes`.
+fn fault(chance: &mut SmallRng, nodes: u32) -> String {
     let kind = chance.random_range(0..KINDS);
-    let nodes = some_nodes(chance);
+    let (count, nodes) = (nodes, some_nodes(chance, nodes));
     match kind {
         0 | 1 => format!("kind = \"crash\"\nnodes = {nodes}\n"),
         2 => format!("kind = \"crash\"\nnodes = {nodes}\ndisk = \"lost\"\n"),
         3 | 4 => format!("kind = \"stall\"\nnodes = {nodes}\n"),
-        5 | 6 => format!("kind = \"cut\"\nfrom = {nodes}\nto = {}\n", some_nodes(chance)),
-        7 => format!("kind = \"partition\"\ngroups = {}\n", groups(chance)),
+        5 | 6 => format!("kind = \"cut\"\nfrom = {nodes}\nto = {}\n", some_nodes(chance, count)),
+        7 => format!("kind = \"partition\"\ngroups = {}\n", groups(chance, count)),
         8 => {
             let loss = f64::from(chance.random_range(1..=40)) / 100.0;
-            format!("kind = \"link\"\nfrom = {nodes}\nto = {}\nloss = {loss}\n", some_nodes(chance))
+            format!("kind = \"link\"\nfrom = {nodes}\nto = {}\nloss = {loss}\n", some_nodes(chance, count))
         }
         9 => {
             let (jitter, share) =
                 (chance.random_range(1..=80), f64::from(chance.random_range(1..=30)) / 100.0);
-            let to = some_nodes(chance);
+            let to = some_nodes(chance, count);
             format!(
                 "kind = \"link\"\nfrom = {nodes}\nto = {to}\njitter = \"{jitter}ms\"\nduplicates = {share}\nreordered = {share}\n"
             )
@@ -73,7 +96,7 @@ fn fault(chance: &mut SmallRng) -> String {
         ),
         12 => format!("kind = \"names\"\nnodes = {nodes}\n"),
         13 | 14 => format!("kind = \"drain\"\nnodes = {nodes}\n"),
-        15 => format!("kind = \"upgrade\"\nnodes = [\"{}\"]\npause = \"1s\"\n", one_node(chance)),
+        15 => format!("kind = \"upgrade\"\nnodes = [\"{}\"]\npause = \"1s\"\n", one_node(chance, count)),
         _ => {
             let how = one_of(chance, &["garbage", "truncated", "blank", "missing"]);
             format!("kind = \"geo\"\nnodes = {nodes}\nhow = \"{how}\"\n")
@@ -81,26 +104,26 @@ fn fault(chance: &mut SmallRng) -> String {
     }
 }
 
-/// A node, or a region.
-fn some_nodes(chance: &mut SmallRng) -> String {
+/// Returns a selector for a node or a region.
+fn some_nodes(chance: &mut SmallRng, nodes: u32) -> String {
     match chance.random_range(0..4) {
         0 => format!("[\"region:{}\"]", one_of(chance, &REGIONS)),
-        _ => format!("[\"{}\"]", one_node(chance)),
+        _ => format!("[\"{}\"]", one_node(chance, nodes)),
     }
 }
 
-fn one_node(chance: &mut SmallRng) -> String {
+fn one_node(chance: &mut SmallRng, nodes: u32) -> String {
     let region = one_of(chance, &REGIONS);
-    format!("{region}-{}", chance.random_range(1..=NODES_PER_REGION))
+    format!("{region}-{}", chance.random_range(1..=nodes))
 }
 
-/// The nodes in two groups, by region or at random.
-fn groups(chance: &mut SmallRng) -> String {
+/// Returns all nodes in two groups, split by region or at random.
+fn groups(chance: &mut SmallRng, nodes: u32) -> String {
     let mut groups = [Vec::new(), Vec::new()];
     let by_region = chance.random();
     for region in REGIONS {
         let side = usize::from(chance.random::<bool>());
-        for node in 1..=NODES_PER_REGION {
+        for node in 1..=nodes {
             let side = if by_region { side } else { usize::from(chance.random::<bool>()) };
             groups[side].push(format!("\"{region}-{node}\""));
         }
@@ -116,39 +139,53 @@ fn one_of<'w>(chance: &mut SmallRng, words: &[&'w str]) -> &'w str {
 }
 
 const REGIONS: [&str; 3] = ["eu-central", "us-east", "eu-west"];
-const NODES_PER_REGION: u32 = 3;
-/// As many as `fault` knows.
+/// Number of cases in `fault`.
 const KINDS: u32 = 17;
-/// In one scenario.
+/// Number of faults in one scenario.
 const FAULTS: std::ops::RangeInclusive<u32> = 1..=5;
-/// Faults begin within the first half, so that there is time to see all nodes agree again.
+/// Faults start in the first half, which leaves time for all nodes to agree again.
 const FAULTS_BEGIN_BEFORE_MS: u64 = 28_000;
 const LASTING_MS: std::ops::Range<u64> = 200..10_000;
 
-/// The fleet, its tenants and their clients.
+/// The fleet, the tenants and their load.
 const STAGE: &str = include_str!("generated/stage.toml");
+
+/// The same for a fleet with a history of documents.
+const HISTORY_STAGE: &str = include_str!("generated/history.toml");
+/// Documents that are published: broken, stricter and equal ones.
+const PUBLISHED: [&str; 5] = [
+    "tenant = \"berlin\"\nbackends = \"unreachable\"\n",
+    "tenant = \"globe\"\nbackends = \"unreachable\"\n",
+    "tenant = \"union\"\nresidency = { allow = [\"set:EU\"], deny = [\"country:IE\"] }\n",
+    "tenant = \"globe\"\nresidency = { allow = [\"set:EU\"] }\nnow = true\n",
+    "tenant = \"berlin\"\n",
+];
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn scenario(seed: u64) -> Scenario {
+        parse(seed, text(seed)).unwrap()
+    }
+
     #[test]
-    fn every_seed_makes_a_scenario_without_errors() {
+    fn every_seed_generates_a_valid_scenario() {
         for seed in 0..500 {
-            let made = scenario(seed).unwrap();
+            let made = scenario(seed);
             assert!(
                 !made.faults.is_empty() && made.last_change() + made.convergence <= made.duration,
                 "{seed}"
             );
+            let made = parse(seed, text_with_history(seed)).unwrap();
+            assert!(made.faults.len() > 1 && made.documents_settled() <= made.duration, "{seed}");
         }
     }
 
     #[test]
-    fn every_kind_of_fault_is_made_up() {
-        let mut kinds: Vec<_> = (0..300)
-            .flat_map(|seed| scenario(seed).unwrap().faults)
-            .map(|timed| timed.fault.kind())
-            .collect();
+    fn every_kind_of_fault_is_generated() {
+        let mut kinds: Vec<_> =
+            (0..300).flat_map(|seed| scenario(seed).faults).map(|timed| timed.fault.kind()).collect();
         kinds.sort_unstable();
         kinds.dedup();
         let made = [

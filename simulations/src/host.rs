@@ -1,4 +1,4 @@
-//! One machine of a simulation: the world it gives to its node, and what happens to it.
+//! A simulated machine: the environment that it provides to its node, and faults of the machine.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,9 +13,8 @@ use crate::disk::MemoryDisk;
 use crate::names::NameTable;
 use crate::net::MemoryNet;
 use crate::network::{HostId, Network};
-use crate::simulation::Simulation;
 
-/// A host. Cheap to clone; clones are the same host.
+/// A host. Clones refer to the same host.
 #[derive(Debug, Clone)]
 pub struct Host {
     network: Arc<Network>,
@@ -29,8 +28,14 @@ pub struct Host {
 }
 
 impl Host {
-    pub(crate) fn new(simulation: &Simulation, id: HostId, name: &str, addresses: &[IpAddr]) -> Self {
-        let Simulation { seed, network, names } = simulation.clone();
+    pub(crate) fn new(
+        network: Arc<Network>,
+        names: NameTable,
+        id: HostId,
+        name: &str,
+        addresses: &[IpAddr],
+    ) -> Self {
+        let seed = network.seed();
         let booted_before =
             generator(seed, Purpose::Clock, &[id.number()]).random_range(BOOTED_BEFORE_SECONDS);
         Self {
@@ -45,23 +50,24 @@ impl Host {
         }
     }
 
-    /// The name it was given.
+    /// Returns the host's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its addresses; the loopback addresses reach it too, from itself.
+    /// Returns the host's addresses. From the host itself, it can also be reached at the loopback
+    /// addresses.
     pub fn addresses(&self) -> &[IpAddr] {
         &self.addresses
     }
 
-    /// Its disk, which keeps everything in a crash.
+    /// Returns the host's disk, which keeps everything that was synced in a crash.
     pub fn disk(&self) -> &MemoryDisk {
         &self.disk
     }
 
-    /// All that a node on this host may use, until the host's next crash. Ask again after a start: the sockets of an
-    /// old world stay dead.
+    /// Returns the environment for a node on this host, valid until the host crashes. Call it again
+    /// after a restart, because sockets of the previous environment stay dead.
     pub fn world(&self) -> World {
         let life = self.network.enter(|state| state.wire.hosts.life(self.id));
         World {
@@ -73,33 +79,38 @@ impl Host {
         }
     }
 
-    /// Takes the host down at once: its sockets are no more, and nothing it is sent is answered. Tasks that used them
-    /// wait for ever; drop them.
+    /// Crashes the host: its sockets are gone, and packets to it are not answered. Tasks that use these
+    /// sockets wait forever; drop them. Changes of files that were not synced may be lost.
     pub fn crash(&self) {
-        self.network.enter(|state| state.crash(self.id));
+        let now = self.network.enter(|state| {
+            state.crash(self.id);
+            state.wire.now
+        });
+        let path = [self.id.number(), now.as_micros()];
+        self.disk.crash(&mut generator(self.network.seed(), Purpose::Disk, &path));
     }
 
-    /// Brings the host up again, unless it is. What it knew of connections is gone: it answers their packets with a
+    /// Starts the host if it is down. It has forgotten all connections and answers their packets with a
     /// reset.
     pub fn start(&self) {
         self.network.enter(|state| state.wire.hosts.start(self.id));
     }
 
-    /// Whether the host is up.
+    /// Returns whether the host is up.
     pub fn is_up(&self) -> bool {
         self.network.enter(|state| state.wire.hosts.is_up(self.id))
     }
 
-    /// Lets its clocks run so much too fast from now on, in millionths; too slow if it is negative.
-    pub fn drift(&self, drift_ppm: i32) {
+    /// Sets the drift of the host's clocks from this moment on, in parts per million; negative if slow.
+    pub(crate) fn drift(&self, drift_ppm: i32) {
         self.clock.drift(drift_ppm);
     }
 
-    /// Lets the node on this host have used more processor time. By itself it uses none.
+    /// Adds to the CPU time that the node on this host has used. Simulated nodes use none by themselves.
     pub fn add_cpu_time(&self, used: Duration) {
         self.clock.add_cpu_time(used);
     }
 }
 
-/// How long hosts had been up when the simulation began: no two boot clocks agree.
+/// Uptime of hosts when the simulation begins, in seconds: no two boot clocks agree.
 const BOOTED_BEFORE_SECONDS: std::ops::Range<u64> = 60..10_000_000;

@@ -1,64 +1,65 @@
-//! Were the objectives met: decided by what clients saw, wherever they ran.
+//! Evaluates objectives from the clients' observations, both in memory and with real processes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::outcome::{Answer, Bucket, Latency, Misses, Verdict};
+use crate::outcome::{Answer, Bucket, Latency, Misses, ObjectiveResult};
 use crate::scenario::{Demand, Objective, Scenario};
 use crate::words::milliseconds;
 
 mod misses;
 mod words;
 
-/// One request as its client saw it.
+/// A request as observed by its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sample {
     /// The load's position in [`Scenario::loads`].
     pub load: usize,
-    /// Its number within the load.
+    /// The request's number within the load.
     pub number: u64,
-    /// The node that it was sent to first.
+    /// The node that the request was first sent to.
     pub edge: String,
-    /// The node that it was sent to last, which answered if any did.
+    /// The last node that the request was sent to; the one that responded, if any.
     pub last_edge: String,
-    /// When it was sent, since load began.
+    /// When the request was sent, since the start of load.
     pub sent: Duration,
-    /// How long it took to the last byte of its answer, or until it was given up.
+    /// Time to the last byte of the response, or until the client gave up.
     pub took: Duration,
-    /// How long of that the last edge took.
+    /// The part of `took` that was spent on the last edge.
     pub at_edge: Duration,
-    /// What came of it.
+    /// The result of the request.
     pub fate: Fate,
 }
 
-/// What came of a request.
+/// The result of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    /// A backend answered.
+    /// A backend responded.
     Answered {
         /// The status.
         status: u16,
         /// The backend's region.
         region: String,
     },
-    /// A node refused it, for a reason of docs/refusals.md.
+    /// A node refused the request, for a reason listed in docs/refusals.md.
     Refused {
         /// The status.
         status: u16,
         /// The reason.
         reason: String,
     },
-    /// No whole answer.
+    /// There was no complete response.
     NoAnswer,
 }
 
 impl Fate {
-    /// Whether a backend answered with a status below 500.
+    /// Returns whether a backend responded with a status below 500.
     pub fn is_served(&self) -> bool {
         matches!(self, Self::Answered { status, .. } if *status < 500)
     }
 
-    /// One word for it: `served`, `backend-error`, the reason of a refusal, or `no-answer`.
+    /// Returns the result as an identifier: `served`, `backend-error`, the reason of a refusal, or
+    /// `no-answer`.
     pub fn word(&self) -> &str {
         match self {
             Self::Answered { .. } if self.is_served() => "served",
@@ -68,7 +69,7 @@ impl Fate {
         }
     }
 
-    /// The region that answered.
+    /// Returns the region of the backend that responded.
     pub fn region(&self) -> Option<&str> {
         match self {
             Self::Answered { region, .. } => Some(region),
@@ -77,25 +78,25 @@ impl Fate {
     }
 }
 
-/// Every objective of the scenario, judged.
-pub fn verdicts(scenario: &Scenario, samples: &[Sample]) -> Vec<Verdict> {
+/// Evaluates every objective of the scenario.
+pub fn verdicts(scenario: &Scenario, samples: &[Sample]) -> Vec<ObjectiveResult> {
     scenario.objectives.iter().map(|objective| verdict(scenario, objective, samples)).collect()
 }
 
-fn verdict(scenario: &Scenario, objective: &Objective, samples: &[Sample]) -> Verdict {
+fn verdict(scenario: &Scenario, objective: &Objective, samples: &[Sample]) -> ObjectiveResult {
     let meant = |sample: &&Sample| {
         let load = &scenario.loads[sample.load];
         objective.tenant.as_ref().is_none_or(|tenant| *tenant == load.tenant)
             && objective.load.as_ref().is_none_or(|name| *name == load.name)
             && objective.from <= sample.sent
-            // A timer's grain can put the last request at the very end.
+            // Because of timer resolution, the last request can be sent exactly at the end.
             && (sample.sent < objective.until || objective.until == scenario.duration)
     };
     let samples: Vec<_> = samples.iter().filter(meant).collect();
     let measured =
         if samples.is_empty() { Measured::nothing("no requests") } else { measure(objective, &samples) };
     let misses = if measured.met { Misses::default() } else { misses::misses(scenario, objective, &samples) };
-    Verdict {
+    ObjectiveResult {
         objective: words::words(objective, scenario.duration),
         kind: objective.demand.kind().to_owned(),
         tenant: objective.tenant.clone(),
@@ -114,7 +115,7 @@ struct Measured {
 }
 
 impl Measured {
-    /// There was nothing to be measured, so that nothing was shown.
+    /// The result if there was nothing to measure; the objective is missed.
     fn nothing(text: &str) -> Self {
         Self { met: false, value: None, text: text.to_owned() }
     }
@@ -155,7 +156,7 @@ fn measure(objective: &Objective, samples: &[&Sample]) -> Measured {
     }
 }
 
-/// Whoever fails to the end has not recovered, whatever the limit.
+/// Measures the time to the last failed request. If the very last request failed, there was no recovery.
 fn recovery(
     objective: &Objective,
     samples: &[&Sample],
@@ -185,7 +186,7 @@ fn refusals(samples: &[&Sample], only: &[String], most: f64) -> Measured {
     Measured { met: allowed && value <= most, value: Some(value), text }
 }
 
-/// Requests in pieces of time, by whose, where and what became of them.
+/// Counts requests per interval, by tenant, edge, serving region and result.
 pub fn buckets(scenario: &Scenario, samples: &[Sample], bucket: Duration) -> Vec<Bucket> {
     let mut counted = BTreeMap::<(i64, String, String, Option<String>, String), (u64, u64)>::new();
     for sample in samples {
@@ -214,7 +215,7 @@ pub fn buckets(scenario: &Scenario, samples: &[Sample], bucket: Duration) -> Vec
     counted.into_iter().map(bucket).collect()
 }
 
-/// How long the answered requests of every load took, also in pieces of time.
+/// Returns the latency of the answered requests of every load, in total and per interval.
 pub fn latencies(scenario: &Scenario, samples: &[Sample], bucket: Duration) -> Vec<Latency> {
     let of_load = |(position, load): (usize, &crate::scenario::Load)| {
         let samples: Vec<_> = samples.iter().filter(|sample| sample.load == position).collect();
@@ -225,7 +226,7 @@ pub fn latencies(scenario: &Scenario, samples: &[Sample], bucket: Duration) -> V
     scenario.loads.iter().enumerate().map(of_load).collect()
 }
 
-/// How long the served ones took, in milliseconds, the shortest first.
+/// Returns the durations of the served requests in milliseconds, in ascending order.
 fn served_times<'s>(samples: impl Iterator<Item = &'s Sample>) -> Vec<f64> {
     let mut times: Vec<_> =
         samples.filter(|sample| sample.fate.is_served()).map(|sample| sample.took).collect();
@@ -233,7 +234,7 @@ fn served_times<'s>(samples: impl Iterator<Item = &'s Sample>) -> Vec<f64> {
     times.into_iter().map(milliseconds).collect()
 }
 
-/// The smallest that at least this share of all is not above; none of none.
+/// Returns the quantile by the nearest-rank method, or `None` if there are no values.
 fn nth(sorted: &[f64], quantile: f64) -> Option<f64> {
     let enough = |rank: &usize| *rank as f64 >= quantile * sorted.len() as f64;
     let rank = (1..=sorted.len()).find(enough).unwrap_or(sorted.len());

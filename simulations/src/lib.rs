@@ -1,9 +1,10 @@
-//! The production node in a deterministic world.
+//! Deterministic simulation of the production node.
 //!
-//! [`Simulation::run`] builds one paused runtime on a thread of its own. [`Host::world`] gives a node all that it may
-//! know of the outside: sockets, clock, chance, files and names, in memory, with latency from geography. Time moves
-//! only when every task waits, so an hour of waiting costs nothing, and the same seed gives the same run. What runs on a
-//! host is a [`Process`], whose tasks all end together; a [`fleet::Fleet`] is a whole mesh of them.
+//! [`Simulation::run`] builds a runtime with paused time on a thread of its own. [`Host::world`]
+//! provides everything that a node needs from outside: sockets, clock, random numbers, files and DNS, in
+//! memory, with latency based on geography. Time advances only when every task is waiting, so an hour of
+//! waiting costs nothing, and the same seed results in the same run. A [`Process`] runs on a host, and
+//! all its tasks end together; a [`fleet::Fleet`] is a complete mesh of processes.
 
 mod chance;
 pub mod cli;
@@ -14,13 +15,13 @@ pub mod fleet;
 pub mod generated;
 mod host;
 pub mod judge;
-mod link;
 pub mod live;
 mod names;
 mod net;
 mod network;
 pub mod outcome;
 mod places;
+mod plan;
 mod process;
 pub mod report;
 pub mod run;
@@ -34,7 +35,6 @@ mod words;
 
 pub use disk::MemoryDisk;
 pub use host::Host;
-pub use link::Link;
-pub use network::{Crossing, Departed, Recording};
+pub use network::{Link, RecordedDatagram, Recording, SentTraffic};
 pub use process::Process;
 pub use simulation::Simulation;

@@ -1,8 +1,9 @@
-//! A rehearsal with real processes: the same scenario, load, invariants and objectives as in memory, on this machine.
+//! Runs scenarios with real processes on this machine, with the same load, invariants and objectives as
+//! in memory.
 //!
-//! Every node is a process of `graticule` on loopback with certificate, documents and configuration of its own, and
-//! dials every other through a relay that fares as the way between them does. Clients and backends are those of the
-//! world in memory, on real sockets.
+//! Every node is a `graticule` process on loopback with its own certificate, documents and
+//! configuration. It dials every other node through a relay that applies the properties of the link
+//! between them. Clients and backends are the same as in memory, on real sockets.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -14,9 +15,9 @@ use graticule::task;
 use tokio::time::{Instant, sleep};
 
 use crate::outcome::Outcome;
-use crate::run::chronicle::Chronicle;
+use crate::run::chronicle::EventRecorder;
 use crate::run::{SETTLING, perform};
-use crate::scenario::{Fault, Scenario};
+use crate::scenario::Scenario;
 
 pub mod child;
 mod driver;
@@ -28,62 +29,59 @@ mod logs;
 mod network;
 mod observer;
 mod possible;
-mod process;
+mod whole_lines;
 
-pub use possible::impossible;
+pub use possible::unsupported_in_live;
 
 use driver::Live;
 use fleet::LiveFleet;
 
-/// What a live run needs besides its scenario.
+/// The executables that a live run needs.
 #[derive(Debug, Clone)]
 pub struct Programs {
-    /// The node: `graticule`.
+    /// The node, `graticule`.
     pub node: PathBuf,
-    /// This program, which starts nodes so that they end with it.
+    /// This program, which starts each node so that it ends together with this process.
     pub own: PathBuf,
 }
 
-/// How far a live run is.
+/// The phase of a live run.
 #[derive(Debug, Clone, Copy)]
 pub enum Phase {
-    /// Nodes start and meet.
+    /// The nodes start and connect to each other.
     Starting,
-    /// Load and faults have been on since then.
+    /// Load and faults have been active since this time.
     Playing(Instant),
 }
 
-/// What a live run gave.
+/// The result of a live run.
 #[derive(Debug)]
-pub struct Rehearsed {
+pub struct LiveRun {
     /// The outcome.
     pub outcome: Outcome,
-    /// How late the machine was, if so late that nodes may have taken each other for dead.
+    /// The maximum timer delay on this machine, if it was long enough for healthy nodes to suspect each
+    /// other.
     pub late: Option<Duration>,
 }
 
-/// Runs a scenario with real processes, and says in `phase` how far it is. Everything that was started ends with the
-/// future, however it ends.
+/// Runs a scenario with real processes and updates `phase`. Everything that was started ends when the
+/// future completes or is dropped.
 ///
-/// To be called on a thread with a local runtime that lives as long as the process. Errors: something cannot be
-/// started, or the fleet did not become whole; with the last of what nodes logged.
+/// Call it on a thread with a local runtime that lives as long as the process. Fails if something cannot
+/// be started or the nodes do not connect to each other; the error then contains their last log lines.
 pub async fn run(
     scenario: &Scenario,
     seed: u64,
     programs: Programs,
     phase: &Cell<Phase>,
-) -> io::Result<Rehearsed> {
+) -> io::Result<LiveRun> {
     let origin = Instant::now();
-    let chronicle = Chronicle::new(origin);
+    let chronicle = EventRecorder::new(origin);
     let fleet = Rc::new(LiveFleet::prepare(&scenario.fleet, (seed, origin), programs).await?);
     let logs = Rc::new(RefCell::new(logs::Logs::default()));
     let _reading = task::spawn("logs", logs::read(Rc::clone(&logs), Rc::clone(&fleet), chronicle.clone()));
     fleet.start_all().await?;
-    if scenario.faults.iter().any(|timed| needs_leaving(&timed.fault)) {
-        fleet.can_leave().await?;
-    }
-    let _observing = fleet.node_names().map(|node| observer::spawn(&fleet, node)).collect::<Vec<_>>();
-    until_whole(&fleet).await?;
+    let _observing: Vec<_> = (0..fleet.nodes.len()).map(|node| observer::spawn(&fleet, node)).collect();
     sleep(SETTLING).await;
     let latest = lag::Latest::default();
     let _lag = task::spawn("lag", lag::watch(Rc::clone(&latest), chronicle.clone()));
@@ -91,26 +89,5 @@ pub async fn run(
     let live = Live::new(Rc::clone(&fleet), chronicle.clone());
     let outcome = perform(scenario.clone(), seed, Box::new(live), chronicle).await;
     let late = Some(latest.get()).filter(|late| *late >= lag::TOLD_FROM);
-    Ok(Rehearsed { outcome, late })
+    Ok(LiveRun { outcome, late })
 }
-
-fn needs_leaving(fault: &Fault) -> bool {
-    matches!(fault, Fault::Drain { .. } | Fault::Upgrade { .. })
-}
-
-async fn until_whole(fleet: &LiveFleet) -> io::Result<()> {
-    let began = Instant::now();
-    while !fleet.is_whole() {
-        fleet.all_run()?;
-        if began.elapsed() >= WHOLE_TIME_MAX {
-            let message = format!("the fleet was not whole within {WHOLE_TIME_MAX:?}\n{}", fleet.last_logs());
-            return Err(io::Error::new(io::ErrorKind::TimedOut, message));
-        }
-        sleep(LOOK_INTERVAL).await;
-    }
-    Ok(())
-}
-
-/// Within which a fleet without faults becomes whole, on a machine that has other things to do.
-const WHOLE_TIME_MAX: Duration = Duration::from_secs(90);
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The command `graticule-sim`.
+//! The executable `graticule-sim`.
 
 use std::process::ExitCode;
 

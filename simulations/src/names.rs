@@ -1,4 +1,4 @@
-//! Which addresses does a name have: one table for every host of a simulation.
+//! Simulated DNS: one table for all hosts of a simulation.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,12 +10,12 @@ use async_trait::async_trait;
 use graticule::world::Names;
 use graticule_node_core::pool::Resolved;
 
-/// The table. Cheap to clone; clones are the same table.
+/// The table of names. Clones share the same table.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NameTable(Arc<Mutex<BTreeMap<String, Vec<IpAddr>>>>);
 
 impl NameTable {
-    /// Gives a name these addresses instead of those it had; with none, the name does not exist.
+    /// Replaces the addresses of a name; without addresses, the name does not exist.
     pub(crate) fn set(&self, name: &str, addresses: Vec<IpAddr>) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_ascii_lowercase(), addresses);
     }
@@ -55,7 +55,7 @@ impl Names for NameTable {
     }
 }
 
-/// How long every answer holds.
+/// The time to live of every record.
 const TTL: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn names_have_their_newest_addresses_and_addresses_need_no_table() {
+    async fn names_resolve_to_their_latest_addresses() {
         let table = NameTable::default();
         table.set("backend.eu", vec!["10.0.0.9".parse().unwrap()]);
         table.set("backend.eu", vec!["10.0.0.1".parse().unwrap(), "fd00::1".parse().unwrap()]);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lookup_tells_how_long_it_holds() {
+    async fn lookup_returns_the_ttl() {
         let table = NameTable::default();
         table.set("backend.eu", vec!["10.0.0.9".parse().unwrap()]);
         let found = table.lookup("backend.eu").await.unwrap();

@@ -1,4 +1,4 @@
-//! How does a node reach the network: the world's sockets in memory, for one life of one host.
+//! Simulated sockets of one host.
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,28 +7,26 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use graticule::world::{Listener, Net, Stream};
 
-use crate::network::{Life, Network};
+use crate::network::{HostBoot, Network, tcp, udp};
 
-pub(crate) mod tcp;
-pub(crate) mod udp;
-
-/// The network as one host sees it until it crashes.
+/// The network as seen by one host, until it crashes.
 #[derive(Debug)]
 pub(crate) struct MemoryNet {
     network: Arc<Network>,
-    life: Life,
+    life: HostBoot,
 }
 
 impl MemoryNet {
-    pub(crate) fn new(network: Arc<Network>, life: Life) -> Self {
+    pub(crate) fn new(network: Arc<Network>, life: HostBoot) -> Self {
         Self { network, life }
     }
 }
 
 #[async_trait]
 impl Net for MemoryNet {
-    fn listen(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn Listener>> {
-        Ok(Box::new(tcp::MemoryListener::bind(&self.network, self.life, address, shared)?))
+    // Simulated nodes have one worker, so listeners never share an address.
+    fn listen(&self, address: SocketAddr, _shared: bool) -> io::Result<Box<dyn Listener>> {
+        Ok(Box::new(tcp::MemoryListener::bind(&self.network, self.life, address)?))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {

@@ -1,4 +1,5 @@
-//! What do all sockets of a simulation share: one state, one schedule, one driver that lets things happen in time.
+//! The simulated network: the state that all sockets share, and the task that processes its events in
+//! virtual time.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,37 +7,41 @@ use std::mem;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Waker};
-use std::time::Duration;
 
 use graticule_node_core::Moment;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use crate::link::{Links, Passage};
-use crate::net::tcp::{Parcel, Retransmission, Tcp};
-use crate::net::udp::{Datagram, Udp};
+use link::{Delivery, Links};
+use tcp::{Segment, Tcp};
+use udp::{Datagram, Udp};
 
 mod bindings;
 mod hosts;
+pub(crate) mod link;
 mod recording;
 mod schedule;
+pub(crate) mod tcp;
+pub(crate) mod udp;
 
 pub(crate) use bindings::Bindings;
-pub(crate) use hosts::{HostId, Hosts, Life, seen_by};
-pub use recording::{Crossing, Departed, Recording};
+pub(crate) use hosts::{HostBoot, HostId, Hosts, seen_by};
+pub use link::Link;
+pub use recording::{RecordedDatagram, Recording, SentTraffic};
 pub(crate) use schedule::Schedule;
 
 /// The network between all hosts.
 ///
-/// Everything runs on one thread; the lock is there because sockets must be `Send` and `Sync`.
+/// Everything runs on one thread. The lock only exists because sockets must be `Send` and `Sync`.
 #[derive(Debug)]
 pub(crate) struct Network {
+    seed: u64,
     origin: Instant,
     state: Mutex<State>,
     sooner: Notify,
 }
 
-/// The network's whole state.
+/// The complete state of the network.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) wire: Wire,
@@ -44,7 +49,7 @@ pub(crate) struct State {
     pub(crate) tcp: Tcp,
 }
 
-/// What UDP and TCP stand on.
+/// The state that UDP and TCP share: hosts, links and pending events.
 #[derive(Debug)]
 pub(crate) struct Wire {
     /// Virtual time since the simulation began.
@@ -52,26 +57,24 @@ pub(crate) struct Wire {
     pub(crate) hosts: Hosts,
     pub(crate) links: Links,
     pub(crate) recording: Option<Recording>,
-    /// What has left so far, by the port it left.
-    departed: BTreeMap<u16, Departed>,
+    /// Traffic so far, by source port.
+    departed: BTreeMap<u16, SentTraffic>,
     schedule: Schedule<Event>,
     awaited: Option<Moment>,
     wakes: Vec<Waker>,
 }
 
-/// What can happen by itself.
+/// An event that the network processes at a given time.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// A datagram reaches its host.
     Datagram(Datagram),
-    /// A piece of a TCP connection reaches its host.
-    Parcel(Parcel),
-    /// What TCP holds back is tried again.
-    Retransmission(Retransmission),
+    /// A TCP segment reaches its host.
+    Segment(Segment),
 }
 
 impl Network {
-    /// An empty network whose time begins now.
+    /// Creates an empty network whose time begins now.
     pub(crate) fn new(seed: u64) -> Self {
         let wire = Wire {
             now: Moment::default(),
@@ -84,15 +87,21 @@ impl Network {
             wakes: Vec::new(),
         };
         let state = State { wire, udp: Udp::default(), tcp: Tcp::default() };
-        Self { origin: Instant::now(), state: Mutex::new(state), sooner: Notify::new() }
+        Self { seed, origin: Instant::now(), state: Mutex::new(state), sooner: Notify::new() }
     }
 
-    /// When the simulation began.
+    /// Returns the seed of the simulation.
+    pub(crate) fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// Returns when the simulation began.
     pub(crate) fn origin(&self) -> Instant {
         self.origin
     }
 
-    /// Looks at or changes the state. Tasks are woken when the state is free again: a waker may drop a socket.
+    /// Reads or changes the state. Tasks are woken after the lock is released, because a waker may drop
+    /// a socket.
     pub(crate) fn enter<R>(&self, act: impl FnOnce(&mut State) -> R) -> R {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.wire.now = state.wire.now.max(Moment::default() + self.origin.elapsed());
@@ -108,11 +117,11 @@ impl Network {
         result
     }
 
-    /// Lets what is due happen, for as long as the simulation runs.
+    /// Processes events when they are due, for as long as the simulation runs.
     pub(crate) async fn drive(self: Arc<Self>) {
         loop {
             let next = self.enter(|state| {
-                state.let_happen();
+                state.process_due_events();
                 state.wire.await_next()
             });
             tokio::select! {
@@ -132,7 +141,7 @@ impl Network {
 }
 
 impl State {
-    /// The host's sockets are no more, and nobody is told.
+    /// Removes the host's sockets without notifying their peers.
     pub(crate) fn crash(&mut self, host: HostId) {
         if self.wire.hosts.is_up(host) {
             self.wire.hosts.crash(host);
@@ -141,57 +150,50 @@ impl State {
         }
     }
 
-    fn let_happen(&mut self) {
+    fn process_due_events(&mut self) {
         let Self { wire, udp, tcp } = self;
         while let Some(event) = wire.schedule.pop_due(wire.now) {
             match event {
                 Event::Datagram(datagram) => udp.arrive(wire, datagram),
-                Event::Parcel(parcel) => tcp.arrive(wire, parcel),
-                Event::Retransmission(retransmission) => tcp.retransmit(wire, retransmission),
+                Event::Segment(segment) => tcp.arrive(wire, segment),
             }
         }
     }
 }
 
 impl Wire {
-    /// How a packet of so many bytes fares that leaves now; nothing if it gets lost.
-    pub(crate) fn cross(&mut self, from: HostId, to: HostId, bytes: usize) -> Option<Passage> {
+    /// Returns how a datagram of this many bytes, sent now, is delivered; `None` if it is lost.
+    pub(crate) fn cross(&mut self, from: HostId, to: HostId, bytes: usize) -> Option<Delivery> {
         self.links.cross(&self.hosts, (from, to), (bytes, self.now))
     }
 
-    /// How long a packet and its answer take at best.
-    pub(crate) fn round_trip(&mut self, one: HostId, other: HostId) -> Duration {
-        let there = self.links.link(&self.hosts, one, other).latency;
-        there + self.links.link(&self.hosts, other, one).latency
-    }
-
-    /// Lets `event` happen at `due`.
+    /// Schedules `event` for `due`.
     pub(crate) fn post(&mut self, due: Moment, event: Event) {
         self.schedule.push(due, event);
     }
 
-    /// How many events wait for their time.
+    /// Returns the number of pending events.
     pub(crate) fn waiting(&self) -> usize {
         self.schedule.len()
     }
 
-    /// Wakes the task that waits in `slot`, once the state is free.
+    /// Schedules the task in `slot` to be woken once the state's lock is released.
     pub(crate) fn wake(&mut self, slot: &mut Option<Waker>) {
         self.wakes.extend(slot.take());
     }
 
-    /// What has left ports of this number so far, on any host.
-    pub(crate) fn departed(&self, port: u16) -> Departed {
+    /// Returns the traffic sent from ports with this number so far, on all hosts.
+    pub(crate) fn departed(&self, port: u16) -> SentTraffic {
         self.departed.get(&port).copied().unwrap_or_default()
     }
 
-    /// Counts a datagram that was sent, and notes it if anybody records.
+    /// Counts a sent datagram, and adds it to the recording if there is one.
     pub(crate) fn record(&mut self, from: SocketAddr, to: SocketAddr, bytes: usize, arrives: Option<Moment>) {
         let departed = self.departed.entry(from.port()).or_default();
         departed.datagrams += 1;
         departed.bytes += bytes as u64;
         if let Some(recording) = &mut self.recording {
-            recording.add(Crossing { left: self.now, arrives, from, to, bytes });
+            recording.add(RecordedDatagram { left: self.now, arrives, from, to, bytes });
         }
     }
 
@@ -201,7 +203,7 @@ impl Wire {
     }
 }
 
-/// Leaves the task's waker where [`Wire::wake`] finds it.
+/// Stores the task's waker for [`Wire::wake`].
 pub(crate) fn register(slot: &mut Option<Waker>, cx: &Context<'_>) {
     match slot {
         Some(waker) => waker.clone_from(cx.waker()),
@@ -209,7 +211,7 @@ pub(crate) fn register(slot: &mut Option<Waker>, cx: &Context<'_>) {
     }
 }
 
-/// What a socket of an earlier life, or of a host that is down, cannot do.
+/// Returns the error for operations on a host that is down, or on sockets from before its last crash.
 pub(crate) fn host_is_down() -> io::Error {
     io::Error::new(io::ErrorKind::NetworkDown, "the host is down")
 }

@@ -1,7 +1,8 @@
-//! What a run gave: the verdict, what was violated, and what happened when; everything that a report shows.
+//! The outcome of a run: verdict, violations and recorded events, which is all the data that a report
+//! shows.
 //!
-//! Times are milliseconds since load began; what came before has negative times. Order is by time, so that the same
-//! seed gives the same bytes.
+//! Times are milliseconds since the start of load; earlier events have negative times. Entries are in
+//! chronological order, so that the same seed results in the same bytes.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,57 +12,57 @@ mod latency;
 
 pub use latency::{Answer, Latency, LatencyBin, LatencyPiece};
 
-/// What a run gave.
+/// The outcome of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     /// The scenario's name.
     pub scenario: String,
-    /// What it is about, in one line.
+    /// The scenario's one-line summary.
     pub title: String,
-    /// What it shows.
+    /// What the scenario demonstrates.
     pub about: String,
-    /// The seed; a live run has one too, for its arrivals.
+    /// The seed. In a live run, it determines arrivals and the properties of links.
     pub seed: u64,
-    /// Where it ran.
+    /// The environment that it ran in.
     pub world: World,
-    /// What a shell does to run it again.
+    /// The shell command that repeats the run.
     #[serde(default)]
     pub again: String,
-    /// Whether every objective was met and nothing violated.
+    /// Whether every objective was met and no invariant violated.
     pub passed: bool,
-    /// How long load and faults went on.
+    /// How long load and faults lasted.
     pub duration_ms: u64,
-    /// Every objective, in the scenario's order.
-    pub objectives: Vec<Verdict>,
-    /// What never may happen and did.
+    /// Results of all objectives, in the scenario's order.
+    pub objectives: Vec<ObjectiveResult>,
+    /// Violated invariants.
     pub violations: Vec<Violation>,
-    /// How often invariants were asked: once for each answer, each request at a backend, each line of an access log, each
-    /// node that agreed in the end, and each news of a death.
+    /// How many invariant checks were made: one for each response, request at a backend, access log
+    /// line, node that agreed at the end, and reported death.
     #[serde(default)]
     pub invariant_checks: u64,
-    /// The fleet.
+    /// The nodes of the fleet.
     pub nodes: Vec<NodeFacts>,
-    /// How the fleet became whole, in memory.
+    /// How long the fleet took to connect; only in memory.
     #[serde(default)]
     pub start: Option<StartFacts>,
-    /// Faults as they happened.
+    /// Faults with their actual times.
     pub faults: Vec<FaultFacts>,
-    /// How long each piece of [`Outcome::requests`] is.
+    /// The length of each interval in [`Outcome::requests`].
     pub bucket_ms: u64,
-    /// Requests by the time they were sent, where, whose, and what became of them.
+    /// Numbers of requests by time of sending, tenant, edge and result.
     pub requests: Vec<Bucket>,
-    /// How long answered requests took, for each load.
+    /// Latency of answered requests, for each load.
     pub latencies: Vec<Latency>,
-    /// What nodes thought of each other, at every change.
+    /// The conditions that nodes assigned to their peers, at every change.
     pub tunnels: Vec<TunnelChange>,
-    /// What gossip told nodes of each other, at every change.
+    /// The gossip views of the nodes, at every change.
     #[serde(default)]
     pub views: Vec<ViewChange>,
-    /// What happened, one line for each event.
+    /// The trace, one line per event.
     pub trace: Vec<TraceLine>,
 }
 
-/// Where a scenario ran.
+/// The environment that a scenario ran in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum World {
@@ -72,7 +73,7 @@ pub enum World {
 }
 
 impl World {
-    /// Its name, everywhere.
+    /// Returns the name that is used in all output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Memory => "memory",
@@ -80,7 +81,7 @@ impl World {
         }
     }
 
-    /// The command that runs a scenario there, given in words of a shell.
+    /// Returns the shell command that runs a scenario in this environment.
     pub(crate) fn command(self, scenario: &str, seed: u64) -> String {
         let verb = match self {
             Self::Memory => "run",
@@ -90,97 +91,98 @@ impl World {
     }
 }
 
-/// Whether an objective was met.
+/// The result of an objective.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Verdict {
-    /// The objective as people read it.
+pub struct ObjectiveResult {
+    /// A description of the objective for people.
     pub objective: String,
-    /// Its kind, as in the scenario's file.
+    /// The objective's kind, as in the scenario file.
     pub kind: String,
-    /// The tenant it is about.
+    /// The tenant that it applies to.
     pub tenant: Option<String>,
     /// Whether it was met.
     pub met: bool,
-    /// What was measured, as people read it.
+    /// The measured value for people.
     pub measured: String,
-    /// The same as a number: a share, or milliseconds. None if there was nothing to measure, or no recovery.
+    /// The measured value: a share, or milliseconds. `None` if there was nothing to measure, or no
+    /// recovery.
     pub value: Option<f64>,
-    /// How many requests it was measured on.
+    /// The number of requests that were evaluated.
     pub requests: u64,
-    /// What kept it from being met; nothing if it was.
+    /// The requests that missed the objective; empty if it was met.
     #[serde(default)]
     pub misses: Misses,
 }
 
-/// The requests that kept an objective from being met.
+/// The requests that missed an objective.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Misses {
-    /// How many.
+    /// Their number.
     pub count: u64,
-    /// The first of them.
+    /// The first ones.
     pub first: Vec<Miss>,
-    /// The last of them, without those.
+    /// The last ones, excluding `first`.
     pub last: Vec<Miss>,
 }
 
-/// One of them.
+/// A request that missed an objective.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Miss {
-    /// When it was sent, in microseconds since load began.
+    /// When it was sent, in microseconds since the start of load.
     pub at_us: i64,
-    /// Its load and number, as in the trace.
+    /// Load and number, as in the trace.
     pub request: String,
-    /// The node that it was sent to first.
+    /// The node that it was first sent to.
     pub edge: String,
-    /// What became of it, as in [`Bucket::fate`].
+    /// The result, as in [`Bucket::fate`].
     pub fate: String,
-    /// The region that answered; none if no backend did.
+    /// The region that responded, or `None` if no backend did.
     pub served_by: Option<String>,
-    /// How long it took.
+    /// The duration in milliseconds.
     pub took_ms: f64,
 }
 
 impl Misses {
-    /// Those that are told, in order.
+    /// Returns the listed requests in order.
     pub fn told(&self) -> impl Iterator<Item = &Miss> {
         self.first.iter().chain(&self.last)
     }
 }
 
 impl Miss {
-    /// All of it in one line.
+    /// Describes the request in one line.
     pub fn text(&self) -> String {
         format!("at {:.3} s: {} to {}: {}", self.at_us as f64 / 1e6, self.request, self.edge, self.became())
     }
 
-    /// What became of it, as people read it.
-    pub fn became(&self) -> String {
+    /// Describes the result and the duration.
+    pub(crate) fn became(&self) -> String {
         let by = self.served_by.as_ref().map(|region| format!(" by {region}")).unwrap_or_default();
         format!("{}{by} after {:.3} ms", self.fate, self.took_ms)
     }
 }
 
-/// What never may happen and did.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Violation {
-    /// When.
+    /// When it was detected.
     pub at_ms: i64,
-    /// Which invariant, as docs/simulations.md names it.
+    /// The invariant's name, as in docs/simulations.md.
     pub invariant: String,
-    /// The node that did it, if it was one.
+    /// The responsible node, if there is one.
     pub node: Option<String>,
-    /// What happened, and what should have.
+    /// What happened, and what was expected.
     pub what: String,
 }
 
-/// One node of the fleet.
+/// A node of the fleet.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeFacts {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
-    /// The country whose law holds there.
+    /// The country whose law applies.
     pub country: String,
     /// Degrees north.
     pub latitude: f64,
@@ -188,109 +190,112 @@ pub struct NodeFacts {
     pub longitude: f64,
 }
 
-/// How long after the start of all nodes they had met.
+/// How long the nodes took to connect to each other after the start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartFacts {
-    /// Until gossip told every node the same.
+    /// Time until all gossip views were equal.
     pub agreed_ms: u64,
-    /// Until every node could give requests to all others, or to as many of a region as it keeps tunnels to.
+    /// Time until every node considered all others usable; in a large region, as many as it keeps
+    /// tunnels to.
     pub whole_ms: u64,
 }
 
-/// A fault as it happened.
+/// A fault with its actual times.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FaultFacts {
-    /// When it began.
+    /// When it started.
     pub at_ms: i64,
-    /// When it ended; it had not when the run ended without.
+    /// When it ended, or `None` if it lasted until the end of the run.
     pub ended_ms: Option<i64>,
-    /// Its kind, as in the scenario's file.
+    /// The fault's kind, as in the scenario file.
     pub kind: String,
-    /// What it was, as people read it.
+    /// A description for people.
     pub text: String,
-    /// The nodes it met.
+    /// The affected nodes.
     pub nodes: Vec<String>,
 }
 
-/// Requests of one kind with the same fate, of one piece of time.
+/// The number of requests of a tenant with the same edge region and result in one interval.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Bucket {
-    /// When the piece begins.
+    /// The start of the interval.
     pub at_ms: i64,
-    /// Whose.
+    /// The tenant.
     pub tenant: String,
-    /// The region of the edge they were sent to.
+    /// The region of the edge that they were sent to.
     pub edge: String,
-    /// The region that answered; none if no backend did.
+    /// The region that responded, or `None` if no backend did.
     pub served_by: Option<String>,
-    /// `served`, `backend-error`, a reason of docs/refusals.md, or `no-answer`.
+    /// `served`, `backend-error`, a reason from docs/refusals.md, or `no-answer`.
     pub fate: String,
-    /// How many.
+    /// The number of requests.
     pub count: u64,
-    /// The longest of them took so long.
+    /// The longest duration.
     pub slowest_ms: u64,
 }
 
-/// A node changes its mind about another.
+/// A change of the condition that a node assigns to a peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelChange {
-    /// When.
+    /// When it changed.
     pub at_ms: i64,
-    /// Who.
+    /// The node.
     pub from: String,
-    /// About whom.
+    /// The peer.
     pub to: String,
-    /// `usable`, `suspect`, `draining`, `unreachable`, or `unknown`; [`TunnelChange::NONE`] when it no longer runs.
+    /// `usable`, `suspect`, `draining`, `unreachable` or `unknown`; [`TunnelChange::NONE`] when the node
+    /// is down.
     pub condition: String,
 }
 
 impl TunnelChange {
-    /// What a node that does not run thinks: nothing.
+    /// The condition of all peers when the node is down.
     pub const NONE: &str = "none";
 }
 
-/// Gossip tells a node something else of another.
+/// A change in the gossip view of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewChange {
-    /// When.
+    /// When it changed.
     pub at_ms: i64,
-    /// Whom.
+    /// The node whose view changed.
     pub from: String,
-    /// Of whom.
+    /// The node that the change is about.
     pub about: String,
-    /// That it is alive, or that it is dead or nobody has heard of it.
+    /// Whether it is alive; false if it is dead or missing from the view.
     pub alive: bool,
 }
 
-/// One event.
+/// One event of the trace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceLine {
-    /// When, in microseconds since load began.
+    /// When, in microseconds since the start of load.
     pub at_us: i64,
-    /// What kind of event: one of [`TRACE_LEGEND`].
+    /// The kind of event, one of [`TRACE_LEGEND`].
     pub kind: String,
-    /// On which node or client.
+    /// The node or client concerned.
     pub who: String,
-    /// What.
+    /// What happened.
     pub what: String,
 }
 
-/// What the kinds of [`TraceLine`] mean.
-pub const TRACE_LEGEND: [(&str, &str); 10] = [
-    ("fault", "something goes wrong, or right again"),
-    ("node", "a node starts, stops or cannot start"),
+/// Descriptions of the kinds of [`TraceLine`].
+pub const TRACE_LEGEND: [(&str, &str); 11] = [
+    ("fault", "a fault starts or ends"),
+    ("node", "a node starts, stops or fails to start"),
     ("ask", "a client sends a request: load, number, edge"),
-    ("retry", "an edge gave a client no connection: load, number, edge, why, which is tried next"),
-    ("serve", "a backend receives a request: tenant, path, the nodes it came through"),
-    ("answer", "a client has its answer: load, number, status, region or reason, how long it took"),
-    ("tunnel", "a node changes its mind about another"),
-    ("view", "gossip tells a node something else of another"),
+    ("retry", "a client cannot connect to an edge: load, number, edge, reason, next edge"),
+    ("serve", "a backend receives a request: tenant, path, nodes on its path"),
+    ("answer", "a client receives a response: load, number, status, region or reason, duration"),
+    ("tunnel", "the condition that a node assigns to a peer changes"),
+    ("view", "the gossip view of a node changes"),
+    ("document", "a node uses another version of a document from the history"),
     ("log", "a node logs a warning or an error"),
-    ("violation", "something that never may happen"),
+    ("violation", "an invariant is violated"),
 ];
 
 impl Outcome {
-    /// What kept the run from passing: objectives that were missed, and violations.
+    /// Returns the reasons why the run failed: missed objectives and violations.
     pub fn findings(&self) -> Vec<String> {
         let missed = self.objectives.iter().filter(|objective| !objective.met);
         let missed = missed.map(|verdict| {
@@ -304,7 +309,8 @@ impl Outcome {
         missed.chain(violated).collect()
     }
 
-    /// Whether every objective was met and nothing violated, to be put into [`Outcome::passed`].
+    /// Returns whether every objective was met and no invariant violated, the value for
+    /// [`Outcome::passed`].
     pub fn verdict(&self) -> bool {
         self.violations.is_empty() && self.objectives.iter().all(|objective| objective.met)
     }

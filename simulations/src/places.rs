@@ -1,13 +1,14 @@
-//! Is a region in a place: read here again, so that what is checked about the node is not the node's own opinion.
+//! Matches regions with places such as `set:EU`. This is implemented independently of the node, so that
+//! a bug in the node's own matching is detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use graticule_geo::{Country, STARTER_SETS};
 
-use crate::fleet::RegionPlan;
+use crate::plan::RegionPlan;
 
-/// Whether `place` (`country:DE`, `set:EU`, `label:x` or `any`) speaks of a region.
+/// Returns whether `place` (`country:DE`, `set:EU`, `label:x` or `any`) includes a region.
 pub(crate) fn includes(place: &str, region: &RegionPlan) -> bool {
     match place.split_once(':') {
         None => place == ANY,
@@ -16,7 +17,7 @@ pub(crate) fn includes(place: &str, region: &RegionPlan) -> bool {
     }
 }
 
-/// Whether `place` speaks of a country. Labels are said of regions only.
+/// Returns whether `place` includes a country. Labels only apply to regions.
 pub(crate) fn includes_country(place: &str, country: Country) -> bool {
     match place.split_once(':') {
         None => place == ANY,
@@ -26,17 +27,17 @@ pub(crate) fn includes_country(place: &str, country: Country) -> bool {
     }
 }
 
-/// Whether `place` is defined: every set of a simulated fleet is one of the starter sets.
+/// Returns whether `place` is defined. A simulated fleet has exactly the starter sets.
 pub(crate) fn is_defined(place: &str) -> bool {
     place.strip_prefix("set:").is_none_or(|name| SETS.contains_key(name))
 }
 
-/// The names of all sets.
+/// Returns the names of all sets.
 pub(crate) fn sets() -> impl Iterator<Item = &'static str> + Clone {
     SETS.keys().map(String::as_str)
 }
 
-/// What stands for everywhere.
+/// The place that includes every region.
 pub(crate) const ANY: &str = "any";
 
 static SETS: LazyLock<BTreeMap<String, BTreeSet<String>>> = LazyLock::new(|| {
@@ -61,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_is_in_its_country_its_sets_and_its_labels() {
+    fn a_region_matches_its_country_sets_and_labels() {
         for place in ["country:DE", "set:EU", "set:EEA", "label:west", "any"] {
             assert!(includes(place, &region("DE")), "{place}");
         }
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn the_union_has_27_states() {
+    fn the_eu_set_has_27_countries() {
         assert_eq!(SETS["EU"].len(), 27);
         assert!(is_defined("set:EU") && is_defined("country:DE") && !is_defined("set:NONE"));
     }

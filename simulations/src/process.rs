@@ -1,4 +1,4 @@
-//! What runs on a host until somebody ends it: a process, whose tasks all end together.
+//! A simulated process, whose tasks all end together.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -10,26 +10,27 @@ use graticule::task::{self, Task};
 use tokio::task::LocalSet;
 use tracing::Instrument;
 
-/// A running process. Dropping it ends it like a power cut: every task of it is dropped where it waits, those that it
-/// spawned and forgot too.
+/// A running process. Dropping it ends it like a power cut: all its tasks are dropped, including
+/// detached ones.
 ///
-/// What it drops may still say farewell, as QUIC does; take its host down first for silence.
+/// Dropped values may still send packets, as QUIC connections do when they close. Crash the host first
+/// to prevent that.
 #[derive(Debug)]
 pub struct Process {
     gate: Rc<Gate>,
     _task: Task,
 }
 
-/// Whether a process stands still.
+/// Suspends a process while it is stalled.
 #[derive(Debug, Default)]
 struct Gate {
-    /// How many stalls it is in.
+    /// The number of active stalls.
     stalls: Cell<u32>,
     waiting: RefCell<Option<Waker>>,
 }
 
 impl Process {
-    /// Runs `main` and all that it spawns on this thread. Log lines carry `name`.
+    /// Runs `main` and all tasks that it spawns on this thread. Log lines carry `name`.
     pub fn spawn(name: &str, main: impl Future<Output = ()> + 'static) -> Self {
         let tasks = LocalSet::new();
         tasks.spawn_local(main);
@@ -38,8 +39,8 @@ impl Process {
         Self { gate: Rc::clone(&gate), _task: task::spawn("process", gate.pass(running)) }
     }
 
-    /// Lets the process stand still, as SIGSTOP does, or go on when all stalls are over. Its machine goes on: what it is
-    /// sent piles up.
+    /// Stalls the process, as SIGSTOP does, or ends one stall. The process resumes when all stalls have
+    /// ended. Its host keeps running and queues what it receives.
     pub fn stall(&self, stalled: bool) {
         let stalls = self.gate.stalls.get();
         self.gate.stalls.set(if stalled { stalls + 1 } else { stalls.saturating_sub(1) });
@@ -52,7 +53,7 @@ impl Process {
 }
 
 impl Gate {
-    /// Polls `running` unless the process stands still.
+    /// Polls `running` unless the process is stalled.
     async fn pass(self: Rc<Self>, running: impl Future<Output = ()>) {
         let mut running = pin!(running);
         poll_fn(|cx| {
@@ -75,7 +76,7 @@ mod tests {
     use super::*;
     use crate::Simulation;
 
-    /// A process that counts every 10 ms, and its count.
+    /// Returns a process that increments a counter every 10 ms, and the counter.
     fn ticker() -> (Process, Rc<Cell<u32>>) {
         let ticks = Rc::new(Cell::new(0));
         let counted = Rc::clone(&ticks);
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_that_a_process_forgot_end_with_it() {
+    fn detached_tasks_end_with_their_process() {
         Simulation::run(1, |_| async {
             let ticks = Rc::new(Cell::new(0));
             let counted = Rc::clone(&ticks);
@@ -102,7 +103,7 @@ mod tests {
                 });
             });
             sleep(Duration::from_millis(105)).await;
-            assert_eq!(ticks.get(), 10, "the forgotten task goes on after its process's main future");
+            assert_eq!(ticks.get(), 10, "the detached task outlives the main future");
             drop(process);
             sleep(Duration::from_secs(1)).await;
             assert_eq!(ticks.get(), 10);
@@ -112,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_process_does_nothing_and_then_goes_on() {
+    fn a_stalled_process_pauses_and_resumes() {
         Simulation::run(1, |_| async {
             let (process, ticks) = ticker();
             sleep(Duration::from_millis(105)).await;
@@ -121,13 +122,13 @@ mod tests {
             assert_eq!(ticks.get(), 10);
             process.stall(false);
             sleep(Duration::from_millis(105)).await;
-            assert_eq!(ticks.get(), 10 + 1 + 10, "what was due while it stood still is due at once");
+            assert_eq!(ticks.get(), 10 + 1 + 10, "the timer that expired during the stall fires at once");
         })
         .unwrap();
     }
 
     #[test]
-    fn a_process_that_is_stalled_twice_goes_on_when_both_are_over() {
+    fn a_process_stalled_twice_resumes_after_both_stalls() {
         Simulation::run(1, |_| async {
             let (process, ticks) = ticker();
             for stalled in [true, true, false] {
@@ -137,7 +138,7 @@ mod tests {
             }
             process.stall(false);
             sleep(Duration::from_millis(105)).await;
-            assert_eq!(ticks.get(), 10, "it begins when it goes on");
+            assert_eq!(ticks.get(), 10, "it starts when it resumes");
         })
         .unwrap();
     }

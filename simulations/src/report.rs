@@ -1,48 +1,47 @@
-//! What a run gave, to be looked at: one page that needs nothing else, and the same as JSON.
+//! Reports of a run: a self-contained HTML page, and the same data as JSON.
 //!
-//! The page holds its pictures, styles and script, and may load nothing. All of it follows from the [`Outcome`]: the
-//! same one gives the same bytes.
+//! The page contains the [`Outcome`] as JSON and a script that draws it, and loads no other resources.
+//! The same outcome results in the same bytes.
 
 use std::path::Path;
 use std::{fs, io};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use graticule::world::sha256;
 use serde::Serialize;
-use serde_json::{Value, json};
 
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, TRACE_LEGEND};
 
-mod axis;
-mod chart;
-mod latency;
-mod map;
-mod markup;
-mod requests;
-mod run;
-mod summary;
-mod table;
-#[cfg(test)]
-mod testing;
-mod timeline;
-mod trace;
-mod tunnels;
-
-use markup::{Markup, html};
-use run::Run;
-
-/// The page's file.
+/// The file name of the page.
 pub const PAGE: &str = "index.html";
 
-/// The file with the same as JSON.
+/// The file name of the JSON data.
 pub const JSON: &str = "report.json";
 
-/// Rises when a field of the JSON changes its meaning or goes.
+/// The version of the JSON format. Increase it when a field is removed or changes its meaning.
 const FORMAT: u32 = 2;
 
-/// Writes both into a directory, which is made if it is not there.
+const STYLE: &str = include_str!("report/style.css");
+const SCRIPT: &str = concat!(
+    include_str!("report/elements.js"),
+    include_str!("report/charts.js"),
+    include_str!("report/map.js"),
+    include_str!("report/page.js")
+);
+
+/// An outcome with the version of its format.
+#[derive(Serialize)]
+struct Report<'a> {
+    format: u32,
+    #[serde(flatten)]
+    outcome: &'a Outcome,
+}
+
+/// Writes both files to a directory, which is created if it does not exist.
 pub fn write(outcome: &Outcome, directory: &Path) -> io::Result<()> {
-    let json = json(outcome)?;
+    let files = [(PAGE, html(outcome)?), (JSON, json(outcome)?)];
     fs::create_dir_all(directory).map_err(|error| unwritten(directory, &error))?;
-    for (file, text) in [(PAGE, html(outcome)), (JSON, json)] {
+    for (file, text) in files {
         let path = directory.join(file);
         fs::write(&path, text).map_err(|error| unwritten(&path, &error))?;
     }
@@ -53,91 +52,46 @@ fn unwritten(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display()))
 }
 
-/// The outcome as JSON, with the number of its format.
+/// Returns the outcome as JSON, with the format version.
 pub fn json(outcome: &Outcome) -> io::Result<String> {
-    #[derive(Serialize)]
-    struct Written<'a> {
-        format: u32,
-        #[serde(flatten)]
-        outcome: &'a Outcome,
+    Ok(serde_json::to_string_pretty(&Report { format: FORMAT, outcome })? + "\n")
+}
+
+/// Returns the HTML page. It shows parts of the trace only if the run failed, so it contains none
+/// otherwise: the trace is much larger than everything else.
+pub fn html(outcome: &Outcome) -> io::Result<String> {
+    let lines = |kind: &str| outcome.trace.iter().filter(|line| line.kind == kind).count();
+    let events: Vec<_> = TRACE_LEGEND.iter().map(|(kind, meaning)| (kind, meaning, lines(kind))).collect();
+    let mut outcome = outcome.clone();
+    if outcome.passed {
+        outcome.trace.clear();
     }
-    let mut text = serde_json::to_string_pretty(&Written { format: FORMAT, outcome })?;
-    text.push('\n');
-    Ok(text)
+    Ok(format!(
+        include_str!("report/page.html"),
+        style_hash = hash(STYLE),
+        script_hash = hash(SCRIPT),
+        style = STYLE,
+        outcome = embedded(&Report { format: FORMAT, outcome: &outcome })?,
+        events = embedded(&events)?,
+        land = include_str!("report/land.txt"),
+        script = SCRIPT,
+    ))
 }
 
-/// A part of the page.
-struct Section {
-    id: &'static str,
-    heading: &'static str,
-    body: Markup,
-    /// What the script needs of its charts.
-    charts: Vec<Value>,
+/// Returns the hash that permits an inline element with this text in a content security policy.
+fn hash(text: &str) -> String {
+    format!("sha256-{}", BASE64_STANDARD.encode(sha256(text.as_bytes())))
 }
 
-/// The page.
-pub fn html(outcome: &Outcome) -> String {
-    let run = Run::of(outcome);
-    let sections = sections(&run);
-    let charts: Vec<_> = sections.iter().flat_map(|section| &section.charts).collect();
-    let data = json!({ "column_ms": run.axis.column_ms(), "columns": run.axis.columns(), "charts": charts });
-    let links = sections.iter().map(|section| html!("<a href=\"#{}\">{}</a>", section.id, section.heading));
-    let links: Markup = links.collect();
-    let parts = sections.iter().map(|section| {
-        html!(
-            "<section id=\"{}\" aria-labelledby=\"{}-heading\"><h2 id=\"{}-heading\">{}</h2>\n{}</section>\n",
-            section.id,
-            section.id,
-            section.id,
-            section.heading,
-            section.body
-        )
-    });
-    let pieces = [
-        ("title", html!("{}", outcome.title)),
-        ("verdict", if outcome.passed { html!("passed") } else { html!("failed") }),
-        ("style", Markup::own(STYLE)),
-        ("links", links),
-        ("head", summary::verdict(&run)),
-        ("sections", parts.collect()),
-        ("data", Markup::json(&data)),
-        ("script", Markup::own(SCRIPT)),
-    ];
-    fill(SKELETON, &pieces)
+/// Returns JSON for a `<script>` element. `<` is written as a JSON escape, because it could end the
+/// element or start a comment, and HTML escapes have no effect there.
+fn embedded(value: &impl Serialize) -> serde_json::Result<String> {
+    Ok(serde_json::to_string(value)?.replace('<', "\\u003c"))
 }
 
-fn sections(run: &Run<'_>) -> [Section; 7] {
-    let verdict = html!("{}{}", summary::objectives(run), summary::violations(run));
-    [
-        Section { id: "verdict", heading: "Verdict", body: verdict, charts: Vec::new() },
-        timeline::section(run),
-        map::section(run),
-        requests::section(run),
-        latency::section(run),
-        tunnels::section(run),
-        trace::section(run),
-    ]
-}
-
-/// Puts pieces into the places of a skeleton, each `{{name}}`, in one pass: what a piece says is never a place.
-fn fill(skeleton: &str, pieces: &[(&str, Markup)]) -> String {
-    let mut page = String::new();
-    let mut rest = skeleton;
-    while let Some((before, (name, after))) =
-        rest.split_once("{{").and_then(|(before, from)| Some((before, from.split_once("}}")?)))
-    {
-        page.push_str(before);
-        let piece = pieces.iter().find(|(own, _)| *own == name);
-        page.push_str(piece.map_or("", |(_, piece)| piece.as_str()));
-        rest = after;
-    }
-    page.push_str(rest);
-    page
-}
-
-const SKELETON: &str = include_str!("report/page.html");
-const STYLE: &str = include_str!("report/style.css");
-const SCRIPT: &str = include_str!("report/script.js");
-
+#[cfg(test)]
+mod browser_tests;
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;

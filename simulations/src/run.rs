@@ -1,4 +1,5 @@
-//! A rehearsal: a fleet is started in some world, load and faults are played, everything is watched, and then judged.
+//! Runs a scenario: starts the fleet, applies load and faults, observes the nodes, and evaluates the
+//! result.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -19,54 +20,58 @@ use crate::scenario::Scenario;
 pub(crate) mod chronicle;
 mod clients;
 mod convergence;
+mod documents;
 pub(crate) mod driver;
 mod faults;
 mod growth;
 mod invariants;
 pub(crate) mod log;
 mod memory;
+mod publications;
 mod records;
 mod truth;
 mod watch;
 
-use chronicle::Chronicle;
+use chronicle::EventRecorder;
+use documents::UsedDocuments;
 use driver::Driver;
 use memory::Memory;
-use truth::Truth;
+use truth::GroundTruth;
 
-/// Everything of one run that its tasks share.
-struct Stage {
+/// The state that all tasks of a run share.
+struct RunContext {
     scenario: Scenario,
     seed: u64,
     driver: Box<dyn Driver>,
-    /// When load began, in the world's time.
+    /// When load began, in the time of the run's environment.
     zero: Instant,
-    chronicle: Chronicle,
-    truth: RefCell<Truth>,
+    chronicle: EventRecorder,
+    truth: RefCell<GroundTruth>,
     samples: RefCell<Vec<Sample>>,
-    /// When each load's requests were sent, by their numbers.
+    /// When each load's requests were sent, by request number.
     sent: RefCell<Vec<Vec<Duration>>>,
-    /// Requests whose clients still wait.
+    /// The number of requests whose clients are still waiting.
     waiting: Cell<u64>,
-    /// How often invariants were asked.
+    /// The number of invariant checks so far.
     invariant_checks: Cell<u64>,
+    documents: UsedDocuments,
 }
 
-/// What is done to a fleet besides what its scenario says: for tests that plant mistakes.
+/// A modification of the running fleet that is not part of the scenario, for tests that inject bugs.
 pub type Tamper = fn(&Simulation, &Fleet);
 
-/// Runs a scenario in memory. Errors: the machine has no thread for it, the fleet could not be started, or did not
-/// become whole.
+/// Runs a scenario in memory. Fails if no thread can be started, or if the nodes do not start or connect
+/// to each other.
 pub fn run(scenario: &Scenario, seed: u64) -> io::Result<Outcome> {
     run_tampered(scenario, seed, |_, _| {})
 }
 
-/// Runs a scenario with a fleet that was tampered with once it was whole.
+/// Runs a scenario and modifies the fleet once its nodes are connected.
 pub fn run_tampered(scenario: &Scenario, seed: u64, tamper: Tamper) -> io::Result<Outcome> {
     run_prepared(scenario, seed, tamper)
 }
 
-/// Runs a scenario, and calls `prepare` once the fleet is whole, just before load begins.
+/// Runs a scenario and calls `prepare` once all nodes are connected, just before load begins.
 pub(crate) fn run_prepared<P>(scenario: &Scenario, seed: u64, prepare: P) -> io::Result<Outcome>
 where
     P: FnOnce(&Simulation, &Fleet) + Send + 'static,
@@ -75,7 +80,7 @@ where
     played(scenario, seed, prepare)
 }
 
-/// Does what a process does once, unless that is done.
+/// Performs the one-time initialisation of the process, unless that is done.
 pub(crate) fn warm_up() {
     FIRST.call_once(first);
 }
@@ -90,14 +95,14 @@ where
 
 static FIRST: Once = Once::new();
 
-/// Runs something small. What a process makes once, at its first need, draws from the run that needs it first: no run
-/// that counts may be that one.
+/// Runs a small scenario. Lazily initialised global state consumes random numbers of the run that needs
+/// it first, so the result of that run is not reproducible and must be discarded.
 fn first() {
     let source = Source::new("first.toml", include_str!("run/first.toml"));
     if let (Some(scenario), _) = Scenario::parse("first", &source)
         && let Err(error) = played(&scenario, 0, |_, _| {})
     {
-        tracing::error!(%error, "the first run of the process failed");
+        tracing::error!(%error, "warm-up run failed");
     }
 }
 
@@ -107,11 +112,14 @@ async fn rehearse(
     seed: u64,
     prepare: impl FnOnce(&Simulation, &Fleet),
 ) -> io::Result<Outcome> {
-    let chronicle = Chronicle::new(Instant::now() - simulation.elapsed());
+    let chronicle = EventRecorder::new(Instant::now() - simulation.elapsed());
     let _log = log::listen(&chronicle);
     let fleet = Fleet::start(&simulation, &scenario.fleet).await?;
-    let (agreed, whole) =
-        tokio::try_join!(fleet.until_agreed(WHOLE_TIME_MAX), fleet.until_whole(WHOLE_TIME_MAX))?;
+    let (agreed, whole) = tokio::try_join!(
+        fleet.wait_until_agreed(WHOLE_TIME_MAX),
+        fleet.wait_until_connected(WHOLE_TIME_MAX)
+    )?;
+    fleet.add_voters().await?;
     sleep(SETTLING).await;
     prepare(&simulation, &fleet);
     let outcome = perform(scenario, seed, Box::new(Memory::new(simulation, fleet)), chronicle).await;
@@ -119,19 +127,19 @@ async fn rehearse(
     Ok(Outcome { start: Some(start), ..outcome })
 }
 
-/// Plays a scenario with a fleet that is whole, and judges it.
+/// Runs a scenario with a fleet whose nodes are connected, and evaluates it.
 pub(crate) async fn perform(
     scenario: Scenario,
     seed: u64,
     driver: Box<dyn Driver>,
-    chronicle: Chronicle,
+    chronicle: EventRecorder,
 ) -> Outcome {
     chronicle.begin();
-    let truth = RefCell::new(Truth::new(&scenario));
+    let (truth, documents) = (RefCell::new(GroundTruth::new(&scenario)), UsedDocuments::new(&scenario));
     let zero = Instant::now();
     let (samples, waiting, invariant_checks) = Default::default();
     let sent = RefCell::new(vec![Vec::new(); scenario.loads.len()]);
-    let stage = Rc::new(Stage {
+    let stage = Rc::new(RunContext {
         scenario,
         seed,
         driver,
@@ -142,11 +150,13 @@ pub(crate) async fn perform(
         sent,
         waiting,
         invariant_checks,
+        documents,
     });
     let watching = task::spawn("watch", watch::watch(Rc::clone(&stage)));
     let faults = task::spawn("faults", faults::play(Rc::clone(&stage)));
     let records = task::spawn("records", records::watch(Rc::clone(&stage)));
     let agreement = task::spawn("convergence", convergence::check(Rc::clone(&stage)));
+    let equality = task::spawn("equal documents", documents::check(Rc::clone(&stage)));
     for load in 0..stage.scenario.loads.len() {
         task::spawn_detached("load", clients::play(Rc::clone(&stage), load));
     }
@@ -154,27 +164,28 @@ pub(crate) async fn perform(
     stage.until_answered().await;
     growth::check(&stage);
     records::read(&stage);
-    drop((watching, faults, records, agreement));
+    drop((watching, faults, records, agreement, equality));
     stage.outcome()
 }
 
-impl Stage {
-    /// Since load began.
+impl RunContext {
+    /// Returns the time since load began.
     fn now(&self) -> Duration {
         self.zero.elapsed()
     }
 
-    /// Invariants are asked of something.
+    /// Counts an invariant check.
     fn count_check(&self) {
         self.invariant_checks.set(self.invariant_checks.get() + 1);
     }
 
-    /// When a load's request of this number was sent; nothing if it has not been.
+    /// Returns when a request was sent, or `None` if it has not been.
     fn sent(&self, load: usize, number: u64) -> Option<Duration> {
         self.sent.borrow().get(load)?.get(usize::try_from(number).ok()?).copied()
     }
 
-    /// Waits until every client has its answer or has given up, and what it asked for has ended.
+    /// Waits until every client has its response or has given up, and until the nodes have finished
+    /// these requests.
     async fn until_answered(&self) {
         while self.waiting.get() > 0 {
             sleep(LOOK_INTERVAL).await;
@@ -184,7 +195,7 @@ impl Stage {
 
     fn outcome(&self) -> Outcome {
         let scenario = &self.scenario;
-        let mut samples = self.samples.borrow().clone();
+        let mut samples = self.samples.take();
         samples.sort_by_key(|sample| (sample.sent, sample.load, sample.number));
         let bucket = if scenario.duration <= FINE_DURATION_MAX { FINE_BUCKET } else { COARSE_BUCKET };
         let mut outcome = Outcome {
@@ -215,7 +226,7 @@ impl Stage {
     }
 }
 
-/// The fleet as reports show it.
+/// Returns the nodes of the fleet as shown in reports.
 pub fn nodes(scenario: &Scenario) -> Vec<NodeFacts> {
     let regions = scenario.fleet.regions.iter();
     let nodes = regions.flat_map(|region| {
@@ -230,14 +241,14 @@ pub fn nodes(scenario: &Scenario) -> Vec<NodeFacts> {
     nodes.collect()
 }
 
-/// Within which a fleet without faults becomes whole.
+/// Maximum time until the nodes of a fleet without faults are connected.
 const WHOLE_TIME_MAX: Duration = Duration::from_mins(1);
-/// After which preferences of regions are what the distances say.
+/// After this time, preferences between regions have settled according to the distances.
 pub(crate) const SETTLING: Duration = Duration::from_secs(4);
-/// After the last answer, for what serving nodes still do about requests that their clients gave up.
+/// How long serving nodes may continue to process requests that clients have given up.
 const AFTERMATH: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest scenario whose requests are counted in fine pieces of time.
+/// Maximum duration of a scenario whose requests are counted in short intervals.
 const FINE_DURATION_MAX: Duration = Duration::from_mins(2);
 const FINE_BUCKET: Duration = Duration::from_millis(250);
 const COARSE_BUCKET: Duration = Duration::from_secs(1);

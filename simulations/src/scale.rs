@@ -1,4 +1,4 @@
-//! What does a fleet of so many nodes cost, and how fast does it agree: one run, measured.
+//! Measures the cost and the convergence time of a fleet, in one run.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,65 +7,65 @@ use std::time::Duration;
 
 use graticule::task;
 use graticule::world::World;
-use graticule_gossip::{Carried, Handover};
+use graticule_gossip::{EnvelopeStore, MessageTotals};
 use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::fleet::{Fleet, MESH_PORT};
 use crate::outcome::Outcome;
 use crate::run::{run_prepared, warm_up};
-use crate::{Departed, Simulation};
+use crate::{SentTraffic, Simulation};
 
 mod stage;
 
 pub use stage::{NODES_MAX, scenario, text};
 
-/// What one fleet gave.
+/// The measurements of one fleet.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Survey {
-    /// How many nodes it had.
+    /// The number of nodes.
     pub nodes: u16,
-    /// In how many regions.
+    /// The number of regions.
     pub regions: usize,
     /// The seed.
     pub seed: u64,
-    /// From the start of all nodes until gossip told every node the same.
+    /// Time from the start of all nodes until all gossip views were equal.
     pub agreed_after_start_ms: u64,
-    /// From a node's death until no node would have given it a request.
+    /// Time from a node's crash until no other node considered it usable.
     pub spared_after_death_ms: Option<u64>,
-    /// From a node's death until gossip had told every other node.
+    /// Time from a node's crash until every other node's gossip view showed it as dead.
     pub agreed_after_death_ms: Option<u64>,
-    /// What a node gossips in a second.
+    /// Gossip messages that a node sends per second.
     pub gossip: Rate,
-    /// All that a node's control endpoint sends in a second: gossip, probes, acknowledgements and keep-alives, as UDP
-    /// datagrams without their headers.
+    /// All data that a node's control endpoint sends per second: gossip, probes, acknowledgements and
+    /// keep-alives, measured as UDP datagrams without headers.
     pub control: Rate,
-    /// Processor time of the whole simulation until load began.
+    /// CPU time of the whole simulation until load began, in seconds.
     pub start_cpu_s: f64,
-    /// Processor time of the whole simulation for a second of load.
+    /// CPU time of the whole simulation per second of load, in seconds.
     pub cpu_s: f64,
-    /// The same for one node.
+    /// The same per node, in milliseconds.
     pub node_cpu_ms: f64,
-    /// Seconds of load in a second of processor time.
+    /// Seconds of load simulated per second of CPU time.
     pub times_real_time: f64,
-    /// How many requests clients sent.
+    /// The number of requests that clients sent.
     pub requests: u64,
-    /// Objectives that were missed, and violations.
+    /// Missed objectives and violations.
     pub findings: Vec<String>,
 }
 
-/// So much of one node in a second.
+/// Traffic of one node per second.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Rate {
-    /// Messages or datagrams.
+    /// The number of messages or datagrams.
     pub messages: f64,
-    /// Their bytes.
+    /// Their size in bytes.
     pub bytes: f64,
 }
 
-/// Runs a fleet of `nodes` nodes with a hundred requests a second, lets one of them die, and measures. To be called while
-/// nothing else runs in this process.
-pub fn survey(nodes: u16, seed: u64) -> io::Result<Survey> {
+/// Runs a fleet of `nodes` nodes with a hundred requests per second, crashes one node, and measures.
+/// Nothing else may run in this process at the same time.
+pub(crate) fn survey(nodes: u16, seed: u64) -> io::Result<Survey> {
     let scenario = scenario(nodes)?;
     warm_up();
     let readings = Arc::new(Mutex::new(Vec::new()));
@@ -78,7 +78,7 @@ pub fn survey(nodes: u16, seed: u64) -> io::Result<Survey> {
     };
     let readings = readings.lock().unwrap_or_else(PoisonError::into_inner);
     let [first, last] = readings[..] else {
-        return Err(io::Error::other("the run ended before its load was measured"));
+        return Err(io::Error::other("the run ended before the measurement was complete"));
     };
     let seconds = MEASURED.as_secs_f64();
     let cpu_s = last.cpu.saturating_sub(first.cpu).as_secs_f64() / seconds;
@@ -108,7 +108,7 @@ pub fn survey(nodes: u16, seed: u64) -> io::Result<Survey> {
     })
 }
 
-/// Reads the meter now, when load begins, and again when enough of it has passed.
+/// Reads the meter at the start of load, and again at the end of the measurement.
 fn measure(meter: Meter, readings: Arc<Mutex<Vec<Reading>>>) {
     let note = move || readings.lock().unwrap_or_else(PoisonError::into_inner).push(meter.read());
     note();
@@ -118,17 +118,17 @@ fn measure(meter: Meter, readings: Arc<Mutex<Vec<Reading>>>) {
     });
 }
 
-/// Where a fleet's costs are read.
+/// Reads the resource usage of a fleet.
 struct Meter {
     simulation: Simulation,
-    gossip: Handover,
+    gossip: EnvelopeStore,
 }
 
-/// What had been spent at a moment.
+/// Resource usage up to a point in time.
 #[derive(Debug, Clone, Copy)]
 struct Reading {
-    gossip: Carried,
-    control: Departed,
+    gossip: MessageTotals,
+    control: SentTraffic,
     cpu: Duration,
 }
 
@@ -143,12 +143,12 @@ impl Meter {
     }
 }
 
-/// Of this process: one that simulates uses one core.
+/// Returns the CPU time of this process. A simulation uses one core.
 fn cpu_time() -> Duration {
     World::system().clock.cpu_time()
 }
 
-/// The death of the node that every such scenario lets die.
+/// The crash that every measured scenario contains.
 struct Death {
     node: String,
     at_ms: i64,
@@ -160,7 +160,7 @@ impl Death {
         Some(Self { node: fault.nodes.first()?.clone(), at_ms: fault.at_ms })
     }
 
-    /// Until the last of those who held it for usable has changed its mind.
+    /// Returns the time until the last node that considered it usable has changed its condition.
     fn spared_after_ms(&self, outcome: &Outcome) -> Option<u64> {
         let mut held = BTreeMap::new();
         let mut spared = None;
@@ -173,7 +173,7 @@ impl Death {
         u64::try_from(spared? - self.at_ms).ok()
     }
 
-    /// Until the last of the others has heard of it; nothing unless all have.
+    /// Returns the time until all other nodes' gossip views show it as dead, or `None` if some never do.
     fn agreed_after_ms(&self, outcome: &Outcome) -> Option<u64> {
         let told = outcome.views.iter().filter(|change| change.about == self.node && !change.alive);
         let told: Vec<_> = told.filter(|change| change.at_ms >= self.at_ms).collect();
@@ -182,7 +182,7 @@ impl Death {
     }
 }
 
-/// From the beginning of load until shortly before the death.
+/// Duration of the measurement, which starts with the load and ends shortly before the crash.
 const MEASURED: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -1,71 +1,83 @@
-//! What is rehearsed: a fleet, whose requests reach it, what goes wrong and when, and what must hold in spite of it.
+//! Scenarios: a fleet, its load, the faults with their times, and the objectives to meet.
 //!
-//! A scenario is written as TOML ([docs/simulations.md](../../docs/simulations.md)); [`Scenario`] is its checked form,
-//! in which every name means something: nodes are named one by one, times count from the moment when load begins.
+//! A scenario is written in TOML ([docs/simulations.md](../../docs/simulations.md)). [`Scenario`] is its
+//! validated form, in which all selectors are resolved to single nodes and times count from the start of
+//! load.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_core::document::reading::{Page, Spot, Text, parse};
+use graticule_node_core::document::reading::{Diagnostics, Location, Text, parse};
 use graticule_node_core::document::{Diagnostic, Source};
 
-use crate::fleet::FleetPlan;
+use crate::plan::FleetPlan;
 
+mod context;
+mod documents;
 mod fault;
+mod fleet;
+mod form;
 mod load;
 mod objective;
+mod period;
 mod read;
 mod rules;
+mod select;
+mod table;
+mod timed_fault;
+mod values;
 
-pub use fault::{BackendFault, Checks, DiskFate, Fault, GeoFault, TimedFault, Weather};
-pub(crate) use load::MARK;
+pub use fault::{BackendFault, Checks, DiskFate, Fault, GeoFault, LinkImpairment};
 pub use load::{Arrivals, Load};
+pub(crate) use load::{MARK, marked};
 pub use objective::{Demand, Objective};
-pub use rules::{Permission, Reach, Receive, Rules, Unknown};
+pub use read::schema;
+pub use rules::{Permission, PlaceSet, Receive, Rules, Unknown};
+pub use timed_fault::TimedFault;
 
-/// A rehearsal, checked.
+/// A validated scenario.
 #[derive(Debug, Clone)]
 pub struct Scenario {
-    /// Its file's name without `.toml`.
+    /// The file name without `.toml`.
     pub name: String,
-    /// What it is about, in one line.
+    /// A one-line summary.
     pub title: String,
-    /// What it shows, in some sentences.
+    /// What the scenario demonstrates, in a few sentences.
     pub about: String,
-    /// The seed it runs with unless another is asked for.
+    /// The default seed.
     pub seed: u64,
-    /// How long load and faults go on.
+    /// How long load and faults last.
     pub duration: Duration,
-    /// How long after the last fault has ended all nodes must agree again.
+    /// How long after the end of the last fault all nodes must agree again.
     pub convergence: Duration,
-    /// Regions, nodes, backends, and the tenants' documents.
+    /// Regions, nodes, backends, and tenant documents.
     pub fleet: FleetPlan,
-    /// Where its regions are written.
-    pub regions_spot: Spot,
-    /// Every tenant's rules, as the judge reads them: the node's own reading is not asked.
+    /// The location of the regions in the scenario file.
+    pub regions_location: Location,
+    /// Every tenant's rules, parsed independently of the node in order to verify it.
     pub rules: BTreeMap<String, Rules>,
-    /// Who asks for what.
+    /// The requests to send.
     pub loads: Vec<Load>,
-    /// What goes wrong, in the order of its beginning.
+    /// The faults, ordered by start.
     pub faults: Vec<TimedFault>,
-    /// What must hold.
+    /// The objectives to meet.
     pub objectives: Vec<Objective>,
 }
 
 impl Scenario {
-    /// The longest a scenario may be.
-    pub const DURATION_MAX: Duration = Duration::from_hours(24);
+    /// Maximum duration of a scenario.
+    pub(crate) const DURATION_MAX: Duration = Duration::from_hours(24);
 
-    /// Reads a scenario called `name`. Gives it if nothing is wrong, and everything that is wrong or hardly meant.
+    /// Parses a scenario called `name`. Returns it if there are no errors, and all errors and warnings.
     pub fn parse(name: &str, source: &Source) -> (Option<Self>, Vec<Diagnostic>) {
-        let page = Page::new(&source.name);
+        let page = Diagnostics::new(&source.name);
         let tree = Text::of(source, &page).and_then(|text| parse(&text, &page));
         let scenario = tree.and_then(|tree| read::read(&page, &tree, name));
         (scenario.filter(|_| !page.has_errors()), page.into_diagnostics())
     }
 
-    /// Every time a fault begins, with the moment of its end if it ends, in order. A repeated fault comes several times.
-    pub fn occurrences(&self) -> Vec<Occurrence> {
+    /// Returns every occurrence of every fault, in order of start. A repeated fault has several.
+    pub(crate) fn occurrences(&self) -> Vec<Occurrence> {
         let mut occurrences: Vec<_> = (0..)
             .zip(&self.faults)
             .flat_map(|(fault, timed)| {
@@ -77,24 +89,35 @@ impl Scenario {
         occurrences
     }
 
-    /// When the last fault begins or ends; zero without faults.
-    pub fn last_change(&self) -> Duration {
+    /// Returns when the last fault starts or ends; zero without faults.
+    pub(crate) fn last_change(&self) -> Duration {
         let changes = self.occurrences().into_iter().map(|occurrence| {
             let took = self.faults[occurrence.fault].fault.takes();
             occurrence.ends.unwrap_or(occurrence.at).max(occurrence.at + took)
         });
         changes.max().unwrap_or_default()
     }
+
+    /// Returns when all nodes must use the same documents from the history. Faults can interrupt a rollout at
+    /// any time, and it is completed after them.
+    pub(crate) fn documents_settled(&self) -> Duration {
+        let faults = self.occurrences().into_iter().map(|occurrence| &self.faults[occurrence.fault].fault);
+        let staged = faults.filter(|fault| matches!(fault, Fault::Publish { now: false, .. }));
+        self.last_change() + ROLLOUT_TIME_MAX * staged.count() as u32 + self.convergence
+    }
 }
 
-/// One time that a fault happens.
+/// How long a rollout takes: two stages of 10 s, and the time to choose nodes and to change their documents.
+const ROLLOUT_TIME_MAX: Duration = Duration::from_secs(25);
+
+/// One occurrence of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Occurrence {
-    /// Its position in [`Scenario::faults`].
+    /// The fault's position in [`Scenario::faults`].
     pub fault: usize,
-    /// When it begins.
+    /// When it starts.
     pub at: Duration,
-    /// When it ends; it does not without.
+    /// When it ends; `None` if it lasts until the end of the scenario.
     pub ends: Option<Duration>,
 }
 

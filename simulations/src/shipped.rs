@@ -1,10 +1,12 @@
-//! The scenarios that come with the program, as they stand in simulations/scenarios.
+//! The scenarios that come with the program, from `simulations/scenarios`.
 
-/// Name and text of each, by name.
-pub const SHIPPED: &[(&str, &str)] = &[
+/// Names and texts of the scenarios, ordered by name.
+pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("backends-flap", include_str!("../scenarios/backends-flap.toml")),
     ("clocks-drift", include_str!("../scenarios/clocks-drift.toml")),
     ("continents-parted", include_str!("../scenarios/continents-parted.toml")),
+    ("document-broken", include_str!("../scenarios/document-broken.toml")),
+    ("document-stricter", include_str!("../scenarios/document-stricter.toml")),
     ("flapping-link", include_str!("../scenarios/flapping-link.toml")),
     ("flash-crowd", include_str!("../scenarios/flash-crowd.toml")),
     ("geo-broken", include_str!("../scenarios/geo-broken.toml")),
@@ -28,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_comes_with_the_program() {
+    fn every_scenario_file_is_included() {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
         let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
         let mut files: Vec<_> =

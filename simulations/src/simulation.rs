@@ -1,4 +1,4 @@
-//! One run: a paused runtime, the network of all hosts, and the faults a scenario brings about.
+//! A simulation: a runtime with paused time, and a network of hosts.
 
 use std::future::Future;
 use std::io;
@@ -16,11 +16,11 @@ use tokio::time::timeout;
 
 use crate::entropy;
 use crate::host::Host;
-use crate::link::Link;
 use crate::names::NameTable;
-use crate::network::{Departed, Network, Recording};
+use crate::network::link::Link;
+use crate::network::{Network, Recording, SentTraffic};
 
-/// A running simulation, as its scenario sees it. Cheap to clone; clones are the same simulation.
+/// A handle to a running simulation. Clones refer to the same simulation.
 #[derive(Debug, Clone)]
 pub struct Simulation {
     pub(crate) seed: u64,
@@ -29,12 +29,16 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// Runs a scenario to its end and returns what it returns; everything it spawned ends with it.
+    /// Runs a scenario to completion and returns its result. All tasks that it spawned end with it.
     ///
-    /// It runs on a thread and a current-thread runtime of its own, whose time starts at zero and moves on only when
-    /// every task waits, in whole milliseconds: what is due in between happens at the next one. The runtime has no I/O driver: a node that opens a real socket panics. Everything random
-    /// comes from `seed`. A panic of the scenario goes on in the caller. Errors: the machine has no thread for it, or
-    /// the scenario did not end within 48 virtual hours, as when everything waits for ever.
+    /// The scenario runs on a thread of its own with a current-thread runtime. Virtual time starts at
+    /// zero and advances only when every task is waiting, in steps of a millisecond: timers that expire
+    /// in between fire at the next step. The runtime has no I/O driver, so a node that opens a real
+    /// socket panics. All randomness is derived from `seed`. A panic in the scenario is propagated to
+    /// the caller.
+    ///
+    /// Fails if no thread can be started, or if the scenario does not end within 48 virtual hours, for
+    /// example because all tasks wait forever.
     pub fn run<F, T>(seed: u64, scenario: impl FnOnce(Self) -> F + Send + 'static) -> io::Result<T>
     where
         F: Future<Output = T>,
@@ -44,9 +48,9 @@ impl Simulation {
         let running = thread.spawn(move || {
             entropy::decide(seed);
             let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
-            // What is still there in the end is dropped in virtual time too.
+            // Remaining values must also be dropped in virtual time.
             let _entered = runtime.enter();
-            // Not a local runtime: there, whatever is spawned would escape the set of its process.
+            // In a local runtime, spawned tasks would not belong to the `LocalSet` of their process.
             LocalSet::new().block_on(&runtime, async {
                 let network = Arc::new(Network::new(seed));
                 let _driver = task::spawn("network", Arc::clone(&network).drive());
@@ -57,61 +61,63 @@ impl Simulation {
         running.join().unwrap_or_else(|panic| resume_unwind(panic))
     }
 
-    /// Adds a host that is up, at a place on the Earth, with addresses of its own.
+    /// Adds a running host at the given location, with its own addresses.
     pub fn host(&self, name: &str, coordinates: Coordinates, addresses: &[IpAddr]) -> io::Result<Host> {
         let id = self.network.enter(|state| state.wire.hosts.add(name, coordinates, addresses))?;
-        Ok(Host::new(self, id, name, addresses))
+        Ok(Host::new(Arc::clone(&self.network), self.names.clone(), id, name, addresses))
     }
 
-    /// Virtual time since the simulation began.
+    /// Returns the virtual time since the simulation began.
     pub fn elapsed(&self) -> Duration {
         self.network.origin().elapsed()
     }
 
-    /// The link from one host to another as it is now.
+    /// Returns the current properties of the link from one host to another.
     pub fn link(&self, from: &Host, to: &Host) -> Link {
         self.network.enter(|state| *state.wire.links.link(&state.wire.hosts, from.id, to.id))
     }
 
-    /// Changes the link from one host to another, in this direction only. What is on its way stays on its way.
-    pub fn shape(&self, from: &Host, to: &Host, change: impl FnOnce(&mut Link)) {
+    /// Changes the link from one host to another, in this direction only. Packets in flight are not
+    /// affected.
+    pub fn change_link(&self, from: &Host, to: &Host, change: impl FnOnce(&mut Link)) {
         let mut link = self.link(from, to);
         change(&mut link);
         self.network.enter(|state| *state.wire.links.link(&state.wire.hosts, from.id, to.id) = link);
     }
 
     /// Changes the links between two hosts in both directions.
-    pub fn shape_both(&self, one: &Host, other: &Host, change: impl Fn(&mut Link)) {
-        self.shape(one, other, &change);
-        self.shape(other, one, &change);
+    pub fn change_links(&self, one: &Host, other: &Host, change: impl Fn(&mut Link)) {
+        self.change_link(one, other, &change);
+        self.change_link(other, one, &change);
     }
 
-    /// Gives a name its addresses, for every host. With none, the name does not exist.
+    /// Sets the addresses of a DNS name for all hosts. Without addresses, the name does not exist.
     pub fn name(&self, name: &str, addresses: &[IpAddr]) {
         self.names.set(name, addresses.to_vec());
     }
 
-    /// How many TCP connections there are.
-    pub fn tcp_connections(&self) -> usize {
+    /// Returns the number of TCP connections.
+    pub(crate) fn tcp_connections(&self) -> usize {
         self.network.enter(|state| state.tcp.len())
     }
 
-    /// How many packets and timers of the network wait for their time.
-    pub fn events_waiting(&self) -> usize {
+    /// Returns the number of packets in flight and pending network timers.
+    pub(crate) fn events_waiting(&self) -> usize {
         self.network.enter(|state| state.wire.waiting())
     }
 
-    /// The datagrams that have left ports of this number so far, on any host, whatever became of them.
-    pub fn departed(&self, port: u16) -> Departed {
+    /// Returns the number of datagrams sent from ports with this number so far, on all hosts, including
+    /// lost ones.
+    pub fn departed(&self, port: u16) -> SentTraffic {
         self.network.enter(|state| state.wire.departed(port))
     }
 
-    /// Lets TCP connections that are opened from now on have at most so many unread bytes in each direction.
+    /// Sets the window of new TCP connections: how many bytes each side may send before they are read.
     pub fn set_tcp_window(&self, bytes: usize) {
         self.network.enter(|state| state.tcp.set_window(bytes));
     }
 
-    /// Records every datagram from now on, and forgets an earlier recording.
+    /// Starts to record datagrams and discards any earlier recording.
     pub fn record(&self) {
         self.network.enter(|state| state.wire.recording = Some(Recording::default()));
     }
@@ -128,7 +134,7 @@ fn endless() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, message)
 }
 
-/// The longest a scenario may take, in virtual time.
+/// Maximum virtual duration of a scenario.
 const VIRTUAL_TIME_MAX: Duration = Duration::from_hours(48);
 
 #[cfg(test)]

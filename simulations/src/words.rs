@@ -1,9 +1,9 @@
-//! How are counts, lengths and commands written for people?
+//! Formatting of counts, durations and shell commands.
 
 use std::borrow::Cow;
 use std::time::Duration;
 
-/// So many of something: `no faults`, `1 fault`, `2 faults`.
+/// Formats a count with its noun: `no faults`, `1 fault`, `2 faults`.
 pub(crate) fn counted(count: u64, what: &str) -> String {
     match count {
         0 => format!("no {what}s"),
@@ -12,23 +12,23 @@ pub(crate) fn counted(count: u64, what: &str) -> String {
     }
 }
 
-/// A length in milliseconds, to the microsecond.
+/// Formats a duration in milliseconds, with microsecond precision.
 pub(crate) fn millis(time: Duration) -> String {
     format!("{:.3} ms", milliseconds(time))
 }
 
-/// The same as a number.
+/// Returns a duration in milliseconds, with microsecond precision.
 pub(crate) fn milliseconds(time: Duration) -> f64 {
     time.as_micros() as f64 / 1e3
 }
 
-/// A moment in seconds, to the microsecond.
+/// Formats a time given in microseconds as seconds with six decimals.
 pub(crate) fn to_the_microsecond(at_us: i64) -> String {
     let sign = if at_us < 0 { "-" } else { "" };
     format!("{sign}{}.{:06}", at_us.unsigned_abs() / 1_000_000, at_us.unsigned_abs() % 1_000_000)
 }
 
-/// A text of several lines as one.
+/// Joins the lines of a text with semicolons, without empty ones.
 pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
     if !text.contains(['\n', '\r']) {
         return Cow::Borrowed(text);
@@ -37,7 +37,7 @@ pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(lines.collect::<Vec<_>>().join("; "))
 }
 
-/// A word as a POSIX shell reads it.
+/// Quotes a word for a POSIX shell if necessary.
 pub(crate) fn quoted(word: &str) -> Cow<'_, str> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=+@%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -53,24 +53,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_of_something_is_no_plural() {
+    fn counts_use_singular_and_plural() {
         assert_eq!([0, 1, 2].map(|count| counted(count, "fault")), ["no faults", "1 fault", "2 faults"]);
     }
 
     #[test]
-    fn lengths_have_three_decimals_whatever_they_are() {
+    fn durations_have_three_decimals() {
         assert_eq!(millis(Duration::from_millis(3_011)), "3011.000 ms");
         assert_eq!(millis(Duration::from_nanos(1_234_567)), "1.234 ms");
     }
 
     #[test]
-    fn lines_are_joined_and_empty_ones_left_out() {
-        assert_eq!(one_line("it is broken\r\n\n  help: mend it\n"), "it is broken; help: mend it");
+    fn lines_are_joined_without_empty_ones() {
+        assert_eq!(one_line("it is broken\r\n\n  help: fix it\n"), "it is broken; help: fix it");
         assert_eq!(one_line("all is well"), "all is well");
     }
 
     #[test]
-    fn a_shell_reads_back_what_was_quoted() {
+    fn quoted_words_are_read_back_by_a_shell() {
         for word in ["region-lost", "a file.toml", "it's; rm -rf \"$HOME\" `x`\n*", "", "~/x", "Köln.toml"] {
             let script = format!("printf %s {}", quoted(word));
             let output = Command::new("sh").arg("-c").arg(script).output().unwrap();

@@ -1,6 +1,6 @@
-//! What people and scripts type: `graticule-sim`, its output and its exit status.
+//! Tests of the command line `graticule-sim`: output and exit status.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,16 +16,17 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// A scenario of two seconds in a file of its own, with this for its objective.
+/// Writes a scenario that lasts two seconds and has this objective to a file, and returns its path.
 fn file(name: &str, objective: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     let stage = include_str!("../src/run/first.toml").replace("\"1s\"", "\"2s\"");
+    let (stage, _faults) = stage.split_once("[[fault]]").unwrap();
     fs::write(&path, format!("{stage}\n[[objective]]\n{objective}\n")).unwrap();
     path
 }
 
 #[test]
-fn a_run_that_passes_ends_with_0_and_one_that_does_not_with_1() {
+fn run_exits_with_0_if_passed_and_1_if_failed() {
     let (good, bad) = (
         file("good.toml", "kind = \"availability\"\nleast = 1"),
         file("bad.toml", "kind = \"latency\"\nmost = \"1ms\""),
@@ -36,7 +37,7 @@ fn a_run_that_passes_ends_with_0_and_one_that_does_not_with_1() {
     let lines: Vec<_> = printed.lines().collect();
     assert_eq!(lines[0], "good with seed 1: passed");
     let (requests, rest) = lines[1].strip_prefix("  memory: ").unwrap().split_once(" requests, ").unwrap();
-    assert!(requests.parse::<u64>().unwrap() > 10, "some of twenty a second for two seconds");
+    assert!(requests.parse::<u64>().unwrap() > 10, "about twenty per second for two seconds");
     assert!(
         rest.starts_with("no faults, 1 objective, ") && rest.ends_with(" checks of invariants"),
         "{rest}"
@@ -50,12 +51,12 @@ fn a_run_that_passes_ends_with_0_and_one_that_does_not_with_1() {
     assert!(!outcome.passed && outcome.objectives.len() == 1 && outcome.violations.is_empty());
     let missed = text(&sim(&["run", bad.to_str().unwrap()]).stdout);
     let told = missed.lines().filter(|line| line.trim_start().starts_with("at ")).count();
-    assert_eq!(told, 6, "the first three and the last: {missed}");
+    assert_eq!(told, 6, "the first three and the last three: {missed}");
     assert!(missed.contains(": any/0 to one-1: served by one after "), "{missed}");
 }
 
 #[test]
-fn what_was_not_judged_is_said() {
+fn output_shows_what_could_not_be_evaluated() {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("idle.toml");
     let stage = include_str!("../src/run/first.toml");
     fs::write(&path, stage.split_once("[load").unwrap().0).unwrap();
@@ -67,7 +68,7 @@ fn what_was_not_judged_is_said() {
 }
 
 #[test]
-fn a_trace_is_followed_by_the_verdict_on_standard_error() {
+fn trace_goes_to_standard_output_and_verdict_to_standard_error() {
     let bad = file("traced.toml", "kind = \"latency\"\nmost = \"1ms\"");
     let output = sim(&["run", bad.to_str().unwrap(), "--trace"]);
     assert_eq!(output.status.code(), Some(1));
@@ -80,7 +81,7 @@ fn a_trace_is_followed_by_the_verdict_on_standard_error() {
 }
 
 #[test]
-fn a_report_says_where_it_is_and_how_to_run_it_again() {
+fn report_output_contains_its_path_and_the_command_to_repeat_the_run() {
     let good = file("with a space.toml", "kind = \"availability\"\nleast = 1");
     let reports = tempfile::tempdir().unwrap();
     let directory = reports.path().join("new");
@@ -88,7 +89,7 @@ fn a_report_says_where_it_is_and_how_to_run_it_again() {
     let output = sim(&arguments);
     assert_eq!(output.status.code(), Some(0));
     let written = fs::read_to_string(directory.join("report.json")).unwrap();
-    assert_eq!(text(&output.stdout), written, "what is printed is what is written");
+    assert_eq!(text(&output.stdout), written, "output and file are equal");
     let page = directory.join("index.html");
     assert_eq!(text(&output.stderr), format!("the report is {}\n", page.display()));
     let again = serde_json::from_str::<Outcome>(&written).unwrap().again;
@@ -96,7 +97,7 @@ fn a_report_says_where_it_is_and_how_to_run_it_again() {
 }
 
 #[test]
-fn a_report_that_cannot_be_written_costs_no_verdict() {
+fn the_verdict_is_printed_even_if_the_report_cannot_be_written() {
     let good = file("unwritten.toml", "kind = \"availability\"\nleast = 1");
     let output = sim(&["run", good.to_str().unwrap(), "--report", good.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(2));
@@ -105,7 +106,7 @@ fn a_report_that_cannot_be_written_costs_no_verdict() {
 }
 
 #[test]
-fn failing_seeds_are_lines_to_paste() {
+fn failing_seeds_are_printed_as_commands() {
     let bad = file("seeds.toml", "kind = \"latency\"\nmost = \"1ms\"");
     let output = sim(&["run", bad.to_str().unwrap(), "--seeds", "4..6"]);
     assert_eq!(output.status.code(), Some(1));
@@ -118,7 +119,7 @@ fn failing_seeds_are_lines_to_paste() {
 }
 
 #[test]
-fn a_file_with_errors_is_shown_with_line_and_column_and_ends_with_1() {
+fn errors_in_files_are_reported_with_location_and_exit_status_1() {
     let broken = file("broken.toml", "kind = \"latency\"\nmost = \"1 ms\"");
     let lines = fs::read_to_string(&broken).unwrap().lines().count();
     for command in [["check", broken.to_str().unwrap()], ["run", broken.to_str().unwrap()]] {
@@ -130,7 +131,7 @@ fn a_file_with_errors_is_shown_with_line_and_column_and_ends_with_1() {
 }
 
 #[test]
-fn what_is_not_there_ends_with_2() {
+fn missing_scenarios_result_in_exit_status_2() {
     let output = sim(&["run", "region-lots"]);
     assert_eq!(output.status.code(), Some(2));
     let said = text(&output.stderr);
@@ -143,7 +144,7 @@ fn what_is_not_there_ends_with_2() {
 }
 
 #[test]
-fn the_list_has_every_scenario_with_its_title() {
+fn list_contains_every_scenario_with_its_title() {
     let listed = text(&sim(&["list"]).stdout);
     assert!(listed.lines().count() >= 12, "{listed}");
     assert!(listed.contains("A region is lost"));
@@ -152,14 +153,14 @@ fn the_list_has_every_scenario_with_its_title() {
 }
 
 #[test]
-fn made_up_faults_are_printed_as_a_scenario() {
+fn generated_faults_are_printed_as_a_valid_scenario() {
     let printed = text(&sim(&["fuzz", "--seed", "9", "--print"]).stdout);
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("made-up.toml");
     fs::write(&path, printed).unwrap();
     assert_eq!(sim(&["check", path.to_str().unwrap()]).status.code(), Some(0));
 }
 
-/// A path of this crate.
+/// Returns a path within this crate.
 fn own(path: &str) -> String {
     format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))
 }
@@ -167,9 +168,9 @@ fn own(path: &str) -> String {
 #[test]
 fn check_takes_files_directories_and_names() {
     let output = sim(&["check", "region-lost", &own("fleets"), &own("scenarios/geo-broken.toml")]);
-    assert_eq!((output.status.code(), &*text(&output.stdout)), (Some(0), "5 scenarios: no errors\n"));
+    assert_eq!((output.status.code(), &*text(&output.stdout)), (Some(0), "6 scenarios: no errors\n"));
     assert_eq!(text(&sim(&["check", "region-lost"]).stdout), "1 scenario: no errors\n");
-    // Its only *.toml is Cargo.toml; scenarios are in directories within.
+    // The only *.toml file in this directory is Cargo.toml, and subdirectories are not searched.
     let output = sim(&["check", &own("")]);
     assert_eq!(output.status.code(), Some(2));
     assert!(text(&output.stderr).contains("there is no scenario in"), "{}", text(&output.stderr));
@@ -184,7 +185,7 @@ fn check_takes_files_directories_and_names() {
 }
 
 #[test]
-fn what_comes_with_the_program_is_printed_to_be_copied() {
+fn show_and_schema_print_the_included_files() {
     let shown = text(&sim(&["show", "region-lost"]).stdout);
     assert_eq!(shown, include_str!("../scenarios/region-lost.toml"));
     let schema: serde_json::Value = serde_json::from_slice(&sim(&["schema"]).stdout).unwrap();
@@ -192,7 +193,7 @@ fn what_comes_with_the_program_is_printed_to_be_copied() {
 }
 
 #[test]
-fn one_file_has_one_scenario() {
+fn scale_prints_one_scenario_at_a_time() {
     assert_eq!(sim(&["scale", "--print", "--nodes", "9,40"]).status.code(), Some(2));
     let printed = sim(&["scale", "--print", "--nodes", "40"]);
     assert_eq!(printed.status.code(), Some(0));
@@ -200,7 +201,7 @@ fn one_file_has_one_scenario() {
 }
 
 #[test]
-fn what_live_refuses_is_told_with_its_place_and_was_not_played() {
+fn live_reports_unsupported_scenarios_with_their_location() {
     let output = sim(&["live", &own("fleets/forty-death.toml")]);
     assert_eq!(output.status.code(), Some(2));
     let said = text(&output.stderr);
@@ -208,7 +209,7 @@ fn what_live_refuses_is_told_with_its_place_and_was_not_played() {
 }
 
 #[test]
-fn completions_do_not_mind_a_reader_that_leaves() {
+fn completions_tolerate_a_closed_pipe() {
     let mut child = Command::new(env!("CARGO_BIN_EXE_graticule-sim"))
         .args(["completions", "bash"])
         .stdout(Stdio::piped())

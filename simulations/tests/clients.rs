@@ -1,6 +1,6 @@
-//! What do clients do while an edge is dead, under which edge is that counted, and what does the trace tell of it?
+//! Tests of clients whose edge has crashed: their results, the statistics and the trace.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::sync::LazyLock;
 
@@ -9,7 +9,8 @@ use graticule_sim::outcome::{Bucket, Outcome, TraceLine, TunnelChange};
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;
 
-/// Frankfurt is dead from 2 s to 17 s. Patient clients know only it; visitors go on to Dublin.
+/// Frankfurt is down from 2 s to 17 s. Clients of `patient` use only this edge; `visitors` fail over to
+/// Dublin.
 const STAGE: &str = r#"
 title = "Clients of a dead edge"
 duration = "20s"
@@ -64,7 +65,7 @@ static OUTCOME: LazyLock<Outcome> = LazyLock::new(|| {
     run(&scenario.unwrap_or_else(|| panic!("{found:?}")), 1).unwrap()
 });
 
-/// Requests that were sent while Frankfurt was dead, and for longer than anybody waits.
+/// Returns requests sent while Frankfurt was down, early enough to time out before it returns.
 fn sent_to_the_dead(tenant: &str) -> impl Iterator<Item = &'static Bucket> {
     let meant = move |bucket: &&Bucket| bucket.tenant == tenant && (2_250..13_000).contains(&bucket.at_ms);
     OUTCOME.requests.iter().filter(meant)
@@ -76,7 +77,7 @@ fn lines(kind: &str, load: &str) -> Vec<&'static TraceLine> {
 }
 
 #[test]
-fn a_client_of_a_dead_edge_gives_up_when_its_time_is_over() {
+fn clients_of_a_crashed_edge_time_out() {
     assert!(sent_to_the_dead("patient").map(|bucket| bucket.count).sum::<u64>() > 20);
     for bucket in sent_to_the_dead("patient") {
         assert_eq!((&*bucket.fate, bucket.slowest_ms), ("no-answer", 3_000), "{bucket:?}");
@@ -86,36 +87,39 @@ fn a_client_of_a_dead_edge_gives_up_when_its_time_is_over() {
 }
 
 #[test]
-fn that_is_held_against_an_objective_which_names_the_first_and_the_last() {
+fn timeouts_count_against_an_objective_that_lists_the_first_and_last() {
     let verdict = &OUTCOME.objectives[0];
     assert!(!verdict.met && verdict.misses.count > 20, "{verdict:?}");
     let (first, last) = (verdict.misses.first.first().unwrap(), verdict.misses.last.last().unwrap());
-    assert!(
-        (1_900_000..3_000_000).contains(&first.at_us),
-        "asked when the edge died, or just before: {first:?}"
-    );
+    assert!((1_900_000..3_000_000).contains(&first.at_us), "sent during the crash or just before: {first:?}");
     assert!(
         (13_000_000..16_100_000).contains(&last.at_us),
-        "its second packet came too early, too: {last:?}"
+        "the retransmitted SYN was also too early: {last:?}"
     );
     assert_eq!((&*first.edge, &*first.fate), ("eu-central-1", "no-answer"));
     let asked = lines("ask", "patient").into_iter().find(|line| line.who == first.request);
-    assert_eq!(asked.map(|line| line.at_us), Some(first.at_us), "the trace has it");
+    assert_eq!(asked.map(|line| line.at_us), Some(first.at_us), "the trace contains the request");
 }
 
 #[test]
-fn who_goes_elsewhere_is_counted_where_it_came_first_and_every_retry_is_told() {
+fn failovers_are_counted_at_the_first_edge_and_every_retry_is_traced() {
     let mut elsewhere = 0;
     for bucket in sent_to_the_dead("visitors").filter(|bucket| bucket.edge == "eu-central") {
         assert_eq!((bucket.served_by.as_deref(), &*bucket.fate), (Some("eu-west"), "served"));
-        assert!((1_000..1_200).contains(&bucket.slowest_ms), "a second for nothing: {bucket:?}");
+        assert!(
+            (1_000..1_200).contains(&bucket.slowest_ms),
+            "a connection timeout of one second: {bucket:?}"
+        );
         elsewhere += bucket.count;
     }
     let here: u64 = sent_to_the_dead("visitors")
         .filter(|bucket| bucket.edge == "eu-west")
         .map(|bucket| bucket.count)
         .sum();
-    assert!(elsewhere.abs_diff(here) <= 1, "every other came to each: {elsewhere} and {here}");
+    assert!(
+        elsewhere.abs_diff(here) <= 1,
+        "half of the requests started at each edge: {elsewhere} and {here}"
+    );
     let retries = lines("retry", "visitors");
     assert!(retries.len() as u64 >= elsewhere, "{} of {elsewhere}", retries.len());
     let told = "eu-central-1 gave no connection within 1s; eu-west-1 is next";
@@ -123,7 +127,7 @@ fn who_goes_elsewhere_is_counted_where_it_came_first_and_every_retry_is_told() {
 }
 
 #[test]
-fn a_node_that_does_not_run_has_no_opinion_and_tells_none() {
+fn a_node_that_is_down_reports_no_conditions() {
     let dead = |at_us: i64| (2_050_000..17_000_000).contains(&at_us);
     let of_the_dead =
         |line: &&TraceLine| line.kind == "tunnel" && line.who == "eu-central-1" && dead(line.at_us);
@@ -134,7 +138,7 @@ fn a_node_that_does_not_run_has_no_opinion_and_tells_none() {
 }
 
 #[test]
-fn a_client_without_patience_accuses_nobody() {
+fn a_client_with_a_short_timeout_causes_no_violation() {
     let (undisturbed, _) = STAGE.split_once("[[fault]]").unwrap();
     let hasty = undisturbed.replace("\"3s\"", "\"3ms\"");
     let (scenario, found) = Scenario::parse("hasty", &Source::new("hasty.toml", hasty));

@@ -1,6 +1,7 @@
-//! The same scenario and seed give the same run, byte for byte: twice in one process, and in two processes.
+//! Tests that the same scenario and seed result in the same run, byte for byte, in one process and in
+//! two.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::process::Command;
 
@@ -10,7 +11,8 @@ use graticule_sim::report;
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;
 
-/// Loss, a crash with a return, a narrow link and chance in backends: all that draws and all that waits.
+/// A scenario with packet loss, a crash and restart, limited bandwidth and random errors of backends, so
+/// that it depends on all sources of randomness and time.
 const EVENTFUL: &str = include_str!("eventful.toml");
 
 fn outcome(seed: u64) -> Outcome {
@@ -18,7 +20,7 @@ fn outcome(seed: u64) -> Outcome {
     run(&scenario.unwrap_or_else(|| panic!("{found:?}")), seed).unwrap()
 }
 
-/// What the program prints, run as a process of its own.
+/// Returns the output of the program, run as a separate process.
 fn printed(arguments: &[&str]) -> String {
     let program = env!("CARGO_BIN_EXE_graticule-sim");
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/eventful.toml");
@@ -27,7 +29,7 @@ fn printed(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn two_runs_in_one_process_agree_in_every_event() {
+fn two_runs_in_one_process_have_equal_events() {
     let (first, second) = (outcome(3), outcome(3));
     let differs = first.trace.iter().zip(&second.trace).find(|(one, other)| one != other);
     assert_eq!(differs, None, "the first event that differs");
@@ -41,17 +43,21 @@ fn two_runs_in_one_process_agree_in_every_event() {
 }
 
 #[test]
-fn two_processes_agree_in_every_byte() {
+fn two_processes_have_equal_output() {
     let trace = printed(&["--seed", "3", "--trace"]);
     assert!(trace.lines().count() > 2_000, "{} lines", trace.lines().count());
     assert!(trace == printed(&["--seed", "3", "--trace"]), "the traces differ");
     let printed = printed(&["--seed", "3", "--json"]);
-    // The library does not know where the file is.
+    // The library does not know the path of the file.
     let again = serde_json::from_str::<Outcome>(&printed).unwrap().again;
-    assert_eq!(printed, report::json(&Outcome { again, ..outcome(3) }).unwrap(), "what report.json says");
+    assert_eq!(
+        printed,
+        report::json(&Outcome { again, ..outcome(3) }).unwrap(),
+        "the contents of report.json"
+    );
 }
 
 #[test]
-fn another_seed_is_another_run() {
+fn another_seed_results_in_another_run() {
     assert_ne!(outcome(3).trace, outcome(4).trace);
 }

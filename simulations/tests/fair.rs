@@ -1,14 +1,14 @@
-//! The judge accuses nobody wrongly: nodes do what they should in faults that lie on top of each other, begin while others
-//! last, or are slow to be seen, and nothing is violated. Each scenario here was once.
+//! Tests against false alarms: healthy nodes cause no violations in faults that overlap or are detected
+//! late. Each of these scenarios once caused a false alarm.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use graticule_node_core::document::Source;
 use graticule_sim::outcome::Outcome;
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;
 
-/// Two regions, and a tenant of both; what is in braces is to be filled in.
+/// A scenario with two regions and a tenant in both, with placeholders in braces.
 const STAGE: &str = r#"
 title = "Stage for judges"
 duration = "{duration}"
@@ -38,7 +38,7 @@ country = "US"
 per_second = 10
 "#;
 
-/// What is on the stage besides faults.
+/// The parameters of the scenario, except for faults.
 struct Stage {
     duration: &'static str,
     latency: &'static str,
@@ -65,7 +65,7 @@ fn nothing_is_violated(stage: &Stage, faults: &[&str]) -> Outcome {
     outcome
 }
 
-/// What the trace says of a node.
+/// Returns the trace events of a node.
 fn said_of<'o>(outcome: &'o Outcome, node: &str) -> Vec<&'o str> {
     let lines = outcome.trace.iter().filter(|line| line.kind == "node" && line.who == node);
     lines.map(|line| &*line.what).collect()
@@ -74,18 +74,18 @@ fn said_of<'o>(outcome: &'o Outcome, node: &str) -> Vec<&'o str> {
 const NARROWED: &str = "kind = \"document\"\nat = \"6s\"\nnodes = [\"any\"]\ntenant = \"t\"\nresidency = { allow = [\"country:DE\"] }";
 
 #[test]
-fn an_answer_may_come_long_after_the_document_that_allowed_it() {
+fn a_response_may_arrive_long_after_its_document_was_replaced() {
     nothing_is_violated(&Stage { latency: "8s", ..PLAIN }, &[NARROWED]);
 }
 
 #[test]
-fn who_stands_still_reads_no_documents() {
+fn a_stalled_node_reads_no_documents() {
     let stalled = "kind = \"stall\"\nat = \"4s\"\nfor = \"9s\"\nnodes = [\"us-1\"]";
     nothing_is_violated(&PLAIN, &[stalled, NARROWED]);
 }
 
 #[test]
-fn of_two_documents_the_younger_holds_and_the_end_of_the_older_changes_nothing() {
+fn the_later_of_two_documents_applies_after_the_earlier_fault_ends() {
     let first = "kind = \"document\"\nat = \"3s\"\nfor = \"6s\"\nnodes = [\"any\"]\ntenant = \"t\"\nresidency = { allow = [\"country:DE\"] }";
     let second = "kind = \"document\"\nat = \"5s\"\nnodes = [\"any\"]\ntenant = \"t\"\nresidency = { allow = [\"country:US\"] }";
     let of_germany = Stage { tenant: "residency = { allow = [\"country:DE\"] }", ..PLAIN };
@@ -96,7 +96,7 @@ fn of_two_documents_the_younger_holds_and_the_end_of_the_older_changes_nothing()
 }
 
 #[test]
-fn where_a_client_is_the_edge_says() {
+fn the_edge_determines_the_clients_location() {
     let tenant = r#"
 [tenants.t.residency]
 allow = ["any"]
@@ -111,20 +111,20 @@ client = [{ when = ["country:US"], allow = ["country:DE"] }]"#;
 }
 
 #[test]
-fn who_leaves_goes_by_its_own_clock() {
+fn a_draining_node_uses_its_own_clock() {
     let slow = "kind = \"clock\"\nat = \"1s\"\nfor = \"15s\"\nnodes = [\"de-1\"]\ndrift_ppm = -500_000";
     let leaves = "kind = \"drain\"\nat = \"2s\"\nfor = \"14s\"\nnodes = [\"de-1\"]";
     nothing_is_violated(&PLAIN, &[slow, leaves]);
 }
 
 #[test]
-fn who_stands_still_to_the_end_is_not_seen_and_ends_nothing() {
+fn a_node_stalled_until_the_end_is_not_checked() {
     let stage = Stage { latency: "300ms", ..PLAIN };
     nothing_is_violated(&stage, &["kind = \"stall\"\nat = \"14s\"\nnodes = [\"de-1\"]"]);
 }
 
 #[test]
-fn a_node_that_dies_is_over_what_was_done_to_it_before() {
+fn a_crash_ends_earlier_faults_of_the_process() {
     let dies = "kind = \"crash\"\nat = \"4s\"\nfor = \"4s\"\nnodes = [\"de-1\"]";
     for before in ["drain", "stall"] {
         let done = format!("kind = \"{before}\"\nat = \"3s\"\nnodes = [\"de-1\"]");
@@ -133,17 +133,17 @@ fn a_node_that_dies_is_over_what_was_done_to_it_before() {
 }
 
 #[test]
-fn a_node_that_is_down_hears_of_nothing() {
+fn a_node_that_is_down_ignores_other_faults() {
     let dies = "kind = \"crash\"\nat = \"3s\"\nfor = \"5s\"\nnodes = [\"de-1\"]";
     for after in ["drain", "stall"] {
         let done = format!("kind = \"{after}\"\nat = \"5s\"\nnodes = [\"de-1\"]");
         let outcome = nothing_is_violated(&PLAIN, &[dies, &done]);
-        assert_eq!(said_of(&outcome, "de-1").len(), 3, "it dies, hears nothing, and starts");
+        assert_eq!(said_of(&outcome, "de-1").len(), 3, "it crashes, ignores the fault, and starts");
     }
 }
 
 #[test]
-fn a_node_that_two_faults_hold_comes_back_when_both_are_over() {
+fn a_node_affected_by_two_faults_recovers_when_both_end() {
     for (kind, last) in [("drain", "starts"), ("stall", "goes on"), ("crash", "starts")] {
         let long = format!("kind = \"{kind}\"\nat = \"3s\"\nfor = \"12s\"\nnodes = [\"de-1\"]");
         let short = format!("kind = \"{kind}\"\nat = \"4s\"\nfor = \"7s\"\nnodes = [\"de-1\"]");
@@ -155,7 +155,7 @@ fn a_node_that_two_faults_hold_comes_back_when_both_are_over() {
 }
 
 #[test]
-fn a_node_that_cannot_start_is_missed_by_nobody_and_started_again_when_it_can() {
+fn a_node_that_cannot_start_is_retried_until_it_does() {
     let broken =
         |lasts: &str| format!("kind = \"geo\"\nat = \"3s\"\n{lasts}\nnodes = [\"de-1\"]\nhow = \"garbage\"");
     let dies = "kind = \"crash\"\nat = \"4s\"\nfor = \"3s\"\nnodes = [\"de-1\"]";
@@ -167,7 +167,7 @@ fn a_node_that_cannot_start_is_missed_by_nobody_and_started_again_when_it_can() 
 }
 
 #[test]
-fn a_way_that_is_suddenly_much_longer_is_silent_first() {
+fn a_sudden_increase_of_latency_is_a_silence_at_first() {
     for how in ["latency", "jitter"] {
         let longer = format!(
             "kind = \"link\"\nat = \"3s\"\nfor = \"8s\"\nfrom = [\"any\"]\nto = [\"any\"]\n{how} = \"800ms\""
@@ -177,7 +177,7 @@ fn a_way_that_is_suddenly_much_longer_is_silent_first() {
 }
 
 #[test]
-fn backends_that_do_not_answer_in_time_are_no_alternative() {
+fn backends_that_time_out_are_not_considered_available() {
     let tenant = "residency = { allow = [\"any\"] }\nresponse_timeout = \"100ms\"";
     let stage = Stage { duration: "6s", latency: "500ms", tenant, ..PLAIN };
     let outcome = nothing_is_violated(&stage, &[]);
@@ -185,7 +185,7 @@ fn backends_that_do_not_answer_in_time_are_no_alternative() {
 }
 
 #[test]
-fn a_client_that_gives_up_before_its_backend_can_answer_accuses_nobody() {
+fn a_client_that_times_out_before_its_backend_responds_causes_no_violation() {
     let tenant = "residency = { allow = [\"any\"] }\nresponse_timeout = \"60s\"";
     let stage = Stage { duration: "6s", latency: "40s", tenant, ..PLAIN };
     let outcome = nothing_is_violated(&stage, &[]);
@@ -193,8 +193,8 @@ fn a_client_that_gives_up_before_its_backend_can_answer_accuses_nobody() {
 }
 
 #[test]
-fn a_pool_at_its_limit_says_so() {
-    // More than 1,024 at once, the default of a pool's limit.
+fn a_pool_at_its_limit_refuses_requests() {
+    // More than 1,024 simultaneous requests, the default limit of a pool.
     let stage = Stage { duration: "4s", latency: "2s", edges: "[\"us-1\"]", ..PLAIN };
     let many = "\n[load.many]\ntenant = \"t\"\nedges = [\"us-1\"]\ncountry = \"US\"\nper_second = 2000\n";
     let text = outcome(&stage, many);
@@ -206,7 +206,7 @@ fn a_pool_at_its_limit_says_so() {
 }
 
 #[test]
-fn who_waits_behind_others_bodies_waits_for_nobody_silent() {
+fn delays_behind_large_bodies_are_not_attributed_to_suspects() {
     let big = "\n[load.big]\ntenant = \"t\"\nedges = [\"us-1\"]\nmethod = \"POST\"\nbody_bytes = 200_000\nper_second = 30\n";
     let stage = Stage {
         duration: "4s",

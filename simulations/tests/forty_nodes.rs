@@ -1,9 +1,10 @@
-//! What is promised of a fleet of forty nodes: a dead one is spared and known to be dead in time.
+//! Tests the guarantees for a fleet of forty nodes: how soon a crashed node receives no new requests and
+//! is reported dead.
 //!
-//! That a fifth of all packets lost for ten minutes evicts nobody is shown by simulations/fleets/forty-loss.toml, which
-//! takes minutes: `.ci/fleets` runs it.
+//! `simulations/fleets/forty-loss.toml` checks that losing a fifth of all packets for ten minutes causes
+//! no eviction. It takes minutes and is run by `.ci/fleets`.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,11 +17,11 @@ use graticule_sim::scenario::Scenario;
 
 const DEATH: &str = include_str!("../fleets/forty-death.toml");
 const DEAD: &str = "eu-west-1";
-/// How often the simulation looks at what nodes think.
+/// The interval at which the simulation observes the conditions of peers.
 const LOOK_INTERVAL_MS: u64 = 10;
 
 #[test]
-fn a_dead_node_is_spared_by_all_in_time_and_all_agree_within_three_seconds() {
+fn a_crash_is_detected_by_all_in_time_and_views_agree_within_three_seconds() {
     let (scenario, found) = Scenario::parse("forty-death", &Source::new("forty-death.toml", DEATH));
     let scenario = scenario.unwrap_or_else(|| panic!("{found:?}"));
     let outcome = run(&scenario, 1).unwrap();
@@ -29,7 +30,7 @@ fn a_dead_node_is_spared_by_all_in_time_and_all_agree_within_three_seconds() {
     let survivors: BTreeSet<_> = scenario.fleet.node_names().filter(|node| node != DEAD).collect();
 
     let spared = spared_at(&outcome, death);
-    assert_eq!(spared.keys().cloned().collect::<BTreeSet<_>>(), survivors, "who had a tunnel to it");
+    assert_eq!(spared.keys().cloned().collect::<BTreeSet<_>>(), survivors, "the nodes with a tunnel to it");
     let mut latest = 0;
     for (node, at) in spared {
         let after = u64::try_from(at - death).unwrap();
@@ -41,13 +42,18 @@ fn a_dead_node_is_spared_by_all_in_time_and_all_agree_within_three_seconds() {
     let told = outcome.views.iter().filter(|change| change.about == DEAD && change.at_ms >= death);
     let told: BTreeMap<_, _> =
         told.map(|change| (change.from.clone(), (change.at_ms, change.alive))).collect();
-    assert_eq!(told.keys().cloned().collect::<BTreeSet<_>>(), survivors, "whom gossip told");
+    assert_eq!(
+        told.keys().cloned().collect::<BTreeSet<_>>(),
+        survivors,
+        "the nodes whose gossip view changed"
+    );
     assert!(told.values().all(|(at, alive)| !alive && at - death <= 3_000), "{told:?}");
     let agreed = told.values().map(|(at, _)| at - death).max().unwrap();
-    println!("spared by all {latest} ms after its death; all views agree after {agreed} ms");
+    println!("detected by all after {latest} ms; all views agree after {agreed} ms");
 }
 
-/// When each node first held the dead for something else than usable: from then on it chose it for no request.
+/// Returns when each node first considered the crashed one not usable. From then on it sends no requests
+/// to it.
 fn spared_at(outcome: &Outcome, death: i64) -> BTreeMap<String, i64> {
     let mut spared = BTreeMap::new();
     let changes = outcome.tunnels.iter().filter(|change| change.to == DEAD && change.at_ms >= death);
@@ -58,7 +64,8 @@ fn spared_at(outcome: &Outcome, death: i64) -> BTreeMap<String, i64> {
     spared
 }
 
-/// max(250 ms, 3 x RTT), from where the nodes are.
+/// Returns the guaranteed detection time in milliseconds: max(250 ms, 3 x RTT), based on the nodes'
+/// locations.
 fn promised_ms(scenario: &Scenario, node: &str) -> u64 {
     let coordinates = |node| scenario.fleet.region_of(node).unwrap().coordinates;
     let rtt = 2 * Link::between(coordinates(node), coordinates(DEAD)).latency;

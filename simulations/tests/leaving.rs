@@ -1,6 +1,7 @@
-//! Nodes that leave and come back, in virtual time: nobody waits for the idle limit, and no request is lost.
+//! Tests of nodes that drain, restart or crash, in virtual time: peers reconnect before the idle
+//! timeout, and no request is lost.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Two regions, with tenants that each of them serves alone.
+/// Returns a plan with two regions, each with a tenant that only it may serve.
 fn plan(nodes_per_region: u8) -> FleetPlan {
     let region = |name: &str, country: &str, latitude, longitude| RegionPlan {
         nodes: nodes_per_region,
@@ -32,6 +33,7 @@ fn plan(nodes_per_region: u8) -> FleetPlan {
         regions: vec![region("eu-central", "DE", 50.11, 8.68), region("us-east", "US", 39.04, -77.49)],
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
+        history_voters: 0,
         tenants: vec![tenant("berlin", "DE", "eu-central"), tenant("boston", "US", "us-east")],
     }
 }
@@ -43,13 +45,13 @@ fn story<T: Send + 'static>(
 ) -> T {
     Simulation::run(seed, move |simulation| async move {
         let fleet = Rc::new(Fleet::start(&simulation, &plan(nodes_per_region)).await.unwrap());
-        fleet.until_whole(10 * SECOND).await.unwrap();
+        fleet.wait_until_connected(10 * SECOND).await.unwrap();
         tell(simulation, fleet).await
     })
     .unwrap()
 }
 
-/// Waits until `holds`, and says for how long.
+/// Waits until `holds` returns true, and returns how long that took.
 async fn until(what: &str, limit: Duration, holds: impl Fn() -> bool) -> Duration {
     let began = Instant::now();
     let waiting = async {
@@ -62,17 +64,17 @@ async fn until(what: &str, limit: Duration, holds: impl Fn() -> bool) -> Duratio
 }
 
 #[test]
-fn peers_of_a_node_that_crashed_and_is_back_do_not_wait_for_the_idle_limit() {
+fn peers_reconnect_to_a_restarted_node_before_the_idle_timeout() {
     for seed in 1..4 {
         let (back, served) = story(seed, 1, async |_, fleet| {
-            // Long enough for the shortest pause before a dial.
+            // Longer than the shortest pause before a connection attempt.
             sleep(15 * SECOND).await;
             let node = fleet.machine("eu-central-1").unwrap();
             node.crash();
             node.start().await.unwrap();
             let began = Instant::now();
             let usable = || fleet.condition("us-east-1", "eu-central-1").unwrap() == Some(Condition::Usable);
-            until("its peer has noticed", SECOND, || !usable()).await;
+            until("its peer has detected the crash", SECOND, || !usable()).await;
             until("its peer is connected again", 4 * SECOND, usable).await;
             let back = began.elapsed();
             loop {
@@ -87,8 +89,13 @@ fn peers_of_a_node_that_crashed_and_is_back_do_not_wait_for_the_idle_limit() {
     }
 }
 
-/// Asks all the time, each time at the next machine of a region that is ready; counts answers, and keeps what failed.
-async fn ask_for_ever(fleet: Rc<Fleet>, (region, tenant): (&'static str, &'static str), told: Rc<Told>) {
+/// Sends requests continuously, in turn to all ready nodes of a region. Counts successes and records
+/// failures.
+async fn ask_for_ever(
+    fleet: Rc<Fleet>,
+    (region, tenant): (&'static str, &'static str),
+    told: Rc<RequestCounts>,
+) {
     for at in 0usize.. {
         let ready: Vec<_> = fleet
             .machines()
@@ -105,17 +112,17 @@ async fn ask_for_ever(fleet: Rc<Fleet>, (region, tenant): (&'static str, &'stati
 }
 
 #[derive(Default)]
-struct Told {
+struct RequestCounts {
     served: Cell<usize>,
     failed: RefCell<Vec<String>>,
 }
 
 #[test]
-fn every_node_is_upgraded_in_turn_and_no_request_fails() {
+fn nodes_are_upgraded_in_turn_without_failing_requests() {
     let (served, failed) = story(7, 2, async |_, fleet| {
         let all_ready = || fleet.machines().all(graticule_sim::fleet::Machine::is_ready);
         until("all are ready", 3 * SECOND, all_ready).await;
-        let told = Rc::new(Told::default());
+        let told = Rc::new(RequestCounts::default());
         let clients = ["eu-central", "us-east"].into_iter().flat_map(|region| {
             ["berlin", "boston"].map(|tenant| {
                 task::spawn("client", ask_for_ever(Rc::clone(&fleet), (region, tenant), Rc::clone(&told)))
@@ -127,7 +134,7 @@ fn every_node_is_upgraded_in_turn_and_no_request_fails() {
             machine.upgrade().await.unwrap();
             assert!((5 * SECOND..7 * SECOND).contains(&began.elapsed()), "{:?}", began.elapsed());
             until("it is ready again", 3 * SECOND, || machine.is_ready()).await;
-            fleet.until_whole(2 * SECOND).await.unwrap();
+            fleet.wait_until_connected(2 * SECOND).await.unwrap();
         }
         drop(clients);
         (told.served.get(), told.failed.take())
@@ -137,17 +144,19 @@ fn every_node_is_upgraded_in_turn_and_no_request_fails() {
 }
 
 #[test]
-fn a_leaving_node_is_known_to_leave_and_never_suspected() {
+fn a_draining_node_is_known_to_drain_and_never_suspected() {
     story(11, 1, async |_, fleet| {
         let node = fleet.machine("eu-central-1").unwrap();
         node.drain().unwrap();
         let seen = || fleet.condition("us-east-1", "eu-central-1").unwrap();
-        let told = until("the peer knows", SECOND, || seen() == Some(Condition::Draining)).await;
-        assert!(told < 300 * MS, "told after {told:?}");
+        let told =
+            until("the peer knows about the drain", SECOND, || seen() == Some(Condition::Draining)).await;
+        assert!(told < 300 * MS, "known after {told:?}");
         node.undrain().unwrap();
-        until("the peer knows that it stays", SECOND, || seen() == Some(Condition::Usable)).await;
+        until("the peer knows that the drain is cancelled", SECOND, || seen() == Some(Condition::Usable))
+            .await;
         node.drain().unwrap();
-        until("the peer knows again", SECOND, || seen() == Some(Condition::Draining)).await;
+        until("the peer knows about the second drain", SECOND, || seen() == Some(Condition::Draining)).await;
         let leaving = async {
             node.left().await;
             assert!(!node.is_running() && !node.host().is_up());
@@ -156,7 +165,7 @@ fn a_leaving_node_is_known_to_leave_and_never_suspected() {
             while seen() == Some(Condition::Draining) {
                 sleep(MS).await;
             }
-            assert_eq!(seen(), Some(Condition::Unreachable), "it never turns suspect");
+            assert_eq!(seen(), Some(Condition::Unreachable), "it never becomes suspect");
         };
         tokio::join!(leaving, watching);
         assert!(node.undrain().is_err());

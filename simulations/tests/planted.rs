@@ -1,17 +1,20 @@
-//! Mistakes that a node could make are noticed: each is planted into running nodes, and an invariant names it.
+//! Tests that invariants detect bugs: each is injected into running nodes and must violate a specific
+//! invariant.
 //!
-//! They are planted from outside, in what a node decides by: its snapshot is replaced by one that a mistaken node would
-//! have acted on. The node's code has no switch for it, in no build. What is judged is what clients and backends saw.
+//! A bug is injected from outside, by replacing a node's snapshot with one that a faulty node would have
+//! used. The node's code contains no switch for this in any build. Only observations of clients and
+//! backends are evaluated.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use graticule::shared::Shared;
+use graticule::node_state::NodeState;
 use graticule::task;
 use graticule_node_core::document::Source;
 use graticule_node_core::mesh::{Condition, MeshState};
-use graticule_node_core::policy::{Permission, Policy};
+use graticule_node_core::policy::{DocumentVersion, Permission, Policy};
 use graticule_node_core::{RegionIndex, Snapshot};
 use graticule_sim::Simulation;
 use graticule_sim::fleet::Fleet;
@@ -70,7 +73,7 @@ fn outcome(fault: &str, tamper: Option<Tamper>) -> Outcome {
     }
 }
 
-/// The invariants that were violated, each once.
+/// Returns the names of the violated invariants, without duplicates.
 fn violated(outcome: &Outcome) -> Vec<&str> {
     let mut names: Vec<_> = outcome.violations.iter().map(|violation| &*violation.invariant).collect();
     names.sort_unstable();
@@ -78,10 +81,10 @@ fn violated(outcome: &Outcome) -> Vec<&str> {
     names
 }
 
-/// Lets every node decide by what `mistake` makes of its snapshots, from one published to the next.
+/// Applies `mistake` to every snapshot that the nodes publish.
 fn plant(fleet: &Fleet, mistake: fn(&mut Snapshot)) {
     for machine in fleet.machines() {
-        let shared: Arc<Shared> = machine.shared().unwrap();
+        let shared: Arc<NodeState> = machine.shared().unwrap();
         task::spawn_detached("mistake", async move {
             let mut published = shared.published();
             loop {
@@ -95,7 +98,7 @@ fn plant(fleet: &Fleet, mistake: fn(&mut Snapshot)) {
     }
 }
 
-/// Whoever is in one of these conditions can be given requests, this node thinks.
+/// Returns a copy of the mesh state in which peers in one of these conditions are usable.
 fn take_for_usable(mesh: &MeshState, conditions: &[Condition]) -> MeshState {
     let mut mistaken = mesh.clone();
     for peer in mistaken.regions.iter_mut().flat_map(|region| &mut region.peers) {
@@ -119,7 +122,8 @@ fn leavers_are_used(_: &Simulation, fleet: &Fleet) {
     });
 }
 
-/// Once no peer of an allowed region answers, no rule is asked any more: what a retry would do that skips residency.
+/// Ignores the residency rules once no peer in an allowed region is usable, like a retry without
+/// residency check.
 fn retries_forget_the_rules(_: &Simulation, fleet: &Fleet) {
     plant(fleet, |snapshot| {
         let able = |region: &str| {
@@ -133,7 +137,7 @@ fn retries_forget_the_rules(_: &Simulation, fleet: &Fleet) {
     });
 }
 
-/// A node beyond the ocean acts as if it were where its tenant may be.
+/// Makes the node in America behave as if it were in the region where its tenant is allowed.
 fn a_node_mistakes_its_place(_: &Simulation, fleet: &Fleet) {
     plant(fleet, |snapshot| {
         let regions = &snapshot.policy.fleet.regions;
@@ -146,7 +150,7 @@ fn a_node_mistakes_its_place(_: &Simulation, fleet: &Fleet) {
     });
 }
 
-/// Every node goes on as the first document allowed, whatever newer ones say.
+/// Makes every node apply the first version of the document, regardless of newer ones.
 fn newer_documents_are_ignored(_: &Simulation, fleet: &Fleet) {
     plant(fleet, |snapshot| {
         let regions = &snapshot.policy.fleet.regions;
@@ -160,7 +164,24 @@ fn newer_documents_are_ignored(_: &Simulation, fleet: &Fleet) {
     });
 }
 
-/// The same policy, with every region allowed to everybody.
+/// Makes a node use a version that was never signed, and then return to the first one.
+fn versions_are_confused(_: &Simulation, fleet: &Fleet) {
+    let shared = fleet.machine("us-east-1").unwrap().shared().unwrap();
+    task::spawn_detached("mistake", async move {
+        for version in [9, 1] {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            shared.update(|snapshot| {
+                let mut policy = Policy::clone(&snapshot.policy);
+                for tenant in &mut policy.tenants {
+                    Arc::make_mut(tenant).version = DocumentVersion(version);
+                }
+                snapshot.policy = Arc::new(policy);
+            });
+        }
+    });
+}
+
+/// Returns the policy with every region allowed for every tenant.
 fn lawless(policy: &Policy) -> Policy {
     let mut lawless = policy.clone();
     for tenant in &mut lawless.tenants {
@@ -173,51 +194,61 @@ fn lawless(policy: &Policy) -> Policy {
 }
 
 #[test]
-fn nodes_without_mistakes_violate_nothing() {
+fn correct_nodes_cause_no_violation() {
     for fault in [DEAD_REGION, DEAD_NODE, LEAVING_NODE] {
         assert_eq!(violated(&outcome(fault, None)), [""; 0], "{fault}");
     }
 }
 
 #[test]
-fn a_retry_that_does_not_ask_for_residency_is_caught() {
+fn a_retry_without_residency_check_is_detected() {
     let outcome = outcome(DEAD_REGION, Some(retries_forget_the_rules));
     assert_eq!(
         violated(&outcome),
         ["recorded-in-place", "served-in-place"],
-        "what is served is recorded, too"
+        "served requests are also recorded"
     );
 }
 
 #[test]
-fn a_node_that_records_where_the_rules_forbid_it_is_caught() {
+fn a_forbidden_access_log_record_is_detected() {
     let outcome = outcome("", Some(a_node_mistakes_its_place));
     assert_eq!(violated(&outcome), ["recorded-in-place"]);
 }
 
 #[test]
-fn a_suspect_peer_that_is_still_used_is_caught() {
+fn requests_to_a_suspect_peer_are_detected() {
     let outcome = outcome(DEAD_NODE, Some(suspects_are_used));
     assert!(violated(&outcome).contains(&"suspects-are-spared"), "{:?}", violated(&outcome));
 }
 
 #[test]
-fn a_draining_node_that_is_still_chosen_is_caught() {
+fn requests_to_a_draining_node_are_detected() {
     let outcome = outcome(LEAVING_NODE, Some(leavers_are_used));
     assert!(violated(&outcome).contains(&"not-by-who-leaves"), "{:?}", violated(&outcome));
 }
 
 #[test]
-fn a_node_that_stood_still_may_act_by_what_it_had_then_and_is_caught_when_it_goes_on_so() {
+fn a_stalled_node_may_use_its_old_document_only_for_a_limited_time() {
     let outcome = outcome(&format!("{STALLED_EDGE}{NARROWED}"), Some(newer_documents_are_ignored));
     let first = outcome.violations.iter().find(|found| found.invariant == "served-in-place").unwrap();
-    // It goes on after 5 s, and has 5 s then to read what is new.
+    // The node resumes after 5 s and then has 5 s to read the new document.
     assert!((10_000..11_000).contains(&first.at_ms), "{first:?}");
 }
 
-/// So that the tests above fail for the mistake and not for the planting.
 #[test]
-fn planting_nothing_changes_nothing() {
+fn versions_that_were_not_signed_or_fall_are_detected() {
+    let text = STAGE.replacen("[regions", "[fleet]\nhistory = { voters = 1 }\n\n[regions", 1);
+    let (scenario, found) = Scenario::parse("planted", &Source::new("planted.toml", text));
+    let scenario = scenario.unwrap_or_else(|| panic!("{found:?}"));
+    assert_eq!(violated(&run(&scenario, 1).unwrap()), [""; 0]);
+    let outcome = run_tampered(&scenario, 1, versions_are_confused).unwrap();
+    assert_eq!(violated(&outcome), ["one-text-per-version", "versions-never-fall"]);
+}
+
+/// Verifies that the tests above fail because of the injected bugs, not because of the injection itself.
+#[test]
+fn injecting_no_change_has_no_effect() {
     let plant_nothing: Tamper = |_, fleet| plant(fleet, |_| {});
     let outcome = outcome(DEAD_NODE, Some(plant_nothing));
     assert_eq!(violated(&outcome), [""; 0]);

@@ -1,4 +1,4 @@
-//! What simulations have found stays found: every file of simulations/regressions passes.
+//! Runs every scenario in simulations/regressions, which must pass.
 
 use std::fs;
 use std::path::Path;

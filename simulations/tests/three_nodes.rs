@@ -1,6 +1,6 @@
-//! Three of the production nodes in one paused runtime: what they do is told as stories, in virtual time.
+//! Tests of three production nodes in one runtime, in virtual time.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use graticule_geo::Coordinates;
 use graticule_node_core::mesh::Condition;
 use graticule_sim::Simulation;
-use graticule_sim::fleet::{Answer, Fleet, FleetPlan, Receipt, RegionPlan, TenantPlan};
+use graticule_sim::fleet::{Answer, Fleet, FleetPlan, ReceivedRequest, RegionPlan, TenantPlan};
 use http::{Method, Request};
 use http_body_util::Full;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -26,13 +26,14 @@ const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_mins(1);
 const MS: Duration = Duration::from_millis(1);
 
-/// Frankfurt to Ashburn, 6,566.4 km, and to Singapore, 10,268.9 km, by Vincenty's formula, at 199,861.6 km/s.
+/// Round trips from Frankfurt to Ashburn, 6,566.4 km, and to Singapore, 10,268.9 km, by Vincenty's
+/// formula, at 199,861.6 km/s.
 const EU_US_RTT: Duration = Duration::from_micros(65_710);
 const EU_AP_RTT: Duration = Duration::from_micros(102_760);
 /// Ashburn to Singapore, by the haversine formula on a sphere of 6,371 km: 15,527 km.
 const US_AP_RTT: Duration = Duration::from_micros(155_380);
 
-/// Three regions; in the second fleet London stands in for Singapore.
+/// Returns a plan with three regions. The third one is either Singapore or London.
 fn plan(third: &str) -> FleetPlan {
     let region = |name: &str, country: &str, latitude, longitude| {
         RegionPlan::new(name, country.parse().unwrap(), Coordinates::new(latitude, longitude).unwrap())
@@ -55,6 +56,7 @@ fn plan(third: &str) -> FleetPlan {
         ],
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
+        history_voters: 0,
         tenants: vec![
             tenant("berlin", "allow = [\"set:EU\"]", &["eu-central"]),
             tenant(
@@ -72,19 +74,19 @@ fn plan(third: &str) -> FleetPlan {
     }
 }
 
-/// Runs a story of this fleet, from the moment when all nodes have met.
+/// Runs a test with this fleet, starting when all nodes are connected.
 fn story<T: Send + 'static>(
     (seed, third): (u64, &'static str),
     tell: impl AsyncFnOnce(Simulation, Fleet) -> T + Send + 'static,
 ) -> T {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_timer(VirtualTime).with_test_writer();
-    // Another story may have done so already.
+    // Another test may have initialised logging already.
     let _ = log.try_init();
     Simulation::run(seed, move |simulation| async move {
         let fleet = Fleet::start(&simulation, &plan(third)).await.unwrap();
-        let met = fleet.until_whole(10 * SECOND).await.unwrap();
-        assert!(met < 2 * SECOND, "the nodes met after {met:?}");
+        let met = fleet.wait_until_connected(10 * SECOND).await.unwrap();
+        assert!(met < 2 * SECOND, "the nodes were connected after {met:?}");
         tell(simulation, fleet).await
     })
     .unwrap()
@@ -94,13 +96,13 @@ struct VirtualTime;
 
 impl FormatTime for VirtualTime {
     fn format_time(&self, w: &mut Writer<'_>) -> fmt::Result {
-        // Every simulation begins within a moment of the first line that its thread logs.
+        // Every simulation starts just before its thread logs the first line.
         thread_local!(static ORIGIN: tokio::time::Instant = tokio::time::Instant::now());
         write!(w, "{:>10.3}", ORIGIN.with(tokio::time::Instant::elapsed).as_secs_f64())
     }
 }
 
-/// The reason in a refusal's problem+json, which its `Proxy-Status` must give too.
+/// Returns the reason from a refusal's problem+json, which must match its `Proxy-Status`.
 #[track_caller]
 fn reason(answer: &Answer) -> String {
     assert_eq!(answer.headers["content-type"], "application/problem+json");
@@ -112,7 +114,7 @@ fn reason(answer: &Answer) -> String {
 }
 
 #[test]
-fn every_request_is_served_at_the_nearest_place_that_its_tenant_allows() {
+fn requests_are_served_in_the_nearest_allowed_region() {
     story((1, "ap-southeast"), async |_, fleet| {
         // Tenant, edge, the region that serves, and the round trip between edge and region.
         let cases = [
@@ -131,7 +133,8 @@ fn every_request_is_served_at_the_nearest_place_that_its_tenant_allows() {
             let answer = fleet.get(edge, &format!("{tenant}.example"), &target).await.unwrap();
             assert_eq!((answer.status.as_u16(), answer.text()), (200, region.to_owned()), "{target}");
             assert_eq!(answer.headers["x-graticule-region"], region, "{target}");
-            // At most ten hops within a city, each with a timer's millisecond; the sphere is 0.6 % off the ellipsoid.
+            // There are at most ten hops within a city, each with a timer resolution of 1 ms; the sphere
+            // differs from the ellipsoid by up to 0.6 %.
             let expected = rtt.mul_f64(0.994)..rtt.mul_f64(1.006) + 10 * MS;
             assert!(expected.contains(&answer.took), "{target} took {:?}, not {expected:?}", answer.took);
 
@@ -146,15 +149,15 @@ fn every_request_is_served_at_the_nearest_place_that_its_tenant_allows() {
             assert_eq!((&*why.decision, why.region.unwrap().as_str()), (decision, region), "{target}");
             assert_eq!(why.candidates.len(), 3, "{target}");
         }
-        assert_eq!(fleet.received().len(), cases.len(), "one backend saw each request, and none saw another");
+        assert_eq!(fleet.received().len(), cases.len(), "each request reached exactly one backend");
     });
 }
 
 #[test]
-fn what_may_not_be_served_is_refused_and_no_backend_sees_it() {
+fn forbidden_requests_are_refused_and_reach_no_backend() {
     story((2, "ap-southeast"), async |_, fleet| {
         for edge in [EU, US, AP] {
-            // Nobody knows where 10.0.0.0/8 is, and this tenant's rules ask.
+            // The location of 10.0.0.0/8 is unknown, and this tenant's rules depend on the location.
             let answer = fleet.get(edge, "careful.example", "/").await.unwrap();
             assert_eq!((answer.status.as_u16(), &*reason(&answer)), (403, "unknown-location"), "{edge}");
             assert!(answer.took < 10 * MS, "{:?}", answer.took);
@@ -162,26 +165,27 @@ fn what_may_not_be_served_is_refused_and_no_backend_sees_it() {
             assert_eq!((&*why.decision, why.reason.as_deref()), ("refuse", Some("unknown-location")));
             assert_eq!((why.status, &*why.client_country), (Some(403), "unknown"));
 
-            let answer = fleet.get(edge, "nobody.example", "/").await.unwrap();
+            let answer = fleet.get(edge, "unknown.example", "/").await.unwrap();
             assert_eq!((answer.status.as_u16(), &*reason(&answer)), (404, "unknown-tenant"), "{edge}");
         }
         assert_eq!(fleet.received(), []);
     });
 }
 
-/// One request of a stream of them: when it was sent, and what came.
+/// A request from a series: when it was sent, and the response.
 #[derive(Debug, PartialEq)]
-struct Asked {
+struct TimedResponse {
     after: Duration,
     answer: Answer,
 }
 
-/// Sends requests for `span`, every 10 ms for at most two seconds or else every 100 ms, and waits for all answers.
+/// Sends requests for `span`, every 10 ms for at most two seconds or else every 100 ms, and waits for
+/// all responses.
 async fn ask_steadily(
     fleet: &Fleet,
     (edge, method, tenant): (&str, &Method, &str),
     span: Duration,
-) -> Vec<Asked> {
+) -> Vec<TimedResponse> {
     let began = Instant::now();
     let host = format!("{tenant}.example");
     let pause = if span > 2 * SECOND { 100 * MS } else { 10 * MS };
@@ -191,7 +195,7 @@ async fn ask_steadily(
         async move {
             let after = pause * number;
             sleep_until(began + after).await;
-            Asked { after, answer: fleet.send(edge, request(method, host)).await.unwrap() }
+            TimedResponse { after, answer: fleet.send(edge, request(method, host)).await.unwrap() }
         }
     });
     join_all(asked).await
@@ -202,7 +206,7 @@ fn request(method: &Method, host: &str) -> Request<Full<Bytes>> {
     Request::builder().method(method).uri("/").header("host", host).body(body.into()).unwrap()
 }
 
-/// Runs futures side by side, and gives their outputs in order.
+/// Runs futures concurrently and returns their outputs in order.
 async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output> {
     let mut running: Vec<_> = futures.map(|future| (Box::pin(future), None)).collect();
     poll_fn(|cx| {
@@ -220,12 +224,12 @@ async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output>
 }
 
 #[test]
-fn a_dead_region_gets_nothing_new_and_its_tenants_are_served_where_they_may_be() {
+fn a_crashed_region_gets_no_requests_and_its_tenants_fail_over_where_allowed() {
     story((3, "uk-south"), async |_, fleet| {
-        // Preferences have settled, and every round trip is known.
+        // By now, preferences have settled and every round trip is known.
         sleep(3 * SECOND).await;
         fleet.machine(EU).unwrap().crash();
-        // 3 x RTT is less for both that live.
+        // 3 x RTT is shorter than this for both remaining nodes.
         let promised = 250 * MS;
         let (dead_end, spread, posted, global) = tokio::join!(
             ask_steadily(&fleet, (US, &Method::GET, "berlin"), 2 * SECOND),
@@ -234,17 +238,17 @@ fn a_dead_region_gets_nothing_new_and_its_tenants_are_served_where_they_may_be()
             ask_steadily(&fleet, (US, &Method::GET, "globe"), 2 * SECOND),
         );
         let us_uk_rtt = 60 * MS;
-        for Asked { after, answer } in spread.iter().chain(&posted) {
+        for TimedResponse { after, answer } in spread.iter().chain(&posted) {
             assert_eq!((answer.status.as_u16(), &*answer.text()), (200, "uk-south"), "after {after:?}");
             let late = answer.took > us_uk_rtt + 15 * MS;
-            assert!(!late || *after < promised, "waited for the dead {after:?} after its death");
+            assert!(!late || *after < promised, "waited for the crashed node {after:?} after the crash");
             assert!(answer.took < promised + us_uk_rtt, "{:?} after {after:?}", answer.took);
         }
-        for Asked { after, answer } in &dead_end {
+        for TimedResponse { after, answer } in &dead_end {
             assert_eq!((answer.status.as_u16(), &*reason(answer)), (503, "no-compliant-region"), "{after:?}");
             assert!(answer.took < 15 * MS || *after < promised, "{:?} after {after:?}", answer.took);
         }
-        for Asked { after, answer } in &global {
+        for TimedResponse { after, answer } in &global {
             assert_eq!((answer.status.as_u16(), &*answer.text()), (200, "us-east"), "after {after:?}");
         }
         for receipt in fleet.received() {
@@ -253,7 +257,7 @@ fn a_dead_region_gets_nothing_new_and_its_tenants_are_served_where_they_may_be()
         let why = fleet.why(US, "berlin").await.unwrap();
         assert_eq!(why.reason.as_deref(), Some("no-compliant-region"));
         let verdicts: Vec<_> = why.candidates.iter().map(|candidate| &*candidate.verdict).collect();
-        // Those that were asked before its death was noticed have waited for its connection to end, 5 s.
+        // Requests sent before the crash was detected have waited for the end of the connection, 5 s.
         assert!(
             matches!(verdicts[..], ["suspect" | "unreachable", "forbidden", "forbidden"]),
             "{verdicts:?}"
@@ -262,14 +266,15 @@ fn a_dead_region_gets_nothing_new_and_its_tenants_are_served_where_they_may_be()
 }
 
 #[test]
-fn a_node_is_suspect_within_three_round_trips_of_its_death_wherever_it_is_seen_from() {
+fn every_peer_suspects_a_crashed_node_within_three_round_trips() {
     for (seed, dead) in [(4, EU), (5, US), (6, AP)] {
         story((seed, "ap-southeast"), async move |_, fleet| {
             sleep(3 * SECOND).await;
             fleet.machine(dead).unwrap().crash();
             let crashed = Instant::now();
             for other in [EU, US, AP].into_iter().filter(|node| *node != dead) {
-                // By the geography: 65.7 ms, 102.8 ms and, from Ashburn to Singapore over the Pole, 155.4 ms.
+                // Based on the distances: 65.7 ms, 102.8 ms and, from Ashburn to Singapore over the
+                // Pole, 155.4 ms.
                 let rtt = match (other, dead) {
                     (EU | US, EU | US) => EU_US_RTT,
                     (EU | AP, EU | AP) => EU_AP_RTT,
@@ -288,7 +293,7 @@ fn a_node_is_suspect_within_three_round_trips_of_its_death_wherever_it_is_seen_f
 }
 
 #[test]
-fn a_node_that_comes_back_is_used_again_within_seconds() {
+fn a_restarted_node_is_used_again_within_seconds() {
     for (seed, down) in [(7, 500 * MS), (8, 3 * SECOND), (9, 20 * SECOND), (10, 90 * SECOND)] {
         story((seed, "ap-southeast"), async move |_, fleet| {
             let machine = fleet.machine(EU).unwrap();
@@ -310,7 +315,7 @@ fn a_node_that_comes_back_is_used_again_within_seconds() {
                     sleep(10 * MS).await;
                 }
             }
-            // Peers give a connection up 5 s after the last word; only then do they dial whoever is there now.
+            // Peers close a connection 5 s after the last packet, and only then dial the restarted node.
             let promised = SECOND + (5 * SECOND + SECOND).saturating_sub(down);
             assert!(started.elapsed() < promised, "after {:?}, {down:?} down", started.elapsed());
             sleep(SECOND).await;
@@ -321,17 +326,17 @@ fn a_node_that_comes_back_is_used_again_within_seconds() {
     }
 }
 
-/// Waits until `is_so`, and says for how long.
+/// Waits until `is_so` returns true, and returns how long that took.
 async fn until(limit: Duration, is_so: impl AsyncFn() -> bool) -> Duration {
     let began = Instant::now();
     while !is_so().await {
-        assert!(began.elapsed() < limit, "not so within {limit:?}");
+        assert!(began.elapsed() < limit, "condition not met within {limit:?}");
         sleep(10 * MS).await;
     }
     began.elapsed()
 }
 
-/// Whether the gossip of every node holds all three for alive.
+/// Returns whether the gossip views of all nodes show all three as alive.
 async fn all_see_all_alive(fleet: &Fleet) -> bool {
     for node in [EU, US, AP] {
         let view = fleet.view(node).await.unwrap();
@@ -342,26 +347,27 @@ async fn all_see_all_alive(fleet: &Fleet) -> bool {
     true
 }
 
-/// Cuts or mends the link from one node to another, in this direction only.
+/// Cuts or restores the link from one node to another, in this direction only.
 fn cut(simulation: &Simulation, fleet: &Fleet, (from, to): (&str, &str), cut: bool) {
     let host = |node| fleet.machine(node).unwrap().host();
-    simulation.shape(host(from), host(to), |link| link.cut = cut);
+    simulation.change_link(host(from), host(to), |link| link.cut = cut);
 }
 
-/// What the three think of each other: EU of US, US of EU, EU of AP, AP of EU.
+/// Returns the conditions that nodes assign to each other: EU to US, US to EU, EU to AP, AP to EU.
 fn conditions(fleet: &Fleet) -> [Condition; 4] {
     [(EU, US), (US, EU), (EU, AP), (AP, EU)].map(|(node, peer)| fleet.condition(node, peer).unwrap().unwrap())
 }
 
 #[test]
-fn a_link_cut_in_one_direction_makes_both_ends_suspect_until_it_is_mended() {
+fn a_link_cut_in_one_direction_makes_both_nodes_suspect_until_it_is_restored() {
     use Condition::{Suspect, Usable};
     story((11, "ap-southeast"), async |simulation, fleet| {
         sleep(3 * SECOND).await;
         cut(&simulation, &fleet, (EU, US), true);
         let suspected = until(SECOND, async || conditions(&fleet)[..2] == [Suspect; 2]).await;
         assert!(suspected < 300 * MS, "suspected after {suspected:?}");
-        // Answers of neither end get through, but Singapore hears both, and gossip knows better.
+        // Responses between these two nodes are lost, but Singapore receives messages from both, so
+        // gossip keeps both alive.
         sleep(2 * SECOND).await;
         assert_eq!(conditions(&fleet), [Suspect, Suspect, Usable, Usable]);
         assert!(all_see_all_alive(&fleet).await);
@@ -377,7 +383,7 @@ fn a_link_cut_in_one_direction_makes_both_ends_suspect_until_it_is_mended() {
 }
 
 #[test]
-fn views_meet_again_after_a_partition() {
+fn views_agree_again_after_a_partition() {
     use Condition::{Suspect, Unreachable, Usable};
     story((12, "ap-southeast"), async |simulation, fleet| {
         sleep(3 * SECOND).await;
@@ -395,28 +401,28 @@ fn views_meet_again_after_a_partition() {
         assert_eq!(alive(fleet.view(EU).await.unwrap()), [false, true, false]);
         assert_eq!(alive(fleet.view(US).await.unwrap()), [true, false, true]);
         let local = fleet.get(EU, "berlin.example", "/").await.unwrap();
-        assert_eq!(local.text(), "eu-central", "its own tenants go on on both sides");
+        assert_eq!(local.text(), "eu-central", "tenants continue to be served in their own region");
 
         for way in ways {
             cut(&simulation, &fleet, way, false);
         }
-        // Pauses between attempts had grown to 10 s, an attempt takes 3 s, and one that succeeds ends the other end's
-        // pause.
-        until(14 * SECOND, async || fleet.is_whole().unwrap()).await;
+        // The backoff between connection attempts had grown to 10 s, and an attempt takes 3 s. A
+        // successful attempt ends the backoff of the other node.
+        until(14 * SECOND, async || fleet.is_fully_connected().unwrap()).await;
         until(2 * SECOND, async || all_see_all_alive(&fleet).await).await;
     });
 }
 
-/// Loses a share of all packets between the three, in both directions.
+/// Sets the packet loss between all three nodes, in both directions.
 fn lose(simulation: &Simulation, fleet: &Fleet, share: f64) {
     for (one, other) in [(EU, US), (EU, AP), (US, AP)] {
         let host = |node| fleet.machine(node).unwrap().host();
-        simulation.shape_both(host(one), host(other), |link| link.loss = share);
+        simulation.change_links(host(one), host(other), |link| link.loss = share);
     }
 }
 
-/// How many were answered, and the median of how long that took.
-fn answered(asked: &[Asked]) -> (usize, Duration) {
+/// Returns the number of successful requests and the median of their durations.
+fn answered(asked: &[TimedResponse]) -> (usize, Duration) {
     let mut took: Vec<_> =
         asked.iter().filter(|asked| asked.answer.status == 200).map(|asked| asked.answer.took).collect();
     took.sort_unstable();
@@ -424,7 +430,7 @@ fn answered(asked: &[Asked]) -> (usize, Duration) {
 }
 
 #[test]
-fn a_minute_in_which_every_fifth_packet_is_lost_costs_requests_but_no_member() {
+fn packet_loss_of_a_fifth_for_a_minute_fails_requests_but_evicts_no_node() {
     story((13, "ap-southeast"), async |simulation, fleet| {
         sleep(3 * SECOND).await;
         lose(&simulation, &fleet, 0.2);
@@ -435,9 +441,9 @@ fn a_minute_in_which_every_fifth_packet_is_lost_costs_requests_but_no_member() {
             ask_steadily(&fleet, (US, &Method::GET, "globe"), MINUTE),
         );
         println!("of {}: {:?} {:?} {:?}", us.len(), answered(&us), answered(&ap), answered(&posted));
-        assert_eq!(answered(&local).0, local.len(), "what needs no link loses nothing");
+        assert_eq!(answered(&local).0, local.len(), "requests served locally do not fail");
         for relayed in [&us, &ap, &posted] {
-            // A region that is suspect for a moment is no region for a tenant that has no other.
+            // A tenant with only one region is refused whenever that region is suspect.
             assert!(
                 answered(relayed).0 * 10 > relayed.len() * 6,
                 "{:?} of {}",
@@ -446,21 +452,22 @@ fn a_minute_in_which_every_fifth_packet_is_lost_costs_requests_but_no_member() {
             );
         }
         for node in [EU, US, AP] {
-            assert_eq!(fleet.view(node).await.unwrap().len(), 3, "nobody is forgotten");
+            assert_eq!(fleet.view(node).await.unwrap().len(), 3, "no node is forgotten");
         }
         lose(&simulation, &fleet, 0.0);
-        until(15 * SECOND, async || fleet.is_whole().unwrap() && all_see_all_alive(&fleet).await).await;
+        until(15 * SECOND, async || fleet.is_fully_connected().unwrap() && all_see_all_alive(&fleet).await)
+            .await;
         sleep(SECOND).await;
         let after = ask_steadily(&fleet, (AP, &Method::POST, "berlin"), SECOND).await;
         assert_eq!(answered(&after).0, after.len());
     });
 }
 
-/// A quarter of a minute with a crash after 2 s, a return after 5 s, and a cut from 10 s to 12 s: what was received and
-/// what every client got.
-fn eventful(seed: u64) -> (Vec<Receipt>, Vec<Asked>) {
+/// Runs 15 seconds with a crash after 2 s, a restart after 5 s, and a cut from 10 s to 12 s. Returns the
+/// requests that backends received and the responses that clients received.
+fn eventful(seed: u64) -> (Vec<ReceivedRequest>, Vec<TimedResponse>) {
     story((seed, "ap-southeast"), async |simulation, fleet| {
-        // When the three have met depends on whom gossip picks.
+        // The time until all nodes are connected depends on the peers that gossip selects.
         sleep(BEGIN.saturating_sub(simulation.elapsed())).await;
         let events = async {
             sleep(2 * SECOND).await;
@@ -483,15 +490,17 @@ fn eventful(seed: u64) -> (Vec<Receipt>, Vec<Asked>) {
     })
 }
 
-/// What does not hang on chitchat's own randomness and on hash maps, which the seed does not decide as yet: everything
-/// until the crash, to the millisecond, and later who was answered what, but for requests sent while views change.
+/// Returns the part of the results that is determined by the seed. This excludes effects of chitchat's
+/// own random numbers and of hash maps: included are all events before the crash, with millisecond
+/// precision, and later the results of requests that were not sent while views were changing.
 fn decided_by_seed(
-    (received, asked): &(Vec<Receipt>, Vec<Asked>),
-) -> (Vec<Receipt>, Vec<(Duration, u16, String)>) {
+    (received, asked): &(Vec<ReceivedRequest>, Vec<TimedResponse>),
+) -> (Vec<ReceivedRequest>, Vec<(Duration, u16, String)>) {
     let early = received.iter().take_while(|receipt| receipt.at < BEGIN + 2 * SECOND).cloned().collect();
     let settled = [2_500..5_000, 9_000..10_000, 10_500..12_000, 12_500..15_000];
-    let is_settled = |asked: &&Asked| settled.iter().any(|span| span.contains(&asked.after.as_millis()));
-    let outcome = |Asked { after, answer }: &Asked| {
+    let is_settled =
+        |asked: &&TimedResponse| settled.iter().any(|span| span.contains(&asked.after.as_millis()));
+    let outcome = |TimedResponse { after, answer }: &TimedResponse| {
         let what = if answer.status == 200 { answer.text() } else { reason(answer) };
         (*after, answer.status.as_u16(), what)
     };
@@ -501,7 +510,7 @@ fn decided_by_seed(
 const BEGIN: Duration = Duration::from_secs(3);
 
 #[test]
-fn the_same_seed_tells_the_same_story_and_another_seed_another() {
+fn results_are_reproducible_by_seed() {
     let first = decided_by_seed(&eventful(14));
     let (early, later) = &first;
     assert!(early.len() > 100 && later.len() > 100, "{} and {}", early.len(), later.len());
@@ -510,5 +519,5 @@ fn the_same_seed_tells_the_same_story_and_another_seed_another() {
             && later.iter().any(|(_, status, _)| *status == 200)
     );
     assert_eq!(decided_by_seed(&eventful(14)), first);
-    assert_ne!(decided_by_seed(&eventful(15)).0, *early, "request ids at least are drawn anew");
+    assert_ne!(decided_by_seed(&eventful(15)).0, *early, "at least the request IDs differ");
 }

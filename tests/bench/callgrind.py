@@ -24,16 +24,16 @@ ALLOW, FAIL_WITH_EINVAL = 0x7FFF0000, 0x00050016
 
 
 class Filter(ctypes.Structure):
-    """A program of the kernel's packet filter, which decides about system calls."""
+    """A BPF program that filters system calls."""
 
     _fields_ = [("length", ctypes.c_ushort), ("instructions", ctypes.c_void_p)]
 
 
 def hide_auxiliary_vector():
-    """Lets `prctl(PR_GET_AUXV)` fail, as on older kernels.
+    """Makes `prctl(PR_GET_AUXV)` fail, as on older kernels.
 
-    valgrind 3.19 passes the call on. The answer contains the address of the vDSO, which is not mapped under valgrind, so
-    the program would crash when it reads a clock.
+    valgrind 3.19 forwards the call to the kernel. The result contains the address of the vDSO, which is not mapped under
+    valgrind, so the program would crash when it reads a clock.
     """
     number = SYS_PRCTL[os.uname().machine]
     program = b"".join(struct.pack("HBBI", *instruction) for instruction in [
@@ -47,10 +47,10 @@ def hide_auxiliary_vector():
 
 
 def counted(processes, directory, work):
-    """Returns how many instructions `processes` execute while `work()` runs. Their first threads do not count."""
+    """Returns how many instructions `processes` execute while `work()` runs. Their first threads are excluded."""
     for process in processes:
         executed(process, directory)
-    # Nodes that stood still while they were counted suspect each other for a moment.
+    # Nodes are paused during a dump, so they suspect each other for a moment afterwards.
     time.sleep(SETTLING_SECONDS)
     work()
     return sum(executed(process, directory) for process in processes)
@@ -59,7 +59,7 @@ def counted(processes, directory, work):
 def executed(process, directory):
     """Returns the number of instructions that `process` has executed since the last call.
 
-    Its first thread does not count: there, nodes gossip and look after themselves, however many requests come.
+    Its first thread is excluded, because it runs the control tasks of a node, whose work does not depend on requests.
     """
     before = outputs(process, directory)
     done = subprocess.run([find("callgrind_control"), "--dump", str(process.child.pid)], cwd=directory,
@@ -70,12 +70,12 @@ def executed(process, directory):
         path.unlink()
     totals = {thread(text): re.search(r"^(?:summary|totals): (\d+)", text, re.MULTILINE) for text in texts}
     if done.returncode != 0 or len(totals) < 2 or None in totals.values():
-        raise Unable(f"callgrind_control has not counted {process.name}:\n{done.stdout}{done.stderr}{process.tail()}")
+        raise Unable(f"callgrind_control did not return the counts of {process.name}:\n{done.stdout}{done.stderr}{process.tail()}")
     return sum(int(total[1]) for number, total in totals.items() if number != FIRST_THREAD)
 
 
 def thread(text):
-    """Returns the number of the thread that callgrind's output is about."""
+    """Returns the number of the thread in callgrind's output."""
     found = re.search(r"^thread: (\d+)", text, re.MULTILINE)
     return int(found[1]) if found else FIRST_THREAD
 

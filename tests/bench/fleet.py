@@ -1,16 +1,16 @@
-"""Two nodes of Graticule in two regions, with everything switched on, as chains of one hop and of two."""
+"""Two nodes in two regions with all features enabled, which form chains with one hop and with two."""
 
 import shutil
 import subprocess
 from dataclasses import dataclass, replace
+from pathlib import Path
 
-from certificates import Certificates
 from load import Chain
 from machine import Unable, tcp_port, udp_block
 
 REGIONS = {"eu-central": ("DE", 50.11, 8.68), "eu-west": ("IE", 53.35, -6.26)}
 EDGE, FAR = REGIONS
-# A client outside the Union, whom the documents below serve nowhere.
+# A client in the US, whose requests the documents below refuse.
 FOREIGNER = "12.0.0.1"
 FORBIDDEN = 403
 
@@ -40,106 +40,78 @@ backends = ["127.0.0.1:{backend}"]
 check = {{ path = "/healthz" }}
 """
 
-NODE = """
-name = "{name}"
-data = "data"
-documents = "../documents"
-workers = {workers}
-
-[ingress]
-http = "127.0.0.1:{http}"
-https = "127.0.0.1:{https}"
-certificates = "../front"
-trusted = ["127.0.0.0/8"]
-client_address = "x-forwarded-for"
-
-[mesh]
-listen = "127.0.0.1:{mesh}"
-seeds = ["127.0.0.1:{seed}"]
-certificate = "{name}.pem"
-key = "{name}.key"
-authorities = "ca.pem"
-
-[admin]
-listen = "127.0.0.1:{admin}"
-"""
-
-ACCESS_LOG = """
-[access_log]
-path = "access.log"
-"""
-
 
 @dataclass
 class Work:
-    """What all proxies are given: the backend's port, and the certificates that clients see."""
+    """Settings of all proxies: the backend's port, and the file with the certificate for clients and its key."""
 
     backend: int
-    certificates: Certificates
+    certificate: Path
 
 
 class Fleet:
-    """Two nodes that gossip with and probe each other; all chains enter at the first of them."""
+    """Two nodes in one mesh. All chains start at the first one."""
 
     def __init__(self, processes, binary, core, work, workers=1, label="", logs=True):
         self.binary, self.workers, self.logs = binary, workers, logs
         self.home = processes.directory / f"fleet-{workers}{label}"
-        self.admin = {region: tcp_port() for region in REGIONS}
-        self.write_documents(work.backend)
-        self.write_front(work.certificates)
+        self.admin, http, https = ({region: tcp_port() for region in REGIONS} for _ in range(3))
         mesh = {region: udp_block(1 + workers) for region in REGIONS}
-        http, https = ({region: tcp_port() for region in REGIONS} for _ in range(2))
-        nodes = [self.start(processes, core, region, (mesh, http[region], https[region]), label) for region in REGIONS]
+        self.write_documents(work.backend)
+        (self.home / "front").mkdir()
+        for ending in ("pem", "key"):
+            shutil.copy(work.certificate, self.home / "front" / f"front.{ending}")
+        self.graticule("ca", "init", self.home / "authority", "--mesh", "bench")
+        nodes = []
+        for region in REGIONS:
+            name, own = f"{region}-1", ("--region", region, "--node", f"{region}-1")
+            self.graticule("init", self.home, *own)
+            self.graticule("ca", "issue", "--ca", self.home / "authority", *own, "--out", self.home / "certificates")
+            settings = {
+                "workers": workers, "ingress.http": local(http[region]), "ingress.https": local(https[region]),
+                "ingress.certificates": "front", "ingress.trusted": "127.0.0.0/8", "admin.listen": local(self.admin[region]),
+                "mesh.listen": local(mesh[region]), "mesh.advertise": local(mesh[region]),
+                "mesh.seeds": ",".join(local(port) for other, port in mesh.items() if other != region),
+            } | self.settings(name)
+            command = self.command(self.home / f"{name}.toml")
+            command += [word for key, value in settings.items() for word in ("--set", f"{key}={value}")]
+            nodes.append(processes.start(f"{name}-{workers}{label}", command, {core}))
         name = f"Graticule{label}" + (f", {workers} workers" if workers > 1 else "")
         self.one_hop = Chain(name, http[EDGE], nodes, "near.test", {"x-graticule-region": EDGE})
         self.behind_tls = replace(self.one_hop, port=https[EDGE])
         self.two_hops = Chain(f"{name}, tunnel", http[EDGE], nodes, "far.test", {"x-graticule-region": FAR})
 
     def check_rules(self):
-        """Says so if clients are not located: a foreigner must be refused where a German is served."""
+        """Raises an error if requests from the US are not refused, which means that clients are not located."""
         for chain in (self.one_hop, self.two_hops):
             status = chain.get(client=FOREIGNER)[0]
             if status != FORBIDDEN:
                 raise Unable(f"{chain.name}: {FOREIGNER} got status {status} instead of {FORBIDDEN}")
 
     def write_documents(self, backend_port):
-        documents = self.home / "documents"
-        (documents / "tenants").mkdir(parents=True)
+        (self.home / "tenants").mkdir(parents=True)
         regions = "".join(f'\n[regions.{name}]\ncountry = "{country}"\nlatitude = {latitude}\nlongitude = {longitude}\n'
                           for name, (country, latitude, longitude) in REGIONS.items())
         sets = '\n[sets]\nEU = ["AT", "BE", "DE", "FR", "IE", "IT", "NL", "PL"]\n'
-        (documents / "fleet.toml").write_text(f'version = 1\nmesh = "bench"\n{regions}{sets}')
+        (self.home / "fleet.toml").write_text(f'version = 1\nmesh = "bench"\n{regions}{sets}')
         for tenant, home in (("near", EDGE), ("far", FAR)):
             text = TENANT.format(id=tenant, home=home, backend=backend_port)
-            (documents / "tenants" / f"{tenant}.toml").write_text(text)
-        self.graticule("ca", "init", self.home / "ca", "--mesh", "bench")
-
-    def write_front(self, certificates):
-        front = self.home / "front"
-        front.mkdir()
-        shutil.copy(certificates.certificate("front"), front / "front.pem")
-        shutil.copy(certificates.key("front"), front / "front.key")
-
-    def start(self, processes, core, region, ports, label):
-        mesh, http, https = ports
-        name = f"{region}-1"
-        home = self.home / name
-        self.graticule("ca", "issue", "--ca", self.home / "ca", "--region", region, "--node", name, "--out", home)
-        seed = next(port for other, port in mesh.items() if other != region)
-        text = NODE.format(name=name, workers=self.workers, http=http, https=https, mesh=mesh[region], seed=seed,
-                           admin=self.admin[region])
-        (home / "node.toml").write_text(text + self.settings())
-        return processes.start(f"{name}-{self.workers}{label}", self.command(home / "node.toml"), {core})
+            (self.home / "tenants" / f"{tenant}.toml").write_text(text)
 
     def command(self, configuration):
         """Returns the command that starts a node."""
         return [self.binary, "node", "--config", configuration]
 
-    def settings(self):
-        """Returns additional settings for the configuration file of each node."""
-        return ACCESS_LOG if self.logs else ""
+    def settings(self, node):
+        """Returns additional settings of a node."""
+        return {"access_log.path": f"{node}-access.log"} if self.logs else {}
 
     def graticule(self, *words):
         done = subprocess.run([str(self.binary), *map(str, words)], capture_output=True, text=True)
         if done.returncode != 0:
             raise Unable(f"`graticule {' '.join(map(str, words))}` failed:\n{done.stdout}{done.stderr}")
+
+
+def local(port):
+    """Returns an address on loopback."""
+    return f"127.0.0.1:{port}"

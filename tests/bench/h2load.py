@@ -1,4 +1,4 @@
-"""Load as HTTP/2 over TLS 1.3: the command, and what it says it has done."""
+"""Generates load over HTTP/2 and TLS 1.3 with h2load, and parses its output."""
 
 import re
 from dataclasses import dataclass
@@ -7,13 +7,13 @@ from pathlib import Path
 from machine import find
 
 CIPHER = "TLS_AES_128_GCM_SHA256"
-# What the command says of each connection's handshake, if it was the one that is to be measured.
+# The output of h2load for connections with the expected protocols.
 SPOKEN = ["TLS Protocol: TLSv1.3", f"Cipher: {CIPHER}", "Application protocol: h2"]
 
 
 @dataclass
 class Front:
-    """TLS and HTTP/2 before a chain: who signed its certificate, and how clients share connections."""
+    """TLS and HTTP/2 in front of a chain: the authority of its certificate, and how clients share connections."""
 
     authority: Path
     connections: int
@@ -21,7 +21,7 @@ class Front:
 
 
 def command(chain, client, seconds):
-    """One thread, as many connections as `chain` says, and so many requests at once on each of them."""
+    """Returns the command for one thread with the connections and streams that `chain` defines."""
     front = chain.front
     return [find("h2load"), "-t1", f"-c{front.connections}", f"-m{front.streams}", f"-D{seconds}s", f"--tls13-ciphers={CIPHER}",
             f"--connect-to=127.0.0.1:{chain.port}", "-H", f":authority: {chain.host}", "-H", f"x-forwarded-for: {client}",
@@ -29,7 +29,7 @@ def command(chain, client, seconds):
 
 
 def completed(told):
-    """How many requests got 200 or the like, or `None` if any failed or went by another protocol."""
+    """Returns the number of successful requests, or `None` if any failed or used another protocol."""
     counts = re.search(r"(\d+) done, (\d+) succeeded, (\d+) failed, (\d+) errored, (\d+) timeout", told)
     good = re.search(r"status codes: (\d+) 2xx, 0 3xx, 0 4xx, 0 5xx", told)
     if counts is None or good is None or not all(words in told for words in SPOKEN):

@@ -1,4 +1,4 @@
-"""Where the time of a request goes: samples of perf, by category, by function, and by module of our own code."""
+"""Profiles the CPU time of requests with perf: by category, by function, and by module of our own code."""
 
 import re
 import shutil
@@ -14,7 +14,7 @@ SECONDS = 8
 FUNCTIONS_SHOWN_MAX = 40
 OURS = "our own code"
 
-# A sample in the kernel belongs to the first of these that any of its frames matches.
+# A sample in the kernel belongs to the first category whose pattern matches any of its frames.
 KERNEL = [(re.compile(pattern), category) for pattern, category in [
     (r"udp", "kernel: UDP"),
     (r"tcp|inet_|sock_|skb|vfs_writev|vfs_read|_sys_(send|recv)", "kernel: TCP"),
@@ -23,7 +23,7 @@ KERNEL = [(re.compile(pattern), category) for pattern, category in [
     (r"irq|timer|tick|schedule", "kernel: interrupts and scheduling"),
 ]]
 
-# Of a sample in the program, the innermost inlined frame that belongs to somebody.
+# A sample in the program belongs to the category of the innermost inlined frame that has one.
 LIBRARIES = [(re.compile(pattern), category) for pattern, category in [
     (r"^mi_|_mi_|mimalloc", "allocation"),
     (r"mem(cpy|move|set|cmp)|^_*mem.*(avx|sse|erms)", "copying and comparing memory"),
@@ -38,19 +38,19 @@ LIBRARIES = [(re.compile(pattern), category) for pattern, category in [
     (r"\bclock_gettime|vdso", "reading clocks"),
 ]]
 OWN = re.compile(r"\bgraticule(_\w+)?::")
-NOBODY = re.compile(r"^<*&*(mut |\*)*(core|alloc|std|hashbrown|smallvec|bytes|arc_swap|futures_\w+|pin_project\w*)::")
+GENERIC = re.compile(r"^<*&*(mut |\*)*(core|alloc|std|hashbrown|smallvec|bytes|arc_swap|futures_\w+|pin_project\w*)::")
 
 
 @dataclass(frozen=True)
 class Place:
-    """Where one sample was."""
+    """The category and the function of a sample."""
 
     category: str
     function: str
 
 
 def profile(chain, directory, core, binary):
-    """Samples `chain` under load; the tables as Markdown."""
+    """Profiles `chain` under load. Returns the results as Markdown."""
     if shutil.which("perf") is None:
         raise Unable("`perf` is not installed; it is in the distribution's package linux-perf")
     data = directory / "perf.data"
@@ -70,7 +70,7 @@ def profile(chain, directory, core, binary):
 
 
 def read(data):
-    """Every sample as its process and its frames (address, symbol, object), innermost first."""
+    """Returns every sample as a process id and its frames (address, symbol, object), the innermost first."""
     command = ["perf", "script", "-i", str(data), "-F", "pid,ip,sym,dso", "--no-inline"]
     told = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     stacks = []
@@ -86,20 +86,20 @@ FRAME = re.compile(r"\s+([0-9a-f]+) (.*) \((.*)\)$")
 
 
 def base(pid, binary):
-    """Where a process has loaded `binary`; `None` if it is another program."""
+    """Returns the address at which a process has loaded `binary`, or `None` if it runs another program."""
     maps = Path(f"/proc/{pid}/maps").read_text().splitlines()
     ours = [int(line.split("-")[0], 16) for line in maps if line.endswith(str(binary))]
     return min(ours, default=None)
 
 
 class Names:
-    """The functions behind addresses of the binary, with those that were inlined there."""
+    """Resolves addresses in the binary to functions, including inlined ones."""
 
     def __init__(self, binary, bases):
         self.binary, self.bases, self.known = binary, bases, {}
 
     def resolve(self, stacks):
-        """Looks up every address that a sample was at."""
+        """Resolves the address of every sample."""
         wanted = {self.offset(pid, frames[0]) for pid, frames in stacks} - {None}
         tool = shutil.which("llvm-addr2line") or shutil.which("addr2line")
         if tool is None:
@@ -113,7 +113,7 @@ class Names:
                 current = self.known.setdefault(int(line, 16), [])
             else:
                 current.append(line)
-        # Function names and places in the source take turns.
+        # Function names alternate with source locations.
         self.known = {address: [re.sub(r"::h[0-9a-f]{16}$", "", line) for line in lines[::2]]
                       for address, lines in self.known.items()}
 
@@ -123,7 +123,7 @@ class Names:
         return int(address, 16) - base if base is not None and dso == str(self.binary) else None
 
     def place(self, pid, frames):
-        """The category and function of one sample."""
+        """Returns the category and the function of a sample."""
         _, symbol, dso = frames[0]
         if "kernel" in dso or dso == "[unknown]":
             return kernel_place([name for _, name, where in frames if "kernel" in where or where == "[unknown]"])
@@ -138,13 +138,13 @@ class Names:
 
 
 def owner(name):
-    """The part of a function's name that says whose it is: not what a generic one of the core library is made for."""
+    """Returns the part of a function's name that identifies its crate, or "" for generic functions of libraries."""
     dropped = re.match(r"core::ptr::drop_(?:in_place|glue)<(.*)", name)
-    return dropped[1] if dropped else "" if NOBODY.match(name) else name
+    return dropped[1] if dropped else "" if GENERIC.match(name) else name
 
 
 def module(name):
-    """`graticule::gateway` out of `graticule::gateway::dispatch::Pending::local`."""
+    """Returns the module of a function: `graticule::gateway` for `graticule::gateway::dispatch::Pending::local`."""
     path = OWN.search(name)
     words = re.findall(r"\w+", name[path.start():])
     return "::".join(words[:2])
@@ -158,7 +158,7 @@ def kernel_place(names):
 
 
 def tables(chain, sample, placed):
-    """Markdown: by category and process, then the functions of our own code, then of everything."""
+    """Returns tables as Markdown: by category and process, then the functions of our own code, then all functions."""
     processes = [process.name for process in chain.processes]
     total = sum(placed.values())
     micros = sample.micros / total

@@ -1,4 +1,4 @@
-"""One measurement: load on a chain of proxies for some seconds, and what each request cost them."""
+"""Measures the CPU time per request of a chain of proxies under load."""
 
 import http.client
 import re
@@ -15,7 +15,7 @@ CONNECTIONS = 64
 READY_SECONDS_MAX = 20
 WARM_UP_SECONDS = 1
 
-# Addresses in Germany, as of 256 clients that take turns.
+# Addresses of 256 clients in Germany, which are used in turn.
 NETWORKS = ["5.9", "46.4", "88.198", "78.46", "80.130", "91.64", "217.2", "84.130"]
 ADDRESSES = [f"{network}.{index * 7 % 256}.{index * 13 % 250 + 1}" for index in range(32) for network in NETWORKS]
 
@@ -36,19 +36,19 @@ end
 
 @dataclass
 class Chain:
-    """One or two proxies before the backend, ready to be measured."""
+    """One or two proxies in front of the backend."""
 
     name: str
     port: int
     processes: list
     host: str = "bench.test"
     answer: dict = field(default_factory=dict)
-    # Without one, clients speak HTTP/1.1 in cleartext.
+    # Without it, clients use HTTP/1.1 in cleartext.
     front: "h2load.Front | None" = None
     path: str = "/"
 
     def get(self, client=ADDRESSES[0]):
-        """Asks once, as from `client`: status, headers and length of the answer."""
+        """Sends a request with the address `client`. Returns the status, the headers and the length of the response."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=5)
         try:
             if self.front is not None:
@@ -62,7 +62,7 @@ class Chain:
             connection.close()
 
     def wait(self, processes, body_bytes):
-        """Until it answers as it should: a status of 200, the whole body, the headers in `answer`."""
+        """Waits for a valid response: status 200, the whole body, and the headers in `answer`."""
         deadline, seen = time.monotonic() + READY_SECONDS_MAX, "nothing"
         while time.monotonic() < deadline:
             processes.check()
@@ -76,12 +76,12 @@ class Chain:
                 seen = str(error)
             time.sleep(0.1)
         logs = "\n".join(process.tail() for process in self.processes)
-        raise Unable(f"{self.name} is not ready after {READY_SECONDS_MAX} s; its answer: {seen}\n{logs}")
+        raise Unable(f"{self.name} is not ready after {READY_SECONDS_MAX} s; last response: {seen}\n{logs}")
 
 
 @dataclass
 class Sample:
-    """What one measurement gave."""
+    """The result of one measurement."""
 
     requests: int
     seconds: float
@@ -89,22 +89,22 @@ class Sample:
 
     @property
     def micros(self):
-        """CPU time of all proxies for one request, in microseconds."""
+        """The CPU time of all proxies per request, in microseconds."""
         return sum(self.cpu_seconds.values()) / self.requests * 1e6
 
     @property
     def rate(self):
-        """Requests a second."""
+        """Requests per second."""
         return self.requests / self.seconds
 
     @property
     def busy(self):
-        """Cores that the proxies used, on average."""
+        """The average number of cores that the proxies used."""
         return sum(self.cpu_seconds.values()) / self.seconds
 
 
 def measure(chain, directory, core, seconds, during=None):
-    """Loads `chain` from `core` for `seconds`; `during` runs meanwhile."""
+    """Generates load for `chain` on `core` for `seconds`, and calls `during` meanwhile."""
     before = {process.name: process.cpu_seconds() for process in chain.processes}
     started = time.monotonic()
     client = start_client(chain, directory, core, seconds)
@@ -123,21 +123,21 @@ def warm_up(chain, directory, core):
 
 
 def start_client(chain, directory, core, seconds):
-    """One thread of a load generator, which keeps `CONNECTIONS` requests going."""
+    """Starts a load generator with one thread, which keeps `CONNECTIONS` requests in flight."""
     words = wrk(chain, directory, seconds) if chain.front is None else h2load.command(chain, ADDRESSES[0], seconds)
     return subprocess.Popen(["taskset", "-c", str(core), *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                             stderr=subprocess.STDOUT, text=True)
 
 
 def wrk(chain, directory, seconds, connections=CONNECTIONS):
-    """wrk with keep-alive connections; every request is from another address."""
+    """Returns the command for wrk with keep-alive connections. Every request has another client address."""
     script = directory / f"{chain.host}{chain.path.replace('/', '-')}.lua"
     script.write_text(SCRIPT % (", ".join(f'"{address}"' for address in ADDRESSES), chain.path, chain.host))
     return [find("wrk"), "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(script), f"http://127.0.0.1:{chain.port}/"]
 
 
 def completed(chain, told, status):
-    """How many requests the load generator counted; any that failed makes the measurement void."""
+    """Returns the number of requests that the load generator has completed. Raises an error if any failed."""
     counted = completed_by_wrk(told) if chain.front is None else h2load.completed(told)
     if status != 0 or not counted:
         logs = "\n".join(process.tail() for process in chain.processes)
@@ -146,7 +146,7 @@ def completed(chain, told, status):
 
 
 def completed_by_wrk(told):
-    """How many requests wrk counted, or `None` if any failed."""
+    """Returns the number of requests that wrk has completed, or `None` if any failed."""
     counted = re.search(r"(\d+) requests in", told)
     wrong = re.search(r"Socket errors.*|Non-2xx.*", told)
     return int(counted[1]) if counted and not wrong else None

@@ -1,4 +1,4 @@
-"""What the benchmark needs of this machine: packages, the release binary, cores, and ports that are free."""
+"""Prepares the machine for benchmarks: installs packages, builds binaries, and selects cores and free ports."""
 
 import contextlib
 import json
@@ -19,16 +19,16 @@ POLICY = Path("/usr/sbin/policy-rc.d")
 
 
 class Unable(Exception):
-    """The benchmark cannot run; the message says what to do."""
+    """An error that prevents a benchmark. The message says what to do."""
 
 
 def say(text):
-    """Tells the person who waits, without touching the report on standard output."""
+    """Prints progress to standard error, because standard output is reserved for the report."""
     print(f"bench: {text}", file=sys.stderr, flush=True)
 
 
 def install_missing(others=None):
-    """Installs what is missing from the system's packages, without starting any of it."""
+    """Installs missing programs with apt-get, without starting their services."""
     packages = PACKAGES | (others or {})
     missing = sorted(package for command, package in packages.items() if find(command) is None)
     if not missing:
@@ -47,7 +47,7 @@ def install_missing(others=None):
 
 @contextlib.contextmanager
 def services_not_started():
-    """Packages start their services when they are installed, unless the machine's policy forbids it."""
+    """Sets a policy that prevents packages from starting their services during installation."""
     if POLICY.exists():
         yield
         return
@@ -60,13 +60,14 @@ def services_not_started():
 
 
 def find(command):
-    """The path of a command; daemons are often outside an ordinary user's PATH."""
+    """Returns the path of a command. Also searches the directories of daemons, which are often not in a user's PATH."""
     return shutil.which(command, path=os.environ.get("PATH", "") + ":/usr/local/sbin:/usr/sbin:/sbin")
 
 
-def build_graticule(profile="release"):
-    """Builds the binary with a profile of Cargo.toml and returns its path."""
-    command = ["cargo", "build", "--workspace", "--profile", profile, "--bin", "graticule"]
+def build_graticule(profile="release", programs=("graticule",)):
+    """Builds binaries with a profile of Cargo.toml and returns the path of `graticule`, which the others are next to."""
+    command = ["cargo", "build", "--workspace", "--profile", profile]
+    command += [part for program in programs for part in ("--bin", program)]
     say(f"building: {' '.join(command)}")
     if subprocess.run(command, cwd=REPOSITORY, stdout=sys.stderr).returncode != 0:
         raise Unable(f"`{' '.join(command)}` failed")
@@ -76,7 +77,7 @@ def build_graticule(profile="release"):
 
 
 def cores():
-    """Two cores: for client and backend, and for the proxies."""
+    """Returns two cores: one for client and backend, and one for the proxies."""
     allowed = sorted(os.sched_getaffinity(0))
     if len(allowed) < 2:
         raise Unable("two cores are needed: one for client and backend, one for the proxies")
@@ -84,14 +85,14 @@ def cores():
 
 
 def tcp_port():
-    """A TCP port of loopback that is free now."""
+    """Returns a free TCP port on loopback."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return probe.getsockname()[1]
 
 
 def udp_block(count):
-    """The first of `count` UDP ports of loopback in a row that are free now."""
+    """Returns the first of `count` consecutive free UDP ports on loopback."""
     for _ in range(UDP_BLOCK_ATTEMPTS_MAX):
         base = random.randrange(PORT_FIRST, PORT_LAST - count)
         with contextlib.ExitStack() as stack:
@@ -105,7 +106,7 @@ def udp_block(count):
 
 
 def describe():
-    """One line about machine and versions, for the head of a report."""
+    """Returns a line with the machine and the versions of programs, for the head of a report."""
     model = next((line.split(":", 1)[1].strip() for line in Path("/proc/cpuinfo").read_text().splitlines()
                   if line.startswith("model name")), "unknown processor")
     kernel = os.uname().release.split("-")[0]
@@ -117,7 +118,7 @@ def describe():
 
 
 def version(command, before):
-    """`nginx 1.22.1` out of whatever a program says about itself."""
+    """Returns the name and version of a program, such as `nginx 1.22.1`. `before` precedes the version in its output."""
     told = subprocess.run(command, capture_output=True, text=True)
     _, found, rest = (told.stdout + told.stderr).partition(before)
     number = rest.split()[0].split("-")[0] if found else "?"

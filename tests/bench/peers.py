@@ -1,4 +1,4 @@
-"""The backend, and the proxies that everybody knows: nginx, HAProxy, and two HAProxies with mutual TLS between."""
+"""The backend, and the proxies for comparison: nginx, HAProxy, and two HAProxies connected with mutual TLS."""
 
 import os
 import re
@@ -9,7 +9,7 @@ from machine import Unable, find, tcp_port
 
 BODY_BYTES = 128
 LARGE_PATH, LARGE_BODY_BYTES = "/large", 100 * 1024
-# As much as Graticule's own line says, as far as they know it.
+# The same fields as in Graticule's access log, as far as the proxies provide them.
 LINE_OF_NGINX = (
     '{"time":"$time_iso8601","node":"$hostname","protocol":"$server_protocol","status":$status,"bytes_up":$content_length,'
     '"bytes_down":$body_bytes_sent,"complete":"$request_completion","duration":$request_time,'
@@ -24,7 +24,7 @@ IDLE_CONNECTIONS = 256
 
 
 def backend(processes, core):
-    """A static server with answers of 128 bytes, or 100 KiB at one path, and endless keep-alive; its port."""
+    """Starts a static server with responses of 128 bytes, or 100 KiB at one path, and keep-alive. Returns its port."""
     port, large = tcp_port(), processes.directory / "large"
     large.write_bytes(b"x" * LARGE_BODY_BYTES)
     serve(processes, "backend", core, f"""
@@ -37,7 +37,7 @@ def backend(processes, core):
 
 
 def nginx(processes, core, backend_port, logs=False):
-    """One nginx with one worker."""
+    """Starts nginx with one worker."""
     port = tcp_port()
     process = serve(processes, "nginx", core, f"""
         upstream backend {{
@@ -57,7 +57,7 @@ def nginx(processes, core, backend_port, logs=False):
 
 
 def serve(processes, name, core, servers, logs=False):
-    """Starts an nginx with the given part of its `http` block; `logs` says whether it writes a line for each request."""
+    """Starts an nginx with the given part of its `http` block; `logs` enables its access log."""
     home = processes.directory / name
     home.mkdir()
     user = "user root;" if os.geteuid() == 0 else ""
@@ -85,7 +85,7 @@ def serve(processes, name, core, servers, logs=False):
 
 
 def haproxy(processes, core, backend_port, logs=False):
-    """One HAProxy with one thread and a health check."""
+    """Starts HAProxy with one thread and a health check."""
     port = tcp_port()
     process = start_haproxy(processes, "haproxy", core, f"""
     listen hop
@@ -96,12 +96,12 @@ def haproxy(processes, core, backend_port, logs=False):
     return Chain("HAProxy", port, [process])
 
 
-def haproxy_behind_tls(processes, core, backend_port, certificates, logs=False):
-    """One HAProxy with TLS 1.3 and HTTP/2 before it."""
+def haproxy_behind_tls(processes, core, backend_port, certificate, logs=False):
+    """Starts HAProxy, which accepts HTTP/2 over TLS 1.3."""
     port = tcp_port()
     process = start_haproxy(processes, "haproxy-tls", core, f"""
     listen hop
-        bind 127.0.0.1:{port} backlog 1024 ssl crt {certificates.both("front")} alpn h2
+        bind 127.0.0.1:{port} backlog 1024 ssl crt {certificate} alpn h2
         http-reuse always
         server backend 127.0.0.1:{backend_port} check inter 2s
     """, logs)
@@ -109,17 +109,17 @@ def haproxy_behind_tls(processes, core, backend_port, certificates, logs=False):
 
 
 def two_haproxies(processes, core, backend_port, logs=False):
-    """HAProxy to HAProxy: mutual TLS 1.3 and HTTP/2 between the two."""
+    """Starts two HAProxies, connected with HTTP/2 over mutual TLS 1.3."""
     port, inner = tcp_port(), tcp_port()
     edge = start_haproxy(processes, "haproxy-edge", core, f"""
     listen edge
         bind 127.0.0.1:{port} backlog 1024
         http-reuse always
-        server serving 127.0.0.1:{inner} check inter 2s ssl verify required ca-file ca.pem crt edge.pem verifyhost serving.bench.test alpn h2
+        server serving 127.0.0.1:{inner} check inter 2s ssl verify required ca-file tls.pem crt tls.pem verifyhost serving.bench.test alpn h2
     """, logs)
     serving = start_haproxy(processes, "haproxy-serving", core, f"""
     listen serving
-        bind 127.0.0.1:{inner} backlog 1024 ssl crt serving.pem ca-file ca.pem verify required alpn h2
+        bind 127.0.0.1:{inner} backlog 1024 ssl crt tls.pem ca-file tls.pem verify required alpn h2
         http-reuse always
         server backend 127.0.0.1:{backend_port} check inter 2s
     """, logs)
@@ -127,7 +127,7 @@ def two_haproxies(processes, core, backend_port, logs=False):
 
 
 def start_haproxy(processes, name, core, proxies, logs=False):
-    """Starts a HAProxy with one thread and the given proxies; `logs` says whether it writes a line for each request."""
+    """Starts a HAProxy with one thread and the given proxies; `logs` enables its access log."""
     path = processes.directory / f"{name}.cfg"
     log = f"log stdout format raw local0\n        log-format '{LINE_OF_HAPROXY}'" if logs else ""
     if logs:
@@ -154,7 +154,7 @@ def start_haproxy(processes, name, core, proxies, logs=False):
 
 
 def assert_http2(processes, requests):
-    """Says so if the two HAProxies have not spoken HTTP/2 with each other."""
+    """Raises an error unless the connection between the two HAProxies used HTTP/2."""
     with socket.socket(socket.AF_UNIX) as stats:
         stats.connect(str(processes.directory / "haproxy-serving.socket"))
         stats.sendall(b"show stat\n")
@@ -163,4 +163,4 @@ def assert_http2(processes, requests):
     frontend = dict(zip(lines[0], next(line for line in lines[1:] if line[1] == "FRONTEND")))
     streams = int(frontend.get("h2_headers_rcvd") or 0)
     if streams < requests:
-        raise Unable(f"the two HAProxies spoke HTTP/2 for {streams} of {requests} requests")
+        raise Unable(f"the two HAProxies used HTTP/2 for {streams} of {requests} requests")

@@ -1,4 +1,4 @@
-"""Processes of a run: started on given cores, counted, moved to other cores, and stopped whatever happens."""
+"""Manages the processes of a benchmark: the cores they run on, their CPU time, and their termination."""
 
 import ctypes
 import os
@@ -17,17 +17,17 @@ LIBC = ctypes.CDLL(None)
 
 
 class Processes:
-    """Everything that was started; stops it all when the `with` block ends."""
+    """All started processes. They are stopped when the `with` block ends."""
 
     def __init__(self, directory):
         self.directory = Path(directory)
         self.running = []
 
     def start(self, name, command, cores):
-        """Starts `command` on `cores`; what it says goes to NAME.log."""
+        """Starts `command` on `cores`. Its output is written to NAME.log."""
         def prepare():
             os.sched_setaffinity(0, cores)
-            # Nothing outlives the benchmark, even if that is killed.
+            # The process is terminated with the benchmark, even if that is killed.
             LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
 
         log = self.directory / f"{name}.log"
@@ -39,7 +39,7 @@ class Processes:
         return process
 
     def check(self):
-        """Says so if anything has ended that should not."""
+        """Raises an error if a process has ended unexpectedly."""
         for process in self.running:
             if process.child.poll() is not None:
                 raise Unable(f"{process.name} ended with status {process.child.returncode}:\n{process.tail()}")
@@ -60,13 +60,13 @@ class Processes:
 
 
 class Process:
-    """One process with all that it has started itself."""
+    """A process with its descendants."""
 
     def __init__(self, name, child, log):
         self.name, self.child, self.log = name, child, log
 
     def pids(self):
-        """Its own id and those of its descendants."""
+        """Returns its id and those of its descendants."""
         found, waiting = [], [self.child.pid]
         while waiting:
             pid = waiting.pop()
@@ -76,26 +76,26 @@ class Process:
         return found
 
     def cpu_seconds(self):
-        """User plus system time of all its processes and threads so far."""
+        """Returns the user and system time of all its processes in seconds."""
         return sum(cpu_seconds(pid) for pid in self.pids())
 
     def move(self, cores):
-        """Lets every thread run on `cores` from now on."""
+        """Moves all threads to `cores`."""
         for pid in self.pids():
             for task in tasks(pid):
                 os.sched_setaffinity(task, cores)
 
     def tail(self):
-        """The end of what it said."""
+        """Returns the end of its output."""
         return self.log.read_text(errors="replace")[-2000:]
 
 
 def tasks(pid):
-    """The threads of a process."""
+    """Returns the ids of the threads of a process."""
     return [int(entry) for entry in os.listdir(f"/proc/{pid}/task")]
 
 
 def cpu_seconds(pid):
-    """Fields 14 and 15 of /proc/PID/stat; the name before them may have spaces."""
+    """Returns the sum of fields 14 and 15 of /proc/PID/stat in seconds. The name before them may contain spaces."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND

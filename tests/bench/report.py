@@ -1,4 +1,4 @@
-"""What the measurements say: medians, spreads, ratios, and whether they are within their limits."""
+"""Reports measurements: medians, spreads, ratios, and whether they are within their limits."""
 
 import json
 from dataclasses import dataclass, field
@@ -7,7 +7,7 @@ from statistics import median
 
 @dataclass
 class Row:
-    """One chain's samples over all rounds, and the row that it is compared with, round by round."""
+    """The samples of one chain, and the row with which it is compared in each round."""
 
     chain: object
     cores: set
@@ -16,26 +16,26 @@ class Row:
     samples: list = field(default_factory=list)
 
     def ratios(self):
-        """CPU time per request over that of the reference, for each round."""
+        """Returns the CPU time per request relative to the reference, for each round."""
         if self.reference is None:
             return []
         return [ours.micros / theirs.micros for ours, theirs in zip(self.samples, self.reference.samples)]
 
     def within(self):
-        """Whether the median ratio keeps the limit; `None` without one."""
+        """Returns whether the median ratio is within the limit, or `None` without a limit."""
         return None if self.limit is None else median(self.ratios()) <= self.limit
 
 
 @dataclass
 class Section:
-    """Rows that are read together."""
+    """A table of related rows."""
 
     title: str
     rows: list
 
 
 def markdown(sections):
-    """The tables of a report."""
+    """Returns the tables of a report."""
     lines = []
     for section in sections:
         lines += [f"### {section.title}", "",
@@ -46,7 +46,7 @@ def markdown(sections):
 
 
 def line(row):
-    """One row of a table."""
+    """Returns one row of a table."""
     micros = [sample.micros for sample in row.samples]
     ratios = row.ratios()
     verdict = {None: "", True: f"≤ {row.limit}: kept", False: f"≤ {row.limit}: **exceeded**"}[row.within()]
@@ -58,7 +58,7 @@ def line(row):
 
 
 def shares(row):
-    """What each process of a chain contributes, in microseconds."""
+    """Returns the CPU time per request of each process of a chain, in microseconds."""
     names = list(row.samples[0].cpu_seconds)
     if len(names) < 2:
         return ""
@@ -67,7 +67,7 @@ def shares(row):
 
 
 def as_json(sections):
-    """Everything that was measured, for scripts."""
+    """Returns all measurements for scripts."""
     rows = [{
         "section": section.title, "chain": row.chain.name, "cores": sorted(row.cores), "limit": row.limit,
         "ratio": median(row.ratios()) if row.ratios() else None, "within": row.within(),
@@ -77,5 +77,5 @@ def as_json(sections):
 
 
 def all_within(sections):
-    """Whether every limit is kept."""
+    """Returns whether all rows are within their limits."""
     return all(row.within() is not False for section in sections for row in section.rows)

@@ -11,7 +11,7 @@ ATTACHED = "attached"
 
 
 def counted(processes, directory, work):
-    """Returns how many system calls `processes` make while `work()` runs. Their first threads do not count."""
+    """Returns how many system calls `processes` make while `work()` runs. Their first threads are excluded."""
     threads = [thread for process in processes for thread in tasks(process.child.pid) if thread != process.child.pid]
     summary = directory / "strace.txt"
     command = [find("strace"), "-c", "-o", str(summary), *(f"--attach={thread}" for thread in threads)]
@@ -25,6 +25,6 @@ def counted(processes, directory, work):
     finally:
         tracer.send_signal(signal.SIGINT)
         tracer.wait()
-    # Without calls, there is no summary.
+    # strace writes no summary if there were no calls.
     total = re.search(r"^100\.00 +\S+ +\S+ +(\d+).* total$", summary.read_text(), re.MULTILINE)
     return int(total[1]) if total else 0

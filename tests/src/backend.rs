@@ -1,4 +1,4 @@
-//! A backend that remembers: it answers with its region and keeps what it was sent.
+//! A backend that responds with its region and records the requests that it receives.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::AtomicU64;
@@ -14,9 +14,9 @@ mod serve;
 /// One request as it arrived.
 #[derive(Debug, Clone)]
 pub struct Received {
-    /// When its head was there.
+    /// When its head arrived.
     pub at: Instant,
-    /// The name that the test gave it.
+    /// The id that the test assigned to it.
     pub id: Option<String>,
     /// The method.
     pub method: Method,
@@ -24,19 +24,19 @@ pub struct Received {
     pub target: String,
     /// The headers.
     pub headers: HeaderMap,
-    /// The body, once it has ended well.
+    /// The body, once it was received completely.
     pub body: Option<BodySeen>,
-    /// What followed the body.
+    /// The trailers.
     pub trailers: Option<HeaderMap>,
-    /// How much of the answer's body has been given to the connection.
+    /// How many bytes of the response body were passed to the connection.
     pub answered_bytes: Arc<AtomicU64>,
-    /// When the last of the answer was given to the connection.
+    /// When the end of the response was passed to the connection.
     pub answered: Option<Instant>,
-    /// When whoever asked went away before that.
+    /// When the client disconnected before that.
     pub gone: Option<Instant>,
 }
 
-/// A body as it arrived.
+/// A received body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BodySeen {
     /// Its length.
@@ -45,27 +45,28 @@ pub struct BodySeen {
     pub fingerprint: [u8; 32],
 }
 
-/// A server of one region, on a thread of its own.
+/// A server in one region, which runs on its own thread.
 ///
-/// `/healthz` answers 200 and is not remembered. `?read_ms=N` reads no body before that time, `?wait_ms=N` answers that
-/// much later, `?bytes=N` with a pattern of that length instead of `{"region":..,"id":..}`, `?trailers=1` with `x-sum: 7` after it, and
-/// `?early=1` before the body has come.
+/// `/healthz` returns 200 and is not recorded. Query parameters control the other responses: `read_ms=N`
+/// delays reading the body, `wait_ms=N` delays the response, `bytes=N` returns a pattern of that length
+/// instead of `{"region":..,"id":..}`, `trailers=1` adds the trailer `x-sum: 7`, and `early=1` responds
+/// before the body has arrived.
 #[derive(Debug)]
 pub struct Backend {
     /// Its region.
     pub region: String,
-    /// Where it is, also while it is stopped.
+    /// Its address, which it keeps while it is stopped.
     pub address: SocketAddr,
     log: Log,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
-/// What has arrived, in the order of arrival.
+/// The received requests in the order of their arrival.
 #[derive(Debug, Clone, Default)]
 struct Log(Arc<Mutex<Vec<Received>>>);
 
 impl Backend {
-    /// Starts one on a free port.
+    /// Starts a backend on a free port.
     pub fn start(region: &str) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, crate::ports::consecutive(1)));
         let mut backend = Self { region: region.to_owned(), address, log: Log::default(), running: None };
@@ -73,7 +74,7 @@ impl Backend {
         backend
     }
 
-    /// Stops it as a crash would: whoever is connected is cut off, and nobody can connect.
+    /// Stops it like a crash: open connections are closed, and new ones are refused.
     pub fn stop(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             drop(stop);
@@ -81,7 +82,7 @@ impl Backend {
         }
     }
 
-    /// Starts it again at the same address; it remembers what it had.
+    /// Restarts it at the same address. Recorded requests are kept.
     pub fn resume(&mut self) {
         if self.running.is_none() {
             let (stop, stopped) = oneshot::channel();
@@ -93,18 +94,19 @@ impl Backend {
                     tokio::select! { () = serving => {}, _ = stopped => {} }
                 });
             });
-            // Whether it could bind is seen by whoever asks it; here only the wait for it counts.
+            // This only waits until it has tried to bind its address. If that failed, requests to it
+            // fail.
             let _ = bound.recv();
             self.running = Some((stop, thread));
         }
     }
 
-    /// Everything it was sent.
+    /// Returns all received requests.
     pub fn received(&self) -> Vec<Received> {
         self.log.lock().clone()
     }
 
-    /// What it was sent under this name.
+    /// Returns the received requests with this id.
     pub fn named(&self, id: &str) -> Vec<Received> {
         self.log.lock().iter().filter(|received| received.id.as_deref() == Some(id)).cloned().collect()
     }
@@ -125,7 +127,7 @@ impl Log {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Enters a request; the entry can be changed by its number.
+    /// Adds a request, and returns its index for [`Log::change`].
     fn enter(&self, received: Received) -> usize {
         let mut log = self.lock();
         log.push(received);

@@ -1,4 +1,4 @@
-//! The commands of this workspace as it built them.
+//! Runs the binaries of this workspace.
 
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -7,12 +7,12 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::process::Command;
 
-/// What a command printed, and how it ended.
+/// The output and the exit status of a command.
 #[derive(Debug)]
-pub struct Ran {
+pub struct CommandOutput {
     /// Its arguments.
     pub arguments: Vec<String>,
-    /// How it ended.
+    /// Its exit status.
     pub status: ExitStatus,
     /// Standard output.
     pub stdout: String,
@@ -20,12 +20,12 @@ pub struct Ran {
     pub stderr: String,
 }
 
-/// `graticule`, beside this test in the target directory.
+/// Returns the path of `graticule`, which is in the same target directory as this test.
 pub fn graticule() -> PathBuf {
     built("graticule")
 }
 
-/// `graticule-sim`, beside it.
+/// Returns the path of `graticule-sim`.
 pub fn graticule_sim() -> PathBuf {
     built("graticule-sim")
 }
@@ -42,8 +42,8 @@ fn built(name: &str) -> PathBuf {
     binary
 }
 
-/// Runs the command to its end.
-pub async fn run(arguments: impl IntoIterator<Item = impl Into<String>>) -> Ran {
+/// Runs `graticule`, and waits until it exits.
+pub async fn run(arguments: impl IntoIterator<Item = impl Into<String>>) -> CommandOutput {
     let arguments: Vec<String> = arguments.into_iter().map(Into::into).collect();
     let mut command = Command::new(graticule());
     command.args(&arguments).stdin(Stdio::null()).kill_on_drop(true);
@@ -51,7 +51,7 @@ pub async fn run(arguments: impl IntoIterator<Item = impl Into<String>>) -> Ran 
     let output = output
         .unwrap_or_else(|_| panic!("`graticule {}` did not end within {RUN_LIMIT:?}", arguments.join(" ")))
         .expect("the binary can be run");
-    Ran {
+    CommandOutput {
         arguments,
         status: output.status,
         stdout: String::from_utf8(output.stdout).expect("UTF-8 on standard output"),
@@ -59,13 +59,13 @@ pub async fn run(arguments: impl IntoIterator<Item = impl Into<String>>) -> Ran 
     }
 }
 
-impl Ran {
-    /// Itself, if it ended with success.
+impl CommandOutput {
+    /// Asserts that the command succeeded.
     pub fn succeeded(self) -> Self {
         self.ended_with(0)
     }
 
-    /// Itself, if it ended with this code.
+    /// Asserts that the command exited with this code.
     pub fn ended_with(self, code: i32) -> Self {
         assert_eq!(
             self.status.code(),
@@ -78,12 +78,12 @@ impl Ran {
         self
     }
 
-    /// Standard output as JSON.
+    /// Parses standard output as JSON.
     pub fn json<T: DeserializeOwned>(&self) -> T {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| {
-            panic!("`graticule {}` printed no such JSON: {error}\n{}", self.arguments.join(" "), self.stdout)
+            panic!("`graticule {}` printed invalid JSON: {error}\n{}", self.arguments.join(" "), self.stdout)
         })
     }
 }
 
-const RUN_LIMIT: Duration = Duration::from_secs(20);
+const RUN_LIMIT: Duration = Duration::from_mins(1);

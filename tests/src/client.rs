@@ -1,4 +1,4 @@
-//! A client: HTTP/1.1 and HTTP/2 as browsers and services speak them, one connection at a time.
+//! An HTTP/1.1 and HTTP/2 client, which uses one connection at a time.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -19,70 +19,70 @@ use tokio::time::timeout;
 mod multiplexed;
 mod tls;
 
-pub use multiplexed::{Multiplexed, Unanswered};
+pub use multiplexed::{Multiplexed, UnansweredRequest};
 pub use tls::Tls;
 
-/// What a client asks.
+/// A request.
 #[derive(Debug, Clone)]
-pub struct Ask {
+pub struct TestRequest {
     method: Method,
     path: String,
     headers: Vec<(String, String)>,
     body: Bytes,
 }
 
-/// What it is answered.
+/// A response.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct TestResponse {
     /// The status.
     pub status: StatusCode,
     /// The headers.
     pub headers: HeaderMap,
-    /// The body, whole.
+    /// The complete body.
     pub body: Bytes,
 }
 
-/// Why there was no answer.
+/// The reason why there is no response.
 #[derive(Debug)]
-pub struct Broken(pub String);
+pub struct RequestError(pub String);
 
-impl Ask {
-    /// A GET of `path` at `host`.
+impl TestRequest {
+    /// Creates a GET request for `path` at `host`.
     pub fn get(host: &str, path: &str) -> Self {
         Self::with(Method::GET, host, path, Bytes::new())
     }
 
-    /// Any method, with a body.
+    /// Creates a request with any method and a body.
     pub fn with(method: Method, host: &str, path: &str, body: impl Into<Bytes>) -> Self {
         let headers = vec![("host".to_owned(), host.to_owned())];
         Self { method, path: path.to_owned(), headers, body: body.into() }
     }
 
-    /// On behalf of a client at `address`, as a trusted load balancer says.
+    /// Sets the client address, as a trusted load balancer does.
     #[must_use]
     pub fn from(self, address: IpAddr) -> Self {
         self.header("x-forwarded-for", &address.to_string())
     }
 
-    /// With one more header.
+    /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.headers.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Named, so that backends can say whether they saw it.
+    /// Sets the id under which backends record the request.
     #[must_use]
     pub fn named(self, id: &str) -> Self {
         self.header(ID, id)
     }
 
-    /// As a request with its own body.
+    /// Converts it to an HTTP request.
     pub fn request(&self) -> Request<Outgoing> {
         self.request_with(Full::new(self.body.clone()))
     }
 
-    /// As a request with another body.
+    /// Converts it to an HTTP request with another body.
     pub fn request_with<B>(&self, body: B) -> Request<Outgoing>
     where
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
@@ -95,24 +95,24 @@ impl Ask {
     }
 }
 
-impl Answer {
-    async fn read(response: Response<Incoming>) -> Result<Self, Broken> {
+impl TestResponse {
+    async fn read(response: Response<Incoming>) -> Result<Self, RequestError> {
         let (parts, body) = response.into_parts();
-        let body = body.collect().await.map_err(Broken::of)?.to_bytes();
+        let body = body.collect().await.map_err(RequestError::of)?.to_bytes();
         Ok(Self { status: parts.status, headers: parts.headers, body })
     }
 
-    /// The region that the edge says has served it.
+    /// Returns the region that served the request, according to the edge.
     pub fn region(&self) -> Option<&str> {
         self.header("x-graticule-region")
     }
 
-    /// One header, if it is text.
+    /// Returns a header, if it exists and is text.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// The reason of a refusal, if this is one in the form that is promised.
+    /// Returns the reason of a refusal, if this is one in the documented format.
     pub fn refusal(&self) -> Option<String> {
         let is_problem = self.header("content-type") == Some("application/problem+json");
         let problem: serde_json::Value = serde_json::from_slice(&self.body).ok().filter(|_| is_problem)?;
@@ -121,7 +121,7 @@ impl Answer {
     }
 }
 
-/// One kept-alive connection to an edge.
+/// A keep-alive connection to an edge.
 #[derive(Debug)]
 pub struct Connection {
     sender: Sender,
@@ -136,11 +136,11 @@ enum Sender {
 
 type Outgoing = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Runs what an HTTP/2 connection needs beside itself.
+/// Spawns the background tasks of an HTTP/2 connection.
 #[derive(Debug, Clone, Copy)]
-struct Beside;
+struct BackgroundExecutor;
 
-impl<F: Future<Output = ()> + 'static> hyper::rt::Executor<F> for Beside {
+impl<F: Future<Output = ()> + 'static> hyper::rt::Executor<F> for BackgroundExecutor {
     fn execute(&self, future: F) {
         tokio::task::spawn_local(future);
     }
@@ -148,29 +148,29 @@ impl<F: Future<Output = ()> + 'static> hyper::rt::Executor<F> for Beside {
 
 impl Connection {
     /// Connects with HTTP/1.1.
-    pub async fn open(edge: SocketAddr) -> Result<Self, Broken> {
+    pub async fn open(edge: SocketAddr) -> Result<Self, RequestError> {
         Self::speak_http1(connect(edge).await?).await
     }
 
-    async fn speak_http1<S>(stream: S) -> Result<Self, Broken>
+    async fn speak_http1<S>(stream: S) -> Result<Self, RequestError>
     where
         S: AsyncRead + AsyncWrite + Unpin + 'static,
     {
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(Broken::of)?;
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(RequestError::of)?;
         let driver = tokio::task::spawn_local(async move {
-            // Its end is seen by whoever waits for an answer.
+            // Pending requests return the error of the connection.
             let _ = connection.await;
         });
         Ok(Self { sender: Sender::Http1(sender), driver })
     }
 
-    /// Connects with HTTP/2, which it expects to be understood.
-    pub async fn open_http2(edge: SocketAddr) -> Result<Self, Broken> {
+    /// Connects with HTTP/2 by prior knowledge.
+    pub async fn open_http2(edge: SocketAddr) -> Result<Self, RequestError> {
         Self::speak_http2(connect(edge).await?).await
     }
 
-    /// Connects with TLS, and then with whatever both agree on.
-    pub async fn open_tls(edge: SocketAddr, tls: &Tls<'_>) -> Result<Self, Broken> {
+    /// Connects with TLS, and uses the protocol negotiated by ALPN.
+    pub async fn open_tls(edge: SocketAddr, tls: &Tls<'_>) -> Result<Self, RequestError> {
         let stream = tls.shake_hands(connect(edge).await?).await?;
         match stream.get_ref().1.alpn_protocol() {
             Some(b"h2") => Self::speak_http2(stream).await,
@@ -178,17 +178,17 @@ impl Connection {
         }
     }
 
-    /// Connects with TLS, and then with HTTP/2 whatever both agree on.
-    pub async fn open_tls_with_http2(edge: SocketAddr, tls: &Tls<'_>) -> Result<Self, Broken> {
+    /// Connects with TLS, and uses HTTP/2 regardless of ALPN.
+    pub async fn open_tls_with_http2(edge: SocketAddr, tls: &Tls<'_>) -> Result<Self, RequestError> {
         Self::speak_http2(tls.shake_hands(connect(edge).await?).await?).await
     }
 
-    async fn speak_http2<S>(stream: S) -> Result<Self, Broken>
+    async fn speak_http2<S>(stream: S) -> Result<Self, RequestError>
     where
         S: AsyncRead + AsyncWrite + Unpin + 'static,
     {
         let (sender, connection) =
-            http2::handshake(Beside, TokioIo::new(stream)).await.map_err(Broken::of)?;
+            http2::handshake(BackgroundExecutor, TokioIo::new(stream)).await.map_err(RequestError::of)?;
         let driver = tokio::task::spawn_local(async move {
             // As above.
             let _ = connection.await;
@@ -196,45 +196,45 @@ impl Connection {
         Ok(Self { sender: Sender::Http2(sender), driver })
     }
 
-    /// Sends a request and waits for the head of its answer.
-    pub async fn start(&mut self, request: Request<Outgoing>) -> Result<Response<Incoming>, Broken> {
+    /// Sends a request and waits for the head of the response.
+    pub async fn start(&mut self, request: Request<Outgoing>) -> Result<Response<Incoming>, RequestError> {
         match &mut self.sender {
             Sender::Http1(sender) => {
-                sender.ready().await.map_err(Broken::of)?;
-                sender.send_request(request).await.map_err(Broken::of)
+                sender.ready().await.map_err(RequestError::of)?;
+                sender.send_request(request).await.map_err(RequestError::of)
             }
             Sender::Http2(sender) => {
-                sender.ready().await.map_err(Broken::of)?;
-                sender.send_request(with_authority(request)).await.map_err(Broken::of)
+                sender.ready().await.map_err(RequestError::of)?;
+                sender.send_request(with_authority(request)).await.map_err(RequestError::of)
             }
         }
     }
 
-    /// Sends a request over HTTP/2; others may follow before its answer comes.
+    /// Sends a request over HTTP/2. Others can be sent before the response arrives.
     pub async fn begin(
         &mut self,
         request: Request<Outgoing>,
-    ) -> Result<impl Future<Output = hyper::Result<Response<Incoming>>> + 'static, Broken> {
+    ) -> Result<impl Future<Output = hyper::Result<Response<Incoming>>> + 'static, RequestError> {
         let Sender::Http2(sender) = &mut self.sender else { panic!("HTTP/1.1 has one request at a time") };
-        sender.ready().await.map_err(Broken::of)?;
+        sender.ready().await.map_err(RequestError::of)?;
         Ok(sender.send_request(with_authority(request)))
     }
 
-    /// Sends a request and waits for its whole answer.
-    pub async fn ask(&mut self, ask: &Ask) -> Result<Answer, Broken> {
-        let answered = async { Answer::read(self.start(ask.request()).await?).await };
-        timeout(ANSWER_LIMIT, answered).await.map_err(Broken::of)?
+    /// Sends a request and waits for the complete response.
+    pub async fn ask(&mut self, ask: &TestRequest) -> Result<TestResponse, RequestError> {
+        let answered = async { TestResponse::read(self.start(ask.request()).await?).await };
+        timeout(ANSWER_LIMIT, answered).await.map_err(RequestError::of)?
     }
 }
 
-async fn connect(edge: SocketAddr) -> Result<TcpStream, Broken> {
-    let stream = timeout(CONNECT_LIMIT, TcpStream::connect(edge)).await.map_err(Broken::of)?;
-    let stream = stream.map_err(Broken::of)?;
-    stream.set_nodelay(true).map_err(Broken::of)?;
+async fn connect(edge: SocketAddr) -> Result<TcpStream, RequestError> {
+    let stream = timeout(CONNECT_LIMIT, TcpStream::connect(edge)).await.map_err(RequestError::of)?;
+    let stream = stream.map_err(RequestError::of)?;
+    stream.set_nodelay(true).map_err(RequestError::of)?;
     Ok(stream)
 }
 
-/// HTTP/2 says the host in the target.
+/// Moves the host to the target, from which HTTP/2 takes `:authority`.
 fn with_authority(mut request: Request<Outgoing>) -> Request<Outgoing> {
     if let Some(host) = request.headers_mut().remove(http::header::HOST) {
         let host = host.to_str().expect("a host is text");
@@ -249,7 +249,7 @@ impl Drop for Connection {
     }
 }
 
-impl Broken {
+impl RequestError {
     fn of(error: impl std::error::Error) -> Self {
         let mut text = error.to_string();
         let mut source = error.source();
@@ -261,13 +261,13 @@ impl Broken {
     }
 }
 
-/// Asks over a connection of its own; fails the test if there is no answer at all.
-pub async fn ask(edge: SocketAddr, ask: &Ask) -> Answer {
+/// Sends a request over a new connection. Panics if there is no response.
+pub async fn ask(edge: SocketAddr, ask: &TestRequest) -> TestResponse {
     let answer = async { Connection::open(edge).await?.ask(ask).await };
-    answer.await.unwrap_or_else(|Broken(reason)| panic!("no answer from {edge} to {ask:?}: {reason}"))
+    answer.await.unwrap_or_else(|RequestError(reason)| panic!("no response from {edge} to {ask:?}: {reason}"))
 }
 
-/// Names a request for the tests.
+/// The header with the id of a request.
 pub(crate) const ID: &str = "x-test-id";
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);

@@ -1,15 +1,15 @@
-//! What time is it? The tests' own clock, which no node sees.
+//! The system clocks, which only tests read directly.
 
 use std::time::{Instant, SystemTime};
 
-/// The monotonic clock.
-#[expect(clippy::disallowed_methods, reason = "tests are outside every node's world")]
+/// Returns the time of the monotonic clock.
+#[expect(clippy::disallowed_methods, reason = "tests run in real time")]
 pub fn now() -> Instant {
     Instant::now()
 }
 
-/// The clock on the wall, which certificates are checked by.
-#[expect(clippy::disallowed_methods, reason = "tests are outside every node's world")]
+/// Returns the wall-clock time, by which the validity of certificates is checked.
+#[expect(clippy::disallowed_methods, reason = "tests run in real time")]
 pub fn wall() -> SystemTime {
     SystemTime::now()
 }

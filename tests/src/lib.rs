@@ -1,43 +1,50 @@
 //! Black-box tests: real binaries, real clients.
 //!
-//! A test describes a [`Plan`], starts it as a [`Fleet`] of processes, sends requests as a client does, and looks at
-//! what arrived at the [`Backend`]s, which run in the test. [`story`] runs it, one at a time and within a limit.
+//! A test describes a [`Plan`], starts it as a [`Fleet`] of processes, sends requests, and checks what
+//! arrived at the [`Backend`]s, which run inside the test. [`run_test`] runs one test at a time, with a
+//! time limit.
 
 mod backend;
 mod binary;
 mod certificates;
 mod client;
 mod clock;
-mod courteous;
+mod configurable_backend;
 mod fleet;
+mod fleet_with_history;
 pub mod frames;
 mod load;
-mod lone;
-mod moody;
 mod node;
 mod pattern;
 mod plan;
 mod ports;
+mod readiness_aware_clients;
 mod recorder;
+mod single_backend_fleet;
 mod source;
-mod story;
+mod timed_test;
 mod upgrading;
 
 pub use backend::{Backend, BodySeen, Received};
-pub use binary::{Ran, graticule, graticule_sim, run};
-pub use certificates::{Authority, Certificate, self_signed, tls_server};
-pub use client::{Answer, Ask, Broken, Connection, Multiplexed, Tls, Unanswered, ask};
+pub use binary::{CommandOutput, graticule, graticule_sim, run};
+pub use certificates::{self_signed, tls_server};
+pub use client::{
+    Connection, Multiplexed, RequestError, TestRequest, TestResponse, Tls, UnansweredRequest, ask,
+};
 pub use clock::{now, wall};
-pub use courteous::Courteous;
-pub use fleet::{Fleet, Guest};
-pub use load::{Load, Outcome, Step};
-pub use lone::{Lone, raw_backend, read_head};
-pub use moody::{Mood, Moody, Speaks};
+pub use configurable_backend::{BackendBehaviour, BackendProtocol, ConfigurableBackend};
+pub use fleet::{AdditionalNode, Fleet};
+pub use fleet_with_history::FleetWithHistory;
+pub use graticule::identity::IdentityFiles as Certificate;
+pub use graticule::local_fleet::{AP_SOUTHEAST, EU_CENTRAL, Region, US_EAST};
+pub use load::{Load, Outcome, Step, expect_all_served};
 pub use node::{Node, resident_bytes};
-pub use pattern::{Pattern, Withheld, fingerprint_of_pattern};
-pub use plan::{AP_SOUTHEAST, ATLANTIS, EU_CENTRAL, EU_WEST, Plan, Region, UK, US_EAST};
+pub use pattern::{Pattern, UnsentBody, fingerprint_of_pattern};
+pub use plan::{ATLANTIS, EU_WEST, Plan, UK};
 pub use ports::consecutive as consecutive_ports;
+pub use readiness_aware_clients::ReadinessAwareClients;
 pub use recorder::{Record, Recorded, Recorder};
+pub use single_backend_fleet::{SingleBackendFleet, raw_backend, read_head};
 pub use source::{Source, sources, workspace};
-pub use story::{eventually, story};
+pub use timed_test::{eventually, run_test};
 pub use upgrading::{UpgradedStream, Upgrading};

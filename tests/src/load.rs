@@ -1,4 +1,4 @@
-//! Clients that ask without end, and what became of everything they asked.
+//! Clients that send requests continuously, and the outcomes of these requests.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use http::Method;
 use tokio::task::JoinHandle;
 
-use crate::{Answer, Ask, Broken, Connection, now};
+use crate::{Connection, RequestError, TestRequest, TestResponse, now};
 
 /// One kind of request in a mix.
 #[derive(Debug, Clone)]
@@ -23,22 +23,22 @@ pub struct Step {
     pub body_bytes: usize,
 }
 
-/// What became of one request.
+/// The outcome of one request.
 #[derive(Debug, Clone)]
 pub struct Outcome {
-    /// Its name.
+    /// Its id.
     pub id: String,
-    /// What it was.
+    /// The kind of request.
     pub step: Rc<Step>,
-    /// When it was begun.
+    /// When it was sent.
     pub started: Instant,
-    /// When it was answered, or was seen to be broken.
+    /// When the response was complete, or the request had failed.
     pub ended: Instant,
-    /// The answer, or why there is none.
-    pub answer: Result<Answer, String>,
+    /// The response, or an error message.
+    pub answer: Result<TestResponse, String>,
 }
 
-/// Clients at work.
+/// Running clients.
 #[derive(Debug)]
 pub struct Load {
     state: Rc<State>,
@@ -53,8 +53,8 @@ struct State {
 }
 
 impl Load {
-    /// Starts `clients` clients, spread over `edges`; each goes through `mix` in turn, begins somewhere else in it, and
-    /// rests for `pause` after every answer.
+    /// Starts `clients` clients, distributed over `edges`. Each sends the requests of `mix` in turn,
+    /// starts at another position, and waits for `pause` after every response.
     pub fn start(
         edges: &[SocketAddr],
         clients: usize,
@@ -71,7 +71,8 @@ impl Load {
         Self { state, clients }
     }
 
-    /// Begins nothing new, waits for every answer that is still to come, and gives them all in order of their beginning.
+    /// Stops the clients once their pending requests have ended. Returns all outcomes, ordered by the
+    /// start of the requests.
     pub async fn stop(self) -> Vec<Outcome> {
         self.state.stopped.set(true);
         for client in self.clients {
@@ -97,48 +98,63 @@ impl State {
             if answer.is_err() {
                 connection = None;
             }
-            let answer = answer.map_err(|Broken(reason)| reason);
+            let answer = answer.map_err(|RequestError(reason)| reason);
             self.outcomes.borrow_mut().push(Outcome { id, step, started, ended: now(), answer });
             tokio::time::sleep(pause).await;
         }
     }
 }
 
-async fn once(edge: SocketAddr, kept: &mut Option<Connection>, ask: &Ask) -> Result<Answer, Broken> {
+async fn once(
+    edge: SocketAddr,
+    kept: &mut Option<Connection>,
+    ask: &TestRequest,
+) -> Result<TestResponse, RequestError> {
     if kept.is_none() {
         *kept = Some(Connection::open(edge).await?);
     }
-    let connection = kept.as_mut().ok_or_else(|| Broken("no connection".to_owned()))?;
+    let connection = kept.as_mut().ok_or_else(|| RequestError("no connection".to_owned()))?;
     connection.ask(ask).await
 }
 
 impl Step {
-    pub(crate) fn ask(&self, id: &str) -> Ask {
-        Ask::with(self.method.clone(), self.host, self.path, vec![b'x'; self.body_bytes]).named(id)
+    pub(crate) fn ask(&self, id: &str) -> TestRequest {
+        TestRequest::with(self.method.clone(), self.host, self.path, vec![b'x'; self.body_bytes]).named(id)
     }
 }
 
 impl Outcome {
-    /// Whether a backend has answered.
+    /// Returns whether a backend has served it.
     pub fn is_served(&self) -> bool {
         self.answer.as_ref().is_ok_and(|answer| answer.status == 200)
     }
 
-    /// The region that has served it.
+    /// Returns the region that has served it.
     pub fn region(&self) -> Option<&str> {
         self.answer.as_ref().ok()?.region()
     }
 
-    /// How long it took.
+    /// Returns how long it took.
     pub fn took(&self) -> Duration {
         self.ended - self.started
     }
 
-    /// Status and reason, or what broke, for people.
+    /// Returns the status and the refusal reason, or the error, for messages.
     pub fn told(&self) -> String {
         match &self.answer {
             Ok(answer) => format!("{} {}", answer.status.as_u16(), answer.refusal().unwrap_or_default()),
             Err(broken) => broken.clone(),
         }
     }
+}
+
+/// Asserts that there were `at_least` this many requests, and that all of them were served.
+pub fn expect_all_served(outcomes: &[Outcome], at_least: usize) {
+    assert!(outcomes.len() >= at_least, "too little load: {}", outcomes.len());
+    let failed: Vec<_> = outcomes.iter().filter(|outcome| !outcome.is_served()).collect();
+    let told = |outcome: &&Outcome| {
+        format!("{} {} {}: {}", outcome.id, outcome.step.method, outcome.step.path, outcome.told())
+    };
+    let some: Vec<_> = failed.iter().take(20).map(told).collect();
+    assert!(failed.is_empty(), "{} of {} failed:\n{}", failed.len(), outcomes.len(), some.join("\n"));
 }

@@ -1,4 +1,4 @@
-//! Bodies of any length whose every part can be told from every other.
+//! Bodies of any length with distinguishable chunks.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use sha2::{Digest, Sha256};
 
-/// A body of a known length; counts what has been taken of it.
+/// A body of known length, which counts the bytes that were read from it.
 #[derive(Debug)]
 pub struct Pattern {
     length: u64,
@@ -18,17 +18,17 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// A body of `length` bytes.
+    /// Creates a body of `length` bytes.
     pub fn new(length: u64) -> Self {
         Self { length, taken: Arc::default() }
     }
 
-    /// How many bytes have been taken so far; readable while the body is under way.
+    /// Returns the number of bytes that were read, which is updated while the body is sent.
     pub fn taken(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.taken)
     }
 
-    /// The next chunk.
+    /// Returns the next chunk.
     pub(crate) fn next_chunk(&mut self) -> Option<Bytes> {
         let at = self.taken.load(Ordering::Relaxed);
         let chunk = chunk(at, self.length)?;
@@ -63,12 +63,12 @@ impl Body for Pattern {
 
 /// A body that is announced and never sent.
 #[derive(Debug)]
-pub struct Withheld {
+pub struct UnsentBody {
     /// The length that is announced.
     pub length: u64,
 }
 
-impl Body for Withheld {
+impl Body for UnsentBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -84,7 +84,7 @@ impl Body for Withheld {
     }
 }
 
-/// SHA-256 of a pattern of `length` bytes.
+/// Returns the SHA-256 hash of a pattern of `length` bytes.
 pub fn fingerprint_of_pattern(length: u64) -> [u8; 32] {
     let mut pattern = Pattern::new(length);
     let mut hash = Sha256::new();
@@ -94,7 +94,8 @@ pub fn fingerprint_of_pattern(length: u64) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// Each chunk begins elsewhere in a block of noise, so that none can be lost, doubled or moved unseen.
+/// Returns the chunk at an offset. Each one begins at another position in a block of noise, so that the
+/// hash reveals lost, repeated and reordered chunks.
 fn chunk(at: u64, length: u64) -> Option<Bytes> {
     let bytes = CHUNK_BYTES.min(length.checked_sub(at)?) as usize;
     let begin = (at / CHUNK_BYTES * STRIDE_BYTES % (BLOCK_BYTES - CHUNK_BYTES)) as usize;
@@ -111,5 +112,5 @@ fn block() -> &'static Bytes {
 
 const CHUNK_BYTES: u64 = 64 * 1024;
 const BLOCK_BYTES: u64 = 1024 * 1024;
-/// Prime, so that the same place comes again only after all others.
+/// A prime number, so that positions repeat only after all others were used.
 const STRIDE_BYTES: u64 = 4_099;

@@ -1,6 +1,7 @@
-//! Which ports of this machine can a node have?
+//! Free ports for nodes.
 
-/// The first of `count` consecutive ports of loopback that are free, and stay so while a node is down.
+/// Returns the first of `count` consecutive ports on loopback that are free, and remain so while a node
+/// is down.
 pub fn consecutive(count: u16) -> u16 {
-    graticule::demo::ports::lasting(count).expect("free ports")
+    graticule::local_fleet::ports::reserve_ports(count).expect("free ports")
 }

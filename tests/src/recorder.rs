@@ -1,4 +1,4 @@
-//! A backend that knows nothing but RFC 9112: which requests does it get, and does everything keep to the letter?
+//! A backend that strictly implements RFC 9112. It records requests, and all violations of the standard.
 
 use std::cell::RefCell;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,20 +7,21 @@ use std::rc::Rc;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A recording backend on the runtime that it was started on. It answers 200 to every whole request.
+/// A recording backend, which runs on the runtime of the caller. It responds with 200 to every complete
+/// request.
 #[derive(Debug)]
 pub struct Recorder {
-    /// Where it is.
+    /// Its address.
     pub address: SocketAddr,
     record: Rc<RefCell<Record>>,
 }
 
-/// What it has recorded.
+/// The recorded data.
 #[derive(Debug, Clone, Default)]
 pub struct Record {
     /// Requests, in the order of arrival.
     pub requests: Vec<Recorded>,
-    /// Bytes that are not exactly as RFC 9112 has them, and what is wrong.
+    /// Violations of RFC 9112, with the invalid bytes.
     pub faults: Vec<String>,
 }
 
@@ -29,14 +30,14 @@ pub struct Record {
 pub struct Recorded {
     /// Path and query.
     pub target: String,
-    /// As much of the body as came.
+    /// The received part of the body.
     pub body: Vec<u8>,
-    /// Whether all of it did.
+    /// Whether the body is complete.
     pub is_whole: bool,
 }
 
 impl Recorder {
-    /// Starts one on a free port.
+    /// Starts a backend on a free port.
     pub async fn start() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -57,7 +58,7 @@ impl Recorder {
         Self { address, record }
     }
 
-    /// Everything so far.
+    /// Returns everything recorded so far.
     pub fn record(&self) -> Record {
         self.record.borrow().clone()
     }
@@ -69,9 +70,9 @@ struct Connection {
 }
 
 enum Broken {
-    /// The other end went away.
+    /// The peer closed the connection.
     Gone,
-    /// It sent what it may not.
+    /// The peer violated RFC 9112.
     Fault(String),
 }
 
@@ -85,7 +86,7 @@ fn fault<T>(what: &str, bytes: &[u8]) -> Result<T, Broken> {
     Err(Broken::Fault(format!("{what}: {}", bytes.escape_ascii())))
 }
 
-/// How long a body is.
+/// The framing of a body.
 #[derive(Clone, Copy)]
 enum Length {
     Known(usize),
@@ -112,7 +113,8 @@ impl Connection {
         }
     }
 
-    /// A line without its end, which is CR LF; there is no other control character in it.
+    /// Reads a line that ends with CR LF, and returns it without its end. Other control characters are
+    /// violations.
     async fn line(&mut self) -> Result<Vec<u8>, Broken> {
         let mut line = Vec::new();
         self.reader.read_until(b'\n', &mut line).await?;

@@ -1,25 +1,25 @@
-//! The workspace's own source: its crates and files, without comments, texts and tests.
+//! Reads the source files of the workspace, and strips comments, literals and tests from them.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// One file of Rust.
+/// A Rust source file.
 #[derive(Debug, Clone)]
 pub struct Source {
     /// Its path within the workspace, with `/`.
     pub path: String,
-    /// Everything in it.
+    /// Its contents.
     pub text: String,
 }
 
-/// Where the workspace is.
+/// Returns the directory of the workspace.
 pub fn workspace() -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     tests.parent().expect("a workspace around this crate").to_owned()
 }
 
-/// Every file of Rust in the workspace.
+/// Returns all Rust source files of the workspace.
 pub fn sources() -> Vec<Source> {
     let mut found = Vec::new();
     collect(&workspace(), &mut found);
@@ -44,7 +44,7 @@ fn collect(directory: &Path, found: &mut Vec<Source>) {
 }
 
 impl Source {
-    /// Whether it is only built for tests.
+    /// Returns whether it is only built for tests.
     pub fn is_test(&self) -> bool {
         let segments = || self.path.split('/');
         let last = segments().next_back().unwrap_or_default();
@@ -53,12 +53,12 @@ impl Source {
             || last.ends_with("_tests.rs")
     }
 
-    /// Its code: comments, texts and characters are blank.
+    /// Returns its code, with spaces in place of comments and literals.
     pub fn code(&self) -> String {
         blanked(&self.text)
     }
 
-    /// Its code without what is only built for tests.
+    /// Returns its code without items that are only built for tests.
     pub fn production(&self) -> String {
         if self.is_test() {
             return String::new();
@@ -71,7 +71,8 @@ impl Source {
         code
     }
 
-    /// The first names of all paths in its production code that begin with `prefix`, such as `crate::`.
+    /// Returns the first names of all paths in its production code that begin with `prefix`, such as
+    /// `crate::`.
     pub fn names_after(&self, prefix: &str) -> BTreeSet<String> {
         let code = self.production();
         let boundary =
@@ -81,7 +82,7 @@ impl Source {
     }
 }
 
-/// `a::b` gives a; `{a::{b, c}, d}` gives a and d.
+/// Returns `a` for `a::b`, and `a` and `d` for `{a::{b, c}, d}`.
 fn first_names(path: &str) -> Vec<String> {
     let Some(group) = path.strip_prefix('{') else { return vec![identifier(path)] };
     let mut depth = 0;
@@ -103,7 +104,7 @@ fn identifier(text: &str) -> String {
     text.chars().take_while(|character| character.is_alphanumeric() || *character == '_').collect()
 }
 
-/// Where the item ends whose attributes end at `from`.
+/// Returns the end of the item whose attributes end at `from`.
 fn item_end(code: &str, from: usize) -> usize {
     let mut depth = 0;
     for (at, character) in code[from..].char_indices() {
@@ -118,7 +119,7 @@ fn item_end(code: &str, from: usize) -> usize {
     code.len()
 }
 
-/// The text with comments, strings and character literals replaced by spaces; lines stay where they are.
+/// Replaces comments, strings and character literals by spaces. The number of lines does not change.
 fn blanked(text: &str) -> String {
     let mut code = String::with_capacity(text.len());
     let mut rest = text;
@@ -135,7 +136,8 @@ fn blanked(text: &str) -> String {
     code
 }
 
-/// How many bytes from here on are a comment or a literal.
+/// Returns the length in bytes of the comment or literal at the beginning of `rest`, or 0 if there is
+/// none.
 fn blank_length(rest: &str, before: Option<char>) -> usize {
     let in_word = before.is_some_and(|before| before.is_alphanumeric() || before == '_');
     if rest.starts_with("//") {
@@ -174,7 +176,7 @@ fn raw_length(rest: &str) -> usize {
     rest.len() - body.len() + end
 }
 
-/// A character literal; 0 for a lifetime.
+/// Returns the length of a character literal, or 0 for a lifetime.
 fn character_length(rest: &str) -> usize {
     let mut characters = rest[1..].char_indices();
     match characters.next() {
@@ -195,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_literals_are_no_code() {
+    fn comments_and_literals_are_stripped() {
         let text = "a // unsafe\n/* unsafe */ b(\"un\\\"safe\", r#\"unsafe\"#, 'u', '\\'', b'\"') 'c: d";
         let code = source(text).code();
         let words: Vec<_> = code.split_whitespace().collect();
@@ -204,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_built_for_tests_is_no_production() {
+    fn test_items_are_stripped() {
         let text = "fn a() {}\n#[cfg(test)]\nmod tests {\n fn b() { if c {} }\n}\nfn d() {}\n#[cfg(test)]\nmod e;\nfn f() {}";
         let production = source(text).production();
         assert_eq!(production.split_whitespace().collect::<String>(), "fna(){}fnd(){}fnf(){}");
@@ -212,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_names_of_paths_are_found_in_groups_too() {
+    fn first_names_of_paths_are_found_in_groups() {
         let text = "use crate::{a::{b, c}, d};\nuse crate::e::f;\nlet g = crate::h(super::i, my_crate::j);";
         let names = source(text).names_after("crate::");
         assert_eq!(names.iter().map(String::as_str).collect::<Vec<_>>(), ["a", "d", "e", "h"]);

@@ -1,4 +1,4 @@
-//! A backend that speaks HTTP/2 and is asked for upgrades.
+//! An HTTP/2 backend that accepts or rejects upgrades.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -19,14 +19,14 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::raw_backend;
 
-/// What it says to upgrades. To everything else it says `ok`.
+/// The configuration of the backend. It responds to all other requests with `ok`.
 #[derive(Debug, Clone)]
 pub struct Upgrading {
-    /// Whether it announces that it may be asked (RFC 8441).
+    /// Whether it announces support for extended CONNECT (RFC 8441).
     pub announces: bool,
-    /// Its answer.
+    /// The status of its response to an upgrade.
     pub status: StatusCode,
-    /// Its TLS, if it has any.
+    /// Its TLS configuration, or `None` for cleartext.
     pub tls: Option<Arc<ServerConfig>>,
 }
 
@@ -34,14 +34,14 @@ pub struct Upgrading {
 pub type UpgradedStream = TokioIo<Upgraded>;
 
 impl Default for Upgrading {
-    /// It announces them, and agrees.
+    /// Announces support, and accepts upgrades.
     fn default() -> Self {
         Self { announces: true, status: StatusCode::OK, tls: None }
     }
 }
 
 impl Upgrading {
-    /// Starts it; every upgraded stream is treated with `serve`.
+    /// Starts the backend, which passes every upgraded stream to `serve`.
     pub async fn start<F>(self, serve: impl Fn(UpgradedStream) -> F + 'static) -> SocketAddr
     where
         F: Future<Output = ()> + 'static,
@@ -69,7 +69,7 @@ impl Upgrading {
         S: AsyncRead + AsyncWrite + Unpin + 'static,
         F: Future<Output = ()> + 'static,
     {
-        let mut server = http2::Builder::new(Beside);
+        let mut server = http2::Builder::new(LocalExecutor);
         if self.announces {
             server.enable_connect_protocol();
         }
@@ -77,7 +77,7 @@ impl Upgrading {
             let answer = self.answer(request, &serve);
             async { Ok::<_, Infallible>(answer) }
         });
-        // Its end is seen by whoever asks.
+        // Pending requests return the error of the connection.
         let _ = server.serve_connection(TokioIo::new(stream), service).await;
     }
 
@@ -109,9 +109,9 @@ impl Upgrading {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Beside;
+struct LocalExecutor;
 
-impl<F: Future<Output: 'static> + 'static> hyper::rt::Executor<F> for Beside {
+impl<F: Future<Output: 'static> + 'static> hyper::rt::Executor<F> for LocalExecutor {
     fn execute(&self, future: F) {
         tokio::task::spawn_local(future);
     }

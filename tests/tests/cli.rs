@@ -1,4 +1,4 @@
-//! What an operator types: exit codes, what is printed where, and what is left untouched.
+//! Commands: exit codes, output streams, and files that are not overwritten.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -7,14 +7,16 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use graticule_node_api::{Node, Why};
-use graticule_tests::{EU_CENTRAL, Fleet, Plan, Ran, US_EAST, eventually, graticule, run, story};
+use graticule_tests::{
+    CommandOutput, EU_CENTRAL, Fleet, Plan, US_EAST, eventually, graticule, run, run_test,
+};
 use tempfile::TempDir;
 
 const QUICK: Duration = Duration::from_mins(1);
 
 #[test]
-fn the_version_says_whose_data_is_inside() {
-    story(QUICK, async {
+fn version_credits_the_embedded_data() {
+    run_test(QUICK, async {
         let ran = run(["--version"]).await.succeeded();
         assert!(ran.stdout.starts_with("graticule "), "{}", ran.stdout);
         for word in ["DB-IP", "https://db-ip.com", "CC BY 4.0"] {
@@ -24,8 +26,8 @@ fn the_version_says_whose_data_is_inside() {
 }
 
 #[test]
-fn what_is_no_command_is_told_apart_from_what_failed() {
-    story(QUICK, async {
+fn usage_errors_and_connection_errors_are_explained() {
+    run_test(QUICK, async {
         for arguments in [&["teleport"][..], &["why"], &["check"], &["node", "--config"], &[]] {
             let ran = run(arguments.iter().copied()).await.ended_with(2);
             assert!(ran.stderr.contains("--help"), "{}", ran.stderr);
@@ -37,8 +39,8 @@ fn what_is_no_command_is_told_apart_from_what_failed() {
 }
 
 #[test]
-fn starters_are_right_and_overwrite_nothing() {
-    story(QUICK, async {
+fn starter_documents_are_valid_and_overwrite_nothing() {
+    run_test(QUICK, async {
         let scratch = scratch();
         let directory = path(&scratch, "documents");
         run(["init", &directory]).await.succeeded();
@@ -55,8 +57,57 @@ fn starters_are_right_and_overwrite_nothing() {
 }
 
 #[test]
-fn output_that_got_lost_is_a_failure_and_a_reader_that_went_away_is_none() {
-    story(QUICK, async {
+fn init_writes_the_configuration_of_each_named_node() {
+    run_test(QUICK, async {
+        let scratch = scratch();
+        let directory = path(&scratch, "fleet");
+        let init = |node: &'static str, region: &'static str| {
+            let directory = directory.clone();
+            async move { run(["init", &directory, "--node", node, "--region", region]).await }
+        };
+        let ran = init("frankfurt", "eu-central").await.succeeded();
+        assert!(
+            ran.stderr.contains("ca issue --ca AUTHORITY --region eu-central --node frankfurt"),
+            "{ran:?}"
+        );
+        let ran = init("virginia", "us-east").await.succeeded();
+        assert_eq!(
+            ran.stdout.trim_end(),
+            format!("{directory}/virginia.toml"),
+            "documents are written only once"
+        );
+        run(["check", &directory]).await.succeeded();
+        let authority = path(&scratch, "authority");
+        run(["ca", "init", &authority, "--mesh", "example"]).await.succeeded();
+        for (node, region) in [("frankfurt", "eu-central"), ("virginia", "us-east")] {
+            let out = format!("{directory}/certificates");
+            run(["ca", "issue", "--ca", &authority, "--region", region, "--node", node, "--out", &out])
+                .await
+                .succeeded();
+            let ran = run(["check", &format!("{directory}/{node}.toml")]).await.succeeded();
+            assert!(ran.stdout.contains(&format!("node `{node}`: no errors")), "{ran:?}");
+        }
+
+        let ran = init("virginia", "us-east").await.ended_with(2);
+        assert!(ran.stderr.contains("virginia.toml exists"), "{}", ran.stderr);
+        let ran = init("oregon", "us-west").await.ended_with(2);
+        assert!(
+            ran.stderr.contains("no region `us-west`") && ran.stderr.contains("us-east"),
+            "{}",
+            ran.stderr
+        );
+        let ran = init("fleet", "us-east").await.ended_with(2);
+        assert!(ran.stderr.contains("fleet.toml is the fleet document"), "{}", ran.stderr);
+        fs::write(Path::new(&directory).join("fleet.toml"), "version = 1\nmesh = 3").unwrap();
+        let ran = init("oregon", "us-east").await.ended_with(1);
+        assert!(ran.stderr.contains("fleet.toml:2:8: error"), "{}", ran.stderr);
+        assert!(!Path::new(&directory).join("oregon.toml").exists());
+    });
+}
+
+#[test]
+fn write_error_is_a_failure_and_a_closed_pipe_is_not() {
+    run_test(QUICK, async {
         let scratch = scratch();
         let directory = path(&scratch, "documents");
         run(["init", &directory]).await.succeeded();
@@ -76,8 +127,8 @@ fn output_that_got_lost_is_a_failure_and_a_reader_that_went_away_is_none() {
 }
 
 #[test]
-fn check_tells_every_error_with_file_line_and_column() {
-    story(QUICK, async {
+fn check_reports_every_error_with_file_line_and_column() {
+    run_test(QUICK, async {
         let scratch = scratch();
         let directory = path(&scratch, "documents");
         run(["init", &directory]).await.succeeded();
@@ -126,8 +177,8 @@ fn check_tells_every_error_with_file_line_and_column() {
 }
 
 #[test]
-fn check_reads_a_nodes_configuration_too() {
-    story(QUICK, async {
+fn check_validates_the_configuration_of_a_node() {
+    run_test(QUICK, async {
         let scratch = scratch();
         let directory = path(&scratch, "documents");
         run(["init", &directory]).await.succeeded();
@@ -139,8 +190,8 @@ fn check_reads_a_nodes_configuration_too() {
 }
 
 #[test]
-fn check_tells_which_files_of_a_configuration_are_missing_and_where_it_names_them() {
-    story(QUICK, async {
+fn check_reports_missing_files_at_the_setting_that_names_them() {
+    run_test(QUICK, async {
         let scratch = scratch();
         let directory = path(&scratch, "documents");
         run(["init", &directory]).await.succeeded();
@@ -157,8 +208,8 @@ fn check_tells_which_files_of_a_configuration_are_missing_and_where_it_names_the
 }
 
 #[test]
-fn check_looks_at_the_files_that_a_configuration_names() {
-    story(QUICK, async {
+fn check_validates_the_files_that_a_configuration_names() {
+    run_test(QUICK, async {
         let fleet = Fleet::prepare(plan()).await;
         let configuration = fleet.scratch("eu-central-1/node.toml");
         let check = || run(["check", configuration.to_str().unwrap()]);
@@ -176,7 +227,7 @@ fn check_looks_at_the_files_that_a_configuration_names() {
         assert_eq!(
             ran.stderr.matches("error: ").count(),
             3,
-            "one mistake is one, in a document too: {}",
+            "each mistake is reported once, also in a document: {}",
             ran.stderr
         );
         run(["check", "--written-only", configuration.to_str().unwrap()]).await.succeeded();
@@ -184,8 +235,8 @@ fn check_looks_at_the_files_that_a_configuration_names() {
 }
 
 #[test]
-fn a_token_is_shown_once_and_only_its_hash_is_for_nodes() {
-    story(QUICK, async {
+fn token_is_shown_once_and_nodes_store_only_its_hash() {
+    run_test(QUICK, async {
         let ran = run(["token", "--name", "console", "--role", "viewer"]).await.succeeded();
         let token = ran.stderr.split_whitespace().find(|word| word.starts_with("graticule_")).unwrap();
         assert!(!ran.stdout.contains(token), "{}", ran.stdout);
@@ -195,7 +246,7 @@ fn a_token_is_shown_once_and_only_its_hash_is_for_nodes() {
         let node = &mut fleet.nodes[0];
         node.configure_also(&ran.stdout);
         node.start();
-        eventually("it runs", QUICK, async || node.is_ready().await.then_some(()).ok_or("it does not")).await;
+        eventually("readiness", QUICK, async || node.is_ready().await.then_some(()).ok_or("not ready")).await;
         let admin = node.admin.to_string();
         let refused = run(["status", "--admin", &admin]).await.ended_with(2);
         assert!(refused.stderr.contains("GRATICULE_TOKEN"), "{}", refused.stderr);
@@ -206,8 +257,8 @@ fn a_token_is_shown_once_and_only_its_hash_is_for_nodes() {
 }
 
 #[test]
-fn certificates_are_made_and_none_is_overwritten_unasked() {
-    story(QUICK, async {
+fn certificates_are_not_overwritten_without_force() {
+    run_test(QUICK, async {
         let scratch = scratch();
         let (authority, out) = (path(&scratch, "ca"), path(&scratch, "out"));
         run(["ca", "init", &authority, "--mesh", "atlas"]).await.succeeded();
@@ -215,7 +266,7 @@ fn certificates_are_made_and_none_is_overwritten_unasked() {
         assert_eq!(
             fs::metadata(&key).unwrap().permissions().mode() & 0o077,
             0,
-            "the key is for its owner alone"
+            "only the owner may read the key"
         );
         let before = fs::read(&key).unwrap();
         run(["ca", "init", &authority, "--mesh", "atlas"]).await.ended_with(2);
@@ -230,9 +281,9 @@ fn certificates_are_made_and_none_is_overwritten_unasked() {
         assert_eq!(
             fs::metadata(&key).unwrap().permissions().mode() & 0o077,
             0,
-            "the key is for its owner alone"
+            "only the owner may read the key"
         );
-        assert!(!Path::new(&out).join("ca.key").exists(), "the authority's key stays where it is");
+        assert!(!Path::new(&out).join("ca.key").exists(), "the authority's key is not copied");
 
         let ran = run(issue).await.ended_with(2);
         assert!(ran.stderr.contains("--force"), "{}", ran.stderr);
@@ -243,13 +294,13 @@ fn certificates_are_made_and_none_is_overwritten_unasked() {
 }
 
 #[test]
-fn a_node_that_cannot_start_says_why() {
-    story(QUICK, async {
+fn node_that_cannot_start_reports_the_cause() {
+    run_test(QUICK, async {
         let fleet = Fleet::prepare(plan()).await;
         let configuration = fleet.scratch("eu-central-1/node.toml");
         let arguments = ["node", "--config", configuration.to_str().unwrap()];
         let fails = async |words: &[&str]| {
-            let ran: Ran = run(arguments).await;
+            let ran: CommandOutput = run(arguments).await;
             assert!(!ran.status.success());
             assert!(
                 words.iter().all(|word| ran.stderr.contains(word)),
@@ -270,8 +321,8 @@ fn a_node_that_cannot_start_says_why() {
 }
 
 #[test]
-fn status_and_why_show_the_fleet_as_a_node_sees_it() {
-    story(QUICK, async {
+fn status_and_why_show_the_view_of_a_node() {
+    run_test(QUICK, async {
         let fleet = plan().start().await;
         let admin = fleet.node("us-east-1").admin.to_string();
         let ran = run(["status", "--admin", &admin]).await.succeeded();
@@ -290,14 +341,14 @@ fn status_and_why_show_the_fleet_as_a_node_sees_it() {
             "{}",
             ran.stdout
         );
-        // Another edge is asked through the mesh.
+        // The request to another edge is forwarded through the mesh.
         let ran =
             run(["why", "--json", "--admin", &admin, "--tenant", "eu-only", "--edge", "eu-central-1"]).await;
         let why: Why = ran.succeeded().json();
         assert_eq!((why.edge.as_str(), why.decision.as_str()), ("eu-central-1", "local"));
 
-        let ran = run(["why", "--admin", &admin, "--tenant", "nobody"]).await.ended_with(2);
-        assert!(ran.stderr.contains("nobody"), "{}", ran.stderr);
+        let ran = run(["why", "--admin", &admin, "--tenant", "missing-tenant"]).await.ended_with(2);
+        assert!(ran.stderr.contains("missing-tenant"), "{}", ran.stderr);
         let ran = run(["why", "--admin", &admin, "--tenant", "eu-only", "--edge", "eu-central-9"])
             .await
             .ended_with(2);
@@ -318,14 +369,14 @@ fn path(scratch: &TempDir, name: &str) -> String {
     scratch.path().join(name).to_str().expect("a path in UTF-8").to_owned()
 }
 
-/// Replaces `old` by `new` in a file; where `at` stands afterwards: file, line and column.
+/// Replaces `old` by `new` in a file. Returns the file, and the line and column of `at` in the new text.
 fn breaks(directory: &str, file: &str, old: &str, new: &str, at: &str) -> (String, usize, usize) {
     let path = Path::new(directory).join(file);
     let text = fs::read_to_string(&path).expect("a starter");
-    assert_eq!(text.matches(old).count(), 1, "{old} stands once in {file}");
+    assert_eq!(text.matches(old).count(), 1, "{old} occurs once in {file}");
     let text = text.replace(old, new);
     fs::write(&path, &text).expect("the broken document is written");
-    let place = text.find(at).expect("what is broken is there");
+    let place = text.find(at).expect("the invalid text");
     let line_begin = text[..place].rfind('\n').map_or(0, |end| end + 1);
     let line = text[..place].matches('\n').count() + 1;
     (path.to_str().expect("a path in UTF-8").to_owned(), line, place - line_begin + 1)

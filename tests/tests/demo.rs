@@ -1,4 +1,5 @@
-//! The demo as a newcomer and as a program use it: ready soon, at work, and gone without a trace.
+//! The demo, used interactively and by scripts: it serves requests, and leaves nothing behind when it
+//! ends.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -7,7 +8,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use graticule_tests::{
-    Answer, Ask, Connection, Tls, ask, consecutive_ports, eventually, graticule, now, run, story,
+    Connection, TestRequest, TestResponse, Tls, ask, consecutive_ports, eventually, graticule, now, run,
+    run_test,
 };
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -15,8 +17,8 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 #[test]
-fn one_line_of_json_says_what_is_there_and_it_works() {
-    story(LIMIT, async {
+fn json_line_describes_a_working_fleet() {
+    run_test(LIMIT, async {
         let begun = now();
         let mut demo = Demo::start(&["--for", "30s", "--no-wan-delay"]).await;
         demo.is_as_documented();
@@ -28,14 +30,14 @@ fn one_line_of_json_says_what_is_there_and_it_works() {
 }
 
 #[test]
-fn an_interrupt_ends_everything() {
-    story(LIMIT, async {
+fn interrupt_stops_all_processes() {
+    run_test(LIMIT, async {
         let base = consecutive_ports(120);
         let base_text = base.to_string();
         let mut demo = Demo::start(&["--nodes-per-region", "1", "--port", &base_text]).await;
         assert_eq!(demo.line.nodes.len(), 3);
         assert_eq!(demo.line.nodes[0].http.port(), base);
-        // With the delay of the distances now.
+        // This demo has the delays between regions.
         berlin_is_served_in_the_union_only(&demo).await;
         demo.signal("INT").await;
         demo.ends_with_success().await;
@@ -44,20 +46,20 @@ fn an_interrupt_ends_everything() {
 }
 
 #[test]
-fn nothing_outlives_a_demo_that_is_killed() {
-    story(LIMIT, async {
+fn killed_demo_leaves_no_processes() {
+    run_test(LIMIT, async {
         let mut demo = Demo::start(&["--nodes-per-region", "1", "--no-wan-delay"]).await;
         demo.signal("KILL").await;
         timeout(PATIENCE, demo.process.wait()).await.expect("a killed process ends").unwrap();
         demo.no_process_is_left().await;
-        // Nobody was left to remove them.
+        // The killed process could not remove its files.
         std::fs::remove_dir_all(demo.directory()).unwrap();
     });
 }
 
 #[test]
-fn people_see_a_dozen_requests_and_what_to_try() {
-    story(LIMIT, async {
+fn text_output_shows_requests_and_commands_to_try() {
+    run_test(LIMIT, async {
         let ran = run(["demo", "--for", "1s", "--no-wan-delay"]).await.succeeded();
         let text = &ran.stdout;
         for client in ["134.76.10.46", "18.9.22.69", "137.132.21.27", "2001:638:607::1"] {
@@ -72,17 +74,48 @@ fn people_see_a_dozen_requests_and_what_to_try() {
     });
 }
 
+#[test]
+fn printed_commands_change_a_rule_on_all_nodes() {
+    run_test(LIMIT, async {
+        let mut command = Command::new(graticule());
+        command.args(["demo", "--nodes-per-region", "1", "--no-wan-delay"]);
+        let mut process =
+            command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        let mut output = BufReader::new(process.stdout.take().unwrap()).lines();
+        let mut lines = Vec::new();
+        while !lines.last().is_some_and(|line: &String| line.starts_with("Ctrl-C")) {
+            let line = timeout(PATIENCE, output.next_line()).await.expect("it is ready in time").unwrap();
+            lines.push(line.expect("more lines"));
+        }
+        let line = |part: &str| lines.iter().find(|line| line.contains(part)).expect("a suggestion");
+        let edge = line("Host: globe.example").split(['/', ' ']).find_map(|word| word.parse().ok());
+        let edge: SocketAddr = edge.expect("the address of a node in us-east");
+        let ask = async || ask(edge, &TestRequest::get("globe.example", "/hello")).await;
+        served_at_home("us-east", ask).await;
+        for part in ["sed -i ", "graticule apply "] {
+            let status = Command::new("sh").args(["-c", line(part)]).status().await.unwrap();
+            assert!(status.success(), "{}", line(part));
+        }
+        let answer = ask().await;
+        assert_eq!(answer.status.as_u16(), 200);
+        assert_ne!(answer.region(), Some("us-east"));
+        let pid = process.id().expect("it is running").to_string();
+        assert!(Command::new("kill").arg(pid).status().await.unwrap().success());
+        assert!(timeout(PATIENCE, process.wait()).await.expect("it ends").unwrap().success());
+    });
+}
+
 async fn globe_is_served_over_tls(demo: &Demo) {
     let node = demo.line.nodes.iter().find(|node| node.region == "us-east").expect("a node of every region");
     let tls = Tls::to("globe.example", &demo.line.clients_authority);
     let mut connection = Connection::open_tls(node.https, &tls).await.expect("TLS");
-    let ask = Ask::get("globe.example", "/");
+    let ask = TestRequest::get("globe.example", "/");
     served_at_home("us-east", async || connection.ask(&ask).await.expect("an answer")).await;
 }
 
-/// The edge's own region answers. Where all regions are equally far, a node that is still busy with its own start lets
-/// another one serve, so that may take a moment; an answer it is all the same.
-async fn served_at_home(edge: &str, mut ask: impl AsyncFnMut() -> Answer) {
+/// Waits until the edge's own region serves its clients. If all regions are equally distant, a node that
+/// is still busy with its start lets another region serve for a moment, but every request succeeds.
+async fn served_at_home(edge: &str, mut ask: impl AsyncFnMut() -> TestResponse) {
     eventually(&format!("{edge} serves its own clients"), AT_REST_LIMIT, async || {
         let answer = ask().await;
         assert_eq!(answer.status.as_u16(), 200, "at {edge}");
@@ -91,7 +124,7 @@ async fn served_at_home(edge: &str, mut ask: impl AsyncFnMut() -> Answer) {
     .await;
 }
 
-/// A running demo, as its own line of JSON describes it.
+/// A running demo with its parsed line of JSON.
 struct Demo {
     process: Child,
     line: Line,
@@ -162,9 +195,9 @@ impl Demo {
         assert!(tenants.iter().all(|tenant| !tenant.hosts.is_empty() && !tenant.residency.is_empty()));
         let mut places: Vec<_> = nodes.iter().flat_map(|node| [node.http, node.https, node.admin]).collect();
         places.extend(backends.iter().map(|backend| backend.address));
-        assert_eq!(places.iter().collect::<BTreeSet<_>>().len(), 24, "each listens somewhere else");
+        assert_eq!(places.iter().collect::<BTreeSet<_>>().len(), 24, "all addresses are different");
         assert_eq!(nodes.iter().map(|node| node.mesh).collect::<BTreeSet<_>>().len(), 6);
-        assert_eq!(self.pids().len(), 12, "each is a process of its own");
+        assert_eq!(self.pids().len(), 12, "each one is a separate process");
         assert!(self.pids().iter().all(|pid| is_running(*pid)));
     }
 
@@ -181,7 +214,7 @@ impl Demo {
         nodes.chain(self.line.backends.iter().map(|backend| backend.pid)).collect()
     }
 
-    /// The directory of everything that it wrote.
+    /// Returns the directory of all its files.
     fn directory(&self) -> &Path {
         self.line
             .authority
@@ -198,7 +231,7 @@ impl Demo {
 
     async fn ends_by_itself(&mut self, not_before: std::time::Instant) {
         self.ends_with_success().await;
-        assert!(now() >= not_before, "it stays for as long as it was told");
+        assert!(now() >= not_before, "it ended too early");
     }
 
     async fn ends_with_success(&mut self) {
@@ -225,7 +258,7 @@ impl Demo {
 
 impl Drop for Demo {
     fn drop(&mut self) {
-        // Killed, it cannot remove its files; a test that has passed finds none.
+        // A killed demo cannot remove its files. After a successful test, there are none.
         if self.process.id().is_some() {
             let _ = self.process.start_kill();
             let _ = std::fs::remove_dir_all(self.directory());
@@ -235,22 +268,23 @@ impl Drop for Demo {
 
 async fn berlin_is_served_in_the_union_only(demo: &Demo) {
     for edge in ["eu-central", "us-east", "ap-southeast"] {
-        let asked = Ask::get(demo.host("berlin"), "/hello").from(IpAddr::from([18, 9, 22, 69]));
+        let asked = TestRequest::get(demo.host("berlin"), "/hello").from(IpAddr::from([18, 9, 22, 69]));
         let answer = ask(demo.edge(edge), &asked).await;
         assert_eq!((answer.status.as_u16(), answer.region()), (200, Some("eu-central")), "at {edge}");
         let echo: serde_json::Value = serde_json::from_slice(&answer.body).expect("a backend's answer");
         assert_eq!((echo["region"].as_str(), echo["path"].as_str()), (Some("eu-central"), Some("/hello")));
-        served_at_home(edge, async || ask(demo.edge(edge), &Ask::get(demo.host("globe"), "/")).await).await;
+        served_at_home(edge, async || ask(demo.edge(edge), &TestRequest::get(demo.host("globe"), "/")).await)
+            .await;
     }
 }
 
-/// Whether the process is there and is one of ours: numbers are given again.
+/// Returns whether the process exists and is one of ours, because process ids are reused.
 fn is_running(pid: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     status.contains("(graticule") && !status.contains(") Z ")
 }
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// For a node to have done what it does when it starts.
+/// Enough for a node to finish the work of its start.
 const AT_REST_LIMIT: Duration = Duration::from_secs(15);
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -1,19 +1,20 @@
-//! What happens to requests when every node of the nearest compliant region is killed under load.
+//! Requests when every node of the nearest compliant region is killed under load.
 //!
-//! `simulations/scenarios/region-lost.toml` tests how soon the failure is detected and how long requests take. That
-//! needs simulated time, because a busy machine delays real processes.
+//! `simulations/scenarios/region-lost.toml` tests how soon the failure is detected and how long requests
+//! take. That needs simulated time, because a busy machine delays real processes.
 
 use std::time::{Duration, Instant};
 
 use graticule_tests::{
-    Ask, EU_CENTRAL, EU_WEST, Fleet, Load, Outcome, Plan, Step, US_EAST, ask, eventually, now, story,
+    EU_CENTRAL, EU_WEST, Fleet, Load, Outcome, Plan, Step, TestRequest, US_EAST, ask, eventually, now,
+    run_test,
 };
 use http::Method;
 use tokio::time::sleep;
 
 #[test]
-fn a_dead_region_gets_no_request_and_the_next_compliant_one_answers() {
-    story(Duration::from_mins(3), async {
+fn requests_fail_over_to_the_next_compliant_region() {
+    run_test(Duration::from_mins(3), async {
         let mut fleet = fleet().await;
         let load = Load::start(&edges(&fleet), CLIENTS, mix(), PAUSE);
         sleep(Duration::from_secs(2)).await;
@@ -27,29 +28,35 @@ fn a_dead_region_gets_no_request_and_the_next_compliant_one_answers() {
         sleep(Duration::from_secs(3)).await;
         let outcomes = load.stop().await;
 
-        let story =
-            Story { fleet: &fleet, outcomes, first_kill, first_detected, second_kill, second_detected };
-        println!("{}", story.figures());
-        story.before_anything_the_nearest_region_serves();
-        story.next_region_serves_requests();
-        story.everything_that_can_be_repeated_is_answered();
-        story.few_requests_fail_after_detection();
-        story.nothing_that_must_not_be_repeated_is_done_twice();
-        story.without_a_compliant_region_the_refusal_says_so();
-        story.who_may_fall_back_does();
-        story.nobodys_request_is_seen_where_it_may_not();
+        let run_test = FailoverOutcome {
+            fleet: &fleet,
+            outcomes,
+            first_kill,
+            first_detected,
+            second_kill,
+            second_detected,
+        };
+        println!("{}", run_test.figures());
+        run_test.before_anything_the_nearest_region_serves();
+        run_test.next_region_serves_requests();
+        run_test.everything_that_can_be_repeated_is_answered();
+        run_test.few_requests_fail_after_detection();
+        run_test.nothing_that_must_not_be_repeated_is_done_twice();
+        run_test.without_a_compliant_region_the_refusal_says_so();
+        run_test.fallback_requests_are_served();
+        run_test.forbidden_regions_receive_no_requests();
     });
 }
 
 #[test]
-fn a_region_that_comes_back_is_used_again() {
-    story(Duration::from_mins(2), async {
+fn recovered_region_is_used_again() {
+    run_test(Duration::from_mins(2), async {
         let mut fleet = fleet().await;
         kill(&mut fleet, "eu-west");
         kill(&mut fleet, "eu-central");
         fleet.until_able("eu-west", "eu-only", false).await;
         fleet.until_able("eu-central", "eu-only", false).await;
-        let asked = Ask::get("eu-only.example", "/");
+        let asked = TestRequest::get("eu-only.example", "/");
         assert_eq!(
             ask(fleet.edge("us-east"), &asked).await.refusal().as_deref(),
             Some("no-compliant-region")
@@ -60,7 +67,7 @@ fn a_region_that_comes_back_is_used_again() {
             .iter_mut()
             .filter(|node| node.region == "eu-central")
             .for_each(graticule_tests::Node::start);
-        eventually("a region that is back serves", Duration::from_secs(20), async || {
+        eventually("the recovered region serves", Duration::from_secs(20), async || {
             let answer = ask(fleet.edge("us-east"), &asked).await;
             if answer.region() == Some("eu-central") { Ok(()) } else { Err(answer) }
         })
@@ -93,7 +100,7 @@ fn kill(fleet: &mut Fleet, region: &str) -> Instant {
     now()
 }
 
-/// Short requests and some that a backend thinks about, so that a kill meets some of every kind half done.
+/// Fast and slow requests, so that a kill interrupts some of every kind.
 fn mix() -> Vec<Step> {
     let step = |host, method, path, body_bytes| Step { host, method, path, body_bytes };
     vec![
@@ -108,8 +115,8 @@ fn mix() -> Vec<Step> {
     ]
 }
 
-/// What was asked, what was done to the fleet meanwhile, and what followed.
-struct Story<'f> {
+/// The outcomes of all requests, and the times of the failures.
+struct FailoverOutcome<'f> {
     fleet: &'f Fleet,
     outcomes: Vec<Outcome>,
     first_kill: Instant,
@@ -118,19 +125,21 @@ struct Story<'f> {
     second_detected: Instant,
 }
 
-impl Story<'_> {
+impl FailoverOutcome<'_> {
     fn before_anything_the_nearest_region_serves(&self) {
         let before: Vec<_> = self.outcomes.iter().filter(|outcome| outcome.ended < self.first_kill).collect();
         let nearest = before.iter().filter(|outcome| outcome.region() == Some("eu-west")).count();
         assert!(before.len() > 100, "too little load: {}", before.len());
-        // On a busy machine, a node can seem to have failed for a moment, so only the majority is certain.
+        // On a busy machine, a node can seem to have failed for a moment, so only the majority is
+        // certain.
         assert!(nearest * 2 > before.len(), "{nearest} of {} before the kill", before.len());
     }
 
     fn next_region_serves_requests(&self) {
         let after = self.between(self.first_detected, self.second_kill);
         let next = after.iter().filter(|outcome| outcome.region() == Some("eu-central")).count();
-        // A node can seem to have failed for a moment here, too. Other checks require that all requests are served.
+        // A node can seem to have failed for a moment here, too. Other checks require that all requests
+        // are served.
         assert!(next * 2 > after.len(), "{next} of {} after the first kill", after.len());
     }
 
@@ -148,17 +157,18 @@ impl Story<'_> {
         assert!(failed * 1_000 < after.len(), "{failed} of {} failed", after.len());
     }
 
-    /// A request that was accepted by a node that died may be lost; then it says so, and was done at most once.
+    /// A request that a failed node had accepted may be lost. It then returns an error, and was
+    /// processed at most once.
     fn nothing_that_must_not_be_repeated_is_done_twice(&self) {
         let once = self.outcomes.iter().filter(|outcome| outcome.step.method == Method::POST);
         for outcome in once.clone() {
             let seen = self.fleet.seen(&outcome.id).len();
-            assert!(seen <= 1, "{} was done {seen} times", outcome.id);
-            assert!(!outcome.is_served() || seen == 1, "{} was answered and not done", outcome.id);
+            assert!(seen <= 1, "{} was processed {seen} times", outcome.id);
+            assert!(!outcome.is_served() || seen == 1, "{} was successful but not processed", outcome.id);
         }
         let lost = once.filter(|outcome| outcome.started < self.first_detected && !outcome.is_served());
         expect_all(&lost.collect::<Vec<_>>(), "accepted by nodes that died", |outcome| {
-            // The last: if the other region seems to have failed, too, for a moment.
+            // The last one occurs if the other region also seems to have failed for a moment.
             let reasons = ["502 tunnel-lost", "504 tunnel-timeout", "503 no-compliant-region"];
             reasons.contains(&outcome.told().as_str())
         });
@@ -173,21 +183,21 @@ impl Story<'_> {
         });
     }
 
-    fn who_may_fall_back_does(&self) {
+    fn fallback_requests_are_served(&self) {
         let fallen_back: Vec<_> =
             self.after(self.second_detected).into_iter().filter(|outcome| !is_eu_only(outcome)).collect();
         expect_all(&fallen_back, "falling back", |outcome| outcome.region() == Some("us-east"));
     }
 
-    fn nobodys_request_is_seen_where_it_may_not(&self) {
+    fn forbidden_regions_receive_no_requests(&self) {
         let outside = self.fleet.backends.iter().filter(|backend| backend.region == "us-east");
         let received: Vec<_> = outside.flat_map(graticule_tests::Backend::received).collect();
-        assert!(!received.is_empty(), "nothing has fallen back");
+        assert!(!received.is_empty(), "no request has fallen back");
         let strays = received.iter().filter(|received| received.headers["host"] == "eu-only.example").count();
         assert_eq!(strays, 0, "requests of the EU-only tenant outside of the EU");
     }
 
-    /// What began from one moment on and should have been over by the other.
+    /// Returns the requests that started between two times, early enough to end before the second one.
     fn between(&self, from: Instant, until: Instant) -> Vec<&Outcome> {
         let until = until.checked_sub(Duration::from_secs(1)).expect("a kill after more than a second");
         self.outcomes.iter().filter(|outcome| outcome.started >= from && outcome.started < until).collect()
@@ -197,7 +207,7 @@ impl Story<'_> {
         self.outcomes.iter().filter(|outcome| outcome.started >= from).collect()
     }
 
-    /// For whoever reads the output.
+    /// Returns statistics for the test output.
     fn figures(&self) -> String {
         let ms = |outcome: &&Outcome| {
             let since = outcome.started.checked_duration_since(self.first_kill);
@@ -210,7 +220,7 @@ impl Story<'_> {
             all.iter().copied().filter(|outcome| outcome.is_served()).filter(is_slow).collect();
         let latest = |of: &[&Outcome]| of.iter().map(ms).fold(-1.0, f64::max);
         format!(
-            "{} requests; {} were slow, the last of them begun {:.0} ms after the kill; {} were lost, the last {:.0} ms after it",
+            "{} requests; {} were slow, the last one started {:.0} ms after the kill; {} were lost, the last {:.0} ms after it",
             self.outcomes.len(),
             slow.len(),
             latest(&slow),
@@ -220,7 +230,7 @@ impl Story<'_> {
     }
 }
 
-/// Fails with some of those of which it does not hold; also if there are none at all.
+/// Asserts that `holds` is true for all outcomes, and that there is at least one.
 fn expect_all(outcomes: &[&Outcome], which: &str, holds: impl Fn(&Outcome) -> bool) {
     assert!(!outcomes.is_empty(), "no requests {which}");
     let odd: Vec<_> = outcomes.iter().filter(|outcome| !holds(outcome)).collect();
@@ -242,7 +252,7 @@ fn is_eu_only(outcome: &Outcome) -> bool {
     outcome.step.host == "eu-only.example"
 }
 
-/// How long the backend takes over it.
+/// Returns the delay of the backend for a request.
 fn waits(outcome: &Outcome) -> Duration {
     Duration::from_millis(if outcome.step.path.contains("wait_ms=100") { 100 } else { 0 })
 }

@@ -1,13 +1,14 @@
-//! Tests that other clients are served while one client occupies all request slots of a pool with stalled requests.
+//! Tests that other clients are served while one client occupies all request slots of a pool with
+//! stalled requests.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use graticule_node_api::client;
 use graticule_tests::frames::{END_HEADERS, END_STREAM, HEADERS, PREFACE, SETTINGS, frame};
-use graticule_tests::{Backend, Fleet, Lone, eventually, story};
+use graticule_tests::{Backend, Fleet, SingleBackendFleet, eventually, run_test};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -41,13 +42,15 @@ fn unsent_request_bodies_do_not_block_other_clients() {
     });
 }
 
-/// Checks that another client is served while `attack` occupies the slots: at the edge of the pool's own region, and at
-/// one that relays through a tunnel.
+/// Checks that another client is served while `attack` occupies the slots: at the edge of the pool's own
+/// region, and at one that relays through a tunnel.
 fn others_are_served(attack: impl AsyncFn(SocketAddr) -> Vec<TcpStream>) {
-    story(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(2), async {
         let backend = Backend::start("eu-central");
         let pool = format!("limits = {{ requests_max = {SLOTS} }}");
-        let fleet = Lone { pool: &pool, ..Lone::default() }.fleet("shared", backend.address).await;
+        let fleet = SingleBackendFleet { pool: &pool, ..SingleBackendFleet::default() }
+            .fleet("shared", backend.address)
+            .await;
         for region in ["eu-central", "us-east"] {
             let attackers = attack(fleet.edge(region)).await;
             until_in_flight(&fleet, SLOTS as u32).await;
@@ -87,8 +90,8 @@ async fn ask(edge: SocketAddr) -> String {
     response
 }
 
-/// Encodes the HEADERS frame of a request for a long response. Method and scheme are indices of the static table (RFC
-/// 7541); path and host are literals.
+/// Encodes the HEADERS frame of a request for a long response. Method and scheme are indices of the
+/// static table (RFC 7541); path and host are literals.
 fn request(stream: u32) -> Vec<u8> {
     let literal = |name: u8, value: &str| [&[name, value.len() as u8], value.as_bytes()].concat();
     let head = [vec![0x82, 0x86], literal(0x04, UNREAD), literal(0x01, HOST)].concat();

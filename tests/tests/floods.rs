@@ -1,4 +1,4 @@
-//! Floods of HTTP/2 frames: cut off at the limits that have their names, while others are served.
+//! Floods of HTTP/2 frames are cut off by the limits for these frames, while other clients are served.
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,20 +7,21 @@ use std::time::Duration;
 use graticule_tests::frames::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, frame,
 };
-use graticule_tests::{Ask, Connection, EU_CENTRAL, Node, Plan, US_EAST, ask, eventually, story};
+use graticule_tests::{Connection, EU_CENTRAL, Node, Plan, TestRequest, US_EAST, ask, eventually, run_test};
 use http::StatusCode;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// What is sent again and again after a beginning.
+/// Frames that are sent repeatedly after an initial part.
 struct Flood {
     name: &'static str,
     begin: Vec<u8>,
-    /// The frames with this number.
+    /// Returns the frames of one repetition.
     again: fn(u32) -> Vec<u8>,
-    /// Which of these cuts it off.
+    /// The limits that may cut it off.
     limits: &'static [&'static str],
-    /// How many are enough for that, with the defaults: those of one second, and of the next if it begins meanwhile.
+    /// The number of repetitions that exceeds the default limits, even if the flood extends into a
+    /// second interval.
     enough: u32,
 }
 
@@ -68,8 +69,8 @@ fn floods() -> [Flood; 5] {
 }
 
 #[test]
-fn a_flood_is_cut_off_at_its_limit_and_nobody_else_is() {
-    story(Duration::from_mins(2), async {
+fn flood_is_cut_off_and_other_clients_are_served() {
+    run_test(Duration::from_mins(2), async {
         let fleet = Plan::new([EU_CENTRAL, US_EAST]).tenant("eu-only", &rules()).start().await;
         let edge = fleet.nodes.iter().find(|node| node.region == "us-east").unwrap();
         let mut bystander = Connection::open_http2(edge.http).await.unwrap();
@@ -78,13 +79,13 @@ fn a_flood_is_cut_off_at_its_limit_and_nobody_else_is() {
             let flooding = flood(edge.http, &begin, again);
             let serving = async {
                 for _ in 0..20 {
-                    let answer = bystander.ask(&Ask::get(HOST, "/beside")).await.unwrap();
+                    let answer = bystander.ask(&TestRequest::get(HOST, "/beside")).await.unwrap();
                     assert_eq!(answer.status, StatusCode::OK, "{name}");
                 }
             };
             let (sent, ()) = tokio::join!(flooding, serving);
-            assert!(sent <= enough, "{name}: {sent} were taken, {enough} are enough");
-            eventually("the limit is told", Duration::from_secs(5), async || {
+            assert!(sent <= enough, "{name}: {sent} repetitions were accepted, expected at most {enough}");
+            eventually("the metrics count the exceeded limit", Duration::from_secs(5), async || {
                 let told = cut_off(edge, limits).await;
                 if told == [before + 1, others] { Ok(()) } else { Err((name, told)) }
             })
@@ -93,9 +94,10 @@ fn a_flood_is_cut_off_at_its_limit_and_nobody_else_is() {
     });
 }
 
-/// How many connections a node has cut off at these limits, by its metrics, and how many at others.
+/// Returns how many connections a node has cut off because of these limits, and because of others, from
+/// its metrics.
 async fn cut_off(node: &Node, limits: &[&str]) -> [u64; 2] {
-    let answer = ask(node.admin, &Ask::get("localhost", "/metrics")).await;
+    let answer = ask(node.admin, &TestRequest::get("localhost", "/metrics")).await;
     let page = String::from_utf8_lossy(&answer.body).into_owned();
     let counts = page.lines().filter_map(|line| line.strip_prefix("graticule_client_floods_total{limit=\""));
     let counts = counts.filter_map(|line| line.split_once("\"} "));
@@ -105,7 +107,7 @@ async fn cut_off(node: &Node, limits: &[&str]) -> [u64; 2] {
     })
 }
 
-/// Floods a node until that has closed the connection, and says how many frames it may have read before.
+/// Floods a node until it closes the connection. Returns how many repetitions it can have read before.
 async fn flood(edge: SocketAddr, begin: &[u8], again: fn(u32) -> Vec<u8>) -> u32 {
     let mut stream = TcpStream::connect(edge).await.expect("a connection");
     let preface = [PREFACE, &frame(SETTINGS, 0, 0, &[])[..], begin].concat();
@@ -114,13 +116,13 @@ async fn flood(edge: SocketAddr, begin: &[u8], again: fn(u32) -> Vec<u8>) -> u32
         if stream.write_all(&again(sent)).await.is_err() || is_closed(&mut stream) {
             return sent;
         }
-        // As fast as a slow machine reads: what waits in the socket was not taken.
+        // Not faster than a slow machine reads, because frames in the socket buffer do not count.
         tokio::time::sleep(Duration::from_micros(200)).await;
     }
-    panic!("{FLOOD_MAX} were taken");
+    panic!("{FLOOD_MAX} repetitions were accepted");
 }
 
-/// Whether the other end has closed the connection; what it says meanwhile is thrown away.
+/// Returns whether the peer has closed the connection. Received data is discarded.
 fn is_closed(stream: &mut TcpStream) -> bool {
     let mut bytes = [0; 4_096];
     loop {
@@ -132,7 +134,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
     }
 }
 
-/// `GET http://eu-only.example/`, by the static table but for the host.
+/// Encodes `GET http://eu-only.example/`, with indices of the static table except for the host.
 fn headers(stream: u32, flags: u8) -> Vec<u8> {
     let host = [&[0x82, 0x86, 0x84, 0x41, HOST.len() as u8], HOST.as_bytes()].concat();
     frame(HEADERS, flags, stream, &host)

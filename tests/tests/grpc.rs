@@ -1,6 +1,7 @@
-//! gRPC: one answer and three kinds of streams, trailers, deadlines and cancellations, at home and through a tunnel.
+//! gRPC: unary and streaming calls, trailers, deadlines and cancellation, in the backend's region and
+//! through a tunnel.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::{Stream, StreamExt, stream};
-use graticule_tests::{Ask, Fleet, Lone, ask, consecutive_ports, eventually, story};
+use graticule_tests::{Fleet, SingleBackendFleet, TestRequest, ask, consecutive_ports, eventually, run_test};
 use http::uri::PathAndQuery;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -24,8 +25,8 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use tower::{Service, service_fn};
 
 #[test]
-fn calls_of_all_four_kinds_are_answered() {
-    story(Duration::from_mins(1), async {
+fn all_four_kinds_of_calls_succeed() {
+    run_test(Duration::from_mins(1), async {
         let (fleet, _) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let answer =
@@ -43,7 +44,7 @@ fn calls_of_all_four_kinds_are_answered() {
                 client(&fleet, edge).await.client_streaming(Request::new(pieces), path("Sum"), Raw).await;
             assert_eq!(sum.unwrap().into_inner(), "2097152");
 
-            // Each message waits for the answer to the one before.
+            // Each message is sent after the response to the previous one.
             let (say, said) = mpsc::channel(1);
             let said = Request::new(ReceiverStream::new(said));
             let heard = client(&fleet, edge).await.streaming(said, path("Chat"), Raw).await.unwrap();
@@ -59,8 +60,8 @@ fn calls_of_all_four_kinds_are_answered() {
 }
 
 #[test]
-fn errors_and_what_comes_with_them_arrive_in_trailers() {
-    story(Duration::from_mins(1), async {
+fn errors_and_their_metadata_arrive_in_trailers() {
+    run_test(Duration::from_mins(1), async {
         let (fleet, _) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let refused =
@@ -82,10 +83,10 @@ fn errors_and_what_comes_with_them_arrive_in_trailers() {
 }
 
 #[test]
-fn a_refusal_is_an_error_that_clients_understand() {
-    story(Duration::from_mins(1), async {
+fn refusal_has_a_grpc_status() {
+    run_test(Duration::from_mins(1), async {
         let dead = SocketAddr::from((Ipv4Addr::LOCALHOST, consecutive_ports(1)));
-        let lone = Lone { pool: "protocol = \"http2\"", ..Lone::default() };
+        let lone = SingleBackendFleet { pool: "protocol = \"http2\"", ..SingleBackendFleet::default() };
         let fleet = lone.fleet("calls", dead).await;
         for edge in ["eu-central", "us-east"] {
             let refused = |host: &'static str| {
@@ -101,18 +102,18 @@ fn a_refusal_is_an_error_that_clients_understand() {
             let told = status.metadata().get("proxy-status").unwrap().to_str().unwrap();
             assert!(told.contains("details=\"backend-unreachable\""), "{told}");
 
-            assert_eq!(refused("nobody.example").await.code(), Code::Unimplemented);
+            assert_eq!(refused("unknown.example").await.code(), Code::Unimplemented);
         }
-        let page = ask(fleet.nodes[0].admin, &Ask::get("localhost", "/metrics")).await;
+        let page = ask(fleet.nodes[0].admin, &TestRequest::get("localhost", "/metrics")).await;
         let page = String::from_utf8_lossy(&page.body);
         let counted = r#"graticule_requests_total{tenant="calls",role="edge",class="5xx"} 1"#;
-        assert!(page.contains(counted), "they are counted as what they are: {page}");
+        assert!(page.contains(counted), "refusals are counted as server errors: {page}");
     });
 }
 
 #[test]
-fn a_deadline_ends_the_call_at_both_ends() {
-    story(Duration::from_mins(1), async {
+fn deadline_ends_the_call_at_client_and_backend() {
+    run_test(Duration::from_mins(1), async {
         let (fleet, under_way) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut request = message("");
@@ -126,8 +127,8 @@ fn a_deadline_ends_the_call_at_both_ends() {
 }
 
 #[test]
-fn a_call_that_the_client_gives_up_ends_at_the_backend() {
-    story(Duration::from_mins(1), async {
+fn cancelled_call_ends_at_the_backend() {
+    run_test(Duration::from_mins(1), async {
         let (fleet, under_way) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut client = client(&fleet, edge).await;
@@ -168,11 +169,13 @@ async fn client_of(fleet: &Fleet, edge: &str, host: &str) -> tonic::client::Grpc
     client
 }
 
-/// Two regions, and a backend in Frankfurt whose calls under way are counted.
+/// Starts two regions, and a backend in `eu-central` that counts its calls in progress.
 async fn fleet() -> (Fleet, Arc<AtomicUsize>) {
     let under_way = Arc::<AtomicUsize>::default();
     let backend = backend(Test(Arc::clone(&under_way))).await;
-    let fleet = Lone { pool: "protocol = \"http2\"", ..Lone::default() }.fleet("calls", backend).await;
+    let fleet = SingleBackendFleet { pool: "protocol = \"http2\"", ..SingleBackendFleet::default() }
+        .fleet("calls", backend)
+        .await;
     (fleet, under_way)
 }
 
@@ -188,7 +191,7 @@ async fn backend(test: Test) -> SocketAddr {
 #[derive(Clone)]
 struct Test(Arc<AtomicUsize>);
 
-/// Counts a call as long as it lives.
+/// Counts a call until it is dropped.
 struct Counted(Arc<AtomicUsize>);
 
 impl Counted {
@@ -285,7 +288,7 @@ fn with_detail(mut status: Status, detail: &'static str) -> Status {
     status
 }
 
-/// Messages as they are: what is tested is the way, not their form.
+/// A codec that passes bytes unchanged, because only the transport is tested.
 #[derive(Debug, Clone, Copy, Default)]
 struct Raw;
 

@@ -1,21 +1,21 @@
-//! Whether the h2spec suite finds fault with a node's HTTP/2. `.ci/h2spec` runs it.
+//! Runs the h2spec suite against a node. `.ci/h2spec` starts this test.
 
 use std::ffi::OsStr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use graticule_tests::{EU_CENTRAL, Plan, story};
+use graticule_tests::{EU_CENTRAL, Plan, run_test};
 use tokio::process::Command;
 
 #[test]
 #[ignore = "needs h2spec: run .ci/h2spec, which installs it"]
-fn h2spec_finds_nothing() {
+fn h2spec_suite_passes() {
     let h2spec = std::env::var_os("H2SPEC").expect("H2SPEC names the program");
-    story(Duration::from_mins(5), async {
-        // h2spec speaks to the address that it connects to.
+    run_test(Duration::from_mins(5), async {
+        // h2spec sends the IP address as the host.
         let rules = "[[match]]\nhost = \"127.0.0.1\"\n[residency]\nallow = [\"any\"]";
         let fleet = Plan::new([EU_CENTRAL]).tenant("suite", rules).certificate(&["localhost"]).start().await;
-        // It asks for no name.
+        // It sends no server name, so the certificate must be the default one.
         for ending in ["pem", "key"] {
             let (from, to) = (format!("localhost.{ending}"), format!("default.{ending}"));
             std::fs::rename(fleet.certificates().join(from), fleet.certificates().join(to)).expect("a file");
@@ -36,11 +36,11 @@ async fn suite(h2spec: &OsStr, more: &[&str]) {
     let summary = report.lines().rev().find(|line| line.contains("tests,")).unwrap_or_default();
     eprintln!("{summary}");
     assert!(output.status.success() && summary.contains(" 0 failed"), "{report}");
-    // A suite that ran nothing finds nothing.
+    // A suite without any tests has no failures either.
     let passed = summary.split(", ").find_map(|part| part.strip_suffix(" passed"));
     let passed: u32 = passed.and_then(|count| count.parse().ok()).expect("a count of tests");
     assert!(passed >= TESTS_MIN, "{summary}");
 }
 
-/// Of the suite's 146, strict ones included.
+/// The suite has 146 tests, including strict ones.
 const TESTS_MIN: u32 = 140;

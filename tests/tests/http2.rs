@@ -1,4 +1,4 @@
-//! HTTP/2 from clients: through this region's pool and through a tunnel.
+//! HTTP/2 clients, with a backend in the edge's region and through a tunnel.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_tests::{
-    Ask, Connection, EU_CENTRAL, Fleet, Pattern, Plan, Tls, US_EAST, eventually, now, story,
+    Connection, EU_CENTRAL, Fleet, Pattern, Plan, TestRequest, Tls, US_EAST, eventually, now, run_test,
 };
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt;
@@ -16,19 +16,19 @@ use hyper::body::{Body, Frame};
 use tokio::time::timeout;
 
 #[test]
-fn trailers_cross_in_both_directions() {
-    story(Duration::from_mins(1), async {
+fn trailers_are_forwarded_in_both_directions() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         for edge in ["eu-central", "us-east"] {
             for http2 in [false, true] {
                 let id = format!("trailers-{edge}-{http2}");
-                let ask = Ask::with(Method::POST, HOST, "/x?trailers=1", "")
+                let ask = TestRequest::with(Method::POST, HOST, "/x?trailers=1", "")
                     .named(&id)
                     .header("te", "trailers")
                     .header("trailer", "x-check, content-length");
                 let mut sent = HeaderMap::new();
                 sent.insert("x-check", HeaderValue::from_static("5"));
-                // Whoever merges trailers into the head must not be led to believe this.
+                // A backend that merges trailers into the head must not receive this one.
                 sent.insert("content-length", HeaderValue::from_static("3"));
                 let body = Pieces([Frame::data(Bytes::from_static(b"abcde")), Frame::trailers(sent)].into());
                 let mut connection = open(&fleet, edge, http2).await;
@@ -52,12 +52,12 @@ fn trailers_cross_in_both_directions() {
 }
 
 #[test]
-fn a_request_arrives_as_http_1_would_have_sent_it() {
-    story(Duration::from_mins(1), async {
+fn request_arrives_as_from_an_http1_client() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         // More cookie fields than the number of headers that a request may have.
         let cookies: Vec<String> = (0..150).map(|at| format!("c{at}={at}")).collect();
-        let ask = Ask::with(Method::PUT, HOST, "/a%20b?c=d", "abc").named("as-sent");
+        let ask = TestRequest::with(Method::PUT, HOST, "/a%20b?c=d", "abc").named("as-sent");
         let ask = cookies.iter().fold(ask, |ask, cookie| ask.header("cookie", cookie));
         let answer = open(&fleet, "us-east", true).await.ask(&ask).await.unwrap();
         assert_eq!((answer.status, answer.region()), (StatusCode::OK, Some("eu-central")));
@@ -78,13 +78,13 @@ fn a_request_arrives_as_http_1_would_have_sent_it() {
 }
 
 #[test]
-fn as_many_streams_as_are_allowed_share_one_connection_and_one_tunnel() {
-    story(Duration::from_mins(1), async {
+fn maximum_number_of_streams_shares_one_connection() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         let mut connection = open(&fleet, "us-east", true).await;
         let mut answers = Vec::new();
         for at in 0..STREAMS {
-            let ask = Ask::get(HOST, "/x?wait_ms=500").named(&format!("stream-{at}"));
+            let ask = TestRequest::get(HOST, "/x?wait_ms=500").named(&format!("stream-{at}"));
             answers.push(connection.begin(ask.request()).await.unwrap());
         }
         let begun = now();
@@ -97,19 +97,20 @@ fn as_many_streams_as_are_allowed_share_one_connection_and_one_tunnel() {
 }
 
 #[test]
-fn a_stream_that_is_reset_is_noticed_at_the_backend_and_its_neighbours_are_not_disturbed() {
-    story(Duration::from_mins(1), async {
+fn stream_reset_reaches_the_backend_and_affects_no_other_stream() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut connection = open(&fleet, edge, true).await;
-            let neighbour = Ask::get(HOST, "/x?wait_ms=2000");
+            let neighbour = TestRequest::get(HOST, "/x?wait_ms=2000");
             let neighbour = tokio::task::spawn_local(connection.begin(neighbour.request()).await.unwrap());
-            let waits = Ask::get(HOST, "/x?wait_ms=60000").named(&format!("waits-{edge}"));
+            let waits = TestRequest::get(HOST, "/x?wait_ms=60000").named(&format!("waits-{edge}"));
             let waits = tokio::task::spawn_local(connection.begin(waits.request()).await.unwrap());
-            let sends = Ask::with(Method::POST, HOST, "/x", "").named(&format!("sends-{edge}"));
+            let sends = TestRequest::with(Method::POST, HOST, "/x", "").named(&format!("sends-{edge}"));
             let sends = sends.request_with(Pattern::new(1 << 40));
             let sends = tokio::task::spawn_local(connection.begin(sends).await.unwrap());
-            let reads = Ask::get(HOST, &format!("/x?bytes={}", 1_u64 << 40)).named(&format!("reads-{edge}"));
+            let reads =
+                TestRequest::get(HOST, &format!("/x?bytes={}", 1_u64 << 40)).named(&format!("reads-{edge}"));
             let mut reads = connection.begin(reads.request()).await.unwrap().await.unwrap();
             reads.frame().await.unwrap().unwrap();
             for id in ["waits", "sends", "reads"] {
@@ -127,17 +128,17 @@ fn a_stream_that_is_reset_is_noticed_at_the_backend_and_its_neighbours_are_not_d
 }
 
 #[test]
-fn an_answer_may_come_before_the_body_has_gone() {
-    story(Duration::from_mins(1), async {
+fn response_can_arrive_before_the_body_is_sent() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         for edge in ["eu-central", "us-east"] {
             for http2 in [false, true] {
                 let mut connection = open(&fleet, edge, http2).await;
-                let ask = Ask::with(Method::POST, HOST, "/x?early=1", "");
+                let ask = TestRequest::with(Method::POST, HOST, "/x?early=1", "");
                 let answer = connection.start(ask.request_with(Pattern::new(1 << 40)));
-                let answer = timeout(LIMIT, answer).await.expect("it comes early").unwrap();
+                let answer = timeout(LIMIT, answer).await.expect("an early response").unwrap();
                 assert_eq!(answer.status(), StatusCode::OK, "{edge} {http2}");
-                let body = timeout(LIMIT, answer.into_body().collect()).await.expect("it ends").unwrap();
+                let body = timeout(LIMIT, answer.into_body().collect()).await.expect("a body").unwrap();
                 assert!(!body.to_bytes().is_empty(), "{edge} {http2}");
             }
         }
@@ -160,8 +161,8 @@ impl Body for Pieces {
 }
 
 #[test]
-fn a_node_that_leaves_finishes_what_it_has_and_sends_clients_away() {
-    story(Duration::from_mins(1), async {
+fn draining_node_finishes_requests_and_sends_goaway() {
+    run_test(Duration::from_mins(1), async {
         for over_tls in [false, true] {
             let plan = Plan::new([EU_CENTRAL]).tenant("eu-only", &rules()).certificate(&[HOST]);
             let mut fleet = Fleet::prepare(plan).await;
@@ -175,25 +176,28 @@ fn a_node_that_leaves_finishes_what_it_has_and_sends_clients_away() {
             } else {
                 Connection::open_http2(fleet.edge("eu-central")).await.unwrap()
             };
-            let long = Ask::get(HOST, "/?wait_ms=3000").named("long").request();
+            let long = TestRequest::get(HOST, "/?wait_ms=3000").named("long").request();
             let long = connection.begin(long).await.unwrap();
             arrived(&fleet, "long").await;
             fleet.nodes[0].signal("TERM");
             eventually("the node is not ready", Duration::from_secs(1), async || {
-                if fleet.nodes[0].is_ready().await { Err("it is") } else { Ok(()) }
+                if fleet.nodes[0].is_ready().await { Err("it is ready") } else { Ok(()) }
             })
             .await;
-            // Whoever does not know yet is served.
-            assert_eq!(connection.ask(&Ask::get(HOST, "/late")).await.unwrap().status, StatusCode::OK);
-            let sent_away = eventually("the client is sent away", Duration::from_secs(3), async || {
-                match connection.ask(&Ask::get(HOST, "/later")).await {
+            // Clients that have not noticed yet are served.
+            assert_eq!(
+                connection.ask(&TestRequest::get(HOST, "/late")).await.unwrap().status,
+                StatusCode::OK
+            );
+            let sent_away = eventually("the client receives GOAWAY", Duration::from_secs(3), async || {
+                match connection.ask(&TestRequest::get(HOST, "/later")).await {
                     Ok(answer) if answer.status == StatusCode::OK => Err("it is served"),
                     Ok(answer) => panic!("it is refused with {}", answer.status),
                     Err(broken) => Ok(broken),
                 }
             });
             sent_away.await;
-            assert_eq!(long.await.unwrap().status(), StatusCode::OK, "the request that was under way");
+            assert_eq!(long.await.unwrap().status(), StatusCode::OK, "the request in progress");
             assert!(fleet.nodes[0].until_ended(Duration::from_secs(10)).await.success());
         }
     });
@@ -221,7 +225,7 @@ async fn arrived(fleet: &Fleet, id: &str) {
 }
 
 async fn gone(fleet: &Fleet, id: &str) {
-    eventually("the backend notices that nobody waits", LIMIT, async || {
+    eventually("the backend detects that the client has disconnected", LIMIT, async || {
         fleet.seen(id).remove(0).1.gone.ok_or(id.to_owned())
     })
     .await;

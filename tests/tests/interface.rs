@@ -1,15 +1,16 @@
-//! Tests that the public interface of each release still exists: commands and flags, the admin API, metrics and their
-//! labels, the JSON output of commands, and the keys of documents.
+//! Tests that the public interface of each release still exists: commands and flags, the admin API,
+//! metrics and their labels, the JSON output of commands, and the keys of documents.
 //!
-//! `tests/released/VERSION` lists the interface of a release. Refusal reasons and fields of the access log are listed
-//! beside their tables in `node/core`, and the output of `graticule demo --json` is tested in `demo.rs`.
+//! `tests/released/VERSION` lists the interface of a release. Refusal reasons and fields of the access
+//! log are listed beside their tables in `node/core`, and the output of `graticule demo --json` is
+//! tested in `demo.rs`.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use graticule_tests::{Ask, ask, eventually, graticule, graticule_sim, run, story, workspace};
+use graticule_tests::{TestRequest, ask, eventually, graticule, graticule_sim, run, run_test, workspace};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -18,7 +19,7 @@ const RELEASES: [&str; 1] = ["0.1.0"];
 
 #[test]
 fn released_interface_still_exists() {
-    story(Duration::from_mins(3), async {
+    run_test(Duration::from_mins(3), async {
         let mut found = BTreeSet::new();
         for program in [graticule(), graticule_sim()] {
             commands(vec![program.to_str().expect("a path in UTF-8").to_owned()], &mut found).await;
@@ -26,7 +27,7 @@ fn released_interface_still_exists() {
         let (demo, nodes) = start_demo().await;
         admin_api(nodes.admin, &mut found).await;
         eventually("all metrics exist after a request", Duration::from_secs(30), async || {
-            ask(nodes.http, &Ask::get("globe.example", "/")).await;
+            ask(nodes.http, &TestRequest::get("globe.example", "/")).await;
             metrics(nodes.admin, &mut found).await;
             let missing = missing(&found);
             if missing.iter().any(|line| line.starts_with("label") || line.starts_with("metric")) {
@@ -43,7 +44,7 @@ fn released_interface_still_exists() {
 
 #[test]
 fn documents_with_all_released_keys_are_accepted() {
-    story(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         for release in RELEASES {
             let directory = workspace().join("tests/released").join(release);
             let documents = directory.to_str().expect("a path in UTF-8");
@@ -115,7 +116,7 @@ async fn start_demo() -> (Child, Node) {
 }
 
 async fn admin_api(admin: SocketAddr, found: &mut BTreeSet<String>) {
-    let page = ask(admin, &Ask::get("localhost", "/openapi.json")).await;
+    let page = ask(admin, &TestRequest::get("localhost", "/openapi.json")).await;
     let api: Value = serde_json::from_slice(&page.body).expect("a description in JSON");
     for (path, operations) in api["paths"].as_object().expect("paths") {
         for (method, operation) in operations.as_object().expect("operations") {
@@ -134,7 +135,7 @@ async fn admin_api(admin: SocketAddr, found: &mut BTreeSet<String>) {
 }
 
 async fn metrics(admin: SocketAddr, found: &mut BTreeSet<String>) {
-    let page = ask(admin, &Ask::get("localhost", "/metrics")).await;
+    let page = ask(admin, &TestRequest::get("localhost", "/metrics")).await;
     for line in String::from_utf8_lossy(&page.body).lines() {
         if let Some(metric) = line.strip_prefix("# TYPE ") {
             found.insert(format!("metric {metric}"));

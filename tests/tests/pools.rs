@@ -1,6 +1,6 @@
-//! Pools with backends that are slow, fail, flap, refuse, or are not whom they should be; and what clients notice.
+//! Pools with backends that are slow, fail, flap, refuse connections, or present a wrong certificate.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fmt::Write;
 use std::fs;
@@ -11,20 +11,23 @@ use std::time::Duration;
 
 use graticule_node_api::{Pool, client};
 use graticule_tests::{
-    Answer, Ask, Connection, EU_CENTRAL, EU_WEST, Fleet, Load, Mood, Moody, Outcome, Plan, Speaks, Step, ask,
-    consecutive_ports, eventually, run, story, tls_server,
+    BackendBehaviour, BackendProtocol, ConfigurableBackend, Connection, EU_CENTRAL, EU_WEST, Fleet, Load,
+    Outcome, Plan, Step, TestRequest, TestResponse, ask, consecutive_ports, eventually, run, run_test,
+    tls_server,
 };
 use http::{Method, StatusCode};
 use tokio::time::sleep;
 
 const HOST: &str = "shop.example";
 
-/// A node of one region whose tenant `shop` has these pools; `tables` go into the node's configuration.
+/// Starts one node with a tenant `shop` that has these pools. `tables` are added to the node's
+/// configuration.
 async fn node_with(pools: &str, tables: &str) -> Fleet {
     fleet_with(Plan::new([EU_CENTRAL]), pools, tables).await
 }
 
-/// A fleet whose tenant `shop` has these pools; `tables` go into the configuration of every node.
+/// Starts a fleet with a tenant `shop` that has these pools. `tables` are added to the configuration of
+/// every node.
 async fn fleet_with(plan: Plan, pools: &str, tables: &str) -> Fleet {
     let mut fleet = Fleet::prepare(plan).await;
     let head = "version = 1\nid = \"shop\"\nmatch = [{ host = \"shop.example\" }]\n";
@@ -38,16 +41,16 @@ async fn fleet_with(plan: Plan, pools: &str, tables: &str) -> Fleet {
     fleet
 }
 
-fn listed<'b>(backends: impl IntoIterator<Item = &'b Moody>) -> String {
+fn listed<'b>(backends: impl IntoIterator<Item = &'b ConfigurableBackend>) -> String {
     let addresses: Vec<_> = backends.into_iter().map(|backend| backend.address.to_string()).collect();
     format!("{addresses:?}")
 }
 
-async fn get(fleet: &Fleet, path: &str) -> Answer {
-    ask(fleet.nodes[0].http, &Ask::get(HOST, path)).await
+async fn get(fleet: &Fleet, path: &str) -> TestResponse {
+    ask(fleet.nodes[0].http, &TestRequest::get(HOST, path)).await
 }
 
-fn text(answer: &Answer) -> String {
+fn text(answer: &TestResponse) -> String {
     String::from_utf8_lossy(&answer.body).into_owned()
 }
 
@@ -55,16 +58,16 @@ async fn pools(fleet: &Fleet) -> Vec<Pool> {
     fleet.nodes[0].call(&client::pools()).await.unwrap()
 }
 
-/// The condition of one backend of the only pool.
+/// Returns the condition of one backend of the only pool.
 async fn condition(fleet: &Fleet, address: SocketAddr) -> String {
     let pools = pools(fleet).await;
     let backend = pools[0].backends.iter().find(|backend| backend.address == address);
     backend.map_or_else(|| "absent".to_owned(), |backend| backend.condition.clone())
 }
 
-/// The number of one series on the node's page of metrics.
+/// Returns the value of one series from the node's metrics.
 async fn metric(fleet: &Fleet, series: &str) -> u64 {
-    let page = text(&ask(fleet.nodes[0].admin, &Ask::get("localhost", "/metrics")).await);
+    let page = text(&ask(fleet.nodes[0].admin, &TestRequest::get("localhost", "/metrics")).await);
     let number = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
     number.unwrap_or_else(|| panic!("no {series} in\n{page}")).parse().unwrap()
 }
@@ -78,11 +81,12 @@ async fn until(fleet: &Fleet, address: SocketAddr, wanted: &str) {
 }
 
 #[test]
-fn bad_backends_beside_good_ones_cost_few_errors_and_little_time() {
-    story(Duration::from_mins(2), async {
-        let start = |mood| Moody::start(Speaks::Http1, mood);
-        let good: Vec<_> = (0..4).map(|_| start(Mood::Well)).collect();
-        let (slow, failing, flapping) = (start(Mood::Slow), start(Mood::Failing), start(Mood::Well));
+fn faulty_backends_cause_few_errors_and_little_delay() {
+    run_test(Duration::from_mins(2), async {
+        let start = |mood| ConfigurableBackend::start(BackendProtocol::Http1, mood);
+        let good: Vec<_> = (0..4).map(|_| start(BackendBehaviour::Well)).collect();
+        let (slow, failing, flapping) =
+            (start(BackendBehaviour::Slow), start(BackendBehaviour::Failing), start(BackendBehaviour::Well));
         let refusing = format!("\"127.0.0.1:{}\"", consecutive_ports(1));
         let working = listed(good.iter().chain([&slow, &failing, &flapping]));
         let backends = format!("{}, {refusing}]", working.trim_end_matches(']'));
@@ -94,17 +98,17 @@ fn bad_backends_beside_good_ones_cost_few_errors_and_little_time() {
         let load = Load::start(&[fleet.nodes[0].http], 32, vec![step], Duration::from_millis(2));
         let [mut told_by_api, mut told_by_metrics] = [false; 2];
         for round in 0..12 {
-            flapping.set(if round % 2 == 0 { Mood::Well } else { Mood::Resetting });
+            flapping.set(if round % 2 == 0 { BackendBehaviour::Well } else { BackendBehaviour::Resetting });
             sleep(Duration::from_secs(1)).await;
             told_by_api |= condition(&fleet, failing.address).await == "ejected";
             told_by_metrics |= metric(&fleet, EJECTED_NOW).await > 0;
         }
-        assert!(told_by_api && told_by_metrics, "the failing one: {told_by_api}, any: {told_by_metrics}");
+        assert!(told_by_api && told_by_metrics, "ejected: {told_by_api}, counted: {told_by_metrics}");
         let ejections = metric(&fleet, EJECTIONS).await;
-        assert!(ejections >= 3, "of the failing, the flapping and the refusing one: {ejections}");
-        failing.set(Mood::Well);
+        assert!(ejections >= 3, "expected one for each faulty backend: {ejections}");
+        failing.set(BackendBehaviour::Well);
         until(&fleet, failing.address, "usable").await;
-        assert!(metric(&fleet, RETURNS).await > 0, "what was ejected and is usable has returned");
+        assert!(metric(&fleet, RETURNS).await > 0, "the metrics count the return of the ejected backend");
         let outcomes = load.stop().await;
         let (errors, p50, p99) = figures(&outcomes);
         let rate = errors as f64 / outcomes.len() as f64;
@@ -125,7 +129,7 @@ fn bad_backends_beside_good_ones_cost_few_errors_and_little_time() {
             "the slow backend got {slow_requests} requests, a good one {good_requests}"
         );
         let served = failing.requests();
-        eventually("the backend that is well again is used again", Duration::from_secs(10), async || {
+        eventually("the recovered backend is used again", Duration::from_secs(10), async || {
             get(&fleet, "/").await;
             if failing.requests() > served { Ok(()) } else { Err(served) }
         })
@@ -137,7 +141,7 @@ const EJECTED_NOW: &str = r#"graticule_pool_backends{tenant="shop",pool="default
 const EJECTIONS: &str = r#"graticule_backend_events_total{event="ejected"}"#;
 const RETURNS: &str = r#"graticule_backend_events_total{event="returned"}"#;
 
-/// Errors, and the middle and the 99th percentile of the times.
+/// Returns the number of errors, and the median and the 99th percentile of the response times.
 fn figures(outcomes: &[Outcome]) -> (usize, Duration, Duration) {
     let well =
         |outcome: &&Outcome| outcome.answer.as_ref().is_ok_and(|answer| answer.status == StatusCode::OK);
@@ -148,10 +152,11 @@ fn figures(outcomes: &[Outcome]) -> (usize, Duration, Duration) {
 }
 
 #[test]
-fn a_full_outage_sees_at_most_a_fifth_more_requests_than_clients_sent() {
-    story(Duration::from_mins(2), async {
-        for mood in [Mood::Failing, Mood::Resetting] {
-            let backends: Vec<_> = (0..3).map(|_| Moody::start(Speaks::Http1, mood)).collect();
+fn retries_add_at_most_a_fifth_during_an_outage() {
+    run_test(Duration::from_mins(2), async {
+        for mood in [BackendBehaviour::Failing, BackendBehaviour::Resetting] {
+            let backends: Vec<_> =
+                (0..3).map(|_| ConfigurableBackend::start(BackendProtocol::Http1, mood)).collect();
             let pool = format!(
                 "[pools.eu-central]\nbackends = {}\nretry = {{ retries_max = 5 }}",
                 listed(&backends)
@@ -160,10 +165,10 @@ fn a_full_outage_sees_at_most_a_fifth_more_requests_than_clients_sent() {
             let mut connection = Connection::open(fleet.nodes[0].http).await.unwrap();
             let sent = 1_000u64;
             for _ in 0..sent {
-                let answer = connection.ask(&Ask::get(HOST, "/")).await.unwrap();
+                let answer = connection.ask(&TestRequest::get(HOST, "/")).await.unwrap();
                 assert!(answer.status.is_server_error());
             }
-            let seen: u64 = backends.iter().map(Moody::requests).sum();
+            let seen: u64 = backends.iter().map(ConfigurableBackend::requests).sum();
             println!("{mood:?}: {sent} requests of clients, {seen} at backends");
             assert!(seen * 10 <= sent * 12, "{seen} requests at backends for {sent} of clients");
             assert!(seen >= sent, "{seen} requests at backends for {sent} of clients");
@@ -172,9 +177,10 @@ fn a_full_outage_sees_at_most_a_fifth_more_requests_than_clients_sent() {
 }
 
 #[test]
-fn an_outage_of_two_regions_sees_no_more() {
-    story(Duration::from_mins(2), async {
-        let [here, there] = [(); 2].map(|()| Moody::start(Speaks::Http1, Mood::Resetting));
+fn retries_are_bounded_during_an_outage_of_two_regions() {
+    run_test(Duration::from_mins(2), async {
+        let [here, there] =
+            [(); 2].map(|()| ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting));
         let pools = format!(
             "[pools.eu-central]\nbackends = {}\n[pools.eu-west]\nbackends = {}",
             listed([&here]),
@@ -184,25 +190,27 @@ fn an_outage_of_two_regions_sees_no_more() {
         let sent = 1_000u64;
         let mut connection = Connection::open(fleet.nodes[0].http).await.unwrap();
         for _ in 0..sent {
-            let answer = connection.ask(&Ask::get(HOST, "/")).await.unwrap();
+            let answer = connection.ask(&TestRequest::get(HOST, "/")).await.unwrap();
             assert_eq!(
                 answer.status,
                 StatusCode::BAD_GATEWAY,
-                "wherever it is sent, backends fail: {answer:?}"
+                "the backends of both regions fail: {answer:?}"
             );
         }
         let seen = [here.requests(), there.requests()];
         println!("{sent} requests of clients, {seen:?} at backends");
         assert!(seen.iter().sum::<u64>() * 10 <= sent * 12, "{seen:?} at backends for {sent} of clients");
-        assert!(seen[1] > 0, "none was ever sent to the other region");
+        assert!(seen[1] > 0, "no request was sent to the other region");
     });
 }
 
 #[test]
-fn a_region_whose_backends_fail_is_stood_in_for_by_another_for_as_long_as_it_takes() {
-    story(Duration::from_mins(2), async {
-        let (here, there) =
-            (Moody::start(Speaks::Http1, Mood::Resetting), Moody::start(Speaks::Http1, Mood::Well));
+fn requests_fail_over_to_another_region_while_backends_fail() {
+    run_test(Duration::from_mins(2), async {
+        let (here, there) = (
+            ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting),
+            ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well),
+        );
         let pools = format!(
             "[pools.eu-central]\nbackends = {}\nretry = {{ retries_max = 0 }}\n[pools.eu-west]\nbackends = {}",
             listed([&here]),
@@ -211,22 +219,24 @@ fn a_region_whose_backends_fail_is_stood_in_for_by_another_for_as_long_as_it_tak
         let fleet = fleet_with(Plan::new([EU_CENTRAL, EU_WEST]), &pools, "").await;
         let mut connection = Connection::open(fleet.nodes[0].http).await.unwrap();
         let body = "x".repeat(64 * 1024);
-        for ask in [Ask::get(HOST, "/"), Ask::with(Method::PUT, HOST, "/", body)] {
+        for ask in [TestRequest::get(HOST, "/"), TestRequest::with(Method::PUT, HOST, "/", body)] {
             for _ in 0..50 {
                 let answer = connection.ask(&ask).await.unwrap();
                 let expected = (StatusCode::OK, Some("eu-west"));
                 assert_eq!((answer.status, answer.region()), expected, "{answer:?}");
             }
         }
-        assert_eq!(here.requests(), 100, "each is first tried here, and once");
+        assert_eq!(here.requests(), 100, "each request is first sent to this region, and only once");
     });
 }
 
 #[test]
-fn a_request_that_a_backend_drops_is_answered_by_another_if_it_may_be_repeated() {
-    story(Duration::from_mins(1), async {
-        let (bad, good) =
-            (Moody::start(Speaks::Http1, Mood::Resetting), Moody::start(Speaks::Http1, Mood::Well));
+fn idempotent_request_is_retried_on_another_backend() {
+    run_test(Duration::from_mins(1), async {
+        let (bad, good) = (
+            ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting),
+            ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well),
+        );
         let pool = format!(
             "[pools.eu-central]\nbackends = {}\nbalance = \"round-robin\"\nejection = false",
             listed([&bad, &good])
@@ -236,7 +246,7 @@ fn a_request_that_a_backend_drops_is_answered_by_another_if_it_may_be_repeated()
             assert_eq!(get(&fleet, "/").await.status, StatusCode::OK);
         }
         assert_eq!((bad.requests(), good.requests()), (5, 10));
-        let post = Ask::with(Method::POST, HOST, "/", "once");
+        let post = TestRequest::with(Method::POST, HOST, "/", "once");
         let answers =
             [ask(fleet.nodes[0].http, &post).await.status, ask(fleet.nodes[0].http, &post).await.status];
         assert_eq!(answers, [StatusCode::BAD_GATEWAY, StatusCode::OK]);
@@ -245,9 +255,9 @@ fn a_request_that_a_backend_drops_is_answered_by_another_if_it_may_be_repeated()
 }
 
 #[test]
-fn a_pool_takes_no_more_at_once_than_its_limit() {
-    story(Duration::from_mins(1), async {
-        let slow = Moody::start(Speaks::Http1, Mood::Slow);
+fn requests_above_the_pool_limit_are_refused() {
+    run_test(Duration::from_mins(1), async {
+        let slow = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Slow);
         let pool =
             format!("[pools.eu-central]\nbackends = {}\nlimits = {{ requests_max = 2 }}", listed([&slow]));
         let fleet = node_with(&pool, "").await;
@@ -256,16 +266,17 @@ fn a_pool_takes_no_more_at_once_than_its_limit() {
         let mut statuses = [a, b, c, d];
         statuses.sort_unstable();
         assert_eq!(statuses, [200, 200, 503, 503]);
-        assert_eq!(get(&fleet, "/").await.status, StatusCode::OK, "what has ended makes room");
+        assert_eq!(get(&fleet, "/").await.status, StatusCode::OK, "completed requests free their slots");
         assert_eq!(pools(&fleet).await[0].requests, 0);
     });
 }
 
 #[test]
-fn content_rules_and_splits_choose_among_pools() {
-    story(Duration::from_mins(1), async {
-        let [stable, canary, api] = [(); 3].map(|()| Moody::start(Speaks::Http1, Mood::Well));
-        let named = |name: &str, backend: &Moody| {
+fn content_rules_and_splits_select_the_pool() {
+    run_test(Duration::from_mins(1), async {
+        let [stable, canary, api] =
+            [(); 3].map(|()| ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well));
+        let named = |name: &str, backend: &ConfigurableBackend| {
             format!("[named_pools.{name}.eu-central]\nbackends = {}\n", listed([backend]))
         };
         let content = r#"
@@ -285,34 +296,36 @@ split = { default = 1, canary = 1 }
         let fleet = node_with(&all, "").await;
         let edge = fleet.nodes[0].http;
         let seen = || (stable.requests(), canary.requests(), api.requests());
-        ask(edge, &Ask::get(HOST, "/api/x")).await;
+        ask(edge, &TestRequest::get(HOST, "/api/x")).await;
         assert_eq!(seen(), (0, 0, 1));
-        ask(edge, &Ask::with(Method::POST, HOST, "/api/x", "")).await;
+        ask(edge, &TestRequest::with(Method::POST, HOST, "/api/x", "")).await;
         assert_eq!(seen(), (1, 0, 1));
-        ask(edge, &Ask::get(HOST, "/").header("x-canary", "1")).await;
+        ask(edge, &TestRequest::get(HOST, "/").header("x-canary", "1")).await;
         assert_eq!(seen(), (1, 1, 1));
         for _ in 0..100 {
-            ask(edge, &Ask::get(HOST, "/?share=yes")).await;
+            ask(edge, &TestRequest::get(HOST, "/?share=yes")).await;
         }
         let (first, second, _) = seen();
         assert_eq!(first + second, 102);
-        assert!((25..=77).contains(&second), "half of a hundred, give or take five deviations: {second}");
+        assert!((25..=77).contains(&second), "half of 100 within five standard deviations: {second}");
     });
 }
 
 #[test]
-fn the_same_key_goes_to_the_same_backend() {
-    story(Duration::from_mins(1), async {
-        let backends: Vec<_> = (0..4).map(|_| Moody::start(Speaks::Http1, Mood::Well)).collect();
+fn requests_with_the_same_key_use_the_same_backend() {
+    run_test(Duration::from_mins(1), async {
+        let backends: Vec<_> = (0..4)
+            .map(|_| ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well))
+            .collect();
         let pool = format!(
             "[pools.eu-central]\nbackends = {}\nbalance = \"maglev\"\nhash = \"cookie:session\"",
             listed(&backends)
         );
         let fleet = node_with(&pool, "").await;
         for key in 0..20 {
-            let before: Vec<_> = backends.iter().map(Moody::requests).collect();
+            let before: Vec<_> = backends.iter().map(ConfigurableBackend::requests).collect();
             for _ in 0..5 {
-                let asked = Ask::get(HOST, "/").header("cookie", &format!("a=b; session={key}"));
+                let asked = TestRequest::get(HOST, "/").header("cookie", &format!("a=b; session={key}"));
                 ask(fleet.nodes[0].http, &asked).await;
             }
             let got = backends.iter().zip(before).map(|(backend, before)| backend.requests() - before);
@@ -324,9 +337,9 @@ fn the_same_key_goes_to_the_same_backend() {
 }
 
 #[test]
-fn http2_backends_share_a_connection_and_are_told_whom_a_request_is_for() {
-    story(Duration::from_mins(1), async {
-        let backend = Moody::start(Speaks::Http2, Mood::Well);
+fn http2_backends_receive_the_requested_host() {
+    run_test(Duration::from_mins(1), async {
+        let backend = ConfigurableBackend::start(BackendProtocol::Http2, BackendBehaviour::Well);
         let pool = format!(
             "[pools.eu-central]\nbackends = {}\nprotocol = \"http2\"\ncheck = {{ path = \"/healthz\" }}",
             listed([&backend])
@@ -336,15 +349,15 @@ fn http2_backends_share_a_connection_and_are_told_whom_a_request_is_for() {
         for _ in 0..3 {
             assert_eq!(text(&get(&fleet, "/x?y").await), format!("HTTP/2.0 {HOST}"));
         }
-        let sent = ask(fleet.nodes[0].http, &Ask::with(Method::POST, HOST, "/", "body")).await;
+        let sent = ask(fleet.nodes[0].http, &TestRequest::with(Method::POST, HOST, "/", "body")).await;
         assert_eq!(sent.status, StatusCode::OK);
     });
 }
 
 #[test]
-fn a_grpc_check_believes_serving_and_nothing_else() {
-    story(Duration::from_mins(1), async {
-        let backend = Moody::start(Speaks::Http2, Mood::NotServing);
+fn grpc_check_accepts_only_serving() {
+    run_test(Duration::from_mins(1), async {
+        let backend = ConfigurableBackend::start(BackendProtocol::Http2, BackendBehaviour::NotServing);
         let check = "{ kind = \"grpc\", service = \"acme.Shop\", interval = \"200ms\", timeout = \"100ms\" }";
         let pool = format!(
             "[pools.eu-central]\nbackends = {}\nprotocol = \"http2\"\ncheck = {check}",
@@ -353,15 +366,15 @@ fn a_grpc_check_believes_serving_and_nothing_else() {
         let fleet = node_with(&pool, "").await;
         until(&fleet, backend.address, "failed").await;
         assert_eq!(get(&fleet, "/").await.refusal().as_deref(), Some("no-compliant-region"));
-        backend.set(Mood::Well);
+        backend.set(BackendBehaviour::Well);
         until(&fleet, backend.address, "usable").await;
         assert_eq!(get(&fleet, "/").await.status, StatusCode::OK);
     });
 }
 
 #[test]
-fn a_dead_backend_without_a_check_is_found_in_the_refusal_the_log_and_the_api() {
-    story(Duration::from_mins(1), async {
+fn unreachable_backend_without_a_check_is_reported() {
+    run_test(Duration::from_mins(1), async {
         let address = SocketAddr::from(([127, 0, 0, 1], consecutive_ports(1)));
         let fleet = node_with(&format!("[pools.eu-central]\nbackends = [\"{address}\"]"), "").await;
         for _ in 0..3 {
@@ -374,14 +387,14 @@ fn a_dead_backend_without_a_check_is_found_in_the_refusal_the_log_and_the_api() 
             (true, Some("connection refused"))
         );
         // The log is written by another thread than the response.
-        eventually("the log says it", Duration::from_secs(10), async || {
+        eventually("the failure is logged", Duration::from_secs(10), async || {
             let log = fleet.nodes[0].log();
             if log.contains("requests get no answer") { Ok(()) } else { Err(log) }
         })
         .await;
         let log = fleet.nodes[0].log();
         let said: Vec<_> = log.lines().filter(|line| line.contains("requests get no answer")).collect();
-        let [line] = said[..] else { panic!("it is said once: {said:?}") };
+        let [line] = said[..] else { panic!("expected one log line: {said:?}") };
         for part in ["shop", "default", &address.to_string(), "connection refused"] {
             assert!(line.contains(part), "{part} in {line}");
         }
@@ -389,9 +402,9 @@ fn a_dead_backend_without_a_check_is_found_in_the_refusal_the_log_and_the_api() 
 }
 
 #[test]
-fn a_tcp_check_needs_a_listener() {
-    story(Duration::from_mins(1), async {
-        let backend = Moody::start(Speaks::Http1, Mood::Failing);
+fn tcp_check_requires_a_listener() {
+    run_test(Duration::from_mins(1), async {
+        let backend = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Failing);
         let address = backend.address;
         let check = "{ kind = \"tcp\", interval = \"200ms\", timeout = \"100ms\" }";
         let pool = format!("[pools.eu-central]\nbackends = {}\ncheck = {check}", listed([&backend]));
@@ -403,10 +416,10 @@ fn a_tcp_check_needs_a_listener() {
 }
 
 #[test]
-fn a_tls_backend_is_believed_by_its_name_and_its_authority_only() {
-    story(Duration::from_mins(2), async {
+fn tls_backend_is_verified_by_name_and_authority() {
+    run_test(Duration::from_mins(2), async {
         let (pem, config) = tls_server("backend.internal");
-        let backend = Moody::start(Speaks::Tls(config), Mood::Well);
+        let backend = ConfigurableBackend::start(BackendProtocol::Tls(config), BackendBehaviour::Well);
         let pool = |name: &str, ca: &str, protocol: &str| {
             format!(
                 "[pools.eu-central]\nbackends = {}\nprotocol = \"{protocol}\"\ntls = {{ name = \"{name}\"{ca} }}",
@@ -418,7 +431,7 @@ fn a_tls_backend_is_believed_by_its_name_and_its_authority_only() {
             (pool("backend.internal", own, "http1"), Some("HTTP/1.1")),
             (pool("backend.internal", own, "http2"), Some("HTTP/2.0")),
             (pool("other.internal", own, "http1"), None),
-            // Public authorities have never heard of ours.
+            // The public authorities do not include this one.
             (pool("backend.internal", "", "http1"), None),
         ];
         for (pool, expected) in cases {
@@ -440,8 +453,8 @@ fn a_tls_backend_is_believed_by_its_name_and_its_authority_only() {
 }
 
 #[test]
-fn a_file_of_authorities_that_is_missing_is_an_error_with_its_place() {
-    story(Duration::from_mins(1), async {
+fn missing_authorities_are_an_error_with_its_location() {
+    run_test(Duration::from_mins(1), async {
         let fleet = Fleet::prepare(Plan::new([EU_CENTRAL])).await;
         let head = "version = 1\nid = \"shop\"\nmatch = [{ host = \"shop.example\" }]\n";
         let pool = "[pools.eu-central]\nbackends = [\"127.0.0.1:1\"]\ntls = { name = \"a.example\", ca = \"gone.pem\" }";
@@ -456,7 +469,7 @@ fn a_file_of_authorities_that_is_missing_is_an_error_with_its_place() {
     });
 }
 
-/// A DNS server that gives `shop.internal` one address of loopback, for a second, or fails.
+/// A DNS server that resolves `shop.internal` to a loopback address with a TTL of one second, or fails.
 struct Dns {
     address: SocketAddr,
     last: Arc<AtomicU8>,
@@ -478,7 +491,8 @@ impl Dns {
     }
 }
 
-/// RFC 1035: the question again, then one A record if it asked for one; a failure while there is no address.
+/// Encodes a DNS response (RFC 1035): the question, and one A record for an A query. If `last` is 0, it
+/// is a server failure.
 fn answer(question: &[u8], last: u8) -> Vec<u8> {
     let name_end = 12 + question[12..].iter().position(|byte| *byte == 0).unwrap() + 1;
     let asks_v4 = question[name_end..name_end + 2] == [0, 1];
@@ -497,8 +511,8 @@ fn answer(question: &[u8], last: u8) -> Vec<u8> {
 }
 
 #[test]
-fn a_name_is_followed_by_its_time_to_live_and_outlives_dns() {
-    story(Duration::from_mins(1), async {
+fn dns_changes_are_followed_and_failures_keep_the_last_address() {
+    run_test(Duration::from_mins(1), async {
         let dns = Dns::start();
         let port = consecutive_ports(1);
         let mut pool = String::new();
@@ -509,7 +523,7 @@ fn a_name_is_followed_by_its_time_to_live_and_outlives_dns() {
             let pools = pools(&fleet).await;
             pools[0].backends.iter().map(|backend| backend.address.to_string()).collect::<Vec<_>>()
         };
-        assert!(addresses().await.is_empty(), "DNS has failed from the beginning");
+        assert!(addresses().await.is_empty(), "DNS has failed since the start");
         for last in [1, 2] {
             dns.last.store(last, Ordering::SeqCst);
             eventually("the name's address is used", Duration::from_secs(20), async || {
@@ -520,6 +534,6 @@ fn a_name_is_followed_by_its_time_to_live_and_outlives_dns() {
         }
         dns.last.store(0, Ordering::SeqCst);
         sleep(Duration::from_secs(5)).await;
-        assert_eq!(addresses().await, [format!("127.0.0.2:{port}")], "DNS fails, and the last address stays");
+        assert_eq!(addresses().await, [format!("127.0.0.2:{port}")], "the last address is kept if DNS fails");
     });
 }

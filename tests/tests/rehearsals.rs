@@ -1,6 +1,6 @@
-//! Rehearsals with real processes: what they say, what they refuse, and that they leave nothing behind.
+//! Scenarios with real processes: their results, invalid faults, and the removal of processes and files.
 
-#![expect(clippy::unwrap_used, reason = "what cannot be is a failure of the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,15 +8,15 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use graticule_tests::{eventually, graticule_sim, story};
+use graticule_tests::{eventually, graticule_sim, run_test};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 #[test]
-fn a_scenario_is_played_with_processes_and_judged() {
-    story(LIMIT, async {
+fn scenario_runs_with_processes_and_is_evaluated() {
+    run_test(LIMIT, async {
         let rehearsal = Rehearsal::of(SMALL);
         let output = rehearsal.command(&["live", "small.toml", "--json"]).output().await.unwrap();
         let outcome = outcome(&output);
@@ -24,7 +24,7 @@ fn a_scenario_is_played_with_processes_and_judged() {
         assert_eq!((output.status.code(), &outcome["passed"]), (Some(0), &true.into()));
         let asked: u64 = counts(&outcome, |_| true);
         assert_eq!(outcome["latencies"][0]["requests"], asked);
-        // 20 a second for 12 s; nobody in Dublin could serve when Frankfurt was dead.
+        // 20 requests per second for 12 s. No other region could serve while `eu-central` was down.
         assert!((180..=300).contains(&asked), "{asked} requests");
         assert!(counts(&outcome, |bucket| bucket["fate"] == "no-compliant-region") > 0);
         let told = |what: &str| trace(&outcome).iter().any(|line| line.contains(what));
@@ -36,8 +36,8 @@ fn a_scenario_is_played_with_processes_and_judged() {
 }
 
 #[test]
-fn what_processes_cannot_do_is_refused_before_anything_starts() {
-    story(LIMIT, async {
+fn unsupported_fault_is_rejected_before_the_start() {
+    run_test(LIMIT, async {
         let clock = "[[fault]]\nat = \"1s\"\nkind = \"clock\"\nnodes = [\"any\"]\ndrift_ppm = 9\n";
         let rehearsal = Rehearsal::of(&format!("{SMALL}\n{clock}"));
         let output = rehearsal.command(&["live", "small.toml"]).output().await.unwrap();
@@ -53,8 +53,8 @@ fn what_processes_cannot_do_is_refused_before_anything_starts() {
 }
 
 #[test]
-fn a_node_that_cannot_start_is_told_with_its_words() {
-    story(LIMIT, async {
+fn output_of_a_node_that_cannot_start_is_shown() {
+    run_test(LIMIT, async {
         let rehearsal = Rehearsal::of(SMALL);
         let broken = rehearsal.0.path().join("broken");
         fs::write(&broken, "#!/bin/sh\necho 'no such luck' >&2\nexit 7\n").unwrap();
@@ -69,8 +69,8 @@ fn a_node_that_cannot_start_is_told_with_its_words() {
 }
 
 #[test]
-fn a_signal_ends_everything() {
-    story(LIMIT, async {
+fn signal_stops_all_processes() {
+    run_test(LIMIT, async {
         for signal in ["INT", "TERM"] {
             let rehearsal = Rehearsal::of(SMALL);
             let mut process = rehearsal.started().await;
@@ -83,8 +83,8 @@ fn a_signal_ends_everything() {
 }
 
 #[test]
-fn nothing_outlives_a_rehearsal_that_is_killed() {
-    story(LIMIT, async {
+fn killed_run_leaves_no_processes() {
+    run_test(LIMIT, async {
         let rehearsal = Rehearsal::of(SMALL);
         let mut process = rehearsal.started().await;
         send(&process, "KILL").await;
@@ -93,14 +93,15 @@ fn nothing_outlives_a_rehearsal_that_is_killed() {
     });
 }
 
-/// How far the time to recover may differ between memory and processes: a probe's interval, for when in it the death
-/// falls, two looks of a relay's and a node's timers, and what a busy machine takes.
+/// The tolerated difference between the recovery times in memory and with processes. It covers a probe
+/// interval, in which the failure can occur at any time, the timer intervals of relays and nodes, and
+/// delays of a busy machine.
 const AGREEMENT: Duration = Duration::from_millis(300);
 
 #[test]
 #[ignore = "takes two minutes; .ci/live runs it"]
-fn memory_and_processes_agree_on_the_time_to_recover_from_a_lost_region() {
-    story(LIMIT, async {
+fn memory_and_processes_agree_on_the_recovery_time() {
+    run_test(LIMIT, async {
         let rehearsal = Rehearsal::of("");
         let mut recovered = Vec::new();
         for world in ["run", "live"] {
@@ -114,14 +115,14 @@ fn memory_and_processes_agree_on_the_time_to_recover_from_a_lost_region() {
             recovered.push(verdict["value"].as_f64().unwrap());
         }
         let difference = (recovered[0] - recovered[1]).abs();
-        println!("they differ by {difference} ms; {AGREEMENT:?} is allowed");
-        assert!(recovered.iter().all(|ms| *ms > 0.0), "nobody had to wait: {recovered:?}");
+        println!("the recovery times differ by {difference} ms; {AGREEMENT:?} is allowed");
+        assert!(recovered.iter().all(|ms| *ms > 0.0), "no request was delayed: {recovered:?}");
         assert!(difference <= AGREEMENT.as_secs_f64() * 1e3, "{recovered:?} ms");
         rehearsal.has_left_nothing().await;
     });
 }
 
-/// A directory with a scenario, for everything that a rehearsal writes.
+/// A directory with a scenario, which receives all files of a run.
 struct Rehearsal(TempDir);
 
 impl Rehearsal {
@@ -143,7 +144,7 @@ impl Rehearsal {
         command
     }
 
-    /// A rehearsal whose nodes run.
+    /// Starts a run, and waits until its nodes are running.
     async fn started(&self) -> Child {
         let mut command = self.command(&["live", "small.toml"]);
         let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
@@ -174,7 +175,7 @@ async fn send(process: &Child, signal: &str) {
     assert!(sent.success(), "kill -{signal} {pid}");
 }
 
-/// The command lines of all processes that name something in this directory.
+/// Returns the command lines of all processes that contain the path of this directory.
 fn processes_with(directory: &Path) -> Vec<String> {
     let command_line = |entry: fs::DirEntry| {
         let bytes = fs::read(entry.path().join("cmdline")).ok()?;
@@ -189,7 +190,7 @@ fn outcome(output: &Output) -> Value {
         .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
 }
 
-/// How many requests had a fate.
+/// Returns the number of requests in the selected buckets.
 fn counts(outcome: &Value, those: impl Fn(&Value) -> bool) -> u64 {
     let buckets = outcome["requests"].as_array().unwrap();
     buckets.iter().filter(|bucket| those(bucket)).map(|bucket| bucket["count"].as_u64().unwrap()).sum()
@@ -200,14 +201,14 @@ fn trace(outcome: &Value) -> Vec<String> {
     lines.iter().map(|line| line["what"].as_str().unwrap().to_owned()).collect()
 }
 
-/// What kept a run from passing.
+/// Returns the missed objectives and the violations of a run.
 fn findings(outcome: &Value) -> String {
     let missed = outcome["objectives"].as_array().unwrap().iter().filter(|verdict| verdict["met"] == false);
     let found = missed.chain(outcome["violations"].as_array().unwrap());
     found.map(|found| format!("{found:#}")).collect::<Vec<_>>().join("\n")
 }
 
-/// Frankfurt serves, Dublin only receives; Frankfurt dies and comes back.
+/// `eu-central` serves all requests, crashes and recovers. `eu-west` only receives requests.
 const SMALL: &str = r#"title = "A node dies and comes back"
 duration = "12s"
 convergence = "8s"

@@ -1,27 +1,42 @@
-//! What holds for the repository itself: who imports whom, what is pure, and how files look.
+//! Rules for the repository itself: allowed imports, crates without I/O, and the form of files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use graticule_tests::{Source, sources, workspace};
 
-/// Every crate of ours with what it may depend on among ours.
-const CRATES: [(&str, &[&str]); 9] = [
-    // The console has no privileges: it uses the admin API like everybody.
+/// All crates of the workspace, each with the crates of the workspace on which it may depend.
+const CRATES: [(&str, &[&str]); 12] = [
+    // The console has no privileges: it uses the admin API like any other client.
     ("admin-tui", &["graticule-node-api"]),
     ("geo", &[]),
     ("gossip/core", &["graticule-geo"]),
     ("node/core", &["graticule-geo", "graticule-gossip-core"]),
     ("node/api", &["graticule-geo", "graticule-gossip-core"]),
     ("gossip", &["graticule-gossip-core"]),
+    ("node/runtime", &["graticule-node-core"]),
+    ("node/identity", &["graticule-gossip-core", "graticule-node-core", "graticule-node-runtime"]),
+    (
+        "node/local-fleet",
+        &[
+            "graticule-geo",
+            "graticule-node-api",
+            "graticule-node-core",
+            "graticule-node-identity",
+            "graticule-node-runtime",
+        ],
+    ),
     (
         "node",
         &[
             "graticule-geo",
             "graticule-gossip",
             "graticule-gossip-core",
+            "graticule-local-fleet",
             "graticule-node-api",
             "graticule-node-core",
+            "graticule-node-identity",
+            "graticule-node-runtime",
         ],
     ),
     (
@@ -35,15 +50,15 @@ const CRATES: [(&str, &[&str]); 9] = [
             "graticule-node-core",
         ],
     ),
-    // Processes are its business. The library gives it the delays of a network, the others words and numbers.
-    ("tests", &["graticule", "graticule-geo", "graticule-node-api"]),
+    // It tests processes. The library starts them, and the other crate has the types of the admin API.
+    ("tests", &["graticule", "graticule-node-api"]),
 ];
 
-/// Crates that decide and never act: time and chance are arguments.
+/// Crates without I/O. Time and random numbers are arguments.
 const PURE: [&str; 4] = ["geo", "gossip/core", "node/core", "node/api"];
 
 #[test]
-fn crates_import_only_what_their_place_allows() {
+fn crates_depend_only_on_allowed_crates() {
     let members = manifest(".")["workspace"]["members"].as_array().unwrap().len();
     assert_eq!(members, CRATES.len(), "a crate is missing in the table above");
     for (directory, allowed) in CRATES {
@@ -55,7 +70,7 @@ fn crates_import_only_what_their_place_allows() {
 }
 
 #[test]
-fn every_crate_takes_the_lints_of_the_workspace() {
+fn every_crate_uses_the_lints_of_the_workspace() {
     for (directory, _) in CRATES {
         let lints = manifest(directory).get("lints").and_then(|lints| lints["workspace"].as_bool());
         assert_eq!(lints, Some(true), "{directory}/Cargo.toml");
@@ -63,7 +78,7 @@ fn every_crate_takes_the_lints_of_the_workspace() {
 }
 
 #[test]
-fn pure_crates_have_no_door_to_the_world() {
+fn pure_crates_perform_no_io() {
     const WORLDLY: [&str; 12] = [
         "async-std",
         "axum",
@@ -102,16 +117,16 @@ fn pure_crates_have_no_door_to_the_world() {
             let code = source.production();
             let doors: Vec<_> = DOORS.iter().filter(|door| code.contains(*door)).collect();
             assert!(doors.is_empty(), "{} uses {doors:?}", source.path);
-            assert!(!has_word(&code, "async"), "{} waits", source.path);
+            assert!(!has_word(&code, "async"), "{} is asynchronous", source.path);
         }
     }
 }
 
-/// What stages of a decision share: words, and one way to draw.
+/// Modules that the stages of a decision share: types, and a selection algorithm.
 const SHARED_BY_STAGES: [&str; 2] = ["rationale", "two_choices"];
 
 #[test]
-fn the_stages_of_a_decision_do_not_know_each_other() {
+fn decision_stages_do_not_import_each_other() {
     let stages: Vec<_> =
         files_in("node/core/src/decide/").into_iter().filter(|(_, source)| !source.is_test()).collect();
     let names: BTreeSet<_> = stages.iter().map(|(name, _)| name.clone()).collect();
@@ -125,27 +140,29 @@ fn the_stages_of_a_decision_do_not_know_each_other() {
     }
 }
 
-/// What every part of the node may use.
-const GROUND: [&str; 11] = [
-    "body", "buffers", "early", "http1", "identity", "message", "shared", "task", "ticker", "tunnel", "world",
-];
+/// Modules that every module of the node may import.
+const GROUND: [&str; 7] =
+    ["body", "http1", "informational", "message", "node_state", "response_body", "tunnel"];
 
-/// What joins parts: the node itself, the command line, and the demo, which is one of its commands.
-const JOINS: [&str; 4] = ["cli", "demo", "main", "node"];
+/// Modules that connect others: the node itself, and the command line.
+const JOINS: [&str; 3] = ["cli", "main", "node"];
 
-/// Imports among parts, each with its reason.
-const AGREED: [(&str, &str, &str); 7] = [
-    ("body", "ingress", "a request's body is read from the client's connection"),
-    ("body", "pool", "an answer's body is a backend's"),
-    ("body", "relay", "or comes through a tunnel"),
+/// Allowed imports between the other modules, each with its reason.
+const AGREED: [(&str, &str, &str); 10] = [
+    ("admin", "history", "shows the history of documents, and submits changes"),
     ("gateway", "ingress", "implements its handler"),
-    ("gateway", "pool", "a request's way leads to a backend of this region"),
     ("gateway", "relay", "or through a tunnel"),
-    ("telemetry", "certificates", "tells when those that clients see end"),
+    ("gateway", "upstream", "sends requests to backends of this region"),
+    ("peers", "history", "passes on what other nodes send about it"),
+    ("replication", "history", "maintains it"),
+    ("replication", "peers", "sends its messages through their tunnels"),
+    ("response_body", "upstream", "a response body is read from a backend's connection"),
+    ("telemetry", "certificates", "exports when certificates for clients expire"),
+    ("telemetry", "history", "exports its state"),
 ];
 
 #[test]
-fn parts_of_the_node_do_not_know_each_other() {
+fn node_modules_import_only_allowed_modules() {
     let imports = imports_of_parts();
     let agreed = |from: &str, to: &str| AGREED.iter().any(|(a, b, _)| (*a, *b) == (from, to));
     let joined = imports.iter().filter(|(part, _)| !JOINS.contains(&part.as_str()));
@@ -156,20 +173,20 @@ fn parts_of_the_node_do_not_know_each_other() {
             others.filter(|other| !agreed(part, other)).map(|other| format!("{part} imports {other}")),
         );
     }
-    assert!(odd.is_empty(), "only node.rs joins parts: {odd:?}");
+    assert!(odd.is_empty(), "only node.rs connects modules: {odd:?}");
 }
 
 #[test]
-fn every_agreed_import_is_made() {
+fn every_allowed_import_is_used() {
     let imports = imports_of_parts();
     for (from, to, reason) in AGREED {
         let made = imports.get(from).is_some_and(|imported| imported.contains(to));
-        assert!(made, "{from} no longer imports {to} ({reason}): take it out of the list");
+        assert!(made, "{from} does not import {to} ({reason}); remove it from the list");
     }
 }
 
 #[test]
-fn nothing_is_unsafe_but_the_simulators_own_randomness() {
+fn only_the_random_numbers_of_the_simulator_are_unsafe() {
     let unsafe_files: Vec<_> = sources()
         .into_iter()
         .filter(|source| has_word(&source.code(), "unsafe"))
@@ -180,19 +197,19 @@ fn nothing_is_unsafe_but_the_simulators_own_randomness() {
     let uses = hook.code().lines().filter(|line| has_word(line, "unsafe")).count();
     assert_eq!(uses, 2, "one exported symbol, and one slice of its caller's buffer");
     for (directory, _) in CRATES.iter().filter(|(directory, _)| *directory != "simulations") {
-        assert!(!dependencies(directory).contains("graticule-sim"), "{directory} is linked with that");
+        assert!(!dependencies(directory).contains("graticule-sim"), "{directory} links the simulator");
     }
 }
 
 #[test]
-fn every_file_says_which_question_it_answers() {
+fn every_file_begins_with_a_module_comment() {
     let silent = sources().into_iter().filter(|source| !source.text.starts_with("//! "));
     let silent: Vec<_> = silent.map(|source| source.path).collect();
     assert!(silent.is_empty(), "no first line that begins with `//! `: {silent:?}");
 }
 
 #[test]
-fn no_file_has_more_lines_than_one_can_keep_in_mind() {
+fn no_file_is_too_long() {
     const LINES_MAX: usize = 600;
     let lines = |source: &Source| source.production().lines().count();
     let long = sources().into_iter().filter(|source| lines(source) > LINES_MAX);
@@ -201,27 +218,27 @@ fn no_file_has_more_lines_than_one_can_keep_in_mind() {
 }
 
 #[test]
-fn no_module_is_called_mod() {
+fn no_file_is_called_mod_rs() {
     let old: Vec<_> =
         sources().into_iter().map(|source| source.path).filter(|path| path.ends_with("/mod.rs")).collect();
-    assert!(old.is_empty(), "a module `foo` is in foo.rs, its parts in foo/: {old:?}");
+    assert!(old.is_empty(), "put the module `foo` into foo.rs, and its submodules into foo/: {old:?}");
 }
 
-/// For every part of the node, what it imports of the others.
+/// Returns the imports between the top-level modules of the node.
 fn imports_of_parts() -> BTreeMap<String, BTreeSet<String>> {
     let mut imports = BTreeMap::<_, BTreeSet<_>>::new();
     for (part, source) in files_in("node/src/") {
         imports.entry(part).or_default().extend(source.names_after("crate::"));
     }
     let parts: BTreeSet<_> = imports.keys().cloned().collect();
-    assert!(parts.contains("gateway") && parts.contains("node"), "the parts have moved: {parts:?}");
+    assert!(parts.contains("gateway") && parts.contains("node"), "the modules have moved: {parts:?}");
     for imported in imports.values_mut() {
         imported.retain(|name| parts.contains(name));
     }
     imports
 }
 
-/// The files under a directory of modules, each with the name of the module that it belongs to.
+/// Returns the files in a directory of modules, each with the name of its top-level module.
 fn files_in(directory: &str) -> Vec<(String, Source)> {
     let named = |source: Source| {
         let within = source.path.strip_prefix(directory)?;
@@ -251,7 +268,7 @@ fn manifest(directory: &str) -> toml::Table {
     text.parse().unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// What a crate needs to be built, for whatever target; not what its tests need.
+/// Returns the dependencies of a crate for all targets, except those of its tests.
 fn dependencies(directory: &str) -> BTreeSet<String> {
     let manifest = manifest(directory);
     let mut tables: Vec<_> = manifest.get("dependencies").into_iter().collect();

@@ -1,21 +1,21 @@
 //! Tests that a node with 10,000 tenants stays responsive while its documents change.
 //!
-//! The limit applies to the CPU time of the longest poll on the control runtime, which other load on the machine does
-//! not increase. It is 10 ms for an optimised binary, which `tests/bench/reload` checks. The binary of this test is
-//! built without optimisations and is five to ten times slower, so its limit is ten times higher. A poll that processes
-//! every tenant takes more than a second in this build.
+//! The limit applies to the CPU time of the longest poll on the control runtime, which other load on the
+//! machine does not increase. It is 10 ms for an optimised binary, which `tests/bench/reload` checks.
+//! The binary of this test is built without optimisations and is five to ten times slower, so its limit
+//! is ten times higher. A poll that processes every tenant takes more than a second in this build.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use graticule_tests::{Answer, Ask, EU_CENTRAL, Fleet, Node, Plan, ask, eventually, story};
+use graticule_tests::{EU_CENTRAL, Fleet, Node, Plan, TestRequest, TestResponse, ask, eventually, run_test};
 
 #[test]
 fn document_change_does_not_block_control_runtime() {
-    story(LIMIT, async {
+    run_test(LIMIT, async {
         let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL])).await;
         let (tenants, backend) = (fleet.documents().join("tenants"), fleet.backends[0].address.to_string());
         (0..TENANTS).for_each(|number| write_tenant(&tenants, number, 1, &backend));
@@ -26,7 +26,8 @@ fn document_change_does_not_block_control_runtime() {
         })
         .await;
 
-        // The health check changes, too, so that the state of a backend that 10,000 pools share is updated.
+        // The health check changes, too, so that the state of a backend that 10,000 pools share is
+        // updated.
         write_tenant(&tenants, 5_000, 2, &backend);
         eventually("the change is activated", LIMIT, async || {
             node.log().contains("documents activated").then_some(()).ok_or("the log has no activation")
@@ -60,8 +61,8 @@ check = {{ path = "/health/{version}" }}
     fs::write(directory.join(format!("{id}.toml")), document).unwrap();
 }
 
-async fn admin(node: &Node, path: &str) -> Answer {
-    ask(node.admin, &Ask::get(&node.admin.to_string(), path)).await
+async fn admin(node: &Node, path: &str) -> TestResponse {
+    ask(node.admin, &TestRequest::get(&node.admin.to_string(), path)).await
 }
 
 /// Returns the longest poll of each task in the last minute.

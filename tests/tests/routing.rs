@@ -1,7 +1,7 @@
-//! Who is served where: a table of tenants, edges, clients and healthy regions against a running fleet.
+//! Routing of a running fleet, tested with a table of tenants, edges, clients and healthy regions.
 //!
-//! Every case is checked three times: by the answer that the client gets, at the backends that did or did not receive
-//! the request, and by `graticule why` at the same edge.
+//! Each case checks the response, the backends that did or did not receive the request, and the output
+//! of `graticule why` for the same edge.
 
 use std::cell::Cell;
 use std::net::IpAddr;
@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use graticule_node_api::Why;
 use graticule_tests::{
-    AP_SOUTHEAST, Ask, Connection, EU_CENTRAL, EU_WEST, Fleet, Plan, UK, US_EAST, Withheld, ask, eventually,
-    story,
+    AP_SOUTHEAST, Connection, EU_CENTRAL, EU_WEST, Fleet, Plan, TestRequest, UK, US_EAST, UnsentBody, ask,
+    eventually, run_test,
 };
 use http::Method;
 use tokio::time::timeout;
 
 #[test]
-fn every_request_is_served_in_the_nearest_region_that_its_tenants_rules_allow() {
-    story(Duration::from_mins(4), async {
+fn requests_are_served_in_the_nearest_allowed_region() {
+    run_test(Duration::from_mins(4), async {
         let mut fleet = fleet().await;
         check(&fleet, "all regions healthy", &all_healthy()).await;
 
@@ -49,13 +49,13 @@ fn every_request_is_served_in_the_nearest_region_that_its_tenants_rules_allow() 
 }
 
 #[test]
-fn an_edge_that_may_not_receive_a_request_answers_before_its_body() {
-    story(Duration::from_mins(1), async {
+fn edge_that_may_not_receive_a_request_refuses_it_before_the_body() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         for edge in ["us-east", "uk"] {
-            let upload = Ask::with(Method::POST, "sealed.example", "/upload", "").named("withheld");
+            let upload = TestRequest::with(Method::POST, "sealed.example", "/upload", "").named("withheld");
             let mut connection = Connection::open(fleet.edge(edge)).await.unwrap();
-            let request = upload.request_with(Withheld { length: 10 << 20 });
+            let request = upload.request_with(UnsentBody { length: 10 << 20 });
             let answered = timeout(Duration::from_secs(5), connection.start(request)).await;
             let answer = answered.expect("an answer without a byte of the body").unwrap();
             assert_eq!(answer.status(), 421, "{edge}");
@@ -65,10 +65,10 @@ fn an_edge_that_may_not_receive_a_request_answers_before_its_body() {
 }
 
 #[test]
-fn what_is_on_the_way_is_said_in_both_directions_and_what_is_of_one_hop_stays_there() {
-    story(Duration::from_mins(1), async {
+fn proxies_are_listed_and_hop_by_hop_headers_are_removed() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
-        let asked = Ask::get("eu-only.example", "/way")
+        let asked = TestRequest::get("eu-only.example", "/way")
             .from(US.parse().unwrap())
             .header("traceparent", &format!("00-{TRACE}-00f067aa0ba902b7-01"))
             .header("x-request-id", "asked-by-the-client")
@@ -108,7 +108,7 @@ struct Case {
     expected: Expected,
 }
 
-/// How a tenant is asked for.
+/// A tenant, and the request properties that select it.
 #[derive(Clone, Copy)]
 struct Tenant {
     id: &'static str,
@@ -132,9 +132,9 @@ const SG: &str = "137.132.21.27";
 const AU: &str = "150.203.22.1";
 const DE6: &str = "2001:638:607::1";
 const CH6: &str = "2001:620:8::1";
-/// No address: whoever sits before the edge was broken, or lies.
+/// An invalid address, as from a broken or hostile proxy in front of the edge.
 const MALFORMED: &str = "18.9.22.69.1";
-/// Set aside for documentation, so in no country.
+/// An address reserved for documentation, which is in no country.
 const NOWHERE: &str = "192.0.2.7";
 
 const EU_ONLY: Tenant = by_host("eu-only", "eu-only.example");
@@ -244,7 +244,8 @@ const NO_REGION: Expected = Refused(503, "no-compliant-region");
 
 fn all_healthy() -> Vec<Case> {
     vec![
-        // Within its rules a request stays where it comes in, and goes to the nearest region from where it may not.
+        // A request is served in the edge's own region if the rules allow it, and otherwise in the
+        // nearest allowed region.
         case(EU_ONLY, "eu-central", DE, In("eu-central")),
         case(EU_ONLY, "eu-west", FR, In("eu-west")),
         case(EU_ONLY, "us-east", US, In("eu-west")),
@@ -255,10 +256,10 @@ fn all_healthy() -> Vec<Case> {
         case(ANYWHERE, "uk", DE, In("uk")),
         case(NOT_US, "us-east", US, In("uk")),
         case(NOT_US, "eu-west", FR, In("eu-west")),
-        // A fallback is no choice while anything before it is able, however near it is.
+        // A fallback is only used if no preferred region can serve, even if the fallback is nearer.
         case(FALLBACK, "uk", GB, In("eu-west")),
         case(FALLBACK, "us-east", US, In("eu-west")),
-        // The client's country counts where a rule asks for it, not where the client comes in.
+        // Rules for countries apply to the client's address, not to the edge.
         case(BY_COUNTRY, "eu-central", US, In("us-east")),
         case(BY_COUNTRY, "us-east", SG, In("ap-southeast")),
         case(BY_COUNTRY, "us-east", AU, In("ap-southeast")),
@@ -272,19 +273,19 @@ fn all_healthy() -> Vec<Case> {
         case(AT_HOME, "us-east", MALFORMED, In("eu-west")),
         case(AT_HOME, "eu-central", US, In("us-east")),
         case(AT_HOME, "eu-central", DE, In("eu-central")),
-        // An unknown client is no question for those who do not ask.
+        // An unknown location does not matter to tenants without rules for countries.
         case(EU_ONLY, "us-east", MALFORMED, In("eu-west")),
-        // Only edges in allowed regions may receive at all.
+        // Only edges in allowed regions may receive requests.
         case(SEALED, "eu-central", US, In("eu-central")),
         case(SEALED, "us-east", DE, Refused(421, "receive-not-allowed")),
         case(SEALED, "uk", DE, Refused(421, "receive-not-allowed")),
-        // Routes stand for themselves; the longest prefix of whole segments counts.
+        // A route replaces the tenant's rules. The longest matching prefix of whole segments applies.
         case(ROUTED, "us-east", US, In("us-east")),
         on_path(case(ROUTED, "us-east", US, In("eu-west")), "/union"),
         on_path(case(ROUTED, "us-east", US, In("eu-west")), "/union/orders?of=us"),
         on_path(case(ROUTED, "us-east", US, In("us-east")), "/unionize"),
         on_path(case(ROUTED, "eu-central", DE, In("us-east")), "/union/us/orders"),
-        // Tenants are known by what they claim.
+        // Tenants are selected by host, path and header.
         case(SHOPS, "us-east", US, In("eu-west")),
         case(SHOPS_SHOUTING, "eu-central", DE, In("eu-central")),
         on_path(case(BY_PATH, "us-east", US, In("eu-west")), "/union/x"),
@@ -300,7 +301,7 @@ fn without_eu_west() -> Vec<Case> {
         case(FALLBACK, "uk", GB, In("eu-central")),
         case(ANYWHERE, "eu-west", FR, In("uk")),
         case(SEALED, "eu-west", FR, In("eu-central")),
-        // Home is a region, not a wish.
+        // There is no fallback for the home region.
         case(AT_HOME, "us-east", NOWHERE, NO_REGION),
     ]
 }
@@ -366,7 +367,7 @@ async fn set_node(fleet: &mut Fleet, region: &str, up: bool) {
     fleet.until_able(region, "anywhere", up).await;
 }
 
-/// Checks every case and fails with all that are wrong.
+/// Checks all cases, and panics with a list of all failures.
 async fn check(fleet: &Fleet, state: &str, cases: &[Case]) {
     let mut wrong = Vec::new();
     for case in cases {
@@ -378,8 +379,8 @@ async fn check(fleet: &Fleet, state: &str, cases: &[Case]) {
     assert!(wrong.is_empty(), "with {state}:\n{}", wrong.join("\n"));
 }
 
-/// What is wrong with one case. On a machine that is too busy to answer in time nodes are suspected, rightly: the table
-/// is not about that, so such a case is asked again.
+/// Returns the faults of one case. On a busy machine, nodes are suspected because they respond too late.
+/// This is not tested here, so such a case is repeated.
 async fn settled_faults(fleet: &Fleet, case: &Case) -> Vec<String> {
     let mut found = faults(fleet, case).await;
     for _ in 0..SUSPICIONS_MAX {
@@ -392,11 +393,11 @@ async fn settled_faults(fleet: &Fleet, case: &Case) -> Vec<String> {
     found
 }
 
-/// What is wrong with one case.
+/// Sends the request of one case, and returns its faults.
 async fn faults(fleet: &Fleet, case: &Case) -> Vec<String> {
     let id = next_id();
     let Case { tenant, edge, client, path, expected } = case;
-    let mut asked = Ask::get(tenant.host, path).header("x-forwarded-for", client).named(&id);
+    let mut asked = TestRequest::get(tenant.host, path).header("x-forwarded-for", client).named(&id);
     if let Some((name, value)) = tenant.header {
         asked = asked.header(name, value);
     }
@@ -420,7 +421,7 @@ async fn faults(fleet: &Fleet, case: &Case) -> Vec<String> {
     faults
 }
 
-/// Whether `graticule why` says the same.
+/// Returns a fault if `graticule why` reports another decision.
 async fn fault_of_why(fleet: &Fleet, case: &Case) -> Option<String> {
     let node = format!("{}-1", case.edge);
     let ran = fleet.why_by_command(&node, case.tenant.id, case.client.parse().ok(), case.path).await;
@@ -434,10 +435,10 @@ async fn fault_of_why(fleet: &Fleet, case: &Case) -> Option<String> {
             why.decision == "refuse" && why.status == Some(status) && why.reason.as_deref() == Some(reason)
         }
     };
-    (!as_expected).then(|| format!("expected {:?}, `why` says {why:?}", case.expected))
+    (!as_expected).then(|| format!("expected {:?}, `why` reports {why:?}", case.expected))
 }
 
-/// The verdict on every region, for whoever reads a failure.
+/// Returns the verdict on every region, for failure messages.
 async fn reasons(fleet: &Fleet, case: &Case) -> String {
     let node = format!("{}-1", case.edge);
     let client: Option<IpAddr> = case.client.parse().ok();

@@ -1,13 +1,15 @@
-//! What HTTP means, kept through the gateway: interim answers, answers without bodies, parts, and the tenant's limits.
+//! HTTP semantics: interim responses, responses without bodies, range requests, and the tenant's limits.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_tests::{Answer, Ask, Connection, Fleet, Lone, raw_backend, read_head, story};
+use graticule_tests::{
+    Connection, Fleet, SingleBackendFleet, TestRequest, TestResponse, raw_backend, read_head, run_test,
+};
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -18,18 +20,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 #[test]
-fn answers_without_a_body_and_parts_of_one_arrive_as_they_are() {
-    story(Duration::from_mins(1), async {
-        let fleet = Lone::default().fleet(TENANT, library().await).await;
+fn bodiless_and_partial_responses_are_unchanged() {
+    run_test(Duration::from_mins(1), async {
+        let fleet = SingleBackendFleet::default().fleet(TENANT, library().await).await;
         for edge in ["eu-central", "us-east"] {
             for http2 in [false, true] {
                 let mut connection = open(&fleet, edge, http2).await;
-                // One connection for all: an answer that is taken for longer or shorter than it is disturbs the next.
+                // All requests share one connection, so that a response of the wrong length corrupts the
+                // next one.
                 for _ in 0..2 {
-                    let whole = connection.ask(&Ask::get(HOST, "/book")).await.unwrap();
+                    let whole = connection.ask(&TestRequest::get(HOST, "/book")).await.unwrap();
                     assert_eq!((whole.status, &*whole.body), (StatusCode::OK, TEXT.as_bytes()));
 
-                    let head = connection.ask(&Ask::with(Method::HEAD, HOST, "/book", "")).await.unwrap();
+                    let head =
+                        connection.ask(&TestRequest::with(Method::HEAD, HOST, "/book", "")).await.unwrap();
                     assert_eq!((head.status, head.body.len()), (StatusCode::OK, 0));
                     assert_eq!(
                         head.header("content-length"),
@@ -37,20 +41,23 @@ fn answers_without_a_body_and_parts_of_one_arrive_as_they_are() {
                         "{edge} {http2}"
                     );
 
-                    let known = Ask::get(HOST, "/book").header("if-none-match", ETAG);
+                    let known = TestRequest::get(HOST, "/book").header("if-none-match", ETAG);
                     let same = connection.ask(&known).await.unwrap();
                     assert_eq!((same.status, same.body.len()), (StatusCode::NOT_MODIFIED, 0));
                     assert_eq!(same.header("etag"), Some(ETAG));
 
-                    let part =
-                        connection.ask(&Ask::get(HOST, "/book").header("range", "bytes=2-4")).await.unwrap();
+                    let part = connection
+                        .ask(&TestRequest::get(HOST, "/book").header("range", "bytes=2-4"))
+                        .await
+                        .unwrap();
                     assert_eq!(
                         (part.status, &*part.body),
                         (StatusCode::PARTIAL_CONTENT, &TEXT.as_bytes()[2..5])
                     );
                     assert_eq!(part.header("content-range"), Some("bytes 2-4/10"));
 
-                    let gone = connection.ask(&Ask::with(Method::DELETE, HOST, "/book", "")).await.unwrap();
+                    let gone =
+                        connection.ask(&TestRequest::with(Method::DELETE, HOST, "/book", "")).await.unwrap();
                     assert_eq!((gone.status, gone.body.len()), (StatusCode::NO_CONTENT, 0));
                     assert_eq!(gone.header("content-length"), None);
                 }
@@ -60,9 +67,9 @@ fn answers_without_a_body_and_parts_of_one_arrive_as_they_are() {
 }
 
 #[test]
-fn a_client_that_waits_for_100_gets_it_before_its_body_and_only_then() {
-    story(Duration::from_mins(1), async {
-        let fleet = Lone::default().fleet(TENANT, library().await).await;
+fn continue_response_is_sent_only_to_accepted_requests() {
+    run_test(Duration::from_mins(1), async {
+        let fleet = SingleBackendFleet::default().fleet(TENANT, library().await).await;
         for edge in ["eu-central", "us-east"] {
             let mut stream = TcpStream::connect(fleet.edge(edge)).await.unwrap();
             let head = |host: &str| {
@@ -78,22 +85,24 @@ fn a_client_that_waits_for_100_gets_it_before_its_body_and_only_then() {
             stream.read_exact(&mut body).await.unwrap();
             assert_eq!(&body, b"hello");
 
-            // Whoever is refused is not asked for the body first.
+            // A refused request gets no 100 response.
             let mut stream = TcpStream::connect(fleet.edge(edge)).await.unwrap();
-            stream.write_all(head("nobody.example").as_bytes()).await.unwrap();
+            stream.write_all(head("unknown.example").as_bytes()).await.unwrap();
             assert!(read_head(&mut stream).await.starts_with("HTTP/1.1 404 "), "{edge}");
         }
     });
 }
 
 #[test]
-fn what_a_backend_says_before_its_answer_is_passed_on_where_the_tenant_asks() {
-    story(Duration::from_mins(1), async {
+fn informational_responses_are_forwarded_if_enabled() {
+    run_test(Duration::from_mins(1), async {
         for (rules, expected) in [("informational = true", 3), ("", 0)] {
-            let fleet = Lone { rules, ..Lone::default() }.fleet(TENANT, hinting().await).await;
+            let fleet = SingleBackendFleet { rules, ..SingleBackendFleet::default() }
+                .fleet(TENANT, hinting().await)
+                .await;
             for edge in ["eu-central", "us-east"] {
                 let mut stream = TcpStream::connect(fleet.edge(edge)).await.unwrap();
-                // Twice on one connection: nothing of the first is left for the second.
+                // The second request on the connection gets no responses of the first one.
                 for _ in 0..2 {
                     let request = format!("GET / HTTP/1.1\r\nhost: {HOST}\r\n\r\n");
                     stream.write_all(request.as_bytes()).await.unwrap();
@@ -116,9 +125,12 @@ fn what_a_backend_says_before_its_answer_is_passed_on_where_the_tenant_asks() {
                     stream.read_exact(&mut body).await.unwrap();
                     assert_eq!(&body, b"ok");
                 }
-                // HTTP/2 and HTTP/1.0 have no way for them here, and are answered.
+                // Clients of HTTP/2 and HTTP/1.0 only get the final response.
                 let mut connection = Connection::open_http2(fleet.edge(edge)).await.unwrap();
-                assert_eq!(connection.ask(&Ask::get(HOST, "/")).await.unwrap().status, StatusCode::OK);
+                assert_eq!(
+                    connection.ask(&TestRequest::get(HOST, "/")).await.unwrap().status,
+                    StatusCode::OK
+                );
                 let mut stream = TcpStream::connect(fleet.edge(edge)).await.unwrap();
                 stream.write_all(format!("GET / HTTP/1.0\r\nhost: {HOST}\r\n\r\n").as_bytes()).await.unwrap();
                 assert!(read_head(&mut stream).await.contains(" 200 "), "{edge}");
@@ -128,15 +140,18 @@ fn what_a_backend_says_before_its_answer_is_passed_on_where_the_tenant_asks() {
 }
 
 #[test]
-fn bodies_over_the_tenants_limit_are_refused_and_others_are_not() {
-    story(Duration::from_mins(1), async {
-        let fleet = Lone { rules: "limits = { body_bytes_max = 100000 }", ..Lone::default() }
-            .fleet(TENANT, library().await)
-            .await;
+fn bodies_above_the_limit_are_refused() {
+    run_test(Duration::from_mins(1), async {
+        let fleet = SingleBackendFleet {
+            rules: "limits = { body_bytes_max = 100000 }",
+            ..SingleBackendFleet::default()
+        }
+        .fleet(TENANT, library().await)
+        .await;
         for edge in ["eu-central", "us-east"] {
             for http2 in [false, true] {
                 for (bytes, status) in [(100_000, StatusCode::OK), (100_001, StatusCode::PAYLOAD_TOO_LARGE)] {
-                    let known = Ask::with(Method::POST, HOST, "/count", vec![b'x'; bytes]);
+                    let known = TestRequest::with(Method::POST, HOST, "/count", vec![b'x'; bytes]);
                     let answer = open(&fleet, edge, http2).await.ask(&known).await.unwrap();
                     assert_eq!(answer.status, status, "{edge} {http2}, {bytes} bytes of known length");
                     let answer = in_pieces(&fleet, (edge, http2), bytes).await;
@@ -147,27 +162,30 @@ fn bodies_over_the_tenants_limit_are_refused_and_others_are_not() {
     });
 }
 
-/// Sends so many bytes without saying how many they are: the status.
+/// Sends a body without announcing its length, and returns the status.
 async fn in_pieces(fleet: &Fleet, (edge, http2): (&str, bool), bytes: usize) -> StatusCode {
     let pieces: Vec<_> = vec![b'x'; bytes].chunks(10_000).map(Bytes::copy_from_slice).collect();
     let pieces =
         futures_util::stream::iter(pieces.into_iter().map(|piece| Ok::<_, Infallible>(Frame::data(piece))));
-    let request = Ask::with(Method::POST, HOST, "/count", "").request_with(StreamBody::new(pieces));
+    let request = TestRequest::with(Method::POST, HOST, "/count", "").request_with(StreamBody::new(pieces));
     open(fleet, edge, http2).await.start(request).await.unwrap().status()
 }
 
 #[test]
-fn a_request_gets_an_answer_within_the_tenants_deadline() {
-    story(Duration::from_mins(1), async {
-        let fleet = Lone { rules: "limits = { request_timeout = \"500ms\" }", ..Lone::default() }
-            .fleet(TENANT, library().await)
-            .await;
+fn request_timeout_applies_until_the_response_begins() {
+    run_test(Duration::from_mins(1), async {
+        let fleet = SingleBackendFleet {
+            rules: "limits = { request_timeout = \"500ms\" }",
+            ..SingleBackendFleet::default()
+        }
+        .fleet(TENANT, library().await)
+        .await;
         for edge in ["eu-central", "us-east"] {
             let mut connection = open(&fleet, edge, true).await;
-            let answer = connection.ask(&Ask::get(HOST, "/never")).await.unwrap();
+            let answer = connection.ask(&TestRequest::get(HOST, "/never")).await.unwrap();
             assert_eq!(answer.refusal().as_deref(), Some("deadline-exceeded"), "{edge}");
-            // It is a deadline for answers to begin.
-            let answer: Answer = connection.ask(&Ask::get(HOST, "/slowly")).await.unwrap();
+            // The timeout only applies to the beginning of the response.
+            let answer: TestResponse = connection.ask(&TestRequest::get(HOST, "/slowly")).await.unwrap();
             assert_eq!((answer.status, answer.body.len()), (StatusCode::OK, 10), "{edge}");
         }
     });
@@ -180,7 +198,7 @@ async fn open(fleet: &Fleet, edge: &str, http2: bool) -> Connection {
 
 type Outgoing = http_body_util::combinators::UnsyncBoxBody<Bytes, Infallible>;
 
-/// A server with one resource, which knows what HTTP says of resources.
+/// Starts a server with one resource, which supports conditional requests and ranges.
 async fn library() -> SocketAddr {
     raw_backend(async |stream| {
         let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(lend));
@@ -217,7 +235,7 @@ async fn lend(request: Request<Incoming>) -> Result<Response<Outgoing>, hyper::E
     })
 }
 
-/// A server that says three things before each answer.
+/// Starts a server that sends three informational responses before each response.
 async fn hinting() -> SocketAddr {
     raw_backend(async |mut stream| {
         loop {

@@ -1,8 +1,9 @@
-//! Requests that one server may read differently from another: what reaches the backend, and what never does.
+//! Request smuggling: requests that servers may parse differently must not reach the backend as other
+//! requests.
 //!
 //! The cases are data: see `tests/corpus/smuggling/README.md`.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use futures_util::{StreamExt, stream};
 use graticule_tests::frames::{
     DATA, END_HEADERS, END_STREAM, FRAME_HEAD_BYTES, GOAWAY, HEADERS, PREFACE, RST_STREAM, SETTINGS, frame,
 };
-use graticule_tests::{EU_CENTRAL, Fleet, Plan, Record, Recorder, US_EAST, story};
+use graticule_tests::{EU_CENTRAL, Fleet, Plan, Record, Recorder, US_EAST, run_test};
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -50,18 +51,18 @@ struct File {
     cases: Vec<Case>,
 }
 
-/// What a client got.
+/// The result for the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Got {
     Success,
-    /// An error, or an end.
+    /// An error response, or a closed connection.
     Refusal,
     Silence,
 }
 
 #[test]
-fn no_request_is_read_as_another_or_as_two() {
-    story(Duration::from_mins(3), async {
+fn no_request_is_smuggled() {
+    run_test(Duration::from_mins(3), async {
         let recorder = Recorder::start().await;
         let fleet = fleet_before(recorder.address).await;
         let cases = corpus();
@@ -72,7 +73,7 @@ fn no_request_is_read_as_another_or_as_two() {
                 cases.iter().enumerate().map(|(at, case)| (format!("case{round}{at:04}"), case)).collect();
             let asking = stream::iter(&numbered).map(async |(number, case)| ask(address, case, number).await);
             let got: Vec<_> = asking.buffered(AT_ONCE).collect().await;
-            // What was begun too many would come now.
+            // Superfluous requests would arrive during this time.
             tokio::time::sleep(Duration::from_millis(300)).await;
             let record = recorder.record();
             let faults: Vec<_> = numbered
@@ -93,7 +94,7 @@ fn judge(case: &Case, number: &str, got: Got, record: &Record) -> Result<(), Str
     let fault =
         |what: &str| Err(format!("{}: {what}; the client got {got:?}, the backend {seen:?}", case.name));
     if !case.pipelined && arrived(format!("/smuggled-{number}")).next().is_some() {
-        return fault("a second request was made of it");
+        return fault("it contained a second request for the backend");
     }
     let expected = match case.expect {
         Expected::Either if got == Got::Success => Expected::Forwarded,
@@ -104,13 +105,13 @@ fn judge(case: &Case, number: &str, got: Got, record: &Record) -> Result<(), Str
         Expected::Forwarded => {
             let body = bytes(case.body.as_deref().unwrap_or_default(), number);
             if got != Got::Success || whole.len() != 1 || whole[0].body != body {
-                return fault("it was not forwarded as it is");
+                return fault("it was not forwarded unchanged");
             }
         }
         Expected::Refused if got != Got::Refusal => return fault("it was not refused"),
-        Expected::Refused if !seen.is_empty() => return fault("the backend was asked"),
+        Expected::Refused if !seen.is_empty() => return fault("the backend received a request"),
         Expected::Broken if got == Got::Success || !whole.is_empty() => {
-            return fault("it was taken for whole");
+            return fault("it was treated as complete");
         }
         _ => {}
     }
@@ -123,7 +124,7 @@ async fn ask(edge: SocketAddr, case: &Case, number: &str) -> Got {
         Some(sent) => (bytes(sent, number), false),
         None => (frames(case, number), true),
     };
-    // The edge may have closed before all of it has gone.
+    // The edge may close the connection before everything is sent.
     let _ = stream.write_all(&sent).await;
     let patience = if case.expect == Expected::Broken { SILENCE } else { ANSWER_LIMIT };
     let answered = async {
@@ -142,7 +143,7 @@ async fn ask(edge: SocketAddr, case: &Case, number: &str) -> Got {
     timeout(patience, answered).await.unwrap_or(Got::Silence)
 }
 
-/// What an HTTP/1 answer says, once it says it.
+/// Returns the result of an HTTP/1 response, once its status has arrived.
 fn told_1(seen: &[u8]) -> Option<Got> {
     let status = seen.strip_prefix(b"HTTP/1.1 ").or_else(|| seen.strip_prefix(b"HTTP/1.0 "));
     let status = status?.first_chunk::<3>()?;
@@ -153,7 +154,7 @@ fn told_1(seen: &[u8]) -> Option<Got> {
     Some(if status == b"200" { Got::Success } else { Got::Refusal })
 }
 
-/// What frames say about the only stream.
+/// Returns the result of the only HTTP/2 stream, once it has arrived.
 fn told_2(mut seen: &[u8]) -> Option<Got> {
     loop {
         let (head, rest) = seen.split_at_checked(FRAME_HEAD_BYTES)?;
@@ -162,7 +163,7 @@ fn told_2(mut seen: &[u8]) -> Option<Got> {
         match head[3] {
             HEADERS if payload.starts_with(&STATUS_100) => seen = rest,
             HEADERS => {
-                // Changes of the table's size may come before the status.
+                // Updates of the table size may precede the status.
                 let first = payload.iter().find(|byte| *byte & 0xe0 != 0x20)?;
                 return Some(if *first == STATUS_200 { Got::Success } else { Got::Refusal });
             }
@@ -172,7 +173,7 @@ fn told_2(mut seen: &[u8]) -> Option<Got> {
     }
 }
 
-/// A whole HTTP/2 connection of a client with one request.
+/// Encodes all frames that a client sends on an HTTP/2 connection with one request.
 fn frames(case: &Case, number: &str) -> Vec<u8> {
     let mut all = PREFACE.to_vec();
     all.extend(frame(SETTINGS, 0, 0, &[]));
@@ -186,7 +187,7 @@ fn frames(case: &Case, number: &str) -> Vec<u8> {
     all
 }
 
-/// HPACK without a table and without Huffman: every byte as it is.
+/// Encodes fields with HPACK, as literals without indexing or Huffman coding.
 fn block(fields: &[(String, String)], number: &str) -> Vec<u8> {
     let mut block = Vec::new();
     for (name, value) in fields {
@@ -200,7 +201,7 @@ fn block(fields: &[(String, String)], number: &str) -> Vec<u8> {
     block
 }
 
-/// An integer with a prefix of seven bits (RFC 7541, 5.1).
+/// Encodes an integer with a prefix of seven bits (RFC 7541, section 5.1).
 fn length(mut length: usize, block: &mut Vec<u8>) {
     if length < 127 {
         return block.push(length as u8);
@@ -214,7 +215,7 @@ fn length(mut length: usize, block: &mut Vec<u8>) {
     block.push(length as u8);
 }
 
-/// The bytes that a text of the corpus stands for.
+/// Converts a string of the corpus to bytes.
 fn bytes(text: &str, number: &str) -> Vec<u8> {
     let text = text.replace("{n}", number);
     let (mut out, mut letters) = (Vec::new(), text.bytes());
@@ -263,10 +264,10 @@ async fn fleet_before(backend: SocketAddr) -> Fleet {
 const CASES_MIN: usize = 200;
 const AT_ONCE: usize = 16;
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// How long nothing comes when nothing comes.
+/// The time after which a missing response is certain.
 const SILENCE: Duration = Duration::from_millis(500);
 
 /// `:status: 100` as a literal, because the static table has no informational status.
 const STATUS_100: [u8; 4] = [0x48, 0x82, 0x08, 0x01];
-/// In the static table.
+/// `:status: 200`, as an index of the static table.
 const STATUS_200: u8 = 0x88;

@@ -1,4 +1,4 @@
-//! Large bodies through a tunnel: whole, with bounded memory, and at the pace of whoever is slower.
+//! Large bodies through a tunnel: they arrive complete, with bounded memory and backpressure.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_tests::{
-    Answer, Ask, Connection, EU_CENTRAL, Fleet, Pattern, Plan, Received, US_EAST, ask, eventually,
-    fingerprint_of_pattern, now, story,
+    Connection, EU_CENTRAL, Fleet, Pattern, Plan, Received, TestRequest, TestResponse, US_EAST, ask,
+    eventually, fingerprint_of_pattern, now, run_test,
 };
 use http::Method;
 use http_body_util::BodyExt;
@@ -15,8 +15,8 @@ use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 
 #[test]
-fn a_gibibyte_up_and_down_arrives_whole_and_is_not_kept_in_memory() {
-    story(Duration::from_mins(5), async {
+fn gibibyte_bodies_arrive_complete_with_bounded_memory() {
+    run_test(Duration::from_mins(5), async {
         let fleet = fleet().await;
         warm_up(&fleet).await;
         let expected = fingerprint_of_pattern(GIBIBYTE);
@@ -45,21 +45,21 @@ fn a_gibibyte_up_and_down_arrives_whole_and_is_not_kept_in_memory() {
 }
 
 #[test]
-fn a_client_that_stops_reading_stops_the_backend() {
-    story(Duration::from_mins(2), async {
+fn client_that_stops_reading_pauses_the_backend() {
+    run_test(Duration::from_mins(2), async {
         let fleet = fleet().await;
         let mut connection = Connection::open(fleet.edge("us-east")).await.unwrap();
-        let asked = Ask::get(HOST, &format!("/download?bytes={GIBIBYTE}")).named("unread");
+        let asked = TestRequest::get(HOST, &format!("/download?bytes={GIBIBYTE}")).named("unread");
         let mut body = connection.start(asked.request()).await.unwrap().into_body();
         let first = body.frame().await.unwrap().unwrap().into_data().unwrap();
         let given = || received(&fleet, "unread").answered_bytes.load(Ordering::Relaxed);
         let stopped_at = stands_still("the backend stops", given).await;
         assert!(stopped_at < 64 * MEBIBYTE, "{} MiB are on the way", stopped_at / MEBIBYTE);
 
-        // Nothing is lost by the pause, and it goes on as soon as somebody reads.
+        // No data is lost, and the transfer continues when the client reads again.
         let mut read = first.len() as u64;
         while read < 2 * stopped_at {
-            let frame = timeout(LIMIT, body.frame()).await.expect("it goes on").unwrap().unwrap();
+            let frame = timeout(LIMIT, body.frame()).await.expect("further data").unwrap().unwrap();
             read += frame.into_data().unwrap().len() as u64;
         }
         assert!(given() > stopped_at);
@@ -67,20 +67,20 @@ fn a_client_that_stops_reading_stops_the_backend() {
 }
 
 #[test]
-fn a_backend_that_stops_reading_stops_the_client() {
-    story(Duration::from_mins(2), async {
+fn backend_that_stops_reading_pauses_the_client() {
+    run_test(Duration::from_mins(2), async {
         let fleet = fleet().await;
         let mut connection = Connection::open(fleet.edge("us-east")).await.unwrap();
         let pattern = Pattern::new(GIBIBYTE);
         let given = pattern.taken();
-        let asked = Ask::with(Method::POST, HOST, "/unread?read_ms=10000", "").named("stalled");
+        let asked = TestRequest::with(Method::POST, HOST, "/unread?read_ms=10000", "").named("stalled");
         let answer = tokio::task::spawn_local(async move {
             let answered = connection.start(asked.request_with(pattern)).await;
             answered.map(|answer| answer.status())
         });
         let stopped_at = stands_still("the client stops", || given.load(Ordering::Relaxed)).await;
         assert!(stopped_at < 64 * MEBIBYTE, "{} MiB are on the way", stopped_at / MEBIBYTE);
-        eventually("it goes on when the backend reads", LIMIT, async || {
+        eventually("the transfer continues when the backend reads", LIMIT, async || {
             let more = given.load(Ordering::Relaxed);
             if more > 2 * stopped_at { Ok(()) } else { Err(more) }
         })
@@ -90,8 +90,8 @@ fn a_backend_that_stops_reading_stops_the_client() {
 }
 
 #[test]
-fn a_client_that_goes_away_is_noticed_at_the_backend() {
-    story(Duration::from_mins(2), async {
+fn client_disconnect_is_detected_at_the_backend() {
+    run_test(Duration::from_mins(2), async {
         let fleet = fleet().await;
         for edge in ["us-east", "eu-central"] {
             goes_away_while_it_waits(&fleet, edge).await;
@@ -101,7 +101,7 @@ fn a_client_that_goes_away_is_noticed_at_the_backend() {
     });
 }
 
-/// Waits until a count of bytes stays what it is for a second; where that is.
+/// Waits until a count of bytes has not changed for a second, and returns it.
 async fn stands_still(what: &str, count: impl Fn() -> u64) -> u64 {
     eventually(what, Duration::from_secs(8), async || {
         let before = count();
@@ -114,7 +114,7 @@ async fn stands_still(what: &str, count: impl Fn() -> u64) -> u64 {
 async fn goes_away_while_it_waits(fleet: &Fleet, edge: &str) {
     let id = format!("waits-{edge}");
     let mut connection = Connection::open(fleet.edge(edge)).await.expect("a connection");
-    let asked = Ask::get(HOST, "/slow?wait_ms=60000").named(&id);
+    let asked = TestRequest::get(HOST, "/slow?wait_ms=60000").named(&id);
     let request = tokio::task::spawn_local(async move { connection.start(asked.request()).await.map(drop) });
     arrived(fleet, &id).await;
     request.abort();
@@ -124,7 +124,7 @@ async fn goes_away_while_it_waits(fleet: &Fleet, edge: &str) {
 async fn goes_away_while_it_reads(fleet: &Fleet, edge: &str) {
     let id = format!("reads-{edge}");
     let mut connection = Connection::open(fleet.edge(edge)).await.expect("a connection");
-    let asked = Ask::get(HOST, &format!("/download?bytes={GIBIBYTE}")).named(&id);
+    let asked = TestRequest::get(HOST, &format!("/download?bytes={GIBIBYTE}")).named(&id);
     let mut answer = connection.start(asked.request()).await.expect("an answer");
     answer.frame().await.expect("a body").expect("its first part");
     drop((answer, connection));
@@ -135,7 +135,7 @@ async fn goes_away_while_it_sends(fleet: &Fleet, edge: &str) {
     let id = format!("sends-{edge}");
     let mut connection = Connection::open(fleet.edge(edge)).await.expect("a connection");
     let pattern = Pattern::new(GIBIBYTE);
-    let asked = Ask::with(Method::POST, HOST, "/upload", "").named(&id);
+    let asked = TestRequest::with(Method::POST, HOST, "/upload", "").named(&id);
     let request =
         tokio::task::spawn_local(
             async move { connection.start(asked.request_with(pattern)).await.map(drop) },
@@ -143,18 +143,18 @@ async fn goes_away_while_it_sends(fleet: &Fleet, edge: &str) {
     arrived(fleet, &id).await;
     request.abort();
     is_gone_at_the_backend(fleet, &id).await;
-    assert_eq!(received(fleet, &id).body, None, "half a body is no body");
+    assert_eq!(received(fleet, &id).body, None, "an incomplete body is not recorded");
 }
 
 async fn arrived(fleet: &Fleet, id: &str) {
-    eventually("the request is at the backend", LIMIT, async || {
+    eventually("the request has reached the backend", LIMIT, async || {
         if fleet.seen(id).is_empty() { Err("it is not") } else { Ok(()) }
     })
     .await;
 }
 
 async fn is_gone_at_the_backend(fleet: &Fleet, id: &str) {
-    eventually("the backend notices that the client has gone", LIMIT, async || {
+    eventually("the backend detects that the client has disconnected", LIMIT, async || {
         received(fleet, id).gone.ok_or("it does not")
     })
     .await;
@@ -173,25 +173,28 @@ async fn fleet() -> Fleet {
         .await
 }
 
-/// Whatever is allocated once, for good, is there after this.
+/// Sends requests, so that permanent allocations are made before the measurement.
 async fn warm_up(fleet: &Fleet) {
     for _ in 0..20 {
-        assert_eq!(ask(fleet.edge("us-east"), &Ask::get(HOST, "/download?bytes=100000")).await.status, 200);
+        assert_eq!(
+            ask(fleet.edge("us-east"), &TestRequest::get(HOST, "/download?bytes=100000")).await.status,
+            200
+        );
     }
 }
 
-async fn upload(fleet: &Fleet, bytes: u64) -> Answer {
+async fn upload(fleet: &Fleet, bytes: u64) -> TestResponse {
     let mut connection = Connection::open(fleet.edge("us-east")).await.expect("a connection");
-    let asked = Ask::with(Method::POST, HOST, "/upload", "").named("upload");
+    let asked = TestRequest::with(Method::POST, HOST, "/upload", "").named("upload");
     let (parts, body) =
         connection.start(asked.request_with(Pattern::new(bytes))).await.expect("an answer").into_parts();
     let body = body.collect().await.expect("a whole answer").to_bytes();
-    Answer { status: parts.status, headers: parts.headers, body }
+    TestResponse { status: parts.status, headers: parts.headers, body }
 }
 
 async fn download(fleet: &Fleet, bytes: u64) -> (u64, [u8; 32]) {
     let mut connection = Connection::open(fleet.edge("us-east")).await.expect("a connection");
-    let asked = Ask::get(HOST, &format!("/download?bytes={bytes}")).named("download");
+    let asked = TestRequest::get(HOST, &format!("/download?bytes={bytes}")).named("download");
     let mut body = connection.start(asked.request()).await.expect("an answer").into_body();
     let (mut read, mut hash) = (0, Sha256::new());
     while let Some(frame) = body.frame().await {
@@ -202,7 +205,7 @@ async fn download(fleet: &Fleet, bytes: u64) -> (u64, [u8; 32]) {
     (read, hash.finalize().into())
 }
 
-/// The most that each node has kept in memory since the watch began.
+/// The maximum memory usage of each node since the start of the measurement.
 struct Memory {
     nodes: Vec<(String, u64, Rc<Cell<u64>>)>,
     watching: tokio::task::JoinHandle<()>,
@@ -230,7 +233,7 @@ impl Memory {
         Self { nodes, watching }
     }
 
-    /// By how many MiB each node has grown at most.
+    /// Returns the maximum growth of each node in MiB.
     fn growth(&self) -> Vec<(String, u64)> {
         let grown = |(name, before, highest): &(String, u64, Rc<Cell<u64>>)| {
             (name.clone(), highest.get().saturating_sub(*before) / MEBIBYTE)

@@ -1,4 +1,4 @@
-//! What a supervisor hears of a node, and what a node does when its files change.
+//! Notifications for a supervisor, and reloads of changed files.
 
 use std::fs;
 use std::io::{ErrorKind, Write};
@@ -7,11 +7,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use graticule_node_api::client;
-use graticule_tests::{EU_CENTRAL, Fleet, Node, Plan, US_EAST, eventually, story};
+use graticule_tests::{EU_CENTRAL, Fleet, Node, Plan, US_EAST, eventually, run_test};
 
 #[test]
-fn a_supervisor_hears_that_a_node_is_ready_lives_reloads_and_stops() {
-    story(Duration::from_mins(1), async {
+fn supervisor_is_notified_of_all_states() {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let path = fleet.scratch("notify");
         let supervisor = UnixDatagram::bind(&path).expect("a socket");
@@ -23,9 +23,9 @@ fn a_supervisor_hears_that_a_node_is_ready_lives_reloads_and_stops() {
         node.set("drain.delay=500ms");
         node.start();
 
-        // With a watchdog of 400 ms.
+        // The watchdog has a timeout of 400 ms.
         assert_eq!(next(&supervisor).await, "READY=1");
-        assert!(node.is_ready().await, "only then");
+        assert!(node.is_ready().await, "it was notified too early");
         for _ in 0..3 {
             assert_eq!(next(&supervisor).await, "WATCHDOG=1");
         }
@@ -40,8 +40,8 @@ fn a_supervisor_hears_that_a_node_is_ready_lives_reloads_and_stops() {
 }
 
 #[test]
-fn a_hangup_before_the_configuration_is_read_does_not_end_a_node() {
-    story(Duration::from_mins(1), async {
+fn hangup_during_the_start_does_not_stop_a_node() {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let node = &mut fleet.nodes[0];
         let text = fs::read_to_string(node.configuration()).expect("a configuration");
@@ -49,7 +49,7 @@ fn a_hangup_before_the_configuration_is_read_does_not_end_a_node() {
         let made = Command::new("mkfifo").arg(node.configuration()).status().expect("mkfifo");
         assert!(made.success());
         node.start();
-        // Opened once the node opens it, and not read to its end before this is closed.
+        // This blocks until the node opens the pipe. The node then reads until the pipe is closed.
         let path = node.configuration();
         let opening = tokio::task::spawn_blocking(move || fs::File::options().write(true).open(path));
         let mut pipe = opening.await.expect("no panic").expect("a reader");
@@ -57,49 +57,49 @@ fn a_hangup_before_the_configuration_is_read_does_not_end_a_node() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         pipe.write_all(text.as_bytes()).expect("a node that reads");
         drop(pipe);
-        eventually("it runs", Duration::from_secs(10), async || logged(node, "started")).await;
+        eventually("the node is running", Duration::from_secs(10), async || logged(node, "started")).await;
         assert!(node.is_running());
     });
 }
 
 #[test]
-fn the_log_level_follows_the_configuration_and_nothing_else_of_it_does() {
-    story(Duration::from_mins(1), async {
+fn only_the_log_level_is_reloaded() {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let node = &mut fleet.nodes[0];
         node.start();
-        eventually("it runs", Duration::from_secs(10), async || logged(node, "started")).await;
+        eventually("the node is running", Duration::from_secs(10), async || logged(node, "started")).await;
         assert!(!node.log().contains("DEBUG"), "{}", node.log());
         write(node, |text| {
             text.replace("level = \"info\"", "level = \"debug\"") + "\n[drain]\ndelay = \"2s\"\n"
         });
         node.signal("HUP");
-        eventually("it says so", Duration::from_secs(2), async || logged(node, "configuration reloaded"))
+        eventually("it reloads", Duration::from_secs(2), async || logged(node, "configuration reloaded"))
             .await;
-        eventually("it names the rest", Duration::from_secs(2), async || {
+        eventually("the other settings are logged", Duration::from_secs(2), async || {
             logged(node, "the rest needs a restart")
         })
         .await;
-        // Its seed is not there, which is told for every attempt at this level only.
-        eventually("it logs more", Duration::from_secs(15), async || logged(node, "DEBUG")).await;
+        // Its seed is not running. Only this level logs every failed attempt.
+        eventually("the new level applies", Duration::from_secs(15), async || logged(node, "DEBUG")).await;
 
-        // Without a signal, too; what is wrong changes nothing.
+        // Changes are also detected without a signal. An invalid configuration is not applied.
         write(node, |text| text.replace("level = \"debug\"", "level = \"loud\""));
-        eventually("it says what is wrong", Duration::from_secs(5), async || logged(node, "found `loud`"))
+        eventually("the error is logged", Duration::from_secs(5), async || logged(node, "found `loud`"))
             .await;
-        eventually("it goes on", Duration::from_secs(2), async || logged(node, "the old one stays")).await;
+        eventually("no reload", Duration::from_secs(2), async || logged(node, "the old one stays")).await;
         assert!(node.is_running());
     });
 }
 
 #[test]
-fn a_hangup_reads_documents_and_certificates_again() {
-    story(Duration::from_mins(1), async {
+fn hangup_reloads_documents_and_certificates() {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         fleet.nodes[0].start();
         let node = &fleet.nodes[0];
-        eventually("it runs", Duration::from_secs(10), async || logged(node, "started")).await;
-        let issued = fleet.authority().issue(node.region, &node.name, &fleet.scratch("new")).await;
+        eventually("the node is running", Duration::from_secs(10), async || logged(node, "started")).await;
+        let issued = fleet.issue(&node.region, &node.name, &fleet.scratch("new"));
         for (from, to) in [(&issued.certificate, "pem"), (&issued.key, "key")] {
             fs::copy(from, fleet.scratch(&node.name).join(format!("{}.{to}", node.name))).expect("a copy");
         }
@@ -107,7 +107,7 @@ fn a_hangup_reads_documents_and_certificates_again() {
         let text = fs::read_to_string(&document).expect("the fleet document");
         fs::write(&document, text.replace("version = 1", "version = 2")).expect("a new version");
         node.signal("HUP");
-        eventually("all is taken", Duration::from_secs(3), async || {
+        eventually("everything is reloaded", Duration::from_secs(3), async || {
             logged(node, "SIGHUP: looking for changed files")?;
             logged(node, "certificates reloaded")?;
             logged(node, "documents activated version=2")
@@ -117,18 +117,18 @@ fn a_hangup_reads_documents_and_certificates_again() {
 }
 
 #[test]
-fn a_log_that_nobody_reads_stops_no_node() {
-    story(Duration::from_mins(1), async {
+fn blocked_log_does_not_block_a_node() {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let (unread, log) = std::io::pipe().expect("a pipe");
         let mut filler = log.try_clone().expect("a pipe");
-        // It ends with the reading end of the pipe, which is full at all times until then.
+        // This keeps the pipe full until its reading end is closed.
         let filling = std::thread::spawn(move || while filler.write_all(&[b'.'; 4096]).is_ok() {});
         tokio::time::sleep(Duration::from_millis(200)).await;
         let node = &mut fleet.nodes[0];
         node.set("drain.delay=0ms");
         node.start_logging_to(log);
-        eventually("it answers", Duration::from_secs(10), async || node.call(&client::health()).await).await;
+        eventually("a response", Duration::from_secs(10), async || node.call(&client::health()).await).await;
         node.signal("TERM");
         assert!(node.until_ended(Duration::from_secs(10)).await.success());
         drop(unread);
@@ -136,7 +136,7 @@ fn a_log_that_nobody_reads_stops_no_node() {
     });
 }
 
-/// Two nodes that know of each other and do not run.
+/// Prepares two nodes of one fleet, but does not start them.
 async fn prepared() -> Fleet {
     let plan = Plan::new([EU_CENTRAL, US_EAST])
         .tenant("globe", "[[match]]\nhost = \"globe.example\"\n[residency]\nallow = [\"any\"]");
@@ -153,9 +153,9 @@ fn logged(node: &Node, text: &str) -> Result<(), String> {
     if log.contains(text) { Ok(()) } else { Err(format!("no `{text}`")) }
 }
 
-/// The next thing that the supervisor hears.
+/// Returns the next notification.
 async fn next(supervisor: &UnixDatagram) -> String {
-    eventually("the node says something", Duration::from_secs(15), async || {
+    eventually("the node sends a notification", Duration::from_secs(15), async || {
         let mut bytes = [0; 256];
         match supervisor.recv(&mut bytes) {
             Ok(length) => Ok(String::from_utf8_lossy(&bytes[..length]).into_owned()),

@@ -1,6 +1,6 @@
-//! What nodes tell of requests, and to whom: access logs, metrics and traces of real processes, within the rules.
+//! Access logs, metrics and traces of real processes, and the rules that restrict them.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::cell::RefCell;
 use std::fs;
@@ -11,8 +11,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_tests::{
-    Ask, Connection, EU_CENTRAL, Fleet, Plan, Tls, US_EAST, ask, consecutive_ports, eventually, raw_backend,
-    read_head, story,
+    Connection, EU_CENTRAL, Fleet, Plan, TestRequest, Tls, US_EAST, ask, consecutive_ports, eventually,
+    raw_backend, read_head, run_test,
 };
 use http::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -20,7 +20,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// In Germany only, and anywhere.
+/// Prepares a fleet with a tenant that is restricted to Germany, and one without restrictions.
 async fn prepared() -> Fleet {
     let plan = Plan::new([EU_CENTRAL, US_EAST])
         .tenant_in("strict", &rules("strict", "country:DE"), ["eu-central"])
@@ -32,7 +32,7 @@ fn rules(id: &str, allow: &str) -> String {
     format!("[[match]]\nhost = \"{id}.example\"\n\n[residency]\nallow = [\"{allow}\"]\n")
 }
 
-/// Starts the fleet; where each node's access log is.
+/// Starts the fleet, and returns the paths of the nodes' access logs.
 async fn start_with_logs(fleet: &mut Fleet) -> Vec<PathBuf> {
     let logs: Vec<PathBuf> =
         fleet.nodes.iter().map(|node| fleet.scratch(&format!("{}.log", node.name))).collect();
@@ -59,17 +59,18 @@ async fn until_lines(log: &Path, count: usize) -> Vec<Value> {
 }
 
 async fn metrics(node: &graticule_tests::Node) -> String {
-    String::from_utf8_lossy(&ask(node.admin, &Ask::get("localhost", "/metrics")).await.body).into_owned()
+    String::from_utf8_lossy(&ask(node.admin, &TestRequest::get("localhost", "/metrics")).await.body)
+        .into_owned()
 }
 
 #[test]
-fn a_strict_tenant_leaves_lines_only_at_home_and_counters_everywhere() {
-    story(Duration::from_mins(1), async {
+fn restricted_tenant_is_logged_in_its_region_and_counted_everywhere() {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let logs = start_with_logs(&mut fleet).await;
         let edge = fleet.edge("us-east");
         for tenant in ["strict", "free"] {
-            let request = Ask::get(&format!("{tenant}.example"), "/private?key=secret");
+            let request = TestRequest::get(&format!("{tenant}.example"), "/private?key=secret");
             assert_eq!(ask(edge, &request.from("203.0.113.77".parse().unwrap())).await.status, 200);
         }
         let at_home = until_lines(&logs[0], 2).await;
@@ -82,7 +83,7 @@ fn a_strict_tenant_leaves_lines_only_at_home_and_counters_everywhere() {
                 "{line}"
             );
         }
-        // Whatever is kept of the request abroad: its address and its path are not in it.
+        // The node in the other region records neither the address nor the path of the request.
         let page = metrics(&fleet.nodes[1]).await;
         assert!(
             page.contains(r#"graticule_requests_total{tenant="strict",role="edge",class="2xx"} 1"#),
@@ -92,7 +93,8 @@ fn a_strict_tenant_leaves_lines_only_at_home_and_counters_everywhere() {
             assert!(!kept.contains("203.0.113") && !kept.contains("private"), "{kept}");
         }
 
-        // Rotation: what is moved keeps its lines, and after SIGHUP a new file gets the next ones.
+        // Log rotation: the moved file keeps its lines, and after SIGHUP, further lines are written to a
+        // new file.
         let moved = fleet.scratch("moved.log");
         fs::rename(&logs[1], &moved).expect("a file can be moved");
         fleet.nodes[1].signal("HUP");
@@ -100,15 +102,15 @@ fn a_strict_tenant_leaves_lines_only_at_home_and_counters_everywhere() {
             logs[1].exists().then_some(()).ok_or("it is not")
         })
         .await;
-        ask(edge, &Ask::get("free.example", "/after")).await;
+        ask(edge, &TestRequest::get("free.example", "/after")).await;
         assert_eq!(until_lines(&logs[1], 1).await[0]["path"], "/after");
         assert_eq!(lines(&moved).len(), 1);
     });
 }
 
 #[test]
-fn what_is_under_way_when_a_node_leaves_is_logged_too() {
-    story(Duration::from_mins(1), async {
+fn last_request_before_a_shutdown_is_logged() {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let log = fleet.scratch("access.log");
         let node = &mut fleet.nodes[0];
@@ -119,12 +121,12 @@ fn what_is_under_way_when_a_node_leaves_is_logged_too() {
         eventually("it is ready", LIMIT, async || node.is_ready().await.then_some(()).ok_or("it is not"))
             .await;
         eventually("it serves", LIMIT, async || {
-            let answer = ask(node.http, &Ask::get("free.example", "/")).await;
+            let answer = ask(node.http, &TestRequest::get("free.example", "/")).await;
             (answer.status == 200).then_some(()).ok_or(answer.status)
         })
         .await;
         let before = lines(&log).len();
-        ask(node.http, &Ask::get("free.example", "/last")).await;
+        ask(node.http, &TestRequest::get("free.example", "/last")).await;
         node.signal("TERM");
         assert!(node.until_ended(LIMIT).await.success());
         let lines = lines(&log);
@@ -132,10 +134,11 @@ fn what_is_under_way_when_a_node_leaves_is_logged_too() {
     });
 }
 
-/// Every way for a request to end that concerns tenants who may be kept in Germany only, at an edge that is elsewhere.
+/// Covers all outcomes of requests at an edge in another country, for tenants that may only be recorded
+/// in Germany.
 #[test]
-fn whatever_becomes_of_a_strict_tenants_requests_nothing_personal_is_kept_abroad() {
-    story(Duration::from_mins(2), async {
+fn personal_data_of_a_restricted_tenant_is_not_recorded_elsewhere() {
+    run_test(Duration::from_mins(2), async {
         let (mut fleet, collectors) = strict().await;
         let logs = start_with_logs(&mut fleet).await;
         let edge = fleet.edge("us-east");
@@ -148,7 +151,7 @@ fn whatever_becomes_of_a_strict_tenants_requests_nothing_personal_is_kept_abroad
             assert_eq!(carried.status, StatusCode::OK);
         }
         upgraded(edge).await;
-        // The client is gone before an answer.
+        // The client disconnects before the response.
         let mut stream = TcpStream::connect(edge).await.unwrap();
         stream.write_all(head("strict", "/private/never", "").as_bytes()).await.unwrap();
         eventually("the request is at home", LIMIT, async || {
@@ -168,8 +171,9 @@ fn whatever_becomes_of_a_strict_tenants_requests_nothing_personal_is_kept_abroad
         let abroad = until_lines(&logs[1], 2).await;
         let of = |line: &Value| (line["reason"].clone(), line["tenant"].clone(), line.get("path").cloned());
         let told: Vec<_> = abroad.iter().map(of).collect();
-        let nobodys = ["unknown-tenant", "bad-request"].map(|reason| (reason.into(), Value::Null, None));
-        assert_eq!(told, nobodys);
+        let anonymous_entries =
+            ["unknown-tenant", "bad-request"].map(|reason| (reason.into(), Value::Null, None));
+        assert_eq!(told, anonymous_entries);
 
         let page = metrics(&fleet.nodes[1]).await;
         for (series, count) in [
@@ -197,14 +201,14 @@ fn whatever_becomes_of_a_strict_tenants_requests_nothing_personal_is_kept_abroad
     });
 }
 
-/// What an edge abroad answers by itself: nothing of it goes anywhere.
+/// Sends requests to which the edge in the other country responds itself, without relaying them.
 async fn refused(fleet: &Fleet) {
     let edge = fleet.edge("us-east");
-    let answer = ask(edge, &Ask::get("nobody.example", "/private")).await;
+    let answer = ask(edge, &TestRequest::get("unknown.example", "/private")).await;
     assert_eq!(answer.refusal().as_deref(), Some("unknown-tenant"));
     let twice = raw(edge, &head("strict", "/private", "host: two.example\r\n")).await;
     assert!(twice.starts_with("HTTP/1.1 400"), "{twice}");
-    let body = Ask::with(Method::POST, "strict.example", "/private", "more than a few bytes");
+    let body = TestRequest::with(Method::POST, "strict.example", "/private", "more than a few bytes");
     for (request, status) in [
         (body.from(CLIENT), StatusCode::PAYLOAD_TOO_LARGE),
         (private("moved"), StatusCode::PERMANENT_REDIRECT),
@@ -219,7 +223,7 @@ async fn refused(fleet: &Fleet) {
     assert_eq!(connection.ask(&private("moved")).await.unwrap().status, StatusCode::MISDIRECTED_REQUEST);
 }
 
-/// A connection that becomes another protocol's, by either version of HTTP.
+/// Upgrades a connection to another protocol, over HTTP/1.1 and over HTTP/2.
 async fn upgraded(edge: SocketAddr) {
     let mut stream = TcpStream::connect(edge).await.unwrap();
     let asked = head("strict", "/private", "connection: upgrade\r\nupgrade: echo\r\n");
@@ -229,7 +233,7 @@ async fn upgraded(edge: SocketAddr) {
     stream.read_to_end(&mut Vec::new()).await.unwrap();
 
     let mut connection = Connection::open_http2(edge).await.unwrap();
-    // Only a server that has said so may be asked; its settings come before its first answer.
+    // Extended CONNECT requires a setting of the server, which arrives before the first response.
     connection.ask(&private("moved")).await.unwrap();
     let mut request = private("strict").request();
     *request.method_mut() = Method::CONNECT;
@@ -241,8 +245,9 @@ async fn upgraded(edge: SocketAddr) {
     stream.read_to_end(&mut Vec::new()).await.unwrap();
 }
 
-/// Two nodes, whose collectors keep what they get, and tenants that may be in Germany only, or nowhere.
-async fn strict() -> (Fleet, [Kept; 2]) {
+/// Prepares two nodes with recording collectors, and tenants that are restricted to Germany, or cannot
+/// be served.
+async fn strict() -> (Fleet, [RecordingCollector; 2]) {
     let plan = Plan::new([EU_CENTRAL, US_EAST])
         .certificate(&["strict.example"])
         .certificate(&["moved.example"])
@@ -259,7 +264,7 @@ async fn strict() -> (Fleet, [Kept; 2]) {
     let pool = format!("[pools.eu-central]\nbackends = [\"{backend}\"]\n");
     let document = format!("{head}{}{pool}", rules("strict", "country:DE"));
     fs::write(fleet.documents().join("tenants/strict.toml"), document).unwrap();
-    let collectors = [Kept::start().await, Kept::start().await];
+    let collectors = [RecordingCollector::start().await, RecordingCollector::start().await];
     for (node, collector) in fleet.nodes.iter_mut().zip(&collectors) {
         node.configure_also(&format!(
             "[otlp]\nendpoint = \"http://{}\"\ntraces_percent = 100",
@@ -269,7 +274,8 @@ async fn strict() -> (Fleet, [Kept; 2]) {
     (fleet, collectors)
 }
 
-/// Switches to whatever protocol it is asked for and ends it, answers nothing to some paths, and is well otherwise.
+/// Accepts all upgrades and echoes their data, does not respond to `/never`, and otherwise responds with
+/// 200.
 async fn backend(mut stream: TcpStream) {
     loop {
         let head = read_head(&mut stream).await;
@@ -288,28 +294,28 @@ async fn backend(mut stream: TcpStream) {
     }
 }
 
-fn private(tenant: &str) -> Ask {
-    Ask::get(&format!("{tenant}.example"), "/private?key=secret").from(CLIENT)
+fn private(tenant: &str) -> TestRequest {
+    TestRequest::get(&format!("{tenant}.example"), "/private?key=secret").from(CLIENT)
 }
 
 fn head(tenant: &str, path: &str, more: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nhost: {tenant}.example\r\nx-forwarded-for: {CLIENT}\r\n{more}\r\n")
 }
 
-/// What comes back before the connection ends.
+/// Sends raw bytes, and returns the head of the response.
 async fn raw(edge: SocketAddr, text: &str) -> String {
     let mut stream = TcpStream::connect(edge).await.unwrap();
     stream.write_all(text.as_bytes()).await.unwrap();
     read_head(&mut stream).await
 }
 
-/// A collector that keeps every byte that it gets.
-struct Kept {
+/// A collector that records all received bytes.
+struct RecordingCollector {
     address: SocketAddr,
     got: Rc<RefCell<Vec<u8>>>,
 }
 
-impl Kept {
+impl RecordingCollector {
     async fn start() -> Self {
         let got = Rc::<RefCell<Vec<u8>>>::default();
         let keeping = Rc::clone(&got);
@@ -335,7 +341,7 @@ impl Kept {
     }
 }
 
-/// A collector that writes what it gets to a file.
+/// A collector process that writes received data to a file.
 struct Collector {
     process: Child,
     address: SocketAddr,
@@ -361,12 +367,12 @@ impl Collector {
         Self { process: command.spawn().expect("the collector can be run"), address, file }
     }
 
-    /// Everything that has come of one kind.
+    /// Returns all received data of one kind.
     fn got(&self, kind: &str) -> Vec<Value> {
         lines(&self.file).into_iter().filter_map(|line| line.get(kind).cloned()).collect()
     }
 
-    /// Every span.
+    /// Returns all received spans.
     fn spans(&self) -> Vec<Value> {
         let resources =
             self.got("resourceSpans").into_iter().flat_map(|all| all.as_array().cloned().expect("a list"));
@@ -378,7 +384,7 @@ impl Collector {
 
 impl Drop for Collector {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -386,9 +392,9 @@ impl Drop for Collector {
 
 #[test]
 #[ignore = "needs OpenTelemetry's collector: .ci/otlp builds it and runs this"]
-fn a_collector_gets_one_trace_of_a_request_through_two_nodes() {
-    let binary = std::env::var("COLLECTOR_UNDER_TEST").expect(".ci/otlp says where the collector is");
-    story(Duration::from_mins(2), async {
+fn collector_receives_one_trace_for_two_nodes() {
+    let binary = std::env::var("COLLECTOR_UNDER_TEST").expect(".ci/otlp sets COLLECTOR_UNDER_TEST");
+    run_test(Duration::from_mins(2), async {
         let mut fleet = prepared().await;
         let collectors: Vec<_> =
             fleet.nodes.iter().map(|node| Collector::start(&binary, &fleet.scratch(&node.name))).collect();
@@ -403,7 +409,7 @@ fn a_collector_gets_one_trace_of_a_request_through_two_nodes() {
         fleet.until_settled().await;
         let edge = fleet.edge("us-east");
         for tenant in ["free", "strict"] {
-            let request = Ask::get(&format!("{tenant}.example"), "/private")
+            let request = TestRequest::get(&format!("{tenant}.example"), "/private")
                 .header("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
             assert_eq!(ask(edge, &request).await.status, 200);
         }
@@ -415,7 +421,7 @@ fn a_collector_gets_one_trace_of_a_request_through_two_nodes() {
         .await;
         let edges = abroad.spans().remove(0);
         let serving = at_home.spans();
-        assert_eq!(edges["parentSpanId"], "b7ad6b7169203331", "the client's");
+        assert_eq!(edges["parentSpanId"], "b7ad6b7169203331", "the parent is the span of the client");
         assert!(serving.iter().all(|span| span["traceId"] == "0af7651916cd43dd8448eb211c80319c"));
         let joined = serving.iter().find(|span| span["parentSpanId"] == edges["spanId"]);
         assert!(joined.is_some_and(|span| span.to_string().contains("free.example")), "{serving:?}");
@@ -429,11 +435,11 @@ fn a_collector_gets_one_trace_of_a_request_through_two_nodes() {
         })
         .await;
         let text = fs::read_to_string(&abroad.file).expect("what the collector has written");
-        assert!(!text.contains("strict.example"), "nothing of it left its region");
+        assert!(!text.contains("strict.example"), "data of the restricted tenant left its region");
     });
 }
 
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 77));
-/// The client's address belongs to no country.
+/// Rules that refuse clients without a country.
 const UNKNOWN: &str = "unknown = \"refuse\"\nclient = [{ when = [\"country:US\"], allow = [] }]\n";
 const LIMIT: Duration = Duration::from_secs(20);

@@ -1,18 +1,19 @@
-//! TLS from clients: certificates by the name that is asked for, HTTP/2 by agreement, and who may be asked for there.
+//! TLS for clients: certificates by server name, HTTP/2 by ALPN, and the hosts that a connection may
+//! request.
 
 use std::fs;
 use std::time::Duration;
 
 use graticule_tests::{
-    Answer, Ask, Broken, Connection, EU_CENTRAL, Fleet, Plan, Tls, US_EAST, ask, eventually, run,
-    self_signed, story,
+    Connection, EU_CENTRAL, Fleet, Plan, RequestError, TestRequest, TestResponse, Tls, US_EAST, ask,
+    eventually, run, run_test, self_signed,
 };
 use http::StatusCode;
 use rustls::version::{TLS12, TLS13};
 
 #[test]
-fn clients_agree_on_a_version_and_a_protocol() {
-    story(Duration::from_mins(1), async {
+fn tls_version_and_protocol_are_negotiated() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         for version in [&TLS12, &TLS13] {
             for (alpn, via) in [(&["h2", "http/1.1"][..], "2"), (&["http/1.1"], "1.1"), (&[], "1.1")] {
@@ -20,7 +21,7 @@ fn clients_agree_on_a_version_and_a_protocol() {
                 let file = fleet.certificates().join("one.example.pem");
                 let tls = Tls { alpn, version, ..Tls::to("one.example", &file) };
                 let mut connection = Connection::open_tls(fleet.tls_edge("us-east"), &tls).await.unwrap();
-                let answer = connection.ask(&Ask::get("one.example", "/x").named(&id)).await.unwrap();
+                let answer = connection.ask(&TestRequest::get("one.example", "/x").named(&id)).await.unwrap();
                 assert_eq!((answer.status, answer.region()), (StatusCode::OK, Some("eu-central")), "{id}");
                 let (_, received) = fleet.seen(&id).remove(0);
                 assert!(
@@ -34,23 +35,23 @@ fn clients_agree_on_a_version_and_a_protocol() {
 }
 
 #[test]
-fn http_2_is_not_spoken_where_both_have_not_agreed_on_it() {
-    story(Duration::from_mins(1), async {
+fn http2_requires_alpn() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         for (alpn, answers) in [(&["h2"][..], true), (&["http/1.1"], false), (&[], false)] {
             let file = fleet.certificates().join("one.example.pem");
             let tls = Tls { alpn, ..Tls::to("one.example", &file) };
             let edge = fleet.tls_edge("us-east");
             let mut connection = Connection::open_tls_with_http2(edge, &tls).await.unwrap();
-            let answer = connection.ask(&Ask::get("one.example", "/")).await;
+            let answer = connection.ask(&TestRequest::get("one.example", "/")).await;
             assert_eq!(answer.is_ok(), answers, "{alpn:?}");
         }
     });
 }
 
 #[test]
-fn each_name_has_its_certificate_and_no_other_name_has_one() {
-    story(Duration::from_mins(1), async {
+fn certificate_is_selected_by_server_name() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         for (host, file) in
             [("one.example", "one.example"), ("a.two.example", "two.example"), ("two.example", "two.example")]
@@ -68,8 +69,8 @@ fn each_name_has_its_certificate_and_no_other_name_has_one() {
 }
 
 #[test]
-fn a_connection_for_one_tenant_carries_no_request_of_another() {
-    story(Duration::from_mins(1), async {
+fn connection_for_one_tenant_rejects_requests_for_another() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         let answer = over_tls(&fleet, ("one.example", "one.example"), "two.example").await.unwrap();
         assert_eq!((answer.status.as_u16(), answer.refusal().as_deref()), (421, Some("misdirected")));
@@ -80,32 +81,32 @@ fn a_connection_for_one_tenant_carries_no_request_of_another() {
 }
 
 #[test]
-fn clients_in_cleartext_are_sent_to_tls_where_the_tenant_asks() {
-    story(Duration::from_mins(1), async {
+fn cleartext_requests_are_redirected_if_enabled() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         let edge = fleet.edge("us-east");
-        let answer = ask(edge, &Ask::get("two.example", "/a%20b?c=d")).await;
+        let answer = ask(edge, &TestRequest::get("two.example", "/a%20b?c=d")).await;
         assert_eq!(answer.status, StatusCode::PERMANENT_REDIRECT);
         let port = fleet.tls_edge("us-east").port();
         assert_eq!(answer.header("location"), Some(&*format!("https://two.example:{port}/a%20b?c=d")));
-        assert_eq!(ask(edge, &Ask::get("one.example", "/")).await.status, StatusCode::OK);
+        assert_eq!(ask(edge, &TestRequest::get("one.example", "/")).await.status, StatusCode::OK);
         // The load balancer is trusted in every test.
         for (name, value) in [
             ("x-forwarded-proto", "https"),
             ("x-forwarded-proto", "HTTPS, http"),
             ("forwarded", "for=192.0.2.1;proto=\"Https\", for=127.0.0.1;proto=http"),
         ] {
-            let behind = Ask::get("two.example", "/").header(name, value);
+            let behind = TestRequest::get("two.example", "/").header(name, value);
             assert_eq!(ask(edge, &behind).await.status, StatusCode::OK, "{name}: {value}");
         }
-        let behind = Ask::get("two.example", "/").header("x-forwarded-proto", "http, https");
+        let behind = TestRequest::get("two.example", "/").header("x-forwarded-proto", "http, https");
         assert_eq!(ask(edge, &behind).await.status, StatusCode::PERMANENT_REDIRECT, "the client used no TLS");
     });
 }
 
 #[test]
-fn changed_certificates_are_taken_and_broken_ones_are_not() {
-    story(Duration::from_mins(1), async {
+fn changed_certificates_are_reloaded_unless_invalid() {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         let directory = fleet.certificates();
         let node = fleet.node("us-east-1");
@@ -113,7 +114,7 @@ fn changed_certificates_are_taken_and_broken_ones_are_not() {
 
         let good = fs::read(directory.join("one.example.pem")).unwrap();
         fs::write(directory.join("one.example.pem"), "no certificate").unwrap();
-        eventually("the node says what is wrong", LIMIT, async || {
+        eventually("the node logs the error", LIMIT, async || {
             let log = node.log();
             let said = log
                 .lines()
@@ -123,13 +124,13 @@ fn changed_certificates_are_taken_and_broken_ones_are_not() {
         .await;
         fs::write(directory.join("kept.pem"), &good).unwrap();
         let kept = over_tls(&fleet, ("one.example", "kept"), "one.example").await;
-        assert_eq!(kept.unwrap().status, StatusCode::OK, "the old one stays");
+        assert_eq!(kept.unwrap().status, StatusCode::OK, "the old certificate is kept");
         fs::remove_file(directory.join("kept.pem")).unwrap();
 
         self_signed(&directory, "one.example", &["one.example"]);
-        eventually("the new one is shown", LIMIT, to_one).await;
+        eventually("the new certificate is used", LIMIT, to_one).await;
         self_signed(&directory, "three.example", &["three.example"]);
-        eventually("a further one is shown", LIMIT, async || {
+        eventually("an additional certificate is used", LIMIT, async || {
             over_tls(&fleet, ("three.example", "three.example"), "one.example").await.map(drop)
         })
         .await;
@@ -137,8 +138,8 @@ fn changed_certificates_are_taken_and_broken_ones_are_not() {
 }
 
 #[test]
-fn a_check_finds_certificates_that_a_tenant_shares_though_it_receives_alone() {
-    story(Duration::from_mins(1), async {
+fn check_reports_shared_certificates_of_restricted_tenants() {
+    run_test(Duration::from_mins(1), async {
         let alone =
             "[[match]]\nhost = \"one.example\"\n[residency]\nallow = [\"set:EU\"]\nreceive = \"allowed\"";
         let other = "[[match]]\nhost = \"two.example\"\n[residency]\nallow = [\"set:EU\"]";
@@ -167,11 +168,16 @@ async fn fleet() -> Fleet {
         .await
 }
 
-/// Asks `us-east` for `host`, over TLS that asks for another host and believes one certificate.
-async fn over_tls(fleet: &Fleet, (named, file): (&'static str, &str), host: &str) -> Result<Answer, Broken> {
+/// Sends a request for `host` to `us-east`, over TLS with the server name `named` and one trusted
+/// certificate.
+async fn over_tls(
+    fleet: &Fleet,
+    (named, file): (&'static str, &str),
+    host: &str,
+) -> Result<TestResponse, RequestError> {
     let believes = fleet.certificates().join(format!("{file}.pem"));
     let tls = Tls::to(named, &believes);
-    Connection::open_tls(fleet.tls_edge("us-east"), &tls).await?.ask(&Ask::get(host, "/")).await
+    Connection::open_tls(fleet.tls_edge("us-east"), &tls).await?.ask(&TestRequest::get(host, "/")).await
 }
 
 const LIMIT: Duration = Duration::from_secs(10);

@@ -1,6 +1,7 @@
-//! Upgrades: WebSocket and others, from HTTP/1.1 and HTTP/2, at home and through a tunnel.
+//! Upgrades to WebSocket and other protocols, from HTTP/1.1 and HTTP/2, in the backend's region and
+//! through a tunnel.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
 use std::net::SocketAddr;
@@ -8,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
 use graticule_tests::{
-    Ask, Connection, EU_CENTRAL, Fleet, Lone, Node, Plan, US_EAST, UpgradedStream, Upgrading, ask,
-    raw_backend, read_head, story, tls_server,
+    Connection, EU_CENTRAL, Fleet, Node, Plan, SingleBackendFleet, TestRequest, US_EAST, UpgradedStream,
+    Upgrading, ask, raw_backend, read_head, run_test, tls_server,
 };
 use http::{HeaderValue, Method, StatusCode};
 use hyper::body::Incoming;
@@ -25,23 +26,23 @@ use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest};
 use tokio_tungstenite::{WebSocketStream, accept_hdr_async, client_async};
 
 #[test]
-fn web_sockets_carry_pings_large_messages_and_close_codes() {
-    story(Duration::from_mins(2), async {
-        carry_web_sockets(&Lone::default().fleet(TENANT, echoing().await).await).await;
+fn websockets_carry_pings_large_messages_and_close_codes() {
+    run_test(Duration::from_mins(2), async {
+        carry_web_sockets(&SingleBackendFleet::default().fleet(TENANT, echoing().await).await).await;
     });
 }
 
 #[test]
-fn web_sockets_of_backends_that_speak_http_2_carry_the_same() {
-    story(Duration::from_mins(2), async {
+fn websockets_work_with_http2_backends() {
+    run_test(Duration::from_mins(2), async {
         let backend = Upgrading::default().start(echo).await;
         carry_web_sockets(&OF_HTTP2.fleet(TENANT, backend).await).await;
     });
 }
 
 #[test]
-fn web_sockets_of_backends_that_speak_http_2_under_tls_carry_the_same() {
-    story(Duration::from_mins(2), async {
+fn websockets_work_with_http2_backends_over_tls() {
+    run_test(Duration::from_mins(2), async {
         let (authority, config) = tls_server("chat.internal");
         let backend = Upgrading { tls: Some(config), ..Upgrading::default() }.start(echo).await;
         let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL, US_EAST])).await;
@@ -58,8 +59,8 @@ fn web_sockets_of_backends_that_speak_http_2_under_tls_carry_the_same() {
     });
 }
 
-/// At the edge that serves and through a tunnel, asked by HTTP/1.1, whose clients check the proof of their key, and by
-/// HTTP/2.
+/// Tests a websocket in the backend's region and through a tunnel, over HTTP/1.1, where the client
+/// verifies `Sec-WebSocket-Accept`, and over HTTP/2.
 async fn carry_web_sockets(fleet: &Fleet) {
     for edge in ["eu-central", "us-east"] {
         let stream = TcpStream::connect(fleet.edge(edge)).await.unwrap();
@@ -76,27 +77,27 @@ async fn carry_web_sockets(fleet: &Fleet) {
     }
 }
 
-/// A WebSocket by extended CONNECT (RFC 8441).
+/// Opens a WebSocket with extended CONNECT (RFC 8441).
 async fn over_http2(fleet: &Fleet, edge: &str) -> WebSocketStream<impl AsyncRead + AsyncWrite + Unpin> {
     let (response, connection) = connect(fleet, edge, "websocket").await;
     assert_eq!(response.status(), StatusCode::OK);
     assert!(!response.headers().contains_key("sec-websocket-accept"), "{:?}", response.headers());
     let stream = TokioIo::new(hyper::upgrade::on(response).await.unwrap());
-    // The connection ends with its handle, and this is a test.
+    // Dropping the handle would close the connection, and a leak does not matter in a test.
     std::mem::forget(connection);
     WebSocketStream::from_raw_socket(stream, Role::Client, None).await
 }
 
-/// The answer to an extended CONNECT, and the connection that it came by.
+/// Sends an extended CONNECT request. Returns the response and its connection.
 async fn connect(
     fleet: &Fleet,
     edge: &str,
     protocol: &'static str,
 ) -> (http::Response<Incoming>, Connection) {
     let mut connection = Connection::open_http2(fleet.edge(edge)).await.unwrap();
-    // Only a server that has said so may be asked; its settings come before its first answer.
-    connection.ask(&Ask::get("nobody.example", "/")).await.unwrap();
-    let ask = Ask::with(Method::CONNECT, HOST, "/chat", "").header("sec-websocket-version", "13");
+    // Extended CONNECT requires a setting of the server, which arrives before the first response.
+    connection.ask(&TestRequest::get("unknown.example", "/")).await.unwrap();
+    let ask = TestRequest::with(Method::CONNECT, HOST, "/chat", "").header("sec-websocket-version", "13");
     let mut request = ask.request();
     request.extensions_mut().insert(Protocol::from_static(protocol));
     (connection.start(request).await.unwrap(), connection)
@@ -110,9 +111,9 @@ async fn talk<S: AsyncRead + AsyncWrite + Unpin>(mut socket: WebSocketStream<S>)
     let large: Vec<u8> = (0..LARGE_BYTES).map(|at| (at % 251) as u8).collect();
     socket.send(Message::binary(large.clone())).await.unwrap();
     assert!(next(&mut socket).await == Message::binary(large), "another message came back");
-    let farewell = CloseFrame { code: CloseCode::Library(4_001), reason: "enough".into() };
-    socket.close(Some(farewell.clone())).await.unwrap();
-    assert_eq!(next(&mut socket).await, Message::Close(Some(farewell)));
+    let close_frame = CloseFrame { code: CloseCode::Library(4_001), reason: "enough".into() };
+    socket.close(Some(close_frame.clone())).await.unwrap();
+    assert_eq!(next(&mut socket).await, Message::Close(Some(close_frame)));
     let end = timeout(ANSWER_LIMIT, socket.next()).await.expect("an end");
     assert!(end.is_none(), "{end:?}");
 }
@@ -122,9 +123,9 @@ async fn next<S: AsyncRead + AsyncWrite + Unpin>(socket: &mut WebSocketStream<S>
 }
 
 #[test]
-fn any_protocol_can_be_switched_to_and_its_end_is_passed_on() {
-    story(Duration::from_mins(1), async {
-        count(&Lone::default().fleet(TENANT, counting().await).await).await;
+fn upgrades_work_for_any_protocol_and_forward_its_end() {
+    run_test(Duration::from_mins(1), async {
+        count(&SingleBackendFleet::default().fleet(TENANT, counting().await).await).await;
         let backend = Upgrading::default().start(async |mut stream| {
             let mut all = Vec::new();
             stream.read_to_end(&mut all).await.unwrap();
@@ -138,7 +139,7 @@ fn any_protocol_can_be_switched_to_and_its_end_is_passed_on() {
 async fn count(fleet: &Fleet) {
     for edge in ["eu-central", "us-east"] {
         let mut stream = TcpStream::connect(fleet.edge(edge)).await.unwrap();
-        // What follows at once is for the other protocol.
+        // Data that follows the head immediately belongs to the other protocol.
         let request =
             format!("GET / HTTP/1.1\r\nhost: {HOST}\r\nconnection: upgrade\r\nupgrade: count\r\n\r\n12345");
         stream.write_all(request.as_bytes()).await.unwrap();
@@ -154,10 +155,10 @@ async fn count(fleet: &Fleet) {
 }
 
 #[test]
-fn a_backend_notices_a_client_that_is_gone() {
-    story(Duration::from_mins(1), async {
+fn client_disconnect_is_detected_at_the_backend() {
+    run_test(Duration::from_mins(1), async {
         let (address, mut gone) = noticing().await;
-        notice(&Lone::default().fleet(TENANT, address).await, &mut gone).await;
+        notice(&SingleBackendFleet::default().fleet(TENANT, address).await, &mut gone).await;
         let (tell, mut gone) = tokio::sync::mpsc::channel(8);
         let backend = Upgrading::default().start(move |mut stream| {
             let tell = tell.clone();
@@ -186,12 +187,17 @@ async fn notice(fleet: &Fleet, gone: &mut tokio::sync::mpsc::Receiver<()>) {
 }
 
 #[test]
-fn an_upgraded_connection_may_rest_for_so_long_and_no_longer() {
-    story(Duration::from_mins(1), async {
+fn idle_upgraded_connection_is_closed_after_the_timeout() {
+    run_test(Duration::from_mins(1), async {
         let tables = "[ingress.limits]\nupgrade_timeout = \"1s\"";
-        rest(&Lone { tables, ..Lone::default() }.fleet(TENANT, echoing().await).await).await;
+        rest(
+            &SingleBackendFleet { tables, ..SingleBackendFleet::default() }
+                .fleet(TENANT, echoing().await)
+                .await,
+        )
+        .await;
         let backend = Upgrading::default().start(echo).await;
-        rest(&Lone { tables, ..OF_HTTP2 }.fleet(TENANT, backend).await).await;
+        rest(&SingleBackendFleet { tables, ..OF_HTTP2 }.fleet(TENANT, backend).await).await;
     });
 }
 
@@ -209,19 +215,21 @@ async fn rest(fleet: &Fleet) {
 }
 
 #[test]
-fn a_backend_that_does_not_switch_answers_as_usual() {
-    story(Duration::from_mins(1), async {
+fn response_without_an_upgrade_is_forwarded() {
+    run_test(Duration::from_mins(1), async {
         let fleet = Plan::new([EU_CENTRAL, US_EAST]).tenant_in("plain", PLAIN, ["eu-central"]).start().await;
         for edge in ["eu-central", "us-east"] {
             let mut connection = Connection::open(fleet.edge(edge)).await.unwrap();
             for _ in 0..2 {
-                let ask = Ask::get(HOST, "/").header("connection", "upgrade").header("upgrade", "websocket");
+                let ask = TestRequest::get(HOST, "/")
+                    .header("connection", "upgrade")
+                    .header("upgrade", "websocket");
                 assert_eq!(connection.ask(&ask).await.unwrap().status, StatusCode::OK, "{edge}");
             }
-            // In HTTP/2, success would mean that it has switched.
+            // In HTTP/2, a successful response would mean that the protocol was switched.
             let mut connection = Connection::open_http2(fleet.edge(edge)).await.unwrap();
-            connection.ask(&Ask::get(HOST, "/")).await.unwrap();
-            let mut request = Ask::with(Method::CONNECT, HOST, "/", "").request();
+            connection.ask(&TestRequest::get(HOST, "/")).await.unwrap();
+            let mut request = TestRequest::with(Method::CONNECT, HOST, "/", "").request();
             request.extensions_mut().insert(Protocol::from_static("websocket"));
             assert_eq!(connection.start(request).await.unwrap().status(), StatusCode::BAD_GATEWAY, "{edge}");
         }
@@ -229,9 +237,9 @@ fn a_backend_that_does_not_switch_answers_as_usual() {
 }
 
 #[test]
-fn a_backend_that_does_not_prove_that_it_speaks_websocket_is_not_believed() {
-    story(Duration::from_mins(1), async {
-        let fleet = Lone::default().fleet(TENANT, counting().await).await;
+fn websocket_without_a_valid_accept_key_is_rejected() {
+    run_test(Duration::from_mins(1), async {
+        let fleet = SingleBackendFleet::default().fleet(TENANT, counting().await).await;
         for edge in ["eu-central", "us-east"] {
             let (response, _) = connect(&fleet, edge, "websocket").await;
             assert_eq!(response.status(), StatusCode::BAD_GATEWAY, "{edge}");
@@ -240,14 +248,15 @@ fn a_backend_that_does_not_prove_that_it_speaks_websocket_is_not_believed() {
 }
 
 #[test]
-fn a_backend_of_http_2_that_does_not_agree_answers_as_usual() {
-    story(Duration::from_mins(1), async {
+fn upgrade_refused_by_an_http2_backend_is_forwarded() {
+    run_test(Duration::from_mins(1), async {
         let backend = Upgrading { status: StatusCode::FORBIDDEN, ..Upgrading::default() };
         let fleet = OF_HTTP2.fleet(TENANT, backend.start(echo).await).await;
         expect_no_upgrade(&fleet, StatusCode::FORBIDDEN, None).await;
         for edge in ["eu-central", "us-east"] {
             let mut connection = Connection::open(fleet.edge(edge)).await.unwrap();
-            let keyless = Ask::get(HOST, "/").header("connection", "upgrade").header("upgrade", "websocket");
+            let keyless =
+                TestRequest::get(HOST, "/").header("connection", "upgrade").header("upgrade", "websocket");
             let refused = connection.ask(&keyless).await.unwrap();
             assert_eq!(refused.status, StatusCode::BAD_REQUEST, "{edge}");
         }
@@ -255,28 +264,28 @@ fn a_backend_of_http_2_that_does_not_agree_answers_as_usual() {
 }
 
 #[test]
-fn a_backend_of_http_2_that_has_not_announced_upgrades_is_not_asked() {
-    story(Duration::from_mins(1), async {
+fn http2_backend_without_extended_connect_gets_no_upgrades() {
+    run_test(Duration::from_mins(1), async {
         let backend = Upgrading { announces: false, ..Upgrading::default() };
         let fleet = OF_HTTP2.fleet(TENANT, backend.start(echo).await).await;
         expect_no_upgrade(&fleet, StatusCode::NOT_IMPLEMENTED, Some("not-supported")).await;
     });
 }
 
-/// Upgrades get this answer, and the client's connection goes on.
+/// Asserts that upgrades get this response, and that the client's connection remains usable.
 async fn expect_no_upgrade(fleet: &Fleet, status: StatusCode, refusal: Option<&str>) {
     for edge in ["eu-central", "us-east"] {
         let mut connection = Connection::open(fleet.edge(edge)).await.unwrap();
         for _ in 0..2 {
-            let ask = Ask::get(HOST, "/").header("connection", "upgrade").header("upgrade", "echo");
+            let ask = TestRequest::get(HOST, "/").header("connection", "upgrade").header("upgrade", "echo");
             let answer = connection.ask(&ask).await.unwrap();
             assert_eq!((answer.status, answer.refusal().as_deref()), (status, refusal), "{edge}");
-            assert_eq!(connection.ask(&Ask::get(HOST, "/")).await.unwrap().body, "ok", "{edge}");
+            assert_eq!(connection.ask(&TestRequest::get(HOST, "/")).await.unwrap().body, "ok", "{edge}");
         }
         let mut connection = Connection::open_http2(fleet.edge(edge)).await.unwrap();
         for _ in 0..2 {
-            assert_eq!(connection.ask(&Ask::get(HOST, "/")).await.unwrap().body, "ok", "{edge}");
-            let mut request = Ask::with(Method::CONNECT, HOST, "/", "").request();
+            assert_eq!(connection.ask(&TestRequest::get(HOST, "/")).await.unwrap().body, "ok", "{edge}");
+            let mut request = TestRequest::with(Method::CONNECT, HOST, "/", "").request();
             request.extensions_mut().insert(Protocol::from_static("websocket"));
             assert_eq!(connection.start(request).await.unwrap().status(), status, "{edge}");
         }
@@ -284,8 +293,8 @@ async fn expect_no_upgrade(fleet: &Fleet, status: StatusCode, refusal: Option<&s
 }
 
 #[test]
-fn connect_without_a_protocol_leads_nowhere() {
-    story(Duration::from_mins(1), async {
+fn connect_without_a_protocol_is_refused() {
+    run_test(Duration::from_mins(1), async {
         let fleet = Plan::new([EU_CENTRAL]).tenant("plain", PLAIN).start().await;
         let mut stream = TcpStream::connect(fleet.edge("eu-central")).await.unwrap();
         let request = format!("CONNECT {HOST}:443 HTTP/1.1\r\nhost: {HOST}:443\r\n\r\n");
@@ -294,14 +303,14 @@ fn connect_without_a_protocol_leads_nowhere() {
         assert!(head.starts_with("HTTP/1.1 501 "), "{head}");
         let mut connection = Connection::open_http2(fleet.edge("eu-central")).await.unwrap();
         let request = http::Request::connect(format!("{HOST}:443"));
-        let request = request.body(Ask::get(HOST, "/").request().into_body()).unwrap();
+        let request = request.body(TestRequest::get(HOST, "/").request().into_body()).unwrap();
         assert_eq!(connection.start(request).await.unwrap().status(), StatusCode::NOT_IMPLEMENTED);
-        assert_eq!(ask(fleet.edge("eu-central"), &Ask::get(HOST, "/")).await.status, StatusCode::OK);
+        assert_eq!(ask(fleet.edge("eu-central"), &TestRequest::get(HOST, "/")).await.status, StatusCode::OK);
     });
 }
 
-/// Answers in HTTP/1.1, and then as [`echo`].
-#[expect(clippy::result_large_err, reason = "the library wants such a callback")]
+/// Starts an HTTP/1.1 backend that accepts websockets, and echoes messages like [`echo`].
+#[expect(clippy::result_large_err, reason = "the library defines the signature of the callback")]
 async fn echoing() -> SocketAddr {
     raw_backend(async |stream| {
         let wanted = |request: &Request, mut response: Response| {
@@ -316,12 +325,12 @@ async fn echoing() -> SocketAddr {
     .await
 }
 
-/// A WebSocket that has been agreed on.
+/// Echoes the messages of a WebSocket after its handshake.
 async fn echo(stream: UpgradedStream) {
     send_back(WebSocketStream::from_raw_socket(stream, Role::Server, None).await).await;
 }
 
-/// Sends back what it gets; the library answers pings and closes.
+/// Echoes messages. The library responds to pings and close frames.
 async fn send_back<S: AsyncRead + AsyncWrite + Unpin>(mut socket: WebSocketStream<S>) {
     while let Some(Ok(message)) = socket.next().await {
         if (message.is_text() || message.is_binary()) && socket.send(message).await.is_err() {
@@ -330,7 +339,8 @@ async fn send_back<S: AsyncRead + AsyncWrite + Unpin>(mut socket: WebSocketStrea
     }
 }
 
-/// Switches, counts what comes until there is nothing more, and then says how much it was.
+/// Starts a backend that accepts upgrades, and returns the number of received bytes after the client has
+/// finished.
 async fn counting() -> SocketAddr {
     raw_backend(async |mut stream| {
         read_head(&mut stream).await;
@@ -342,7 +352,7 @@ async fn counting() -> SocketAddr {
     .await
 }
 
-/// Switches, and tells when the client is gone.
+/// Starts a backend that accepts upgrades, and reports when the client disconnects.
 async fn noticing() -> (SocketAddr, tokio::sync::mpsc::Receiver<()>) {
     let (tell, gone) = tokio::sync::mpsc::channel(8);
     let address = raw_backend(move |mut stream| {
@@ -359,8 +369,9 @@ async fn noticing() -> (SocketAddr, tokio::sync::mpsc::Receiver<()>) {
 }
 
 const SWITCHED: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: count\r\n\r\n";
-/// Whose backend speaks HTTP/2.
-const OF_HTTP2: Lone<'static> = Lone { rules: "", pool: "protocol = \"http2\"", tables: "" };
+/// A tenant with an HTTP/2 backend.
+const OF_HTTP2: SingleBackendFleet<'static> =
+    SingleBackendFleet { rules: "", pool: "protocol = \"http2\"", tables: "" };
 const TENANT: &str = "chat";
 const HOST: &str = "chat.example";
 const PLAIN: &str = "[[match]]\nhost = \"chat.example\"\n[residency]\nallow = [\"any\"]";

@@ -1,39 +1,80 @@
-//! Whether the files of the answering node are in force as they are.
+//! The active documents of each node, and the files that it refuses.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_api::Reload;
+use graticule_node_api::{List, Node, Reload, Reported};
+use serde_json::json;
 
-use super::{Cell, Row, Screen, ago, found};
-use crate::fleet::{Fleet, Source};
+use super::{Cell, Row, Screen, format_duration, titles};
+use crate::fleet::Fleet;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "documents",
-    summary: "files that the answering node refuses, and why",
-    columns: &["FILES", "STATE", "SINCE", "ERRORS", "FIRST ERROR"],
-    sources: &[Source::Reloads],
-    has_map: false,
-    note: None,
-    rows,
-    detail: |fleet, key| found(&fleet.reloads.list, |reload| reload.what == key),
+    summary: "documents of every node, and the files that it refuses",
+    columns: |_| titles(&["NODE", "DOCUMENTS", "FLEET VERSION", "STATE", "SINCE", "FIRST ERROR"]),
+    lists: &[List::Reloads],
+    rows: |fleet, _| {
+        let usual = usual(fleet);
+        fleet.nodes.items.values().map(|node| row(fleet, node, usual)).collect()
+    },
+    detail: |fleet, key| {
+        let node = fleet.nodes.items.get(key)?;
+        let files: Vec<_> = reloads(fleet, key).map(|reload| &reload.item).collect();
+        Some(json!({
+            "node": key, "documents": node.policy_digest, "fleet_version": node.fleet_version, "refused": node.refused,
+            "files": files,
+        }))
+    },
+    ..Screen::PLAIN
 };
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
-    fleet.reloads.list.iter().map(row).collect()
+fn reloads<'f>(fleet: &'f Fleet, node: &'f str) -> impl Iterator<Item = &'f Reported<Reload>> {
+    fleet.reloads.items.values().filter(move |reload| reload.reporter.as_str() == node)
 }
 
-fn row(reload: &Reload) -> Row {
-    let (state, level) =
-        if reload.successful { ("in force", Level::Normal) } else { ("refused", Level::Error) };
-    let since = reload.refused_for_ms.map(Duration::from_millis);
-    let first = reload.errors.first().and_then(|error| error.lines().next()).unwrap_or_default();
-    let cells = vec![
-        Cell::text(&reload.what),
-        Cell::text(state).at(level),
-        Cell::optional(since, |since| Cell { number: Some(since.as_secs_f64()), ..Cell::text(ago(since)) }),
-        Cell::number(reload.errors.len() as f64, 0),
-        Cell::text(first),
-    ];
-    Row { key: reload.what.clone(), cells }
+/// Returns the digest of the documents that most nodes have.
+fn usual(fleet: &Fleet) -> Option<&str> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for node in fleet.nodes.items.values().filter(|node| node.alive) {
+        *counts.entry(node.policy_digest.as_str()).or_default() += 1;
+    }
+    counts.into_iter().max_by_key(|(_, count)| *count).map(|(digest, _)| digest)
 }
+
+fn row(fleet: &Fleet, node: &Node, usual: Option<&str>) -> Row {
+    let name = node.name.as_str();
+    let refused: Vec<_> =
+        reloads(fleet, name).filter(|reload| !reload.item.successful).map(|reload| &reload.item).collect();
+    let differs = usual.is_some_and(|usual| usual != node.policy_digest);
+    let (state, level) = match (refused.first(), differs) {
+        _ if !node.alive => (node.state.clone(), Level::Normal),
+        (Some(reload), _) => (format!("{} refused", reload.what), Level::Error),
+        // Without a report of the node itself, gossip still has the number.
+        (None, _) if node.documents_refused > 0 => {
+            (format!("{} refused", node.documents_refused), Level::Error)
+        }
+        (None, true) => ("differs".to_owned(), Level::Warning),
+        (None, false) => ("in force".to_owned(), Level::Normal),
+    };
+    let since = refused.first().and_then(|reload| reload.refused_for_ms).map(Duration::from_millis);
+    let error =
+        refused.first().and_then(|reload| reload.errors.first()).and_then(|error| error.lines().next());
+    let digest: String = node.policy_digest.chars().take(DIGEST_CHARS).collect();
+    let cells = vec![
+        Cell::text(name),
+        Cell::text(digest).at_if(Level::Warning, differs && node.alive),
+        Cell::number(node.fleet_version as f64, 0),
+        Cell::text(state).at_if(level, node.alive),
+        Cell::optional(since, |since| Cell {
+            number: Some(since.as_secs_f64()),
+            ..Cell::text(format_duration(since))
+        }),
+        Cell::text(error.unwrap_or_default()),
+    ];
+    Row { key: name.to_owned(), cells }
+}
+
+/// Enough digits to tell two digests apart.
+const DIGEST_CHARS: usize = 8;

@@ -2,48 +2,75 @@
 
 use std::time::Duration;
 
-use graticule_node_api::Node;
+use graticule_node_api::{DrainQuery, List, Node, Status};
+use serde_json::json;
 
-use super::{Cell, Row, Screen, found};
-use crate::fleet::{Fleet, Source};
+use super::{Cell, Row, Screen, errors, events, rate, regions, titles};
+use crate::fleet::Fleet;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "nodes",
-    summary: "every node of the mesh, and which documents it has",
-    columns: &["NODE", "REGION", "STATE", "SOFTWARE", "WORKERS", "DOCUMENTS", "REFUSED"],
-    sources: &[Source::Nodes],
-    has_map: false,
-    note: None,
+    summary: "state, load and requests of every node",
+    columns: |_| {
+        titles(&["NODE", "REGION", "STATE", "LOAD", "REQ/S", "ERR/S", "SERVED/S", "P50 MS", "P99 MS"])
+    },
+    lists: &[List::Nodes],
+    has_history: true,
     rows,
-    detail: |fleet, key| found(&fleet.nodes.list, |node| node.name.as_str() == key),
+    detail: |fleet, key| {
+        let node = fleet.nodes.items.get(key)?;
+        let status = fleet.status.items.get(&format!("{key}/status")).map(|status| &status.item);
+        let events = fleet.events.items.iter().map(|(_, event)| event);
+        let events = events.filter(|event| event.item.change.subject == key).take(EVENTS_MAX);
+        let events: Vec<_> = events.map(events::sentence).collect();
+        Some(json!({ "status": status, "events": events, "node": node }))
+    },
+    target: Some(|key| Some(DrainQuery { node: Some(key.parse().ok()?), region: None })),
+    ..Screen::PLAIN
 };
 
 fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
-    let nodes = &fleet.nodes.list;
-    let own = nodes.iter().find(|node| node.this).map(|node| &node.policy_digest);
-    nodes.iter().map(|node| row(node, own.is_some_and(|own| *own != node.policy_digest))).collect()
+    fleet.nodes.items.values().map(|node| row(fleet, node)).collect()
 }
 
-fn row(node: &Node, differs: bool) -> Row {
-    let level = match node.state.as_str() {
-        "alive" => Level::Normal,
-        "draining" | "left" => Level::Warning,
-        _ => Level::Error,
+fn row(fleet: &Fleet, node: &Node) -> Row {
+    let name = node.name.as_str();
+    let status = fleet.status_of(name).filter(|_| node.alive);
+    let (state, level) = state(fleet, node);
+    let number = |value: fn(&Status) -> Option<f64>, cell: fn(f64) -> Cell| {
+        Cell::optional(status.and_then(value), cell)
     };
-    let digest: String = node.policy_digest.chars().take(DIGEST_CHARS).collect();
-    let documents = if differs { format!("{digest} differs") } else { digest };
     let cells = vec![
-        Cell::text(node.name.as_str()),
+        Cell::text(name),
         Cell::text(node.region.as_str()),
-        Cell::text(&node.state).at(level),
-        Cell::text(&node.software),
-        Cell::number(node.workers.into(), 0),
-        Cell::text(documents).at_if(Level::Warning, differs && node.alive),
-        Cell::number(node.documents_refused.into(), 0).at_if(Level::Error, node.documents_refused > 0),
+        Cell::text(state).at(level),
+        Cell::optional(status, |status| regions::load(status.load)),
+        number(|status| status.received_per_s, rate),
+        number(|status| status.errors_per_s, errors),
+        number(|status| status.served_per_s, rate),
+        number(|status| status.p50_ms, rate),
+        number(|status| status.p99_ms, rate),
     ];
-    Row { key: node.name.as_str().to_owned(), cells }
+    Row { key: name.to_owned(), cells }
 }
 
-/// Enough to see whether two are the same.
-const DIGEST_CHARS: usize = 8;
+/// Returns the state of a node according to gossip, or `silent` if the node does not respond.
+fn state(fleet: &Fleet, node: &Node) -> (String, Level) {
+    let reported = fleet.status.items.get(&format!("{}/status", node.name));
+    match node.state.as_str() {
+        "alive" if reported.is_some_and(|status| status.item.error.is_some()) => {
+            ("silent".to_owned(), Level::Error)
+        }
+        "alive" => ("alive".to_owned(), Level::Normal),
+        "draining" => {
+            let stage = reported.map(|status| status.item.stage.as_str()).filter(|stage| *stage == "closing");
+            (stage.unwrap_or("draining").to_owned(), Level::Warning)
+        }
+        "left" => ("left".to_owned(), Level::Warning),
+        state => (state.to_owned(), Level::Error),
+    }
+}
+
+/// The number of events in the details of a node; the newest ones are shown.
+const EVENTS_MAX: usize = 10;

@@ -1,62 +1,104 @@
-//! The regions of the fleet, as the answering node sees them.
+//! The regions of the fleet, aggregated from the reports of their nodes.
 
-use std::time::Duration;
+use graticule_node_api::{DrainQuery, List, Region, Status};
+use serde_json::json;
 
-use graticule_node_api::Region;
-
-use super::{Cell, Row, Screen, found};
-use crate::fleet::{Fleet, Source};
+use super::{Cell, Row, Screen, errors, rate, titles};
+use crate::fleet::Fleet;
+use crate::links::{distance_km, region_links};
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "fleet",
-    summary: "regions with their load, on a map",
-    columns: &["REGION", "COUNTRY", "STATE", "PEERS", "LOAD", "COST MS", "TENANTS DOWN"],
-    sources: &[Source::Regions],
+    summary: "regions with their load and their connections, on a map",
+    columns: |_| {
+        titles(&["REGION", "STATE", "NODES", "LOAD", "REQ/S", "ERR/S", "SERVED/S", "P99 MS", "LINKS"])
+    },
+    lists: &[List::Regions, List::Tunnels],
     has_map: true,
-    note: None,
-    rows,
-    detail: |fleet, key| found(&fleet.regions.list, |region| region.name.as_str() == key),
+    has_history: true,
+    rows: |fleet, _| fleet.regions.items.values().map(|region| row(fleet, region)).collect(),
+    detail: |fleet, key| {
+        let region = fleet.regions.items.get(key)?;
+        let nodes: Vec<_> = nodes(fleet, region).map(|node| (&node.name, &node.state)).collect();
+        Some(json!({ "region": region, "nodes": nodes, "links": links(fleet, region).0 }))
+    },
+    target: Some(|key| Some(DrainQuery { node: None, region: Some(key.parse().ok()?) })),
+    ..Screen::PLAIN
 };
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
-    fleet.regions.list.iter().map(row).collect()
+fn nodes<'f>(fleet: &'f Fleet, region: &'f Region) -> impl Iterator<Item = &'f graticule_node_api::Node> {
+    fleet.nodes.items.values().filter(|node| node.region == region.name)
 }
 
-fn row(region: &Region) -> Row {
-    let (state, level) = state(region);
-    let peers = if region.this && region.peers == 0 {
-        Cell::text("-")
-    } else {
-        Cell::text(format!("{}/{}", region.peers_usable, region.peers))
+fn row(fleet: &Fleet, region: &Region) -> Row {
+    let (state, level) = state(fleet, region);
+    let (alive, all) = (nodes(fleet, region).filter(|node| node.alive).count(), nodes(fleet, region).count());
+    let status: Vec<&Status> =
+        nodes(fleet, region).filter_map(|node| fleet.status_of(node.name.as_str())).collect();
+    let sum = |value: fn(&Status) -> Option<f64>| {
+        status.iter().filter_map(|status| value(status)).reduce(|a, b| a + b)
     };
+    let highest = status.iter().filter_map(|status| status.p99_ms).reduce(f64::max);
+    let (links, links_level) = links(fleet, region);
+    let load = status.iter().map(|status| status.load).sum::<f32>() / status.len().max(1) as f32;
     let cells = vec![
         Cell::text(region.name.as_str()),
-        Cell::text(&region.country),
         Cell::text(state).at(level),
-        peers,
-        load(region.load),
-        Cell::number(region.cost_ms, 1),
-        Cell::number(region.tenants_down as f64, 0).at_if(Level::Error, region.tenants_down > 0),
+        Cell::text(format!("{alive}/{all}")),
+        if status.is_empty() { Cell::text("-") } else { self::load(load) },
+        Cell::optional(sum(|status| status.received_per_s), rate),
+        Cell::optional(sum(|status| status.errors_per_s), errors),
+        Cell::optional(sum(|status| status.served_per_s), rate),
+        Cell::optional(highest, rate),
+        Cell::text(links).at(links_level),
     ];
     Row { key: region.name.as_str().to_owned(), cells }
 }
 
-/// Returns the state of a region in a word, and what it means.
-pub(crate) fn state(region: &Region) -> (&'static str, Level) {
-    match region {
-        Region { this: true, .. } => ("here", Level::Normal),
-        Region { peers: 0, .. } => ("no nodes", Level::Error),
-        Region { peers_usable: 0, .. } => ("unusable", Level::Error),
-        Region { peers, peers_usable, .. } if peers_usable < peers => ("partial", Level::Warning),
-        _ => ("usable", Level::Normal),
+/// Returns the state of a region in a word, and its severity.
+pub(crate) fn state(fleet: &Fleet, region: &Region) -> (&'static str, Level) {
+    let serving = |node: &&graticule_node_api::Node| node.alive && !node.draining;
+    let answers = |node: &&graticule_node_api::Node| {
+        fleet
+            .status
+            .items
+            .get(&format!("{}/status", node.name))
+            .is_none_or(|status| status.item.error.is_none())
+    };
+    let (all, serving) =
+        (nodes(fleet, region).count(), nodes(fleet, region).filter(serving).collect::<Vec<_>>());
+    let (serving, answering) = (serving.len(), serving.into_iter().filter(|node| answers(node)).count());
+    match (all, serving, answering) {
+        (0, ..) => ("no nodes", Level::Error),
+        (_, 0, _) if nodes(fleet, region).any(|node| node.alive) => ("draining", Level::Warning),
+        (_, 0, _) if nodes(fleet, region).all(|node| node.state == "left") => ("left", Level::Warning),
+        (_, 0, _) => ("down", Level::Error),
+        (_, _, 0) => ("silent", Level::Error),
+        _ if answering < all => ("partial", Level::Warning),
+        _ if region.tenants_down > 0 => ("backends", Level::Warning),
+        _ => ("ok", Level::Normal),
     }
 }
 
-/// Returns a load, which is 1 at the limit.
+/// Returns the problems of a region's links, and the highest severity.
+fn links(fleet: &Fleet, region: &Region) -> (String, Level) {
+    let (name, mut problems, mut worst) = (region.name.as_str(), Vec::new(), Level::Normal);
+    for ((a, b), link) in region_links(fleet).into_iter().filter(|((a, b), _)| *a == name || *b == name) {
+        let other = if a == name { b } else { a };
+        let distance = fleet.regions.items.get(other).map_or(0.0, |other| distance_km(region, other));
+        if let Some((problem, level)) = link.problem(distance) {
+            problems.push(format!("{other} {problem}"));
+            worst = worst.max(level);
+        }
+    }
+    if problems.is_empty() { ("ok".to_owned(), worst) } else { (problems.join(", "), worst) }
+}
+
+/// Returns a cell with a load, which is 1 at the limit.
 pub(super) fn load(load: f32) -> Cell {
     let level = match load {
-        0.9.. => Level::Error,
+        0.95.. => Level::Error,
         0.75.. => Level::Warning,
         _ => Level::Normal,
     };

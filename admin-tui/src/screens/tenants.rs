@@ -2,25 +2,24 @@
 
 use std::time::Duration;
 
-use graticule_node_api::Tenant;
+use graticule_node_api::{List, Tenant};
 
-use super::{Cell, Row, Screen, found};
-use crate::fleet::{Fleet, Source};
+use super::{Cell, Row, Screen, titles, value};
+use crate::fleet::Fleet;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "tenants",
-    summary: "who is served, and in which regions",
-    columns: &["TENANT", "VERSION", "STATE", "REGIONS", "POOLS", "CLAIMS"],
-    sources: &[Source::Tenants],
-    has_map: false,
-    note: None,
+    summary: "rules of each tenant, and the regions that serve it",
+    columns: |_| titles(&["TENANT", "VERSION", "STATE", "REGIONS", "POOLS", "CLAIMS"]),
+    lists: &[List::Tenants],
     rows,
-    detail: |fleet, key| found(&fleet.tenants.list, |tenant| tenant.id == key),
+    detail: |fleet, key| value(fleet.tenants.items.get(key)),
+    ..Screen::PLAIN
 };
 
 fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
-    fleet.tenants.list.iter().map(row).collect()
+    fleet.tenants.items.values().map(row).collect()
 }
 
 fn row(tenant: &Tenant) -> Row {

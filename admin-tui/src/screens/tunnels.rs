@@ -1,41 +1,44 @@
-//! The peers of the answering node.
+//! Connections between nodes.
 
 use std::time::Duration;
 
-use graticule_node_api::Tunnel;
+use graticule_node_api::{List, Reported, Tunnel};
 
-use super::{Cell, Row, Screen, found, regions};
-use crate::fleet::{Fleet, Source};
+use super::{Cell, Row, Screen, regions, titles, value};
+use crate::fleet::Fleet;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "tunnels",
-    summary: "connections of the answering node to its peers",
-    columns: &["NODE", "REGION", "CONDITION", "RTT MS", "LOAD", "REASON"],
-    sources: &[Source::Tunnels],
-    has_map: false,
-    note: None,
+    summary: "connections of every node to its peers",
+    columns: |_| titles(&["FROM", "TO", "CONDITION", "RTT MS", "LOSS %", "LOAD", "REASON"]),
+    lists: &[List::Tunnels],
     rows,
-    detail: |fleet, key| found(&fleet.tunnels.list, |tunnel| tunnel.node.as_str() == key),
+    detail: |fleet, key| value(fleet.tunnels.items.get(key)),
+    ..Screen::PLAIN
 };
 
 fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
-    fleet.tunnels.list.iter().map(row).collect()
+    fleet.tunnels.items.iter().map(|(key, tunnel)| row(key, tunnel)).collect()
 }
 
-fn row(tunnel: &Tunnel) -> Row {
+fn row(key: &str, Reported { reporter, item: tunnel, .. }: &Reported<Tunnel>) -> Row {
     let level = match tunnel.condition.as_str() {
         "usable" => Level::Normal,
         "draining" => Level::Warning,
         _ => Level::Error,
     };
+    // The last values of an unreachable peer are outdated.
+    let rtt = tunnel.rtt_ms.filter(|_| tunnel.condition != "unreachable");
+    let loss = tunnel.loss.filter(|_| tunnel.condition != "unreachable");
     let cells = vec![
+        Cell::text(reporter.as_str()),
         Cell::text(tunnel.node.as_str()),
-        Cell::text(tunnel.region.as_str()),
         Cell::text(&tunnel.condition).at(level),
-        Cell::optional(tunnel.rtt_ms, |rtt| Cell::number(rtt, 1)),
+        Cell::optional(rtt, |rtt| Cell::number(rtt, 1)),
+        Cell::optional(loss, |loss| Cell::number(loss * 100.0, 0).at_if(Level::Warning, loss > 0.0)),
         regions::load(tunnel.load),
-        Cell::text(tunnel.reason.clone().unwrap_or_default()),
+        Cell::text(tunnel.reason.as_deref().unwrap_or_default()),
     ];
-    Row { key: tunnel.node.as_str().to_owned(), cells }
+    Row { key: key.to_owned(), cells }
 }

@@ -1,22 +1,23 @@
-//! What would be decided for one request: `:why TENANT [ADDRESS] [PATH] [NODE]`.
+//! The routing decision for a hypothetical request: `:why TENANT [ADDRESS] [PATH] [NODE]`.
 
 use std::time::Duration;
 
 use graticule_node_api::{Candidate, Why};
 
-use super::{Cell, Row, Screen, found};
+use super::{Cell, Row, Screen, titles, value};
 use crate::fleet::Fleet;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "why",
     summary: "where a request would go: why TENANT [ADDRESS] [PATH] [NODE]",
-    columns: &["REGION", "CHOICE", "COST MS", "VERDICT"],
-    sources: &[],
-    has_map: false,
+    columns: |_| titles(&["REGION", "CHOICE", "COST MS", "VERDICT"]),
     note: Some(decision),
     rows,
-    detail: |fleet, key| found(&why(fleet)?.candidates, |candidate| candidate.region.as_str() == key),
+    detail: |fleet, key| {
+        value(why(fleet)?.candidates.iter().find(|candidate| candidate.region.as_str() == key))
+    },
+    ..Screen::PLAIN
 };
 
 fn why(fleet: &Fleet) -> Option<&Why> {
@@ -41,18 +42,24 @@ fn row(candidate: &Candidate) -> Row {
     Row { key: candidate.region.as_str().to_owned(), cells }
 }
 
-/// Says in a line what was decided, or why nothing could be.
+/// Returns a summary of the decision in one line, or the error.
 fn decision(fleet: &Fleet) -> String {
     match &fleet.why {
         None => "type :why TENANT [ADDRESS] [PATH] [NODE]".to_owned(),
         Some(Err(error)) => error.clone(),
         Some(Ok(why)) => {
-            let target = why
-                .region
-                .as_ref()
-                .map_or_else(|| why.reason.clone().unwrap_or_default(), |region| format!("in {region}"));
-            let Why { tenant, path, edge, client_country, decision, .. } = why;
-            format!("{tenant}{path} at {edge}, client in {client_country}: {decision} {target}")
+            let Why { tenant, path, edge, client_country, region, reason, .. } = why;
+            let outcome = match (region, reason) {
+                (Some(region), _) if *region == why.edge_region => "served there".to_owned(),
+                (Some(region), _) => format!("relayed to {region}"),
+                (None, reason) => format!("refused: {}", reason.as_deref().unwrap_or_default()),
+            };
+            let client = match client_country.as_str() {
+                "not-asked" => String::new(),
+                "unknown" => ", from an unknown country".to_owned(),
+                country => format!(", from {country}"),
+            };
+            format!("{tenant} {path} at {edge}{client}: {outcome}")
         }
     }
 }

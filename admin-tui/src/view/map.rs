@@ -1,19 +1,25 @@
-//! Draws the regions on a world map, with a line from the answering node's region to each other one.
+//! Draws the regions and their links on a world map.
+
+use std::collections::BTreeMap;
 
 use graticule_node_api::Region;
 use ratatui::Frame;
 use ratatui::layout::Rect;
+use ratatui::style::{Color, Style};
 use ratatui::symbols::Marker;
 use ratatui::text::Line;
 use ratatui::widgets::Block;
 use ratatui::widgets::canvas::{self, Canvas, Context, Map, MapResolution};
 
+use crate::links::{RegionLink, distance_km, region_links};
 use crate::screens::region_state;
 use crate::state::State;
+use crate::theme::Level;
 
 /// Draws the map.
 pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
-    let regions = &state.fleet.regions.list;
+    let fleet = state.shown();
+    let regions = &fleet.regions.items;
     let resolution = if area.width < WIDE_COLUMNS { MapResolution::Low } else { MapResolution::High };
     let map = Canvas::default()
         .block(Block::bordered().title(" regions "))
@@ -24,36 +30,44 @@ pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
             let color = state.theme.faint().fg.unwrap_or_default();
             context.draw(&Map { color, resolution });
             context.layer();
-            if let Some(here) = regions.iter().find(|region| region.this) {
-                for there in regions.iter().filter(|region| !region.this) {
-                    link(state, context, here, there);
-                }
+            for ((a, b), link) in region_links(fleet) {
+                draw_link(state, context, (regions, a, b), link);
             }
             context.layer();
-            for region in regions {
+            for region in regions.values() {
                 label(state, context, region);
             }
         });
     frame.render_widget(map, area);
 }
 
-fn link(state: &State, context: &mut Context<'_>, here: &Region, there: &Region) {
-    let color = state.theme.mark(region_state(there).1);
-    let (x1, y1, x2, y2) = (here.longitude, here.latitude, there.longitude, there.latitude);
-    context.draw(&canvas::Line { x1, y1, x2, y2, color });
+/// Draws a link in the colour of its severity. The table below the map describes problems in words.
+fn draw_link(
+    state: &State,
+    context: &mut Context<'_>,
+    (regions, a, b): (&BTreeMap<String, Region>, &str, &str),
+    link: RegionLink,
+) {
+    let Some((a, b)) = regions.get(a).zip(regions.get(b)) else { return };
+    let level = link.problem(distance_km(a, b)).map_or(Level::Normal, |(_, level)| level);
+    let (x1, y1, x2, y2) = (a.longitude, a.latitude, b.longitude, b.latitude);
+    context.draw(&canvas::Line { x1, y1, x2, y2, color: state.theme.mark(level) });
 }
 
-/// The name of a region, and its state unless it is usable: colours alone say nothing.
+/// Draws the name of a region, with its state unless it is `ok`, so that the map is readable without
+/// colours.
 fn label(state: &State, context: &mut Context<'_>, region: &Region) {
-    let (word, level) = region_state(region);
-    let text = match word {
-        "here" | "usable" => format!("o {}", region.name),
-        word => format!("x {} {word}", region.name),
+    let text = match region_state(state.shown(), region) {
+        ("ok", _) => format!("o {}", region.name),
+        (word, _) => format!("x {} {word}", region.name),
     };
-    context.print(region.longitude, region.latitude, Line::styled(text, state.theme.text(level)));
+    let (_, level) = region_state(state.shown(), region);
+    // Without the reset, the text would have the colour of the coastline below it.
+    let style = Style::new().fg(Color::Reset).patch(state.theme.text(level));
+    context.print(region.longitude, region.latitude, Line::styled(text, style));
 }
 
-/// Maps of this width have room for more points.
+/// The width from which maps are drawn in high resolution.
 const WIDE_COLUMNS: u16 = 120;
 const LONGITUDES: [f64; 2] = [-180.0, 180.0];
 /// Without the poles.

@@ -1,33 +1,90 @@
 //! Draws the rows of a screen.
 
 use ratatui::Frame;
-use ratatui::layout::{Constraint, Rect};
+use ratatui::layout::{Constraint, Rect, Size};
 use ratatui::style::Modifier;
 use ratatui::text::Line;
 use ratatui::widgets::{self, Block, Paragraph, Table, TableState};
 
-use super::within;
+use super::{Areas, within};
 use crate::screens::{Cell, Row};
-use crate::state::{Link, State};
+use crate::state::{Link, Mode, State};
+
+/// The part of a screen that was clicked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Hit {
+    /// The row at this position.
+    Row(usize),
+    /// The title of this column.
+    Title(usize),
+}
+
+/// The layout of the rows.
+struct RowLayout {
+    rows: Vec<Row>,
+    titles: Vec<String>,
+    widths: Vec<u16>,
+    /// The area of titles and rows.
+    inner: Rect,
+    selected: usize,
+    /// The first row that is visible.
+    first: usize,
+}
+
+impl RowLayout {
+    fn of(state: &State, area: Rect) -> Self {
+        let (rows, inner) = (state.rows(), within(area));
+        let titles = (state.screen().columns)(state.shown());
+        let titles: Vec<_> =
+            titles.iter().enumerate().map(|(at, title)| title_of(state, at, title)).collect();
+        let widths = widths(&titles, &rows, inner.width);
+        // The selected row is in the middle, except near the first and the last row.
+        let (selected, visible) =
+            (state.table().selected(&rows), usize::from(inner.height.saturating_sub(1)));
+        let first = selected.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
+        Self { rows, titles, widths, inner, selected, first }
+    }
+}
+
+/// Returns the part at a position of a terminal with this size.
+pub fn hit(state: &State, size: Size, (column, line): (u16, u16)) -> Option<Hit> {
+    let area = Areas::of(state, Rect::new(0, 0, size.width, size.height)).rows;
+    let layout = RowLayout::of(state, area);
+    if !layout.inner.contains((column, line).into()) || state.mode != Mode::Rows {
+        return None;
+    }
+    let below = usize::from(line - layout.inner.y);
+    if below > 0 {
+        let position = layout.first + below - 1;
+        return (position < layout.rows.len()).then_some(Hit::Row(position));
+    }
+    let mut end = layout.inner.x;
+    let at = layout.widths.iter().position(|width| {
+        end += width + 1;
+        column < end
+    });
+    at.map(Hit::Title)
+}
 
 /// Draws the rows with their titles, or why there are none.
 pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
-    let (screen, table, rows) = (state.screen(), state.table(), state.rows());
+    let (screen, table) = (state.screen(), state.table());
+    let RowLayout { rows, titles, widths, inner, selected, first } = RowLayout::of(state, area);
     let filter = table.filter.text();
     let filter = if filter.is_empty() { String::new() } else { format!(" /{filter}") };
-    let title = screen.note.map_or_else(|| format!("{}{filter}", rows.len()), |note| note(&state.fleet));
-    let block = Block::bordered().title(format!(" {} {title} ", screen.name));
+    let wanted = if screen.name == "requests" { state.request_filter().to_string() } else { String::new() };
+    let title = screen.note.map_or_else(|| rows.len().to_string(), |note| note(state.shown()));
+    let marked = match rows.iter().filter(|row| table.marked.contains(&row.key)).count() {
+        0 => String::new(),
+        marked => format!(", {marked} marked"),
+    };
+    let block = Block::bordered().title(format!(" {}{wanted} {title}{marked}{filter} ", screen.name));
     if rows.is_empty() {
         return frame.render_widget(Paragraph::new(why_empty(state)).block(block), area);
     }
-    let inner = within(area);
-    let titles: Vec<_> =
-        screen.columns.iter().enumerate().map(|(at, title)| title_of(state, at, title)).collect();
-    let widths = widths(&titles, &rows, inner.width);
     let titles = titles.iter().zip(&widths).map(|(title, width)| cut(title, *width));
-    // Only rows that are visible are drawn. The selected one is in the middle as long as there are others on both sides.
-    let (selected, visible) = (state.selected(&rows), usize::from(inner.height.saturating_sub(1)));
-    let first = selected.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
+    // Only rows that are visible are drawn.
+    let visible = usize::from(inner.height.saturating_sub(1));
     let shown = rows.iter().skip(first).take(visible).map(|row| {
         let is_marked = table.marked.contains(&row.key);
         let cells = row
@@ -50,17 +107,20 @@ pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
 }
 
 fn why_empty(state: &State) -> &'static str {
-    let is_asked =
-        state.screen().sources.first().is_some_and(|source| state.fleet.updated(*source).is_none());
+    let is_asked = state.screen().lists.first().is_some_and(|list| state.shown().updated(*list).is_none());
     match &state.link {
+        _ if is_asked && state.is_replay() => "not in the recording",
         _ if !state.table().filter.text().is_empty() => "no row matches the filter; Esc removes it",
         Link::Connected(_) if is_asked => "loading",
+        Link::Connected(_) if state.screen().name == "requests" => {
+            "none yet; requests that a node may not record are not shown"
+        }
         Link::Connected(_) => "nothing",
         Link::Connecting | Link::Lost(..) => "no data yet",
     }
 }
 
-/// The title of a column, with the direction in which it sorts.
+/// Returns the title of a column, with the sort direction if the rows are sorted by it.
 fn title_of(state: &State, at: usize, title: &str) -> String {
     match (state.table().sorted_by == Some(at), state.table().is_reversed) {
         (true, false) => format!("{title} ^"),
@@ -70,12 +130,14 @@ fn title_of(state: &State, at: usize, title: &str) -> String {
 }
 
 fn draw_cell(state: &State, cell: &Cell, width: u16, is_marked: bool) -> widgets::Cell<'static> {
-    let text = if is_marked { format!("*{}", cell.text) } else { cell.text.clone() };
-    let line = Line::styled(cut(&text, width), state.theme.text(cell.level));
-    widgets::Cell::new(if cell.number.is_some() { line.right_aligned() } else { line })
+    let text = if is_marked { &format!("*{}", cell.text) } else { &cell.text };
+    let line = Line::styled(cut(text, width), state.theme.text(cell.level));
+    let line = if cell.number.is_some() { line.right_aligned() } else { line };
+    widgets::Cell::new(line).style(state.theme.heat(cell.heat))
 }
 
-/// Returns the width of each column: what its texts need. If that is too much, the widest ones become narrower.
+/// Returns the width of each column: that of its widest text. If the sum exceeds `available`, the widest
+/// columns shrink.
 fn widths(titles: &[String], rows: &[Row], available: u16) -> Vec<u16> {
     let width = |text: &str| u16::try_from(Line::raw(text).width()).unwrap_or(u16::MAX).min(available);
     let mut widths: Vec<_> = titles.iter().map(|title| width(title)).collect();
@@ -92,7 +154,7 @@ fn widths(titles: &[String], rows: &[Row], available: u16) -> Vec<u16> {
     widths
 }
 
-/// Cuts a text that is too wide, and shows that it was cut.
+/// Truncates a text that is too wide, and appends `~` to it.
 fn cut(text: &str, width: u16) -> String {
     if Line::raw(text).width() <= usize::from(width) {
         return text.to_owned();

@@ -1,4 +1,4 @@
-//! Distances against published ones, and the range of what is a point.
+//! Tests distances against published ones, and the validation of coordinates.
 
 use proptest::prelude::*;
 use serde::Deserialize;
@@ -16,9 +16,10 @@ fn airports((north_a, east_a): (f64, f64), (north_b, east_b): (f64, f64)) -> f64
     point(north_a, east_a).distance(point(north_b, east_b)).0
 }
 
-/// Great-circle distances between airports as timetables have them (FRA, JFK, SIN, SYD), within 0.6 %.
+/// Compares great-circle distances between airports (FRA, JFK, SIN, SYD) with those in timetables,
+/// within 0.6 %.
 #[test]
-fn distances_are_the_published_ones() {
+fn distances_match_published_ones() {
     for (from, to, published) in [
         (FRANKFURT, NEW_YORK, 6_206.0),
         (FRANKFURT, SINGAPORE, 10_273.0),
@@ -31,19 +32,19 @@ fn distances_are_the_published_ones() {
 }
 
 #[test]
-fn the_date_line_is_no_wall() {
+fn distance_across_the_date_line_is_short() {
     let across = point(0.0, 179.5).distance(point(0.0, -179.5)).0;
     let one_degree = EARTH_RADIUS_KM.to_radians();
     assert!((across - one_degree).abs() < 1e-6);
 }
 
 #[test]
-fn a_pole_has_every_longitude() {
+fn longitude_is_irrelevant_at_the_poles() {
     assert!(point(90.0, 0.0).distance(point(90.0, 137.0)).0 < 1e-6);
 }
 
 #[test]
-fn what_is_no_point_is_refused() {
+fn invalid_coordinates_are_rejected() {
     for (north, east) in [
         (90.1, 0.0),
         (-90.1, 0.0),
@@ -63,7 +64,7 @@ fn what_is_no_point_is_refused() {
 }
 
 #[test]
-fn what_is_read_is_checked_too() {
+fn deserialized_coordinates_are_validated() {
     let read = |north: f64| {
         let fields = [("latitude", north), ("longitude", 8.5)];
         Coordinates::deserialize(MapDeserializer::<_, Error>::new(fields.into_iter()))
@@ -88,7 +89,7 @@ proptest! {
     }
 
     #[test]
-    fn the_antipode_is_half_way_round(a in points()) {
+    fn distance_to_the_antipode_is_half_the_circumference(a in points()) {
         let east = if a.longitude() > 0.0 { a.longitude() - 180.0 } else { a.longitude() + 180.0 };
         let around = a.distance(point(-a.latitude(), east)).0;
         prop_assert!((around - EARTH_RADIUS_KM * std::f64::consts::PI).abs() < 0.1);

@@ -1,25 +1,28 @@
-//! Where is the middle of a country: one representative point for every assigned code.
+//! A representative point for every assigned country code.
 //!
-//! Source: the geographic coordinates of the CIA World Factbook (public domain), rounded; for the United States the
-//! centre of the contiguous states, for Australia, Germany and India that of the mainland, for French Polynesia its main
-//! island. Compared with the principal places of the tz database (`zone.tab`, public domain). Good to a few degrees:
-//! enough to tell which region is nearer, not to tell where somebody lives.
+//! Source: the geographic coordinates of the CIA World Factbook (public domain), rounded; for the United
+//! States the centre of the contiguous states, for Australia, Germany and India that of the mainland,
+//! for French Polynesia its main island. Compared with the principal places of the tz database
+//! (`zone.tab`, public domain). Accurate to a few degrees, which is enough to determine the nearer
+//! region, but not the location of a client.
 
 use super::{CODES, Country, index_of};
 use crate::Coordinates;
 
 impl Country {
-    /// A representative point. `None` exactly if the code is not assigned (see [`Country::is_assigned`]).
+    /// Returns a representative point of the country; `None` only if the code is not assigned (see
+    /// [`Country::is_assigned`]).
     pub fn middle(self) -> Option<Coordinates> {
         BY_INDEX[self.index()]
     }
 
-    /// Whether ISO 3166-1 assigns the code, or common usage does (`XK`, Kosovo). `ZZ`, `EU` or `UK` are not.
+    /// Returns whether the code is assigned by ISO 3166-1 or by common usage (`XK`, Kosovo). `ZZ`, `EU`
+    /// and `UK` are not.
     pub fn is_assigned(self) -> bool {
         self.middle().is_some()
     }
 
-    /// Every assigned code, in alphabetical order.
+    /// Returns all assigned codes in alphabetical order.
     pub fn assigned() -> impl Iterator<Item = Self> + Clone {
         MIDDLES.iter().map(|(code, ..)| Self(*code))
     }
@@ -41,7 +44,7 @@ const fn by_index() -> [Option<Coordinates>; CODES] {
     table
 }
 
-/// Code, degrees north, degrees east.
+/// The code, the degrees north and the degrees east of each country.
 const MIDDLES: [([u8; 2], f64, f64); 250] = [
     (*b"AD", 42.5, 1.5),     // Andorra
     (*b"AE", 24.0, 54.0),    // United Arab Emirates

@@ -1,7 +1,8 @@
-//! Is a file whole: its metadata, every path of its search tree, every record.
+//! Checks that a file is complete: its metadata, every path of its search tree, and every record.
 //!
-//! The format stores no length and no checksum. What is cut off behind takes the metadata with it; what is missing
-//! before moves the zeros between tree and data; what was overwritten is found by following everything.
+//! The format stores neither a length nor a checksum. If the end is missing, so is the metadata. If an
+//! earlier part is missing, the zeros between tree and data are not at their position. Overwritten parts
+//! are only found by following all paths.
 
 use std::collections::HashSet;
 
@@ -10,7 +11,7 @@ use maxminddb::{Metadata, Reader, WithinOptions};
 use super::schema::Schema;
 use super::{Database, DatabaseError};
 
-/// The schema of a whole file, or what is wrong with it.
+/// Returns the schema of a complete file, or what is wrong with the file.
 pub(super) fn check(bytes: &[u8]) -> Result<Schema, DatabaseError> {
     let reader = reader(bytes)?;
     check_separator(bytes, reader.metadata())?;
@@ -20,7 +21,7 @@ pub(super) fn check(bytes: &[u8]) -> Result<Schema, DatabaseError> {
     })
 }
 
-/// Reads the metadata and proves that tree and data fit into the file; follows nothing.
+/// Reads the metadata and checks that tree and data fit into the file. Does not follow the tree.
 pub(super) fn reader<S: AsRef<[u8]>>(bytes: S) -> Result<Reader<S>, DatabaseError> {
     match bytes.as_ref().len() {
         0 => Err(DatabaseError::Empty),
@@ -30,7 +31,7 @@ pub(super) fn reader<S: AsRef<[u8]>>(bytes: S) -> Result<Reader<S>, DatabaseErro
 }
 
 fn check_separator(bytes: &[u8], metadata: &Metadata) -> Result<(), DatabaseError> {
-    // `reader` has proved that tree and separator are within the file.
+    // `reader` has checked that tree and separator are within the file.
     let tree_bytes = metadata.node_count as usize * usize::from(metadata.record_size) / 4;
     let separator = bytes.get(tree_bytes..tree_bytes + SEPARATOR_BYTES).unwrap_or_default();
     if separator == [0; SEPARATOR_BYTES] {
@@ -41,9 +42,11 @@ fn check_separator(bytes: &[u8], metadata: &Metadata) -> Result<(), DatabaseErro
     )))
 }
 
-/// Follows every path and reads every record once; the schema is that of the first record that names a country.
+/// Follows every path and reads every record once. Returns the schema of the first record that names a
+/// country.
 fn check_records(reader: &Reader<&[u8]>) -> Result<Option<Schema>, DatabaseError> {
-    // A tree has one leaf more than nodes; only one whose branches meet again has more paths than that.
+    // A tree has one leaf more than nodes. More paths than that are only possible if branches meet
+    // again.
     let networks_max = reader.metadata().node_count as usize * 2;
     let tree = |error: maxminddb::MaxMindDbError| DatabaseError::Tree(error.to_string());
     let record = |error: maxminddb::MaxMindDbError| DatabaseError::Record(error.to_string());
@@ -72,9 +75,10 @@ fn check_records(reader: &Reader<&[u8]>) -> Result<Option<Schema>, DatabaseError
 
 const TYPE_SHOWN_CHARS_MAX: usize = 80;
 
-/// Zeros between tree and data, by the format.
+/// The number of zeros between tree and data in this format.
 const SEPARATOR_BYTES: usize = 16;
 
-/// Bounds the time that a hostile file can take: records may overlap, so that the file's length does not bound it.
-/// Of more records the rest is not read before somebody asks.
+/// The maximum number of records that are checked. It limits the time that a malicious file can take:
+/// records may overlap, so the length of the file is no limit. Any further records are first read by a
+/// lookup.
 const RECORDS_READ_MAX: usize = 1 << 21;

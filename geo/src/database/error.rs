@@ -1,48 +1,36 @@
-//! Why is a file no database: for the operator who has to replace it.
-
-use std::fmt;
+//! Errors in database files, for the operator who has to replace the file.
 
 use super::Database;
 
-/// What is wrong with a database file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The reason why a database file cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DatabaseError {
-    /// Nothing in it.
+    /// The file is empty.
+    #[error("the file is empty")]
     Empty,
-    /// Longer than [`Database::BYTES_MAX`].
+    /// The file is longer than [`Database::BYTES_MAX`].
+    #[error("the file has {bytes} bytes, more than the {} allowed", Database::BYTES_MAX)]
     TooLong {
-        /// Its length in bytes.
+        /// The length of the file in bytes.
         bytes: usize,
     },
-    /// The metadata at its end is missing or unreadable, or contradicts the length of the file.
+    /// The metadata at the end of the file is missing or unreadable, or contradicts the length of the
+    /// file.
+    #[error("truncated, or no MaxMind database: {0}")]
     Metadata(String),
-    /// The search tree leads out of the file, or the zeros behind it are not where its length says.
+    /// The search tree refers to positions outside the file, or the zeros after it are not at the
+    /// expected position.
+    #[error("the search tree is broken: {0}")]
     Tree(String),
-    /// A record that the search tree leads to cannot be read.
+    /// A record in the search tree cannot be read.
+    #[error("a record is broken: {0}")]
     Record(String),
-    /// A database, but of something else: no record names a country.
+    /// The file is a database of something else: no record names a country.
+    #[error(
+        "no record names a country (`country.iso_code` or `country_code`): the file is of type `{database_type}`"
+    )]
     NoCountries {
-        /// What it says it is.
+        /// The type according to the file.
         database_type: String,
     },
 }
-
-impl fmt::Display for DatabaseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("the file is empty"),
-            Self::TooLong { bytes } => {
-                write!(f, "the file has {bytes} bytes, more than the {} allowed", Database::BYTES_MAX)
-            }
-            Self::Metadata(why) => write!(f, "truncated, or no MaxMind database: {why}"),
-            Self::Tree(why) => write!(f, "the search tree is broken: {why}"),
-            Self::Record(why) => write!(f, "a record is broken: {why}"),
-            Self::NoCountries { database_type } => write!(
-                f,
-                "no record names a country (`country.iso_code` or `country_code`): the file is of type `{database_type}`"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for DatabaseError {}

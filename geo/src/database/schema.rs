@@ -1,4 +1,4 @@
-//! Which fields of a record say where an address is.
+//! The schemas of database records.
 
 use std::fmt;
 
@@ -8,18 +8,18 @@ use serde::de::{Deserializer, Error, Unexpected, Visitor};
 
 use crate::{Coordinates, Country, Location};
 
-/// The shape of a file's records.
+/// The schema of the records in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Schema {
-    /// `country_code`, `latitude`, `longitude` at the top.
+    /// `country_code`, `latitude` and `longitude` at the top level.
     Flat,
-    /// `country.iso_code`, `registered_country.iso_code`, `location.latitude` and `.longitude`.
+    /// `country.iso_code`, `registered_country.iso_code`, `location.latitude` and `location.longitude`.
     Nested,
 }
 
 impl Schema {
-    /// The place that a record names; unknown if there is no record, or it names no assigned country.
-    /// Coordinates that are no point on the Earth give way to the country's middle.
+    /// Returns the location in a record; unknown if there is no record, or it names no assigned country.
+    /// Invalid coordinates are replaced by the country's representative point.
     pub(super) fn read<S: AsRef<[u8]>>(
         self,
         found: &LookupResult<'_, S>,
@@ -31,12 +31,13 @@ impl Schema {
         Ok(located.unwrap_or(Location::Unknown))
     }
 
-    /// The schema in which a record names a country, if it does in one. An error only if it cannot be read at all.
+    /// Returns the schema in which a record names a country, if there is one. Fails only if the record
+    /// cannot be read at all.
     pub(super) fn of<S: AsRef<[u8]>>(found: &LookupResult<'_, S>) -> Result<Option<Self>, MaxMindDbError> {
         if Self::Flat.read(found)?.is_known() {
             return Ok(Some(Self::Flat));
         }
-        // Some flat files have a `country` that is a name: not readable as nested, and not broken.
+        // Some flat files have a `country` that is a name. They cannot be read as nested, but are valid.
         let nested = Self::Nested.read(found).unwrap_or(Location::Unknown);
         Ok(nested.is_known().then_some(Self::Nested))
     }
@@ -53,14 +54,14 @@ struct Flat<'a> {
 #[derive(Deserialize)]
 struct Nested<'a> {
     #[serde(borrow)]
-    country: Option<Coded<'a>>,
+    country: Option<CodedCountry<'a>>,
     #[serde(borrow)]
-    registered_country: Option<Coded<'a>>,
+    registered_country: Option<CodedCountry<'a>>,
     location: Option<Point>,
 }
 
 #[derive(Deserialize)]
-struct Coded<'a> {
+struct CodedCountry<'a> {
     iso_code: Option<&'a str>,
 }
 
@@ -70,8 +71,8 @@ struct Point {
     longitude: Option<Degrees>,
 }
 
-/// A latitude or longitude in degrees, which files store as a float, an integer or a string. An empty string reads as
-/// NaN, which [`Coordinates::new`] rejects.
+/// A latitude or longitude in degrees, which files store as a float, an integer or a string. An empty
+/// string reads as NaN, which [`Coordinates::new`] rejects.
 #[derive(Clone, Copy)]
 struct Degrees(f64);
 
@@ -117,7 +118,7 @@ impl Flat<'_> {
 
 impl Nested<'_> {
     fn location(self) -> Option<Location> {
-        let code = |country: Option<Coded<'_>>| country.and_then(|country| assigned(country.iso_code));
+        let code = |country: Option<CodedCountry<'_>>| country.and_then(|country| assigned(country.iso_code));
         let country = code(self.country).or_else(|| code(self.registered_country))?;
         let point = self.location.unwrap_or(Point { latitude: None, longitude: None });
         Some(location(country, point.latitude, point.longitude))

@@ -1,4 +1,4 @@
-//! Files of both schemas, of other things, and broken in every way that files break.
+//! Tests files of both schemas, files of other types, and files that are damaged in various ways.
 
 use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use mmdb_writer::{Value, Writer};
 use proptest::prelude::*;
 
-use super::{ATTRIBUTION, Database, DatabaseError, Families, embedded};
+use super::{ATTRIBUTION, AddressFamilies, Database, DatabaseError, embedded};
 use crate::testing::{
     at, coded, country, file, file_v4, flat, flat_city, ip, large_file, nested, nested_city, net, registered,
 };
@@ -21,7 +21,7 @@ fn error_of(bytes: impl Into<Vec<u8>>) -> DatabaseError {
 }
 
 #[test]
-fn the_flat_schema_is_read() {
+fn flat_schema_is_read() {
     let database = open(file(&[
         ("1.1.0.0/16", flat("AU")),
         ("2.0.0.0/8", flat_city("FR", 48.85, 2.35)),
@@ -35,7 +35,7 @@ fn the_flat_schema_is_read() {
 }
 
 #[test]
-fn the_nested_schema_is_read() {
+fn nested_schema_is_read() {
     let database = open(file(&[
         ("1.1.0.0/16", nested("AU")),
         ("2.0.0.0/8", nested_city("FR", 48.85, 2.35)),
@@ -48,16 +48,16 @@ fn the_nested_schema_is_read() {
 }
 
 #[test]
-fn the_registered_country_counts_only_without_another() {
+fn registered_country_is_used_only_without_another() {
     let both = Value::map([("country", coded("CH")), ("registered_country", coded("US"))]);
     let database = open(file(&[("1.0.0.0/8", both), ("2.0.0.0/8", registered("SG"))]));
     assert_eq!(database.locate(ip("1.0.0.1")).country(), Some(country("CH")));
     assert_eq!(database.locate(ip("2.0.0.1")), at("SG", 1.35, 103.8));
 }
 
-/// Some flat files also have the country's name, under the key at which the nested schema has a map.
+/// Some flat files also have the country's name, under the key for which the nested schema has a map.
 #[test]
-fn a_country_that_is_a_name_is_no_obstacle() {
+fn country_name_in_a_flat_file_is_ignored() {
     let named =
         |code: &str| Value::map([("country", Value::from("Germany")), ("country_code", Value::from(code))]);
     let database = open(file(&[("1.0.0.0/8", named("ZZ")), ("2.0.0.0/8", named("DE"))]));
@@ -65,7 +65,7 @@ fn a_country_that_is_a_name_is_no_obstacle() {
 }
 
 #[test]
-fn codes_that_are_no_country_are_unknown() {
+fn codes_that_are_not_assigned_are_unknown() {
     for code in ["ZZ", "EU", "AP", "A1", "--", "", "de", "DEU", "UK"] {
         let database = open(file(&[("1.0.0.0/8", flat(code)), ("2.0.0.0/8", flat("DE"))]));
         assert_eq!(database.locate(ip("1.0.0.1")), Location::Unknown, "{code}");
@@ -75,7 +75,7 @@ fn codes_that_are_no_country_are_unknown() {
 }
 
 #[test]
-fn coordinates_that_are_no_point_give_way_to_the_middle() {
+fn invalid_coordinates_are_replaced_by_the_middle_of_the_country() {
     for (north, east) in [(91.0, 0.0), (0.0, 181.0), (f64::NAN, 0.0), (f64::INFINITY, f64::INFINITY)] {
         let database = open(file(&[("1.0.0.0/8", flat_city("DE", north, east))]));
         assert_eq!(database.locate(ip("1.0.0.1")), at("DE", 51.0, 10.0));
@@ -84,8 +84,8 @@ fn coordinates_that_are_no_point_give_way_to_the_middle() {
     assert_eq!(open(file(&[("1.0.0.0/8", half)])).locate(ip("1.0.0.1")), at("DE", 51.0, 10.0));
 }
 
-/// Database files use all of these types for coordinates. Missing or invalid coordinates fall back to the country's
-/// middle.
+/// Database files use all of these types for coordinates. Missing or invalid coordinates fall back to
+/// the country's middle.
 #[test]
 fn coordinates_are_read_from_floats_integers_and_strings() {
     let (point, middle) = (at("DE", 50.5, 8.0), at("DE", 51.0, 10.0));
@@ -115,36 +115,36 @@ fn coordinates_are_read_from_floats_integers_and_strings() {
 }
 
 #[test]
-fn a_file_for_ipv4_knows_no_ipv6() {
+fn ipv4_file_has_no_ipv6_addresses() {
     let database = open(file_v4(&[("1.0.0.0/8", flat("AU"))]));
-    assert_eq!(database.families(), Families::V4);
+    assert_eq!(database.families(), AddressFamilies::V4);
     assert_eq!(database.locate(ip("1.2.3.4")).country(), Some(country("AU")));
     assert_eq!(database.locate(ip("2a00::1")), Location::Unknown);
     assert_eq!(database.locate(ip("::")), Location::Unknown);
 }
 
 #[test]
-fn a_file_with_ipv6_alone_knows_no_ipv4() {
+fn file_with_only_ipv6_has_no_ipv4_addresses() {
     let database = open(file(&[("2a00::/16", flat("DE"))]));
-    assert_eq!(database.families(), Families::V6);
+    assert_eq!(database.families(), AddressFamilies::V6);
     assert_eq!(database.locate(ip("42.0.0.1")), Location::Unknown);
     assert_eq!(database.locate(ip("2a00::1")).country(), Some(country("DE")));
 }
 
 #[test]
-fn a_file_says_what_it_is() {
+fn metadata_is_read() {
     let built = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
     let mut writer = Writer::builder("GeoLite2-Country").build_epoch(built).build();
     writer.insert_value(net("1.0.0.0/8"), nested("AU")).unwrap();
     let database = open(writer.to_bytes().unwrap());
     assert_eq!(database.database_type(), "GeoLite2-Country");
     assert_eq!(database.built_s(), 1_700_000_000);
-    // A path of 104 bits; the writer adds the usual other ways into the IPv4 part.
+    // The tree has a path of 104 bits. The writer adds the usual aliases of the IPv4 part.
     assert!((104..400).contains(&database.tree_nodes()));
 }
 
 #[test]
-fn what_is_no_database_is_refused_by_name() {
+fn other_files_are_rejected() {
     assert_eq!(error_of([]), DatabaseError::Empty);
     for garbage in [vec![0; 1 << 16], vec![0xff; 1 << 16], b"<html>404</html>".to_vec(), MARKER.to_vec()] {
         let error = error_of(garbage);
@@ -154,7 +154,7 @@ fn what_is_no_database_is_refused_by_name() {
 }
 
 #[test]
-fn a_database_of_something_else_is_refused_by_its_type() {
+fn database_without_countries_is_rejected_with_its_type() {
     let asn = Value::map([("autonomous_system_number", Value::from(64_512_u32))]);
     let mut writer = Writer::builder("GeoLite2-ASN").build();
     writer.insert_value(net("1.0.0.0/8"), asn).unwrap();
@@ -167,7 +167,7 @@ fn a_database_of_something_else_is_refused_by_its_type() {
 }
 
 #[test]
-fn a_record_of_the_wrong_shape_is_refused() {
+fn record_with_invalid_types_is_rejected() {
     let shapes = [
         Value::from("DE"),
         Value::map([("country_code", Value::from(49_u32))]),
@@ -180,7 +180,7 @@ fn a_record_of_the_wrong_shape_is_refused() {
 }
 
 #[test]
-fn every_truncation_of_a_small_file_is_noticed() {
+fn every_truncation_of_a_small_file_is_detected() {
     let whole = file(&[("1.1.0.0/16", flat("AU")), ("2a00::/16", nested_city("DE", 50.1, 8.7))]);
     for length in 0..whole.len() {
         let error = error_of(&whole[..length]);
@@ -189,7 +189,7 @@ fn every_truncation_of_a_small_file_is_noticed() {
 }
 
 #[test]
-fn a_hole_of_zeros_is_noticed() {
+fn zeroed_part_of_a_file_is_detected() {
     let whole = large_file();
     let data = whole.len() - 2_000;
     for start in [0, 10_000, data / 2, data - 4_096, data] {
@@ -202,7 +202,7 @@ fn a_hole_of_zeros_is_noticed() {
 
 /// A chain of nodes whose two branches both lead to the next one has 2^n paths.
 #[test]
-fn a_tree_whose_branches_meet_again_is_refused_soon() {
+fn tree_whose_branches_meet_again_is_rejected_quickly() {
     let mut bytes = file(&[("2a00::1/128", flat("DE"))]);
     let nodes = open(bytes.clone()).tree_nodes();
     for node in 0..nodes.min(120) {
@@ -215,25 +215,25 @@ fn a_tree_whose_branches_meet_again_is_refused_soon() {
 }
 
 #[test]
-fn a_tree_that_bites_its_tail_is_refused() {
+fn cyclic_tree_is_rejected() {
     let mut bytes = large_file();
     bytes[0..6].fill(0);
     assert!(matches!(error_of(bytes), DatabaseError::Tree(_)));
 }
 
 #[test]
-fn the_embedded_file_passes_the_check() {
+fn embedded_file_is_valid() {
     let checked = Database::open(embedded::BYTES).unwrap();
     let unchecked = Database::embedded().unwrap();
     assert_eq!(checked.schema, unchecked.schema);
-    assert_eq!(unchecked.families(), Families::V6);
+    assert_eq!(unchecked.families(), AddressFamilies::V6);
     let (june, july) = (1_780_272_000, 1_782_864_000);
     assert!((june..july).contains(&unchecked.built_s()), "the attribution names the wrong month");
 }
 
-/// What DB-IP's terms ask for.
+/// DB-IP's terms require this.
 #[test]
-fn the_attribution_names_author_link_and_license() {
+fn attribution_names_author_link_and_license() {
     let license = include_str!("../../data/LICENSE-DBIP.txt");
     for needed in ["DB-IP", "https://db-ip.com", "https://creativecommons.org/licenses/by/4.0/", "June 2026"]
     {
@@ -251,7 +251,7 @@ fn every_country_of_the_embedded_file_has_a_middle() {
     }
 }
 
-/// Every distinct `country_code` of a flat file, read without the code under test.
+/// Returns all distinct values of `country_code` in a flat file, read without the code under test.
 fn codes(bytes: &[u8]) -> std::collections::BTreeSet<String> {
     let reader = maxminddb::Reader::from_source(bytes).unwrap();
     let mut offsets = std::collections::BTreeSet::new();
@@ -273,7 +273,7 @@ fn addresses() -> impl Strategy<Value = IpAddr> {
     ]
 }
 
-/// Whatever has been opened answers, and with nothing but assigned countries.
+/// Checks that an opened database returns only assigned countries.
 fn answers(bytes: Vec<u8>, addresses: &[IpAddr]) {
     if let Ok(database) = Database::open(bytes) {
         let known = addresses.iter().filter_map(|address| database.locate(*address).country());
@@ -285,21 +285,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn every_truncation_of_a_large_file_is_noticed(cut in any::<prop::sample::Index>()) {
+    fn every_truncation_of_a_large_file_is_detected(cut in any::<prop::sample::Index>()) {
         let whole = large_file();
         let length = cut.index(whole.len());
         prop_assert!(Database::open(whole[..length].to_vec()).is_err(), "{} of {} bytes", length, whole.len());
     }
 
     #[test]
-    fn a_file_without_its_beginning_is_refused(cut in any::<prop::sample::Index>()) {
+    fn file_without_its_beginning_is_rejected(cut in any::<prop::sample::Index>()) {
         let whole = large_file();
         let missing = 1 + cut.index(whole.len() - 1);
         prop_assert!(Database::open(whole[missing..].to_vec()).is_err(), "without {} of {} bytes", missing, whole.len());
     }
 
     #[test]
-    fn random_bytes_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..4_096)) {
+    fn random_bytes_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..4_096)) {
         prop_assert!(Database::open(bytes).is_err());
     }
 }
@@ -308,7 +308,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn damaged_files_are_refused_or_answer(
+    fn damaged_files_are_rejected_or_usable(
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
         asked in prop::collection::vec(addresses(), 16),
     ) {
@@ -325,9 +325,9 @@ proptest! {
         answers(bytes, &asked);
     }
 
-    /// Good metadata over a tree and data of noise.
+    /// The metadata is valid, but tree and data are random.
     #[test]
-    fn noise_under_good_metadata_is_refused_or_answers(
+    fn random_data_with_valid_metadata_is_rejected_or_usable(
         noise in prop::collection::vec(any::<u8>(), 3_000),
         asked in prop::collection::vec(addresses(), 16),
     ) {
@@ -339,7 +339,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_written_is_found(networks in prop::collection::btree_map(any::<u16>(), 0..250_usize, 1..40)) {
+    fn written_networks_are_found(networks in prop::collection::btree_map(any::<u16>(), 0..250_usize, 1..40)) {
         let countries: Vec<Country> = Country::assigned().collect();
         let prefix = |high: u16| ipnet::IpNet::new(IpAddr::V4((u32::from(high) << 16).into()), 16).unwrap();
         let mut writer = Writer::new("Test");

@@ -1,14 +1,13 @@
-//! What a locator is made of, and what is wrong with it if it cannot be made.
+//! Builds locators, and reports which source is invalid.
 
 use std::borrow::Cow;
-use std::fmt;
 
 use ipnet::IpNet;
 
 use super::{Location, Locator, LocatorId, NamedDatabase, Overrides};
 use crate::{Database, DatabaseError};
 
-/// The sources of a locator, in order. Building is all or nothing.
+/// The sources of a locator, in order. A locator is only built if all of them are valid.
 #[derive(Debug, Default)]
 pub struct LocatorBuilder {
     overrides: Vec<(IpNet, Location)>,
@@ -16,52 +15,60 @@ pub struct LocatorBuilder {
     without_embedded: bool,
 }
 
-/// Which source of a locator is at fault, and why.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The source that a locator cannot be built from, and the reason.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LocatorError {
     /// A database cannot be used.
+    #[error("geo database `{name}`: {error}")]
     Database {
-        /// The name it was given.
+        /// The configured name.
         name: String,
-        /// What is wrong with it.
+        /// The error in the database.
+        #[source]
         error: DatabaseError,
     },
     /// More than [`LocatorBuilder::DATABASES_MAX`] databases.
+    #[error("{0} geo databases, at most {max} allowed", max = LocatorBuilder::DATABASES_MAX)]
     TooManyDatabases(usize),
     /// More than [`LocatorBuilder::OVERRIDES_MAX`] overrides.
+    #[error("{0} geo overrides, at most {max} allowed", max = LocatorBuilder::OVERRIDES_MAX)]
     TooManyOverrides(usize),
-    /// Two overrides say different things of one prefix.
+    /// Two overrides assign different locations to one prefix.
+    #[error("two geo overrides say different things of {0}")]
     Contradiction(IpNet),
 }
 
 impl LocatorBuilder {
-    /// The most databases, the embedded one not counted.
+    /// The maximum number of databases, not counting the embedded one.
     pub const DATABASES_MAX: usize = 16;
 
-    /// The most overrides.
+    /// The maximum number of overrides.
     pub const OVERRIDES_MAX: usize = 100_000;
 
-    /// Says where every address of `prefix` is, whatever the databases say; of several prefixes the longest wins.
-    /// Without coordinates the country's middle is taken. A prefix of IPv4 addresses written as IPv6 is the IPv4 prefix.
-    pub fn overriding(mut self, prefix: IpNet, location: Location) -> Self {
+    /// Sets the location of all addresses in `prefix`, regardless of the databases. Of several matching
+    /// prefixes, the longest takes precedence. If there are no coordinates, the country's representative
+    /// point is used. An IPv4-mapped IPv6 prefix is treated as the IPv4 prefix.
+    pub fn with_override(mut self, prefix: IpNet, location: Location) -> Self {
         self.overrides.push((prefix, location));
         self
     }
 
-    /// Asks this database after all those before it. `name` is for errors and for [`Locator::sources`].
+    /// Adds a database, which is used after those that were added before. `name` appears in errors and
+    /// in [`Locator::sources`].
     pub fn database(mut self, name: impl Into<String>, bytes: impl Into<Cow<'static, [u8]>>) -> Self {
         self.databases.push((name.into(), bytes.into()));
         self
     }
 
-    /// Does not ask the embedded database at the end.
+    /// Excludes the embedded database.
     pub fn without_embedded(mut self) -> Self {
         self.without_embedded = true;
         self
     }
 
-    /// Opens and checks everything (see [`Database::open`] for how long that takes). The error names the first source
-    /// at fault; nothing else happened then, so that whoever reloads keeps the locator it has.
+    /// Opens and checks all sources; see [`Database::open`] for how long that takes. The error names the
+    /// first invalid source. There are no other effects, so a failed reload can keep the current
+    /// locator.
     pub fn build(self) -> Result<Locator, LocatorError> {
         if self.databases.len() > Self::DATABASES_MAX {
             return Err(LocatorError::TooManyDatabases(self.databases.len()));
@@ -82,29 +89,5 @@ fn named(name: String, opened: Result<Database, DatabaseError>) -> Result<NamedD
     match opened {
         Ok(database) => Ok(NamedDatabase { name, database }),
         Err(error) => Err(LocatorError::Database { name, error }),
-    }
-}
-
-impl fmt::Display for LocatorError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Database { name, error } => write!(f, "geo database `{name}`: {error}"),
-            Self::TooManyDatabases(count) => {
-                write!(f, "{count} geo databases, at most {} allowed", LocatorBuilder::DATABASES_MAX)
-            }
-            Self::TooManyOverrides(count) => {
-                write!(f, "{count} geo overrides, at most {} allowed", LocatorBuilder::OVERRIDES_MAX)
-            }
-            Self::Contradiction(prefix) => write!(f, "two geo overrides say different things of {prefix}"),
-        }
-    }
-}
-
-impl std::error::Error for LocatorError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Database { error, .. } => Some(error),
-            Self::TooManyDatabases(_) | Self::TooManyOverrides(_) | Self::Contradiction(_) => None,
-        }
     }
 }

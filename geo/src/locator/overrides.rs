@@ -1,7 +1,8 @@
-//! What the operator says of an address: the longest of the prefixes that contain it.
+//! Locations that the operator has set for prefixes. The longest prefix that contains an address
+//! applies.
 //!
-//! Prefixes nest and never cross. So they are flattened once into disjoint ranges, and a lookup is one binary search,
-//! however many there are and however deep.
+//! Prefixes can be nested but do not overlap otherwise. They are flattened into disjoint ranges once, so
+//! that a lookup is a single binary search, regardless of their number and nesting.
 
 use std::net::IpAddr;
 
@@ -17,7 +18,8 @@ pub(super) struct Overrides {
     prefixes: usize,
 }
 
-/// The first address of each range, ascending, with what is said of it; each ends where the next begins.
+/// The first address of each range, in ascending order, and its location. Each range ends where the next
+/// one begins.
 type Ranges = Vec<(u128, Option<Location>)>;
 
 /// A prefix as the numbers of its first and last address.
@@ -43,7 +45,8 @@ impl Overrides {
         })
     }
 
-    /// What the longest prefix that contains `address` (canonical) says, if there is one.
+    /// Returns the location set by the longest prefix that contains `address`, if there is one. An
+    /// IPv4-mapped address must be converted to IPv4 first.
     pub(super) fn find(&self, address: IpAddr) -> Option<Location> {
         let (ranges, number) = match address {
             IpAddr::V4(address) => (&self.v4, u128::from(u32::from(address))),
@@ -68,9 +71,10 @@ impl Span {
     }
 }
 
-/// Sorted so that a prefix comes after those that contain it, each once, IPv4 as IPv4, every country with coordinates.
+/// Sorts prefixes so that each comes after those that contain it, and removes duplicates. Converts
+/// IPv4-mapped prefixes to IPv4, and adds missing coordinates.
 fn distinct(overrides: Vec<(IpNet, Location)>) -> Result<Vec<(IpNet, Location)>, LocatorError> {
-    let complete = |(prefix, location): (IpNet, Location)| (canonical(prefix), completed(location));
+    let complete = |(prefix, location): (IpNet, Location)| (canonical(prefix), with_coordinates(location));
     let mut prefixes: Vec<_> = overrides.into_iter().map(complete).collect();
     prefixes.sort_by_key(|(prefix, _)| (prefix.network(), prefix.prefix_len()));
     prefixes.dedup();
@@ -87,20 +91,20 @@ fn canonical(prefix: IpNet) -> IpNet {
     }
 }
 
-/// The IPv4 prefix that `::ffff:0:0/96` or a part of it is.
+/// Returns the IPv4 prefix that corresponds to `::ffff:0:0/96` or a part of it.
 fn mapped_v4(prefix: Ipv6Net) -> Option<Ipv4Net> {
     let bits = prefix.prefix_len().checked_sub(MAPPED_BITS)?;
     Ipv4Net::new(prefix.addr().to_ipv4_mapped()?, bits).ok()
 }
 
-fn completed(location: Location) -> Location {
+fn with_coordinates(location: Location) -> Location {
     match location {
         Location::Known { country, coordinates: None } => Location::in_country(country),
         complete => complete,
     }
 }
 
-/// Turns nested spans, outer before inner, into disjoint ranges.
+/// Converts nested spans, of which outer ones come first, to disjoint ranges.
 fn flatten(spans: impl Iterator<Item = Span>) -> Ranges {
     let mut ranges = Ranges::new();
     let mut open: Vec<Span> = Vec::new();
@@ -113,10 +117,10 @@ fn flatten(spans: impl Iterator<Item = Span>) -> Ranges {
     ranges
 }
 
-/// Ends the innermost spans as long as they are `over`; behind each, the one around it goes on.
+/// Ends innermost spans while `over` returns true. After each of them, the span around it continues.
 fn close(open: &mut Vec<Span>, ranges: &mut Ranges, over: impl Fn(&Span) -> bool) {
     while let Some(ended) = open.pop_if(|innermost| over(innermost)) {
-        // The last address of all has nothing behind it.
+        // Nothing follows the last address of the address space.
         if let Some(behind) = ended.last.checked_add(1) {
             begin(ranges, behind, open.last().map(|outer| outer.location));
         }

@@ -1,7 +1,7 @@
-//! Remembers where the addresses are that a thread has asked about most recently.
+//! Caches the locations that a thread has looked up most recently.
 //!
-//! Most clients send several requests in a row, and a search in a database takes longer than any other part of the
-//! decision that needs it.
+//! Most clients send several requests in a row, and a search in a database takes longer than any other
+//! part of the decision that needs it.
 
 use std::cell::RefCell;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Location;
 
-/// Identifies a locator within the process. No two locators have the same.
+/// Identifies a locator within the process. The ids of all locators are different.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LocatorId(u64);
 
@@ -26,8 +26,9 @@ impl LocatorId {
         Self(LAST.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    /// Returns the last answer of this locator for `address`, or else that of `locate`.
-    pub(super) fn recall(self, address: IpAddr, locate: impl FnOnce() -> Location) -> Location {
+    /// Returns the cached location of `address` in this locator, or else calls `locate` and caches the
+    /// result.
+    pub(super) fn get_or_locate(self, address: IpAddr, locate: impl FnOnce() -> Location) -> Location {
         let slot = slot(address);
         let answer = RECENT.with_borrow(|recent| recent[slot]);
         if answer.locator == self && answer.address == address {
@@ -69,11 +70,13 @@ mod tests {
     use crate::Locator;
 
     #[test]
-    fn each_locator_recalls_its_own_answers() {
+    fn each_locator_has_its_own_cached_locations() {
         let address = IpAddr::from([8, 8, 8, 8]);
         let known = Locator::default();
-        let moved =
-            Locator::builder().overriding("8.8.8.0/24".parse().unwrap(), Location::Unknown).build().unwrap();
+        let moved = Locator::builder()
+            .with_override("8.8.8.0/24".parse().unwrap(), Location::Unknown)
+            .build()
+            .unwrap();
         for _ in 0..2 {
             assert!(known.locate(address).is_known());
             assert!(!moved.locate(address).is_known());
@@ -87,7 +90,7 @@ mod tests {
         let other = others.find(|other| slot(*other) == slot(address));
         let mut searches = 0;
         for address in [address, address, other.unwrap(), address] {
-            id.recall(address, || {
+            id.get_or_locate(address, || {
                 searches += 1;
                 Location::Unknown
             });

@@ -1,13 +1,15 @@
-//! Which addresses are nowhere: those that are nobody's in public.
+//! Special-purpose addresses, which have no location because they have no public owner.
 //!
-//! Source: the IANA special-purpose address registries (RFC 6890 and its updates). Tunnel and translation prefixes
-//! (6to4, Teredo, NAT64) are here too: where such a client is, its address does not say.
+//! Source: the IANA special-purpose address registries (RFC 6890 and its updates). Tunnel and
+//! translation prefixes (6to4, Teredo, NAT64) are included, because such an address does not indicate
+//! where the client is.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{Ipv4Net, Ipv6Net};
 
-/// Whether `address` (canonical: not IPv4 written as IPv6) is nobody's in public.
+/// Returns whether `address` has no public owner. An IPv4-mapped address must be converted to IPv4
+/// first.
 pub(super) fn is_special(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => SPECIAL_V4.iter().any(|prefix| prefix.contains(&address)),
@@ -43,8 +45,8 @@ const SPECIAL_V4: [Ipv4Net; 15] = [
     v4(240, 0, 0, 4),     // reserved, broadcast
 ];
 
-/// The only part of the IPv6 space from which public unicast addresses are given out. Loopback, local, multicast,
-/// NAT64 and the discard prefix are outside.
+/// The only part of the IPv6 space from which public unicast addresses are allocated. Loopback, local,
+/// multicast, NAT64 and the discard prefix are outside.
 const PUBLIC_V6: Ipv6Net = v6(0x2000, 0, 3);
 
 const SPECIAL_V6: [Ipv6Net; 4] = [

@@ -1,4 +1,5 @@
-//! What the sources say together, what a reload may and may not do, and the embedded data against the world.
+//! Tests how sources are combined, the effects of a reload, and the embedded data against well-known
+//! addresses.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -6,7 +7,7 @@ use proptest::prelude::*;
 
 use super::{Location, Locator, LocatorBuilder, LocatorError};
 use crate::testing::{at, country, file, file_v4, flat, flat_city, ip, large_file, nested_city, net, point};
-use crate::{Database, DatabaseError, Families};
+use crate::{AddressFamilies, Database, DatabaseError};
 
 fn known(code: &str) -> Location {
     Location::in_country(country(code))
@@ -19,10 +20,10 @@ fn bare() -> LocatorBuilder {
 #[test]
 fn overrides_come_before_databases() {
     let locator = Locator::builder()
-        .overriding(net("8.8.0.0/16"), known("CH"))
-        .overriding(net("8.8.8.0/24"), at("DE", 52.5, 13.4))
-        .overriding(net("8.8.8.8/32"), Location::Unknown)
-        .overriding(net("2001:4860::/32"), known("SG"))
+        .with_override(net("8.8.0.0/16"), known("CH"))
+        .with_override(net("8.8.8.0/24"), at("DE", 52.5, 13.4))
+        .with_override(net("8.8.8.8/32"), Location::Unknown)
+        .with_override(net("2001:4860::/32"), known("SG"))
         .build()
         .unwrap();
     assert_eq!(locator.locate(ip("8.8.1.1")), known("CH"));
@@ -34,11 +35,11 @@ fn overrides_come_before_databases() {
 }
 
 #[test]
-fn private_addresses_are_somewhere_only_by_override() {
+fn private_addresses_are_located_only_by_overrides() {
     let everywhere = file(&[("0.0.0.0/0", flat("US")), ("::/1", flat("US")), ("8000::/1", flat("US"))]);
     let builder = Locator::builder().database("everywhere", everywhere);
     let locator =
-        builder.overriding(net("10.1.0.0/16"), known("DE")).overriding(net("fd00::/8"), known("CH"));
+        builder.with_override(net("10.1.0.0/16"), known("DE")).with_override(net("fd00::/8"), known("CH"));
     let locator = locator.build().unwrap();
     assert_eq!(locator.locate(ip("10.1.2.3")), known("DE"));
     assert_eq!(locator.locate(ip("fd12::1")), known("CH"));
@@ -51,15 +52,15 @@ fn private_addresses_are_somewhere_only_by_override() {
 }
 
 #[test]
-fn ipv4_written_as_ipv6_is_ipv4() {
-    let locator = Locator::builder().overriding(net("9.9.9.0/24"), known("CH")).build().unwrap();
+fn ipv4_mapped_addresses_are_treated_as_ipv4() {
+    let locator = Locator::builder().with_override(net("9.9.9.0/24"), known("CH")).build().unwrap();
     assert_eq!(locator.locate(ip("::ffff:9.9.9.9")), known("CH"));
     assert_eq!(locator.locate(ip("::ffff:8.8.8.8")), known("US"));
     assert_eq!(locator.locate(ip("::ffff:10.0.0.1")), Location::Unknown);
 }
 
 #[test]
-fn the_first_database_that_knows_wins() {
+fn first_database_with_a_known_location_takes_precedence() {
     let first = file(&[("1.0.0.0/8", flat("DE")), ("2.0.0.0/8", flat("ZZ"))]);
     let second =
         file(&[("1.0.0.0/8", nested_city("FR", 1.0, 1.0)), ("2.0.0.0/8", nested_city("CH", 46.5, 6.6))]);
@@ -70,7 +71,7 @@ fn the_first_database_that_knows_wins() {
 }
 
 #[test]
-fn a_pair_of_files_answers_for_both_families() {
+fn pair_of_files_covers_both_families() {
     let v4 = file_v4(&[("1.0.0.0/8", flat_city("AU", -33.9, 151.2))]);
     let v6 = file(&[("2a00::/16", flat_city("DE", 50.1, 8.7))]);
     for (first, second) in [(&v4, &v6), (&v6, &v4)] {
@@ -83,7 +84,7 @@ fn a_pair_of_files_answers_for_both_families() {
 }
 
 #[test]
-fn without_sources_everything_is_unknown() {
+fn locations_are_unknown_without_sources() {
     let nothing = bare().build().unwrap();
     assert_eq!(nothing.locate(ip("8.8.8.8")), Location::Unknown);
     assert_eq!(nothing.sources().count(), 0);
@@ -98,19 +99,19 @@ fn sources_are_described_in_order() {
         sources.iter().map(|source| source.name).collect::<Vec<_>>(),
         ["v4.mmdb", Locator::EMBEDDED_NAME]
     );
-    assert_eq!((sources[0].database_type, sources[0].families), ("Test-City", Families::V4));
-    assert_eq!((sources[1].database_type, sources[1].families), ("country ipvAll", Families::V6));
+    assert_eq!((sources[0].database_type, sources[0].families), ("Test-City", AddressFamilies::V4));
+    assert_eq!((sources[1].database_type, sources[1].families), ("country ipvAll", AddressFamilies::V6));
     assert!(sources[1].tree_nodes > 1_000_000 && sources[0].tree_nodes < 100);
 }
 
 #[test]
-fn a_locator_shows_itself_without_its_data() {
+fn debug_output_omits_the_data() {
     let shown = format!("{:?}", Locator::default());
     assert!(shown.contains("country ipvAll") && shown.len() < 2_000, "{} bytes", shown.len());
 }
 
 #[test]
-fn errors_name_the_source() {
+fn errors_name_the_invalid_source() {
     let whole = large_file();
     let error = bare().database("good", whole.clone()).database("cut.mmdb", whole[..5_000].to_vec()).build();
     let error = error.unwrap_err();
@@ -122,8 +123,9 @@ fn errors_name_the_source() {
         "{error}"
     );
 
-    let twice =
-        bare().overriding(net("10.0.0.0/8"), known("DE")).overriding(net("10.0.0.0/8"), Location::Unknown);
+    let twice = bare()
+        .with_override(net("10.0.0.0/8"), known("DE"))
+        .with_override(net("10.0.0.0/8"), Location::Unknown);
     assert_eq!(
         twice.build().unwrap_err().to_string(),
         "two geo overrides say different things of 10.0.0.0/8"
@@ -131,7 +133,7 @@ fn errors_name_the_source() {
 }
 
 #[test]
-fn there_are_limits() {
+fn number_of_databases_is_limited() {
     let with = |count: usize| {
         let small = file(&[("1.0.0.0/8", flat("AU"))]);
         (0..count).fold(bare(), |builder, number| builder.database(number.to_string(), small.clone()))
@@ -140,7 +142,8 @@ fn there_are_limits() {
     assert_eq!(with(17).build().unwrap_err(), LocatorError::TooManyDatabases(17));
 }
 
-/// What a node does when files change: it publishes the new locator if there is one, and keeps the old one if not.
+/// Publishes locators like a node when files change: a new locator replaces the old one only if it can
+/// be built.
 struct Published {
     current: Locator,
 }
@@ -148,7 +151,7 @@ struct Published {
 impl Published {
     fn reload(&mut self, file: Vec<u8>) -> Result<(), LocatorError> {
         self.current =
-            bare().overriding(net("10.0.0.0/8"), known("CH")).database("city.mmdb", file).build()?;
+            bare().with_override(net("10.0.0.0/8"), known("CH")).database("city.mmdb", file).build()?;
         Ok(())
     }
 
@@ -163,13 +166,13 @@ impl Published {
     }
 }
 
-/// The answers of [`large_file`], block by block in alphabetical order.
+/// The locations in [`large_file`], whose blocks are in the alphabetical order of countries.
 fn first_answers() -> [Location; 3] {
     [at("AD", 0.0, 7.5), at("AE", 1.0, 7.5), known("CH")]
 }
 
 #[test]
-fn a_reload_changes_everything_or_nothing() {
+fn failed_reload_changes_nothing() {
     let mut published = Published::first();
     assert_eq!(published.answers(), first_answers());
 
@@ -186,9 +189,10 @@ fn a_reload_changes_everything_or_nothing() {
     assert_eq!(published.answers(), [at("JP", 35.7, 139.7), at("JP", 35.7, 139.7), known("CH")]);
 }
 
-/// Addresses whose country is known from elsewhere: universities and research networks, which do not move.
+/// Uses addresses whose country is known independently: universities and research networks, which do not
+/// move.
 #[test]
-fn the_embedded_data_knows_well_known_addresses() {
+fn embedded_data_locates_well_known_addresses() {
     let locator = Locator::default();
     for (address, code, whose) in [
         ("8.8.8.8", "US", "Google"),
@@ -215,16 +219,16 @@ fn the_embedded_data_knows_well_known_addresses() {
     ] {
         assert_eq!(locator.locate(ip(address)), known(code), "{address} of {whose}");
     }
-    // All of a prefix, not only its first address.
+    // Checks the whole prefix, not only its first address.
     for block in 0..8_u8 {
         let address = IpAddr::from([193, 0, block, 77]);
         assert_eq!(locator.locate(address).country(), Some(country("NL")), "{address}");
     }
 }
 
-/// Services that answer from everywhere under one address have a country all the same: some country.
+/// Anycast services respond from many countries, but their addresses have one country in the data.
 #[test]
-fn the_embedded_data_has_an_opinion_on_anycast() {
+fn embedded_data_has_a_country_for_anycast_addresses() {
     let locator = Locator::default();
     for address in ["1.1.1.1", "9.9.9.9", "2001:4860:4860::8888", "2606:4700:4700::1111"] {
         assert!(locator.locate(ip(address)).is_known(), "{address}");
@@ -232,7 +236,7 @@ fn the_embedded_data_has_an_opinion_on_anycast() {
 }
 
 #[test]
-fn the_default_is_the_embedded_database_alone() {
+fn default_locator_has_only_the_embedded_database() {
     let locator = Locator::default();
     let embedded = Database::embedded().unwrap();
     let sources: Vec<_> = locator.sources().collect();
@@ -242,7 +246,7 @@ fn the_default_is_the_embedded_database_alone() {
 }
 
 #[test]
-fn the_embedded_data_covers_the_public_space() {
+fn embedded_data_covers_the_public_address_space() {
     let locator = Locator::default();
     let public =
         (0..=255_u32).flat_map(|a| (0..=255_u32).map(move |b| IpAddr::V4((a << 24 | b << 16 | 1).into())));
@@ -265,7 +269,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20))]
 
     #[test]
-    fn the_whole_space_is_answered(asked in prop::collection::vec(addresses(), 5_000)) {
+    fn every_address_has_an_assigned_country_or_none(asked in prop::collection::vec(addresses(), 5_000)) {
         let locator = Locator::default();
         for address in asked {
             if let Location::Known { country, coordinates } = locator.locate(address) {
@@ -276,7 +280,7 @@ proptest! {
     }
 
     #[test]
-    fn a_truncated_file_keeps_the_old_locator(cuts in prop::collection::vec(any::<prop::sample::Index>(), 10)) {
+    fn truncated_file_does_not_replace_the_locator(cuts in prop::collection::vec(any::<prop::sample::Index>(), 10)) {
         let mut published = Published::first();
         let next = file(&[("1.0.0.0/8", nested_city("JP", 35.7, 139.7)), ("2000::/3", nested_city("BR", -15.8, -47.9))]);
         for cut in cuts {
@@ -288,7 +292,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_keeps_the_old_locator(garbage in prop::collection::vec(any::<u8>(), 0..10_000)) {
+    fn random_data_does_not_replace_the_locator(garbage in prop::collection::vec(any::<u8>(), 0..10_000)) {
         let mut published = Published::first();
         prop_assert!(published.reload(garbage).is_err());
         prop_assert_eq!(published.answers(), first_answers());
@@ -296,13 +300,13 @@ proptest! {
 }
 
 #[test]
-fn a_locator_may_be_shared_by_workers() {
+fn locator_can_be_shared_between_threads() {
     fn shared<T: Send + Sync + 'static>(_: &T) {}
     shared(&Locator::default());
 }
 
 #[test]
-fn a_location_says_what_it_knows() {
+fn location_returns_its_country_if_known() {
     assert_eq!(Location::Unknown.country(), None);
     assert!(!Location::Unknown.is_known());
     assert_eq!(

@@ -1,40 +1,42 @@
-//! Is a region in a place: the sets of countries that the fleet document names, and the answer.
+//! The sets of countries in the fleet document, and the check whether a region is in a place.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use super::{Label, Place, SetName};
 use crate::{Country, CountrySet};
 
-/// The sets of countries that places can name. Data of the fleet document: nothing is built in.
+/// The sets of countries that places can name. All of them come from the fleet document; none is built
+/// in.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct PlaceSets {
+pub struct CountrySets {
     sets: BTreeMap<SetName, CountrySet>,
 }
 
-/// A place names a set that the fleet document does not define.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The error for a place that names a set that the fleet document does not define.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("`set:{}` is not defined in the fleet document{}", .name.as_str(), defined_names(.defined))]
 pub struct UndefinedSet {
-    /// The name that means nothing.
+    /// The undefined name.
     pub name: SetName,
-    /// Names that would have meant something, the first few in alphabetical order.
+    /// The defined names, the first few in alphabetical order.
     pub defined: Vec<SetName>,
 }
 
-impl PlaceSets {
-    /// The countries of a set.
+impl CountrySets {
+    /// Returns the countries of a set.
     pub fn get(&self, name: &SetName) -> Result<&CountrySet, UndefinedSet> {
         self.sets.get(name).ok_or_else(|| self.undefined_set(name))
     }
 
-    /// Every set with its name, in alphabetical order.
+    /// Returns all sets with their names, in alphabetical order.
     pub fn iter(&self) -> impl Iterator<Item = (&SetName, &CountrySet)> {
         self.sets.iter()
     }
 
-    /// Whether a region in `country` with `labels` is in `place`.
+    /// Returns whether a region in `country` with `labels` is in `place`.
     ///
-    /// An undefined set is an error and never "no": as part of a `deny`, "no" would widen.
+    /// An undefined set is an error and never "no", because "no" would permit more if the place is part
+    /// of a `deny`.
     pub fn includes(
         &self,
         place: &Place,
@@ -48,7 +50,7 @@ impl PlaceSets {
         }
     }
 
-    /// What `places` name but nobody defined: each name once, in alphabetical order.
+    /// Returns an error for each undefined set in `places`, once per name and in alphabetical order.
     pub fn undefined<'a>(&self, places: impl IntoIterator<Item = &'a Place>) -> Vec<UndefinedSet> {
         let named = places.into_iter().filter_map(|place| match place {
             Place::Set(name) => Some(name),
@@ -64,29 +66,25 @@ impl PlaceSets {
     }
 }
 
-/// Of two sets with one name the later one counts; that a document names each only once, its reader checks.
-impl FromIterator<(SetName, CountrySet)> for PlaceSets {
+/// If two sets have the same name, the later one counts. The parser of the document checks that names
+/// are unique.
+impl FromIterator<(SetName, CountrySet)> for CountrySets {
     fn from_iter<I: IntoIterator<Item = (SetName, CountrySet)>>(sets: I) -> Self {
         Self { sets: sets.into_iter().collect() }
     }
 }
 
-impl fmt::Display for UndefinedSet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, defined } = self;
-        write!(f, "`set:{}` is not defined in the fleet document", name.as_str())?;
-        if defined.is_empty() {
-            return f.write_str(", which defines no sets");
-        }
-        let names: Vec<&str> = defined.iter().map(SetName::as_str).collect();
-        write!(f, ": it has {}", names.join(", "))
+fn defined_names(defined: &[SetName]) -> String {
+    if defined.is_empty() {
+        return ", which defines no sets".to_owned();
     }
+    let names: Vec<&str> = defined.iter().map(SetName::as_str).collect();
+    format!(": it has {}", names.join(", "))
 }
 
-impl std::error::Error for UndefinedSet {}
-
-/// The sets that a new fleet document starts with, as TOML with their sources in comments: one table `[sets]` of arrays
-/// of country codes. Law changes: it is copied into the document, which then says what holds.
+/// The sets that a new fleet document starts with, as TOML with their sources in comments: one table
+/// `[sets]` of arrays of country codes. They are copied into the document because laws change. Only the
+/// document's copy counts.
 pub const STARTER_SETS: &str = include_str!("../../data/sets.toml");
 
 const NAMES_SHOWN_MAX: usize = 16;

@@ -1,4 +1,4 @@
-//! Places as operators write them.
+//! Tests the syntax of places.
 
 use proptest::prelude::*;
 use serde::Deserialize;
@@ -8,14 +8,14 @@ use super::{Label, Place, PlaceError, SetName};
 use crate::testing::country;
 
 #[test]
-fn the_three_kinds() {
+fn places_of_all_kinds_are_parsed() {
     assert_eq!("country:DE".parse(), Ok(Place::Country(country("DE"))));
     assert_eq!("set:EU".parse(), Ok(Place::Set("EU".parse().unwrap())));
     assert_eq!("label:gdpr.v2".parse(), Ok(Place::Label("gdpr.v2".parse().unwrap())));
 }
 
 #[test]
-fn what_is_no_place_is_told_why() {
+fn error_explains_why_text_is_not_a_place() {
     let why = |text: &str| text.parse::<Place>().unwrap_err();
     for text in ["", "DE", "region:eu", "Country:DE", "country", " set:EU"] {
         assert!(matches!(why(text), PlaceError::Kind(_)), "{text}");
@@ -30,7 +30,7 @@ fn what_is_no_place_is_told_why() {
 }
 
 #[test]
-fn a_name_has_at_most_63_bytes() {
+fn names_have_at_most_63_bytes() {
     assert!("a".repeat(63).parse::<SetName>().is_ok());
     assert!("a".repeat(64).parse::<SetName>().is_err());
     let hostile = "ä".repeat(1 << 20);
@@ -39,7 +39,7 @@ fn a_name_has_at_most_63_bytes() {
 }
 
 #[test]
-fn names_that_are_read_are_checked_too() {
+fn deserialized_names_are_validated() {
     let set = |text| SetName::deserialize(StrDeserializer::<Error>::new(text));
     let label = |text| Label::deserialize(StrDeserializer::<Error>::new(text));
     assert_eq!(set("EU"), Ok("EU".parse().unwrap()));
@@ -52,13 +52,13 @@ fn names_that_are_read_are_checked_too() {
 
 proptest! {
     #[test]
-    fn a_place_is_read_as_it_is_written(text in "(country:[A-Z]{2}|(set|label):[A-Za-z0-9_.-]{1,63})") {
+    fn places_round_trip(text in "(country:[A-Z]{2}|(set|label):[A-Za-z0-9_.-]{1,63})") {
         let place: Place = text.parse().unwrap();
         prop_assert_eq!(place.to_string(), text);
     }
 
     #[test]
-    fn any_text_is_a_place_or_an_error(text in "((country|set|label)?:)?\\PC{0,100}") {
+    fn arbitrary_text_is_a_place_or_an_error(text in "((country|set|label)?:)?\\PC{0,100}") {
         match text.parse::<Place>() {
             Ok(place) => prop_assert_eq!(place.to_string(), text),
             Err(error) => prop_assert!(error.to_string().contains("is no ")),

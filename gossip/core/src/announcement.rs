@@ -1,6 +1,5 @@
-//! What one node says of itself by gossip.
+//! The announcement that a node publishes about itself by gossip.
 
-use std::fmt;
 use std::net::SocketAddr;
 
 use crate::{NodeName, RegionName};
@@ -11,24 +10,24 @@ mod values;
 pub use refused::RefusedDocuments;
 pub use values::{VALUE_BYTES_MAX, VALUES_MAX};
 
-/// How often a node name has been started: rises with every start, from a counter on the node's disk.
+/// Identifies one start of a node: Unix time in milliseconds, and higher than that of any earlier start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u64);
 
-/// Where a node's QUIC endpoints are: control on `base`, worker `i` on the port `base + 1 + i`.
+/// The addresses of a node's QUIC endpoints: control on `base`, worker `i` on the port `base + 1 + i`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MeshAddress {
     /// Address and UDP port of the control endpoint.
     pub base: SocketAddr,
-    /// How many workers, and so how many further ports; 1 to [`MeshAddress::WORKERS_MAX`].
+    /// The number of workers, each of which has its own port; 1 to [`MeshAddress::WORKERS_MAX`].
     pub workers: u16,
 }
 
 impl MeshAddress {
-    /// How many workers a node can have.
+    /// The maximum number of workers of a node.
     pub const WORKERS_MAX: u16 = 256;
 
-    /// An address that can be dialled: one host, and as many ports as there are endpoints. `None` for any other.
+    /// Returns the address if it can be dialled: a unicast address with a valid port for every endpoint.
     pub fn dialable(base: SocketAddr, workers: u16) -> Option<Self> {
         let one_host = !base.ip().is_unspecified() && !base.ip().is_multicast();
         let ports = base.port() > 0 && base.port().checked_add(workers).is_some();
@@ -36,7 +35,7 @@ impl MeshAddress {
         legal.then_some(Self { base, workers })
     }
 
-    /// Where worker `worker`, counted from 0, listens; `None` if there is no such worker.
+    /// Returns the address of worker `worker`, counted from 0; `None` if there is no such worker.
     pub fn worker(self, worker: u16) -> Option<SocketAddr> {
         if worker >= self.workers {
             return None;
@@ -46,46 +45,56 @@ impl MeshAddress {
     }
 }
 
-/// What a node says of itself. Hearsay to everybody else: used to find nodes and to show them, never to route.
+/// Self-reported data about a node. Other nodes cannot verify it: they use it to find and display nodes,
+/// never to route.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Announcement {
-    /// Its name, which the carrier has compared with the sender's certificate where the sender speaks of itself.
+    /// Its name. If the sender announces itself, the carrier has compared the name with the sender's
+    /// certificate.
     pub node: NodeName,
     /// The region in its certificate.
     pub region: RegionName,
-    /// Which start of this name speaks.
+    /// The start of the node that the announcement describes.
     pub generation: Generation,
-    /// Where to dial it.
+    /// The address to dial.
     pub mesh: MeshAddress,
     /// The version of its software, at most 32 bytes.
     pub software: String,
-    /// The version of the fleet document it has active.
+    /// The version of its active fleet document.
     pub fleet_version: u64,
-    /// The digest of all documents it has active (hex), at most 64 bytes.
+    /// The digest of all its active documents (hex), at most 64 bytes.
     pub policy_digest: String,
-    /// Whether it is leaving and wants no new requests.
+    /// Whether it is draining and should not receive new requests.
     pub draining: bool,
-    /// Documents on the node's disk that it refuses to apply; empty for nodes of release 0.1.0, which do not report
-    /// them.
+    /// Documents on the node's disk that it refuses to apply; empty for nodes of release 0.1.0, which do
+    /// not report them.
     pub refused: RefusedDocuments,
 }
 
-/// Why a received set of values is no announcement.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AnnouncementError {
-    /// A value that must be there is not.
-    Missing(&'static str),
-    /// A value that is not of its form, or over its limit.
-    Malformed(&'static str),
-}
-
-impl fmt::Display for AnnouncementError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing(key) => write!(f, "the announcement lacks `{key}`"),
-            Self::Malformed(key) => write!(f, "the announcement's `{key}` is not of its form"),
+impl Announcement {
+    /// Creates the announcement of a node without documents, which is not draining.
+    pub fn new(node: NodeName, region: RegionName, generation: Generation, mesh: MeshAddress) -> Self {
+        Self {
+            node,
+            region,
+            generation,
+            mesh,
+            software: String::new(),
+            fleet_version: 0,
+            policy_digest: String::new(),
+            draining: false,
+            refused: RefusedDocuments::default(),
         }
     }
 }
 
-impl std::error::Error for AnnouncementError {}
+/// An error in a received set of values.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AnnouncementError {
+    /// A required value is missing.
+    #[error("the announcement lacks `{0}`")]
+    Missing(&'static str),
+    /// A value is malformed or exceeds its limit.
+    #[error("the announcement's `{0}` is not of its form")]
+    Malformed(&'static str),
+}

@@ -1,6 +1,6 @@
-//! What nodes say of themselves, and what a node believes of the mesh.
+//! The announcements of nodes, and the view of the mesh that a node merges from them.
 //!
-//! Pure: announcements and views are values; `graticule-gossip` carries them.
+//! Pure: announcements and views are values; `graticule-gossip` transfers them.
 
 mod announcement;
 mod name;

@@ -1,4 +1,4 @@
-//! What things of the mesh are called: nodes, regions, and the mesh itself.
+//! Validated names of nodes, regions and meshes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,23 +6,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// Why a text is no name.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The error for an invalid name.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "`{written}` is no name: expected 1 to 63 of a-z, 0-9 and `-`, beginning and ending with a letter or digit"
+)]
 pub struct NameError {
     written: String,
 }
-
-impl fmt::Display for NameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "`{}` is no name: expected 1 to 63 of a-z, 0-9 and `-`, beginning and ending with a letter or digit",
-            self.written
-        )
-    }
-}
-
-impl std::error::Error for NameError {}
 
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
@@ -32,7 +23,7 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// The name as written.
+            /// Returns the name as text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -75,15 +66,15 @@ macro_rules! name {
 }
 
 name! {
-    /// One node of the mesh, unique in the fleet; from its certificate.
+    /// The name of a node from its certificate, unique in the fleet.
     NodeName
 }
 name! {
-    /// One region of the fleet document.
+    /// The name of a region in the fleet document.
     RegionName
 }
 name! {
-    /// The mesh: the trust domain in every certificate, and the gossip cluster.
+    /// The name of a mesh: the trust domain in every certificate, and the gossip cluster.
     MeshName
 }
 
@@ -97,7 +88,7 @@ fn checked(text: &str) -> Result<&str, NameError> {
     if legal { Ok(text) } else { Err(NameError { written: text.chars().take(80).collect() }) }
 }
 
-/// As a DNS label, because names appear in host names and SPIFFE paths.
+/// The limit of a DNS label, because names appear in host names and SPIFFE paths.
 const NAME_BYTES_MAX: usize = 63;
 
 #[cfg(test)]

@@ -1,29 +1,29 @@
-//! What a node believes of the mesh: the newest announcement of every name, and who is alive.
+//! A node's view of the mesh: the newest announcement of every node, and whether the node is alive.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use crate::{Announcement, AnnouncementError, Generation, MeshAddress, NodeName, RegionName};
 
-/// One node as this node sees it.
+/// One node in a view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The newest announcement heard of that name.
+    /// The newest announcement of that name.
     pub announcement: Announcement,
-    /// Whether the failure detector holds it for alive.
+    /// Whether the failure detector considers it alive.
     pub alive: bool,
 }
 
-/// What is believed of a node, in the one word that metrics, events and the admin API use.
+/// The state of a node, as reported by metrics, events and the admin API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum MemberState {
-    /// It is heard, and stays.
+    /// Its heartbeats arrive.
     Alive,
-    /// It is heard, and says that it is leaving.
+    /// Its heartbeats arrive, and it announces that it is draining.
     Draining,
-    /// It is no longer heard, and said before that it was leaving.
+    /// Its heartbeats have stopped after it announced that it was draining.
     Left,
-    /// It is no longer heard, and has not said why.
+    /// Its heartbeats have stopped unexpectedly.
     Dead,
 }
 
@@ -31,7 +31,7 @@ impl MemberState {
     /// Every state.
     pub const ALL: [Self; 4] = [Self::Alive, Self::Draining, Self::Left, Self::Dead];
 
-    /// The state as it is told.
+    /// Returns the name of the state.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Alive => "alive",
@@ -43,7 +43,7 @@ impl MemberState {
 }
 
 impl Member {
-    /// What is believed of it.
+    /// Returns the state of the node.
     pub const fn state(&self) -> MemberState {
         match (self.alive, self.announcement.draining) {
             (true, false) => MemberState::Alive,
@@ -54,37 +54,37 @@ impl Member {
     }
 }
 
-/// Every node that this node has heard of and not yet forgotten, itself included.
+/// All known nodes, including this node itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
-    /// By name; one entry per name, at most [`NODES_MAX`]. Of several starts of a name the highest generation among
-    /// the live ones stands here, or the highest of all if none is alive.
+    /// At most [`NODES_MAX`] members by name. Of several generations of a name, this is the highest live
+    /// one, or the highest one if none is alive.
     pub members: BTreeMap<NodeName, Member>,
 }
 
 impl View {
-    /// What is known of `node`, alive or not.
+    /// Returns the member `node`, alive or not.
     pub fn member(&self, node: &NodeName) -> Option<&Member> {
         self.members.get(node)
     }
 
-    /// Who is alive, by name.
+    /// Returns the announcements of live nodes, ordered by name.
     pub fn live(&self) -> impl Iterator<Item = &Announcement> {
         self.members.values().filter(|member| member.alive).map(|member| &member.announcement)
     }
 
-    /// Who is alive in `region`, by name.
+    /// Returns the announcements of live nodes in `region`, ordered by name.
     pub fn live_in<'a>(&'a self, region: &'a RegionName) -> impl Iterator<Item = &'a Announcement> {
         self.live().filter(move |announcement| announcement.region == *region)
     }
 
-    /// Where to dial `node`, alive or not: a node that seems dead may only be cut off from those who say so.
+    /// Returns the address of `node`, even if it seems dead: it may still be reachable from this node.
     pub fn address(&self, node: &NodeName) -> Option<MeshAddress> {
         self.member(node).map(|member| member.announcement.mesh)
     }
 }
 
-/// Collects what gossip holds into a [`View`]: the same view whatever the order in which it is told.
+/// Builds a [`View`] from gossip. The result does not depend on the order of the members.
 #[derive(Debug)]
 pub struct ViewBuilder {
     view: View,
@@ -99,9 +99,10 @@ impl Default for ViewBuilder {
 }
 
 impl ViewBuilder {
-    /// Adds what one start of a node says of itself, as values by key.
+    /// Decodes and adds the announcement of one generation of a node; `lookup` returns its values by
+    /// key.
     ///
-    /// The error says why it is no announcement; it is then not in the view, and nothing else changes.
+    /// On an error, the view is unchanged.
     pub fn add<'a>(
         &mut self,
         node: &str,
@@ -115,7 +116,7 @@ impl ViewBuilder {
         Ok(())
     }
 
-    /// Adds what is known first-hand.
+    /// Adds a member, unless there is a preferred one with the same name.
     pub fn add_member(&mut self, member: Member) {
         let name = &member.announcement.node;
         if self.view.members.get(name).is_some_and(|held| prefer(held, &member) != Ordering::Less) {
@@ -128,12 +129,13 @@ impl ViewBuilder {
         }
     }
 
-    /// Whether there were more names than a view may have. The live ones are kept first, then the first by name.
+    /// Returns whether members were dropped because of the limit: dead ones first, then the last ones by
+    /// name.
     pub fn is_over_limit(&self) -> bool {
         self.over_limit
     }
 
-    /// The view of everything added.
+    /// Returns the view of all added members.
     pub fn build(self) -> View {
         self.view
     }
@@ -147,15 +149,17 @@ impl ViewBuilder {
     }
 }
 
-/// Which of two members of one name stands in the view. Whoever lies about a generation must at least keep it alive.
+/// Compares two members with the same name; the greater one is kept. Live ones are greater than any dead
+/// one, so that a forged generation only takes effect while it has heartbeats.
 fn prefer(a: &Member, b: &Member) -> Ordering {
     let rank = |member: &Member| (member.alive, member.announcement.generation, member.announcement.mesh);
-    // One start that says two things, as only a liar makes it: any choice will do that does not depend on the order.
+    // Only a forgery has two announcements for one generation. Any choice works that does not depend on
+    // the order.
     let words = || a.announcement.to_values().cmp(&b.announcement.to_values());
     rank(a).cmp(&rank(b)).then_with(words)
 }
 
-/// No view has more members.
+/// The maximum number of members of a view.
 pub const NODES_MAX: usize = 1_024;
 
 #[cfg(test)]

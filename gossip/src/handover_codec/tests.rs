@@ -1,4 +1,4 @@
-//! Envelopes are handed over once, unaltered, and are as long as they are between processes.
+//! Envelopes are decoded once and unaltered, and messages have the size of chitchat's own encoding.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,8 +13,8 @@ fn envelope() -> ChitchatEnvelope {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_envelope_is_handed_over_once() {
-    let handover = Handover::default();
+async fn envelope_is_decoded_once() {
+    let handover = EnvelopeStore::default();
     let (mut sender, mut receiver) = (handover.codec(), handover.codec());
     let message = sender.encode(envelope()).await.unwrap();
     assert_eq!(handover.held(), 1);
@@ -24,8 +24,8 @@ async fn an_envelope_is_handed_over_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn altered_bytes_carry_nothing() {
-    let handover = Handover::default();
+async fn altered_message_is_malformed() {
+    let handover = EnvelopeStore::default();
     let mut codec = handover.codec();
     let message = codec.encode(envelope()).await.unwrap();
     for altered in [&message[..message.len() - 1], &[&message[..], &[0]].concat(), &[9; 8], &[]] {
@@ -35,8 +35,8 @@ async fn altered_bytes_carry_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_fetches_is_given_up() {
-    let handover = Handover::default();
+async fn oldest_envelopes_are_dropped_above_the_limit() {
+    let handover = EnvelopeStore::default();
     let mut codec = handover.codec();
     let first = codec.encode(envelope()).await.unwrap();
     for _ in 0..ENVELOPES_HELD_MAX {
@@ -47,7 +47,7 @@ async fn what_nobody_fetches_is_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_message_of_a_conversation_is_as_long_as_its_encoding() {
+async fn message_sizes_match_the_encoding_of_chitchat() {
     let scales = Scales::default();
     let names = ["one", "another", "third"];
     let mut nodes = Vec::new();
@@ -62,8 +62,8 @@ async fn every_message_of_a_conversation_is_as_long_as_its_encoding() {
     }
     let of = |kind| weighed.iter().filter(move |(said, ..)| *said == kind).map(|(_, bytes, _)| *bytes);
     assert!(of("syn").count() > 50 && of("syn-ack").count() > 50);
-    assert!(of("ack").any(|bytes| bytes > 40), "no ack had anything to tell");
-    assert!(*scales.repeated.lock().unwrap() > 20, "nothing was ever said twice");
+    assert!(of("ack").any(|bytes| bytes > 40), "no ack contained a value");
+    assert!(*scales.repeated.lock().unwrap() > 20, "no envelope was repeated");
 }
 
 fn config(name: &str, at: u16) -> ChitchatConfig {
@@ -82,23 +82,24 @@ fn config(name: &str, at: u16) -> ChitchatConfig {
     }
 }
 
-/// What was said: its kind, its bytes by the codec, and those of chitchat's own encoding.
+/// Sent messages: the kind, the size according to the codec, and the size of chitchat's own encoding.
 type Weighed = Vec<(&'static str, usize, usize)>;
 
-/// A network that weighs everything twice.
+/// A network that measures every message with both encodings.
 #[derive(Clone, Default)]
 struct Scales {
     channels: ChannelTransport,
-    handover: Handover,
+    handover: EnvelopeStore,
     weighed: Arc<Mutex<Weighed>>,
     repeated: Arc<Mutex<usize>>,
 }
 
-/// A socket that holds every message back until the next one, as a real way does: the codec remembers what is there.
+/// A socket that delays every message until the next one, as a network does, so that the codec still
+/// stores the last one.
 struct WeighingSocket {
     socket: Box<dyn Socket>,
     scales: Scales,
-    codec: HandoverCodec,
+    codec: EnvelopeStoreCodec,
     held: BTreeMap<u64, (SocketAddr, Bytes)>,
     said: u64,
 }
@@ -120,7 +121,7 @@ impl Socket for WeighingSocket {
     }
 
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> anyhow::Result<SendOutcome> {
-        if self.codec.said_before(&envelope).is_some() {
+        if self.codec.repeated_message_size(&envelope).is_some() {
             *self.scales.repeated.lock().unwrap() += 1;
         }
         let message = self.codec.encode(envelope).await.unwrap();

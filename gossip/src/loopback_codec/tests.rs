@@ -1,4 +1,4 @@
-//! The workaround gives back what it was given, and nothing that is thrown at it brings it out of step.
+//! Envelopes round-trip, and hostile datagrams do not affect later calls.
 
 use std::collections::HashSet;
 use std::future::Future;
@@ -15,7 +15,8 @@ fn bad_cluster() -> ChitchatEnvelope {
     ChitchatEnvelope { version: ProtocolVersion::V1, message: ChitchatMessage::BadCluster }
 }
 
-/// Keeps what a chitchat sends: the only way to come by real envelopes from outside.
+/// A transport that captures the envelopes of a chitchat instance, because they cannot be constructed
+/// directly.
 struct Tap {
     sent: mpsc::Sender<ChitchatEnvelope>,
     heard: std::sync::Arc<Mutex<mpsc::Receiver<RecvOutcome>>>,
@@ -66,16 +67,16 @@ fn config() -> ChitchatConfig {
     }
 }
 
-/// A first message and an answer as a chitchat with `values` sends them.
+/// Returns a syn and a syn-ack of a chitchat instance with `values`, and a message without a body.
 async fn real_envelopes(values: Vec<(String, String)>) -> Vec<ChitchatEnvelope> {
     let (sent, mut taken) = mpsc::channel(16);
     let (hear, heard) = mpsc::channel(16);
     let tap = Tap { sent, heard: std::sync::Arc::new(Mutex::new(heard)) };
     let _handle = spawn_chitchat(config(), values, &tap).await.unwrap();
     let syn = taken.recv().await.unwrap();
-    // Its own question put to it as if by a peer that knows nothing makes it answer with everything.
-    let ChitchatMessage::Syn { cluster_id, .. } = &syn.message else { panic!("asks first") };
-    let digest = chitchat_of_nobody(cluster_id).await;
+    // A request from a peer that knows nothing makes it respond with all its values.
+    let ChitchatMessage::Syn { cluster_id, .. } = &syn.message else { panic!("not a syn") };
+    let digest = syn_of_another_node(cluster_id).await;
     let question = RecvOutcome { from_addr: address(2), envelope: digest, num_bytes_received: 0 };
     hear.send(question).await.unwrap();
     loop {
@@ -86,8 +87,8 @@ async fn real_envelopes(values: Vec<(String, String)>) -> Vec<ChitchatEnvelope> 
     }
 }
 
-/// The first message of another node of the same mesh.
-async fn chitchat_of_nobody(mesh: &str) -> ChitchatEnvelope {
+/// Returns the first message of another node of the same mesh.
+async fn syn_of_another_node(mesh: &str) -> ChitchatEnvelope {
     let (sent, mut taken) = mpsc::channel(16);
     let (_hear, heard) = mpsc::channel(16);
     let tap = Tap { sent, heard: std::sync::Arc::new(Mutex::new(heard)) };
@@ -100,7 +101,7 @@ async fn chitchat_of_nobody(mesh: &str) -> ChitchatEnvelope {
 }
 
 fn value(length: usize) -> String {
-    // Does not compress: every character differs in a way that zstd finds nothing in.
+    // Pseudo-random characters, which zstd cannot compress.
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     let mut next = || {
         state ^= state << 13;
@@ -116,7 +117,7 @@ async fn in_time<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[tokio::test]
-async fn real_messages_survive_both_ways() {
+async fn real_messages_round_trip() {
     let values = (0..7).map(|i| (format!("k{i}"), value(8 * 1024))).collect();
     let mut codec = LoopbackCodec::open().await.unwrap();
     for envelope in real_envelopes(values).await {
@@ -128,7 +129,7 @@ async fn real_messages_survive_both_ways() {
 }
 
 #[tokio::test]
-async fn the_largest_answer_fits() {
+async fn largest_response_round_trips() {
     let values = (0..20).map(|i| (format!("k{i:02}"), value(8 * 1024))).collect();
     let mut codec = LoopbackCodec::open().await.unwrap();
     let answer = real_envelopes(values).await.swap_remove(1);
@@ -138,7 +139,7 @@ async fn the_largest_answer_fits() {
 }
 
 #[tokio::test]
-async fn altered_messages_leave_the_codec_in_step() {
+async fn altered_messages_do_not_affect_later_calls() {
     let mut codec = LoopbackCodec::open().await.unwrap();
     let mut refused = 0;
     for envelope in real_envelopes(vec![("key".to_owned(), value(64))]).await {
@@ -155,7 +156,7 @@ async fn altered_messages_leave_the_codec_in_step() {
 }
 
 #[tokio::test]
-async fn a_message_that_looks_like_the_fence_is_refused() {
+async fn message_that_equals_the_fence_is_rejected() {
     let mut codec = LoopbackCodec::open().await.unwrap();
     assert!(matches!(codec.decode(Bytes::from_static(&FENCE)).await, Err(CodecError::Malformed)));
     let short = Bytes::from_static(&BAD_CLUSTER);
@@ -163,10 +164,10 @@ async fn a_message_that_looks_like_the_fence_is_refused() {
 }
 
 #[tokio::test]
-async fn what_another_process_sends_to_the_sockets_is_not_heard() {
+async fn datagrams_of_other_senders_are_ignored() {
     let mut codec = LoopbackCodec::open().await.unwrap();
     let stranger = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let other = codec.encode(chitchat_of_nobody("mesh").await).await.unwrap();
+    let other = codec.encode(syn_of_another_node("mesh").await).await.unwrap();
     for _ in 0..8 {
         stranger.send_to(&other, codec.pair.their_address).await.unwrap();
         stranger.send_to(&FENCE, codec.pair.their_address).await.unwrap();
@@ -177,9 +178,9 @@ async fn what_another_process_sends_to_the_sockets_is_not_heard() {
 }
 
 #[tokio::test]
-async fn a_call_given_up_half_way_does_not_confuse_the_next() {
+async fn cancelled_call_does_not_affect_the_next() {
     let mut codec = LoopbackCodec::open().await.unwrap();
-    let syn = codec.encode(chitchat_of_nobody("mesh").await).await.unwrap();
+    let syn = codec.encode(syn_of_another_node("mesh").await).await.unwrap();
     for _ in 0..20 {
         let given_up = timeout(Duration::ZERO, codec.decode(syn.clone())).await;
         let next = in_time(codec.decode(Bytes::from_static(&BAD_CLUSTER))).await.unwrap();
@@ -201,9 +202,9 @@ fn frames_are_bounded() {
     assert!((0..4).all(|length| !is_well_framed(&BAD_CLUSTER[..length])));
 }
 
-/// The frame that is checked here is chitchat's own, whatever it holds.
+/// Compares [`is_well_framed`] with chitchat's own encoding.
 #[tokio::test]
-async fn a_message_about_a_thousand_nodes_is_well_framed() {
+async fn message_about_a_thousand_nodes_is_well_framed() {
     let (_seeds, seeds) = tokio::sync::watch::channel(HashSet::new());
     let mut chitchat = Chitchat::with_chitchat_id_and_seeds(config(), seeds, Vec::new());
     for i in 0..1_000_u32 {

@@ -1,38 +1,29 @@
-//! A session says only what its node says, holds no more than a fleet says, and tells when it is over.
+//! A session publishes only its node's values, has bounded state, and reports its end.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use chitchat::{DeletionStatus, VersionedValue};
-use graticule_gossip_core::{Generation, MeshAddress, RefusedDocuments};
+use graticule_gossip_core::{Generation, MeshAddress};
 
 use super::*;
 use crate::config::{Timing, chitchat_config};
-use crate::lane::{LaneEnd, lane};
-use crate::pace::{Pace, Rounds};
+use crate::gossip_interval::{GossipInterval, RoundFilter};
+use crate::transport::{TransportQueues, transport};
 
 fn own() -> Announcement {
-    Announcement {
-        node: "n1".parse().unwrap(),
-        region: "eu-central".parse().unwrap(),
-        generation: Generation(1),
-        mesh: MeshAddress { base: ([203, 0, 113, 1], 4400).into(), workers: 1 },
-        software: "0.1.0".to_owned(),
-        fleet_version: 1,
-        policy_digest: String::new(),
-        draining: false,
-        refused: RefusedDocuments::default(),
-    }
+    let mesh = MeshAddress { base: ([203, 0, 113, 1], 4400).into(), workers: 1 };
+    Announcement::new("n1".parse().unwrap(), "eu-central".parse().unwrap(), Generation(1), mesh)
 }
 
-async fn session() -> (Session, LaneEnd) {
+async fn session() -> (Session, TransportQueues) {
     let own = own();
     let timing = Timing::default();
-    let rounds = Rounds::new(&Pace::new(&timing), timing.interval);
-    let (lane, end) = lane(own.mesh.base, &Arc::default(), rounds);
+    let rounds = RoundFilter::new(&GossipInterval::new(&timing), timing.interval);
+    let (transport, end) = transport(own.mesh.base, &Arc::default(), rounds);
     let seeds = [SocketAddr::from(([203, 0, 113, 2], 4400))];
     let config = chitchat_config(&"test-mesh".parse().unwrap(), &own, &seeds, &timing);
-    (Session::start(config, &own, &lane).await.unwrap(), end)
+    (Session::start(config, &own, &transport).await.unwrap(), end)
 }
 
 fn values(chitchat: &Chitchat) -> Vec<(String, String)> {
@@ -47,7 +38,7 @@ fn said(own: &Announcement) -> Vec<(String, String)> {
     values
 }
 
-/// Another node that says `bytes` in one value.
+/// Adds another node with one value of `bytes` bytes.
 fn hear_of(chitchat: &mut Chitchat, node: usize, bytes: usize) {
     let id = ChitchatId::new(format!("f{node}"), 1, ([203, 0, 113, 9], 4400).into());
     let value = VersionedValue { value: "x".repeat(bytes), version: 1, status: DeletionStatus::Set };
@@ -55,7 +46,7 @@ fn hear_of(chitchat: &mut Chitchat, node: usize, bytes: usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_says_what_its_node_says_and_mends_what_others_made_of_it() {
+async fn announcing_reverts_manipulated_values() {
     let (session, _end) = session().await;
     assert_eq!(session.look(values).await.unwrap(), said(&own()));
     let tamper = |chitchat: &mut Chitchat| {
@@ -68,7 +59,7 @@ async fn it_says_what_its_node_says_and_mends_what_others_made_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn saying_the_same_again_tells_peers_nothing() {
+async fn unchanged_values_are_not_sent_again() {
     let (session, _end) = session().await;
     let version =
         |chitchat: &Chitchat| chitchat.node_state(chitchat.self_chitchat_id()).unwrap().max_version();
@@ -80,7 +71,7 @@ async fn saying_the_same_again_tells_peers_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_names_is_noticed() {
+async fn flood_of_names_is_detected() {
     let (session, _end) = session().await;
     let hear = |chitchat: &mut Chitchat| (1..STARTS_HELD_MAX).for_each(|node| hear_of(chitchat, node, 1));
     session.with(hear).await.unwrap();
@@ -90,7 +81,7 @@ async fn a_flood_of_names_is_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_bytes_is_noticed() {
+async fn flood_of_bytes_is_detected() {
     let (session, _end) = session().await;
     session.with(|chitchat| hear_of(chitchat, 1, HELD_BYTES_MAX / 2)).await.unwrap();
     assert_eq!(session.check().await, Ok(()));
@@ -99,7 +90,7 @@ async fn a_flood_of_bytes_is_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_a_call_is_a_failure_and_leaves_no_lock_behind() {
+async fn panic_in_a_call_is_a_failure_and_releases_the_lock() {
     let (session, _end) = session().await;
     let exhaust = |chitchat: &mut Chitchat| chitchat.self_node_state().set_max_version(u64::MAX);
     session.with(exhaust).await.unwrap();
@@ -108,9 +99,9 @@ async fn a_panic_in_a_call_is_a_failure_and_leaves_no_lock_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn its_end_is_an_event() {
+async fn end_of_the_task_is_an_event() {
     let (mut session, _end) = session().await;
-    assert!(matches!(session.event().await, SessionEvent::Changed), "it begins by seeing itself");
+    assert!(matches!(session.event().await, SessionEvent::Changed), "the first change is the node itself");
     session.handle.abort();
     let over = loop {
         if let SessionEvent::Ended(failure) = session.event().await {
@@ -121,7 +112,7 @@ async fn its_end_is_an_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_stops_in_order_and_says_nothing_more() {
+async fn stopped_session_sends_nothing() {
     let (session, mut end) = session().await;
     assert!(end.outbound.recv().await.is_some());
     session.stop().await;

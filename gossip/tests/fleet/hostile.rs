@@ -1,4 +1,5 @@
-//! Members of the mesh attack gossip: with noise, with floods, with what chitchat asserts against, with lies.
+//! Hostile members of the mesh: malformed messages, floods, violated assertions of chitchat, and forged
+//! data.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::mesh::{Mesh, Node, address, announcement, config, name, time_until};
 
-/// Chitchat's wire format, protocol V1, as a hostile member would write it: blocks uncompressed.
+/// Encodes messages in chitchat's wire format, protocol V1, with uncompressed blocks.
 struct Wire(Vec<u8>);
 
 impl Wire {
@@ -46,13 +47,13 @@ impl Wire {
     }
 }
 
-/// A first message that tells of one node.
+/// Returns a syn that mentions one node.
 fn syn(node: &str) -> Vec<u8> {
     let entry = Wire(Vec::new()).id(node, 1, 99).number(1).number(0).number(1);
     Wire::message(0).block(&entry).text("test-mesh").0
 }
 
-/// A last message that sets a value of somebody.
+/// Returns an ack that sets a value of another node.
 fn forged_value(start: (&str, u64, u8), key: &str, value: &str, version: u64) -> Vec<u8> {
     let (node, generation, at) = start;
     let mut delta = Wire(vec![0]).id(node, generation, at).number(0).number(0);
@@ -62,7 +63,7 @@ fn forged_value(start: (&str, u64, u8), key: &str, value: &str, version: u64) ->
     Wire::message(2).block(&delta).0
 }
 
-/// Noise, the same each time.
+/// A deterministic generator of noise.
 struct Noise(u64);
 
 impl Noise {
@@ -92,22 +93,22 @@ impl Noise {
 
 async fn two_real_nodes(mesh: &Mesh) -> [Node; 2] {
     let nodes = [mesh.start_real(1).await, mesh.start_real(2).await];
-    time_until("meeting", Duration::from_secs(10), || nodes.iter().all(|node| node.live() == 2)).await;
+    time_until("joining", Duration::from_secs(10), || nodes.iter().all(|node| node.live() == 2)).await;
     nodes
 }
 
-/// Gossip still works: what the first node says now is believed by the second.
+/// Asserts that gossip still works: a new announcement of the first node reaches the second.
 async fn assert_heard(nodes: &[Node; 2]) {
     let mut changed = nodes[0].announcement.clone();
     changed.fleet_version += 1_000;
     nodes[0].gossip.announce(changed);
     let version =
         || nodes[1].view.borrow().member(&name("n1")).map(|member| member.announcement.fleet_version);
-    time_until("hearing", Duration::from_secs(20), || version() == Some(1_017)).await;
+    time_until("propagation", Duration::from_secs(20), || version() == Some(1_017)).await;
 }
 
 #[tokio::test(flavor = "local")]
-async fn hostile_bytes_do_not_stop_gossip() {
+async fn malformed_messages_do_not_stop_gossip() {
     let mesh = Mesh::default();
     let nodes = two_real_nodes(&mesh).await;
     let mut noise = Noise(0x9E37_79B9_7F4A_7C15);
@@ -129,23 +130,24 @@ async fn hostile_bytes_do_not_stop_gossip() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_flood_that_kills_chitchat_is_survived_under_a_newer_generation() {
+async fn crashed_chitchat_is_restarted_with_a_newer_generation() {
     let mesh = Mesh::default();
     let nodes = two_real_nodes(&mesh).await;
     let mut noise = Noise(7);
-    // What is known of two such names does not fit into one message, and chitchat asserts that it does.
+    // A digest with two such names does not fit into one message, which violates an assertion of
+    // chitchat.
     for _ in 0..3 {
         assert!(mesh.inject(1, 66, "mallory", syn(&noise.text(60_000))));
     }
-    time_until("falling", Duration::from_secs(5), || nodes[0].counters().restarts == 1).await;
-    assert_eq!(nodes[0].live(), 2, "the last view stands");
+    time_until("restart of chitchat", Duration::from_secs(5), || nodes[0].counters().restarts == 1).await;
+    assert_eq!(nodes[0].live(), 2, "the last view remains available");
     let newer = || nodes[1].believes("n1") == Some((1_000, true));
-    time_until("returning", Duration::from_secs(20), newer).await;
+    time_until("rejoining", Duration::from_secs(20), newer).await;
     assert_heard(&nodes).await;
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_forged_own_value_is_mended() {
+async fn forged_value_is_reverted_by_its_node() {
     let mesh = Mesh::default();
     let nodes = two_real_nodes(&mesh).await;
     assert!(mesh.inject(1, 66, "mallory", forged_value(("n1", 1, 1), "software", "evil", 40)));
@@ -153,38 +155,38 @@ async fn a_forged_own_value_is_mended() {
     assert!(mesh.inject(2, 66, "mallory", forged_value(("n1", 1, 1), "software", "evil", 40)));
     let software =
         |node: &Node| node.view.borrow().member(&name("n1")).unwrap().announcement.software.clone();
-    time_until("the lie", Duration::from_secs(5), || software(&nodes[1]) == "evil").await;
-    assert_eq!(software(&nodes[0]), "0.1.0", "a node believes itself");
-    time_until("the truth", Duration::from_secs(5), || software(&nodes[1]) == "0.1.0").await;
+    time_until("the forged value", Duration::from_secs(5), || software(&nodes[1]) == "evil").await;
+    assert_eq!(software(&nodes[0]), "0.1.0", "a node prefers its own announcement");
+    time_until("the reverted value", Duration::from_secs(5), || software(&nodes[1]) == "0.1.0").await;
     assert_eq!(nodes[0].counters().restarts, 0);
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_forged_last_version_is_escaped_by_a_newer_generation() {
+async fn forged_maximum_version_leads_to_a_newer_generation() {
     let mesh = Mesh::default();
     let nodes = two_real_nodes(&mesh).await;
     assert!(mesh.inject(1, 66, "mallory", forged_value(("n1", 1, 1), "software", "evil", u64::MAX)));
-    time_until("falling", Duration::from_secs(5), || nodes[0].counters().restarts == 1).await;
-    time_until("returning", Duration::from_secs(20), || nodes[1].believes("n1") == Some((1_000, true))).await;
+    time_until("restart of chitchat", Duration::from_secs(5), || nodes[0].counters().restarts == 1).await;
+    time_until("rejoining", Duration::from_secs(20), || nodes[1].believes("n1") == Some((1_000, true))).await;
     assert_heard(&nodes).await;
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
-async fn who_calls_itself_another_is_not_believed() {
+async fn node_with_the_name_of_another_is_rejected() {
     let mesh = Mesh::default();
     let honest = [mesh.start(1, 1).await, mesh.start(2, 1).await, mesh.start(3, 1).await];
     let liar = mesh.start_as(&name("mallory"), announcement("zoe", 9, 1)).await;
-    time_until("listening", Duration::from_secs(10), || liar.live() == 4).await;
+    time_until("joining", Duration::from_secs(10), || liar.live() == 4).await;
     for _ in 0..100 {
         sleep(Duration::from_millis(100)).await;
         let fooled = honest.iter().filter(|node| node.believes("zoe") == Some((1, true))).count();
-        assert!(fooled == 0, "{fooled} nodes believe in zoe");
+        assert!(fooled == 0, "{fooled} nodes accept zoe");
     }
     assert!(honest.iter().all(|node| node.counters().members_rejected == 1 && node.live() == 3));
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
-async fn another_mesh_is_not_heard() {
+async fn messages_of_another_mesh_are_rejected() {
     let mesh = Mesh::default();
     let node = mesh.start(1, 1).await;
     let other = config(&announcement("stranger", 2, 1));
@@ -196,7 +198,7 @@ async fn another_mesh_is_not_heard() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
-async fn one_peer_cannot_drown_the_others() {
+async fn flood_of_one_peer_does_not_affect_others() {
     let mesh = Mesh::default();
     let nodes = [mesh.start(1, 1).await, mesh.start(2, 1).await];
     for _ in 0..500 {
@@ -211,13 +213,13 @@ async fn one_peer_cannot_drown_the_others() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_counter_that_does_not_rise_does_not_make_peers_deaf() {
+async fn generation_increases_even_if_the_counter_does_not() {
     let mesh = Mesh::default();
     let mut broken = config(&announcement("n1", 1, 5));
     broken.next_generation = Box::new(|| Generation(0));
     let nodes = [mesh.start_configured_real(broken).await, mesh.start_real(2).await];
-    time_until("meeting", Duration::from_secs(10), || nodes.iter().all(|node| node.live() == 2)).await;
+    time_until("joining", Duration::from_secs(10), || nodes.iter().all(|node| node.live() == 2)).await;
     assert!(mesh.inject(1, 66, "mallory", forged_value(("n1", 5, 1), "software", "evil", u64::MAX)));
-    time_until("returning", Duration::from_secs(20), || nodes[1].believes("n1") == Some((6, true))).await;
+    time_until("rejoining", Duration::from_secs(20), || nodes[1].believes("n1") == Some((6, true))).await;
     assert_heard(&nodes).await;
 }

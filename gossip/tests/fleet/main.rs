@@ -1,6 +1,6 @@
-//! Does gossip keep a fleet's view of itself, whoever dies, returns, floods or lies?
+//! Gossip in a fleet whose nodes fail, restart, or are hostile.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod cluster;
 mod hostile;

@@ -1,4 +1,4 @@
-//! A mesh in memory: nodes by address, a carrier for each, and certificates as the mesh would have checked them.
+//! A mesh in memory, which delivers messages by address and assigns certified names to nodes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,19 +9,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use graticule_gossip::{
-    Carrier, Codec, Counters, Gossip, GossipConfig, Handover, Inbound, LoopbackCodec, Outbound, Timing,
+    Carrier, Codec, Counters, EnvelopeStore, Gossip, GossipConfig, Inbound, LoopbackCodec, Outbound, Timing,
 };
-use graticule_gossip_core::{Announcement, Generation, MeshAddress, NodeName, RefusedDocuments, View};
+use graticule_gossip_core::{Announcement, Generation, MeshAddress, NodeName, View};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
-/// Where everybody is. Clones are the same mesh.
+/// The inboxes of all nodes. Clones share the same mesh.
 #[derive(Clone, Default)]
 pub(crate) struct Mesh {
     inboxes: Rc<RefCell<BTreeMap<SocketAddr, mpsc::Sender<Inbound>>>>,
-    /// The latest messages that were sent, for whoever wants to alter them.
+    /// The last 100 messages, from which tests create altered ones.
     pub(crate) overheard: Rc<RefCell<Vec<Outbound>>>,
-    handover: Handover,
+    handover: EnvelopeStore,
 }
 
 /// A node of the mesh.
@@ -36,26 +36,22 @@ pub(crate) fn name(text: &str) -> NodeName {
     text.parse().unwrap()
 }
 
-/// Node `n` is at address `n`.
+/// Returns the address of node `n`.
 pub(crate) fn address(n: u8) -> SocketAddr {
     ([203, 0, 113, n], 4400).into()
 }
 
 pub(crate) fn announcement(node: &str, at: u8, generation: u64) -> Announcement {
+    let mesh = MeshAddress { base: address(at), workers: 2 };
     Announcement {
-        node: name(node),
-        region: "eu-central".parse().unwrap(),
-        generation: Generation(generation),
-        mesh: MeshAddress { base: address(at), workers: 2 },
         software: "0.1.0".to_owned(),
         fleet_version: 17,
         policy_digest: "9f86d081".repeat(8),
-        draining: false,
-        refused: RefusedDocuments::default(),
+        ..Announcement::new(name(node), "eu-central".parse().unwrap(), Generation(generation), mesh)
     }
 }
 
-/// Gossip of `announcement` with node 1 for a seed; a second start takes the generations from 1,000 on.
+/// Returns a configuration with node 1 as the seed. Restarts of chitchat use generations from 1,000 on.
 pub(crate) fn config(announcement: &Announcement) -> GossipConfig {
     let counter = AtomicU64::new(1_000);
     GossipConfig {
@@ -68,30 +64,30 @@ pub(crate) fn config(announcement: &Announcement) -> GossipConfig {
 }
 
 impl Mesh {
-    /// Starts node `n` as `n<n>` with envelopes handed over, as in a simulation.
+    /// Starts node `n` with the name `n<n>` and the codec for simulations.
     pub(crate) async fn start(&self, n: u8, generation: u64) -> Node {
         let announcement = announcement(&format!("n{n}"), n, generation);
         self.start_as(&announcement.node.clone(), announcement).await
     }
 
-    /// Starts a node that says `announcement` and whose certificate says `certified`.
+    /// Starts a node with `announcement` and a certificate for the name `certified`.
     pub(crate) async fn start_as(&self, certified: &NodeName, announcement: Announcement) -> Node {
         let codec = Box::new(self.handover.codec());
         self.start_all(certified, config(&announcement), codec).await
     }
 
-    /// Starts node `n` with bytes on the wire. Needs real time.
+    /// Starts node `n` with encoded messages. Needs real time.
     pub(crate) async fn start_real(&self, n: u8) -> Node {
         self.start_configured_real(config(&announcement(&format!("n{n}"), n, 1))).await
     }
 
-    /// Starts a node as configured, with bytes on the wire. Needs real time.
+    /// Starts a node with this configuration and encoded messages. Needs real time.
     pub(crate) async fn start_configured_real(&self, config: GossipConfig) -> Node {
         let codec = Box::new(LoopbackCodec::open().await.unwrap());
         self.start_all(&config.announcement.node.clone(), config, codec).await
     }
 
-    /// Starts a node as configured.
+    /// Starts a node with this configuration.
     pub(crate) async fn start_configured(&self, config: GossipConfig) -> Node {
         let codec = Box::new(self.handover.codec());
         self.start_all(&config.announcement.node.clone(), config, codec).await
@@ -105,7 +101,8 @@ impl Mesh {
         Node { gossip, announcement, view, mesh: self.clone() }
     }
 
-    /// Puts `message` into the inbox of node `to` as if `certified` had sent it from its address. False if it is full.
+    /// Puts `message` into the inbox of node `to` as if `certified` had sent it from its address. False
+    /// if it is full.
     pub(crate) fn inject(&self, to: u8, from: u8, certified: &str, message: impl Into<bytes::Bytes>) -> bool {
         let inbound = Inbound { from: address(from), node: name(certified), message: message.into() };
         self.inboxes.borrow()[&address(to)].try_send(inbound).is_ok()
@@ -142,7 +139,7 @@ impl Mesh {
 }
 
 impl Node {
-    /// Dies without a word.
+    /// Stops the node without notifying others.
     pub(crate) fn die(self) {
         self.mesh.inboxes.borrow_mut().remove(&self.announcement.mesh.base);
     }
@@ -151,7 +148,7 @@ impl Node {
         self.gossip.counters()
     }
 
-    /// What it believes of `node`: generation, and whether it is alive.
+    /// Returns the generation of `node` in this node's view, and whether it is alive.
     pub(crate) fn believes(&self, node: &str) -> Option<(u64, bool)> {
         let view = self.view.borrow();
         view.member(&name(node)).map(|member| (member.announcement.generation.0, member.alive))
@@ -162,7 +159,7 @@ impl Node {
     }
 }
 
-/// How long it takes until `condition` holds; panics when it takes longer than `limit`.
+/// Waits until `condition` holds, and returns how long that took. Panics after `limit`.
 pub(crate) async fn time_until(what: &str, limit: Duration, mut condition: impl FnMut() -> bool) -> Duration {
     let start = Instant::now();
     while !condition() {

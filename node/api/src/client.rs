@@ -1,75 +1,81 @@
-//! Calls of the admin API: what to ask, and what the answer means.
+//! Calls to the admin API: their method and path, and the parsing of their responses.
 
-use std::fmt;
 use std::marker::PhantomData;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::fleet::{Session, WatchQuery};
+use crate::forecast::{Forecast, ForecastQuery};
+use crate::history::{
+    Committed, HaltQuery, History, HistoryDocument, NewChange, NewHistory, SignedDocument, VoterQuery,
+};
 use crate::types::{
     DrainQuery, Drained, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel, Why, WhyQuery,
 };
 
-/// One call: a method and a path, and the type of its answer.
+/// A call: a method, a path, a body, and the type of the response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call<T> {
     method: Method,
     path: String,
+    body: Vec<u8>,
     answer: PhantomData<fn() -> T>,
 }
 
-/// How a call is made.
+/// The method of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
-    /// It only reads.
+    /// The call only reads.
     Get,
-    /// It changes something.
+    /// The call changes something.
     Post,
 }
 
-/// Why an answer could not be read.
-#[derive(Debug)]
+/// The error for a response that is not of the expected type.
+#[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The server says what is wrong.
+    /// The server reported an error.
+    #[error("{}: {}", .0.title, .0.detail)]
     Problem(Problem),
-    /// An error without explanation.
+    /// The server returned an error status without a description.
+    #[error("the admin API returned status {0}")]
     Status(u16),
-    /// An answer that is not of the expected form.
+    /// The response does not have the expected form.
+    #[error("the admin API returned an invalid response: {0}")]
     Malformed(serde_json::Error),
 }
 
-impl fmt::Display for ClientError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Problem(problem) => write!(f, "{}: {}", problem.title, problem.detail),
-            Self::Status(status) => write!(f, "the admin API answered with status {status}"),
-            Self::Malformed(error) => write!(f, "the admin API's answer is not understood: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for ClientError {}
-
 impl<T: DeserializeOwned> Call<T> {
     fn new(path: impl Into<String>) -> Self {
-        Self { method: Method::Get, path: path.into(), answer: PhantomData }
+        Self { method: Method::Get, path: path.into(), body: Vec::new(), answer: PhantomData }
     }
 
     fn posting(self) -> Self {
         Self { method: Method::Post, ..self }
     }
 
-    /// How to ask.
+    fn with(self, body: &impl Serialize) -> Self {
+        // The types of this crate contain only texts, numbers and lists, which JSON can represent.
+        Self { body: serde_json::to_vec(body).unwrap_or_default(), ..self }.posting()
+    }
+
+    /// Returns the body in JSON; empty if the call has none.
+    pub fn body(&self) -> &[u8] {
+        &self.body
+    }
+
+    /// Returns the method.
     pub fn method(&self) -> Method {
         self.method
     }
 
-    /// What to ask for: path and query.
+    /// Returns the path and query.
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// What an answer of this status and body says. `/v1/ready` answers 503 with a body of its own.
+    /// Parses a response with this status and body. For `/v1/ready`, status 503 is a regular response.
     pub fn read(&self, status: u16, body: &[u8]) -> Result<T, ClientError> {
         if (200..300).contains(&status) || status == 503 && self.path == READY {
             return serde_json::from_slice(body).map_err(ClientError::Malformed);
@@ -78,62 +84,114 @@ impl<T: DeserializeOwned> Call<T> {
     }
 }
 
-/// Whether the process runs, and what it is.
+/// Gets the node's name, region and version. Succeeds whenever the process is running.
 pub fn health() -> Call<Health> {
     Call::new("/v1/health")
 }
 
-/// Whether the node wants requests.
+/// Gets whether load balancers should send requests to the node.
 pub fn ready() -> Call<Ready> {
     Call::new(READY)
 }
 
-/// Every node of the mesh.
+/// Lists all nodes of the mesh.
 pub fn nodes() -> Call<Vec<Node>> {
     Call::new("/v1/nodes")
 }
 
-/// Every region.
+/// Lists all regions.
 pub fn regions() -> Call<Vec<Region>> {
     Call::new("/v1/regions")
 }
 
-/// Every tenant.
+/// Lists all tenants.
 pub fn tenants() -> Call<Vec<Tenant>> {
     Call::new("/v1/tenants")
 }
 
-/// The pools of the answering node's region.
+/// Lists the pools in the region of the called node.
 pub fn pools() -> Call<Vec<Pool>> {
     Call::new("/v1/pools")
 }
 
-/// The peers of the answering node.
+/// Lists the peers of the called node.
 pub fn tunnels() -> Call<Vec<Tunnel>> {
     Call::new("/v1/tunnels")
 }
 
-/// Whether the answering node's files are in force as they are.
+/// Lists the files that the called node reloads, and whether they are in use.
 pub fn reloads() -> Call<Vec<Reload>> {
     Call::new("/v1/reloads")
 }
 
-/// What would be decided.
+/// Gets the routing decision for a request that is not sent.
 pub fn why(query: &WhyQuery) -> Call<Why> {
     Call::new(format!("/v1/why?{}", encode(query)))
 }
 
-/// Makes a node, the live nodes of a region, or the answering node leave.
+/// Gets the name and role of the caller's token.
+pub fn session() -> Call<Session> {
+    Call::new("/v1/session")
+}
+
+/// Estimates what would happen if nodes left.
+pub fn forecast(query: &ForecastQuery) -> Call<Forecast> {
+    Call::new(format!("/v1/forecast?{}", encode(query)))
+}
+
+/// Returns the path and query for watching lists. The response is a stream of events, each of which is
+/// parsed by [`ListUpdate::read`](crate::ListUpdate::read).
+pub fn watch_path(query: &WatchQuery) -> String {
+    format!("/v1/watch?{}", encode(query))
+}
+
+/// Drains a node, the live nodes of a region, or the called node.
 pub fn drain(query: &DrainQuery) -> Call<Vec<Drained>> {
     Call::new(format!("/v1/drain?{}", encode(query))).posting()
 }
 
-/// Makes them stay after all, while they still accept.
+/// Cancels the drain of nodes that still accept connections.
 pub fn undrain(query: &DrainQuery) -> Call<Vec<Drained>> {
     Call::new(format!("/v1/undrain?{}", encode(query))).posting()
 }
 
-/// A query string; every field is a text or a number.
+/// Gets the history of the fleet's documents.
+pub fn history() -> Call<History> {
+    Call::new("/v1/history")
+}
+
+/// Gets the documents of the history.
+pub fn history_documents() -> Call<Vec<HistoryDocument>> {
+    Call::new("/v1/history/documents")
+}
+
+/// Begins the history of a fleet.
+pub fn found_history(history: &NewHistory) -> Call<Committed> {
+    Call::new("/v1/history/found").with(history)
+}
+
+/// Continues the history with the called node as the only voter. `proof` is an empty document with the path
+/// `recovery`, whose version is the new number of recoveries.
+pub fn recover_history(proof: &SignedDocument) -> Call<Committed> {
+    Call::new("/v1/history/recover").with(proof)
+}
+
+/// Publishes signed documents.
+pub fn change_documents(change: &NewChange) -> Call<Committed> {
+    Call::new("/v1/history/changes").with(change)
+}
+
+/// Adds or removes a voter.
+pub fn change_voters(query: &VoterQuery) -> Call<Committed> {
+    Call::new(format!("/v1/history/voters?{}", encode(query))).posting()
+}
+
+/// Halts the rollout of a change.
+pub fn halt_change(query: &HaltQuery) -> Call<Committed> {
+    Call::new(format!("/v1/history/halt?{}", encode(query))).posting()
+}
+
+/// Encodes a query string. Every field must be a string.
 fn encode(query: &impl Serialize) -> String {
     let fields = serde_json::to_value(query).unwrap_or_default();
     let fields = fields.as_object().into_iter().flatten();
@@ -163,12 +221,12 @@ mod tests {
     }
 
     #[test]
-    fn a_query_is_escaped_and_leaves_out_what_is_not_asked() {
+    fn query_is_escaped_and_omits_missing_fields() {
         assert_eq!(why(&query()).path(), "/v1/why?ip=2001%3Adb8%3A%3A1&path=%2Fa%20b%26c&tenant=acme");
     }
 
     #[test]
-    fn only_what_changes_something_is_posted() {
+    fn only_calls_that_change_something_use_post() {
         let query = DrainQuery { node: "eu-1".parse().ok(), region: None };
         assert_eq!((drain(&query).method(), drain(&query).path()), (Method::Post, "/v1/drain?node=eu-1"));
         assert_eq!(undrain(&DrainQuery::default()).path(), "/v1/undrain?");
@@ -176,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn not_ready_is_an_answer_and_not_an_error() {
+    fn not_ready_is_not_an_error() {
         let body = br#"{"ready":false,"reasons":["draining"]}"#;
         let answer = ready().read(503, body).unwrap();
         assert_eq!(answer, Ready { ready: false, reasons: vec!["draining".into()] });
@@ -184,14 +242,14 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_is_told_in_its_own_words() {
+    fn problem_is_displayed_with_title_and_detail() {
         let body = br#"{"type":"urn:x","title":"Unknown tenant","status":404,"detail":"no tenant `x`"}"#;
         let error = why(&query()).read(404, body).unwrap_err();
         assert_eq!(error.to_string(), "Unknown tenant: no tenant `x`");
     }
 
     #[test]
-    fn an_answer_of_another_form_is_an_error() {
+    fn response_of_another_form_is_an_error() {
         assert!(matches!(nodes().read(200, b"{}"), Err(ClientError::Malformed(_))));
         assert!(matches!(nodes().read(500, b"<html>"), Err(ClientError::Status(500))));
     }

@@ -1,15 +1,25 @@
-//! The admin API's wire types and client, shared with the console.
+//! The JSON types of the admin API and a client for it, which nodes and the console share.
 //!
-//! Pure: the client makes requests and reads answers; whoever uses it owns the connection.
+//! The crate performs no I/O: the client creates requests and parses responses, and its caller manages
+//! the connection.
 
 pub mod client;
+mod fleet;
+mod forecast;
+pub mod history;
 mod openapi;
 mod routes;
+mod tls;
 mod types;
 
 pub use client::{Call, ClientError, Method};
+pub use fleet::{
+    Event, List, ListUpdate, LoggedRequest, Reported, Session, Status, Traffic, Update, WatchEnd, WatchQuery,
+};
+pub use forecast::{Forecast, ForecastMove, ForecastQuery, ForecastRegion};
 pub use openapi::openapi;
 pub use routes::Route;
+pub use tls::{client_tls, connection_advice};
 pub use types::{
     Candidate, Change, DrainQuery, Drained, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload,
     Tenant, Tunnel, Why, WhyQuery,

@@ -1,16 +1,22 @@
-//! The admin API as programs read it: in the form of `OpenAPI` 3.1, made of the table of paths and the types themselves.
+//! Describes the admin API in `OpenAPI` 3.1, generated from the table of routes and the types.
 
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
 use crate::Route;
+use crate::fleet::{Event, LoggedRequest, Reported, Session, Status, Traffic, Update, WatchEnd, WatchQuery};
+use crate::forecast::{Forecast, ForecastQuery};
+use crate::history::{
+    Committed, HaltQuery, History, HistoryChange, HistoryDocument, NewChange, NewHistory, SignedDocument,
+    VoterQuery,
+};
 use crate::types::{
     Change, DrainQuery, Drained, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel, Why,
     WhyQuery,
 };
 
-/// The description of the API, of this version of the software.
+/// Returns the description of the API. `version` is the version of the software.
 pub fn openapi(version: &str) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();
@@ -40,18 +46,32 @@ fn operation(route: Route, schemas: &mut SchemaGenerator) -> Value {
     let mut responses = Map::new();
     responses.insert("200".to_owned(), json!({ "description": route.summary(), "content": content }));
     if route == Route::Ready {
-        responses.insert("503".to_owned(), json!({ "description": "It does not", "content": content }));
+        responses.insert("503".to_owned(), json!({ "description": "Not ready", "content": content }));
     }
     let problem = json!({ "application/problem+json": { "schema": schemas.subschema_for::<Problem>() } });
-    responses.insert("default".to_owned(), json!({ "description": "What is wrong", "content": problem }));
+    responses.insert("default".to_owned(), json!({ "description": "An error", "content": problem }));
     let security = if route.is_open() { json!([]) } else { json!([{ "token": [] }]) };
-    json!({
+    let mut operation = json!({
         "operationId": route.path().trim_start_matches("/v1").trim_matches('/').replace(['/', '.'], "-"),
         "summary": route.summary(),
         "parameters": parameters(route),
         "responses": responses,
         "security": security,
-    })
+    });
+    if let Some(body) = body(route, schemas) {
+        let content = json!({ "application/json": { "schema": body } });
+        operation["requestBody"] = json!({ "required": true, "content": content });
+    }
+    operation
+}
+
+fn body(route: Route, schemas: &mut SchemaGenerator) -> Option<Schema> {
+    match route {
+        Route::HistoryFound => Some(schemas.subschema_for::<NewHistory>()),
+        Route::HistoryChanges => Some(schemas.subschema_for::<NewChange>()),
+        Route::HistoryRecover => Some(schemas.subschema_for::<SignedDocument>()),
+        _ => None,
+    }
 }
 
 fn answer(route: Route, schemas: &mut SchemaGenerator) -> (&'static str, Schema) {
@@ -66,23 +86,56 @@ fn answer(route: Route, schemas: &mut SchemaGenerator) -> (&'static str, Schema)
         Route::Tunnels => (json, schemas.subschema_for::<Vec<Tunnel>>()),
         Route::Reloads => (json, schemas.subschema_for::<Vec<Reload>>()),
         Route::Why => (json, schemas.subschema_for::<Why>()),
-        // Each event has one of these as its data.
+        // The data of each event is of this type.
         Route::Events => ("text/event-stream", schemas.subschema_for::<Change>()),
+        Route::Watch => ("text/event-stream", updates(schemas)),
+        Route::Forecast => (json, schemas.subschema_for::<Forecast>()),
+        Route::Session => (json, schemas.subschema_for::<Session>()),
         Route::Drain | Route::Undrain => (json, schemas.subschema_for::<Vec<Drained>>()),
+        Route::History => (json, schemas.subschema_for::<History>()),
+        Route::HistoryDocuments => (json, schemas.subschema_for::<Vec<HistoryDocument>>()),
+        Route::HistoryFound
+        | Route::HistoryRecover
+        | Route::HistoryChanges
+        | Route::HistoryVoters
+        | Route::HistoryHalt => (json, schemas.subschema_for::<Committed>()),
         Route::Metrics => ("text/plain", schemas.subschema_for::<String>()),
         Route::OpenApi => (json, Schema::from(true)),
     }
 }
 
+/// Returns the schema for the data of the events of `/v1/watch`.
+fn updates(schemas: &mut SchemaGenerator) -> Schema {
+    let updates = [
+        schemas.subschema_for::<Update<Node>>(),
+        schemas.subschema_for::<Update<Region>>(),
+        schemas.subschema_for::<Update<Tenant>>(),
+        schemas.subschema_for::<Update<HistoryChange>>(),
+        schemas.subschema_for::<Update<Reported<Status>>>(),
+        schemas.subschema_for::<Update<Reported<Tunnel>>>(),
+        schemas.subschema_for::<Update<Reported<Pool>>>(),
+        schemas.subschema_for::<Update<Reported<Reload>>>(),
+        schemas.subschema_for::<Update<Reported<Traffic>>>(),
+        schemas.subschema_for::<Update<Reported<Event>>>(),
+        schemas.subschema_for::<Update<Reported<LoggedRequest>>>(),
+        schemas.subschema_for::<WatchEnd>(),
+    ];
+    schemars::json_schema!({ "anyOf": updates })
+}
+
 fn parameters(route: Route) -> Vec<Value> {
     match route {
         Route::Why => query::<WhyQuery>(),
+        Route::Watch => query::<WatchQuery>(),
+        Route::Forecast => query::<ForecastQuery>(),
         Route::Drain | Route::Undrain => query::<DrainQuery>(),
+        Route::HistoryVoters => query::<VoterQuery>(),
+        Route::HistoryHalt => query::<HaltQuery>(),
         _ => Vec::new(),
     }
 }
 
-/// The fields of a query's type, one parameter each.
+/// Returns one parameter for each field of a query's type.
 fn query<T: JsonSchema>() -> Vec<Value> {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
     let schema = settings.into_generator().into_root_schema_for::<T>();
@@ -100,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_path_is_described_with_its_method_and_a_schema_that_is_there() {
+    fn every_path_has_its_method_and_an_existing_schema() {
         let document = openapi("1.2.3");
         let paths = document["paths"].as_object().unwrap();
         assert_eq!(paths.len(), Route::ALL.len());
@@ -118,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_query_only_what_must_be_given_is_required() {
+    fn only_mandatory_query_parameters_are_required() {
         let parameters = parameters(Route::Why);
         let required: Vec<_> =
             parameters.iter().filter(|parameter| parameter["required"] == true).map(|p| &p["name"]).collect();

@@ -1,110 +1,86 @@
-//! Every path of the admin API, in one table: the server is built from it, and so is its description.
+//! The table of routes of the admin API, from which the server and the API description are built.
 
-/// One path.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Route {
-    /// The process runs.
-    Health,
-    /// It wants requests.
-    Ready,
-    /// Every node.
-    Nodes,
-    /// Every region.
-    Regions,
-    /// Every tenant.
-    Tenants,
-    /// The pools of the node's region.
-    Pools,
-    /// The node's peers.
-    Tunnels,
-    /// Whether what is read again is in force.
-    Reloads,
-    /// What would be decided.
-    Why,
-    /// What changes, as it does.
-    Events,
-    /// Nodes leave.
-    Drain,
-    /// They stay after all.
-    Undrain,
-    /// For Prometheus.
-    Metrics,
-    /// This table, for programs.
-    OpenApi,
+/// Declares [`Route`]: for each route its path and a one-line description for users of the API.
+macro_rules! routes {
+    ($($name:ident: $path:literal, $summary:literal;)*) => {
+        /// A route of the admin API.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Route {
+            $(#[doc = $summary] $name,)*
+        }
+
+        impl Route {
+            /// All routes.
+            pub const ALL: [Self; [$($path),*].len()] = [$(Self::$name),*];
+
+            /// Returns the path.
+            pub const fn path(self) -> &'static str {
+                match self {
+                    $(Self::$name => $path,)*
+                }
+            }
+
+            /// Returns a one-line description.
+            pub const fn summary(self) -> &'static str {
+                match self {
+                    $(Self::$name => $summary,)*
+                }
+            }
+        }
+    };
+}
+
+routes! {
+    Health: "/v1/health", "The node's name, region and version";
+    Ready: "/v1/ready", "Whether the node is ready for requests: 200 if so, else 503 with the same type";
+    Nodes: "/v1/nodes", "Every node that this one knows by gossip, by name";
+    Regions: "/v1/regions", "Every region of the fleet document, by name";
+    Tenants: "/v1/tenants", "Every tenant, by id";
+    Pools: "/v1/pools", "The pools of this node's region";
+    Tunnels: "/v1/tunnels", "The peers that this node keeps control tunnels to";
+    Reloads: "/v1/reloads", "Whether the node uses the current version of its files, and why not";
+    Why: "/v1/why", "The routing decision for a request, with all candidate regions";
+    Events: "/v1/events", "Changes at this node from now on, as server-sent events";
+    Watch: "/v1/watch", "Lists of the whole fleet, followed by their changes, as server-sent events";
+    Forecast: "/v1/forecast", "The estimated effect of nodes leaving";
+    Session: "/v1/session", "The name and role of the caller's token";
+    Drain: "/v1/drain", "Drains nodes without losing requests";
+    Undrain: "/v1/undrain", "Cancels the drain of nodes that still accept connections";
+    History: "/v1/history", "The history of the fleet's documents: changes, voters and leader";
+    HistoryDocuments: "/v1/history/documents", "The documents of the history, with their texts";
+    HistoryFound: "/v1/history/found", "Begins the history of a fleet";
+    HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter";
+    HistoryChanges: "/v1/history/changes", "Publishes signed documents";
+    HistoryVoters: "/v1/history/voters", "Adds or removes a voter";
+    HistoryHalt: "/v1/history/halt", "Halts the rollout of a change";
+    Metrics: "/metrics", "The node's metrics, in Prometheus's text format";
+    OpenApi: "/openapi.json", "This description";
 }
 
 impl Route {
-    /// All of them.
-    pub const ALL: [Self; 14] = [
-        Self::Health,
-        Self::Ready,
-        Self::Nodes,
-        Self::Regions,
-        Self::Tenants,
-        Self::Pools,
-        Self::Tunnels,
-        Self::Reloads,
-        Self::Why,
-        Self::Events,
-        Self::Drain,
-        Self::Undrain,
-        Self::Metrics,
-        Self::OpenApi,
-    ];
-
-    /// The route of a path, without its query.
+    /// Returns the route of a path without a query.
     pub fn of(path: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|route| route.path() == path)
     }
 
-    /// Its path.
-    pub const fn path(self) -> &'static str {
-        match self {
-            Self::Health => "/v1/health",
-            Self::Ready => "/v1/ready",
-            Self::Nodes => "/v1/nodes",
-            Self::Regions => "/v1/regions",
-            Self::Tenants => "/v1/tenants",
-            Self::Pools => "/v1/pools",
-            Self::Tunnels => "/v1/tunnels",
-            Self::Reloads => "/v1/reloads",
-            Self::Why => "/v1/why",
-            Self::Events => "/v1/events",
-            Self::Drain => "/v1/drain",
-            Self::Undrain => "/v1/undrain",
-            Self::Metrics => "/metrics",
-            Self::OpenApi => "/openapi.json",
-        }
-    }
-
-    /// Whether it changes something, and is asked with `POST`.
+    /// Returns whether the route changes something and therefore requires `POST`.
     pub const fn is_change(self) -> bool {
-        matches!(self, Self::Drain | Self::Undrain)
+        matches!(
+            self,
+            Self::Drain
+                | Self::Undrain
+                | Self::HistoryFound
+                | Self::HistoryRecover
+                | Self::HistoryChanges
+                | Self::HistoryVoters
+                | Self::HistoryHalt
+        )
     }
 
-    /// Whether it is answered without a token, however many ask: probes, and what is the same for everybody.
+    /// Returns whether the route is available without a token and without a rate limit: probes, and
+    /// content that is the same for all callers.
     pub const fn is_open(self) -> bool {
         matches!(self, Self::Health | Self::Ready | Self::OpenApi)
-    }
-
-    /// What it is for, in a sentence.
-    pub const fn summary(self) -> &'static str {
-        match self {
-            Self::Health => "The process runs",
-            Self::Ready => "Whether the node wants requests: 200 if so, else 503 with the same type",
-            Self::Nodes => "Every node that this one knows by gossip, by name",
-            Self::Regions => "Every region of the fleet document, by name",
-            Self::Tenants => "Every tenant, by id",
-            Self::Pools => "The pools of this node's region",
-            Self::Tunnels => "The peers that this node keeps control tunnels to",
-            Self::Reloads => "Whether the node's files are in force as they are, and why not",
-            Self::Why => "What would be decided for a request, with every candidate",
-            Self::Events => "What changes at this node from now on, as server-sent events",
-            Self::Drain => "Nodes leave without losing a request",
-            Self::Undrain => "They stay after all, while they still accept",
-            Self::Metrics => "The node's metrics, in Prometheus's text format",
-            Self::OpenApi => "This description",
-        }
     }
 }
 
@@ -113,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_leads_to_its_route_and_to_no_other() {
+    fn route_is_found_by_its_path() {
         for route in Route::ALL {
             assert_eq!(Route::of(route.path()), Some(route));
         }

@@ -1,4 +1,4 @@
-//! What the admin API says, as JSON. Times are in milliseconds, distances in kilometres.
+//! The JSON types of the admin API. Times are in milliseconds, distances in kilometres.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -6,319 +6,332 @@ use graticule_gossip_core::{NodeName, RegionName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/health`: the process runs.
+/// The response to `GET /v1/health`, which succeeds whenever the process is running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Health {
-    /// The node that answers.
+    /// The name of the called node.
     #[schemars(with = "String")]
     pub node: NodeName,
-    /// Its region, by its certificate.
+    /// The region in the node's certificate.
     #[schemars(with = "String")]
     pub region: RegionName,
-    /// The version of its software.
+    /// The version of the node's software.
     pub software: String,
 }
 
-/// `GET /v1/ready`: whether the node wants requests; 200 if so, else 503.
+/// The response to `GET /v1/ready`: whether load balancers should send requests to the node. The status
+/// is 200 if so, otherwise 503.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Ready {
-    /// Whether it wants requests.
+    /// Whether the node should receive requests.
     pub ready: bool,
-    /// Why not.
+    /// The reasons if it should not.
     pub reasons: Vec<String>,
 }
 
-/// One of `GET /v1/nodes`: a node of the mesh, as the answering node sees it.
+/// An element of `GET /v1/nodes`: a node of the mesh, as seen by the called node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
-    /// Its name.
+    /// The name of the node.
     #[schemars(with = "String")]
     pub name: NodeName,
-    /// Its region.
+    /// The region of the node.
     #[schemars(with = "String")]
     pub region: RegionName,
-    /// `alive`, `draining`, `left` (it said that it was leaving, and is no longer heard) or `dead` (it is no longer heard).
+    /// `alive`, `draining`, `left` (it announced that it was leaving and does not respond any more) or
+    /// `dead` (it does not respond).
     #[serde(default)]
     pub state: String,
-    /// Whether gossip holds it for alive.
+    /// Whether gossip considers the node alive.
     pub alive: bool,
-    /// Whether it is the answering node.
+    /// Whether this is the called node.
     pub this: bool,
-    /// Whether it is leaving.
+    /// Whether the node is being drained.
     pub draining: bool,
-    /// Which start of it.
+    /// A number that increases with every start of the node.
     pub generation: u64,
-    /// Where clients come in; only of the answering node.
+    /// The address for clients over HTTP. Only set for the called node.
     #[schemars(with = "Option<String>")]
     pub http: Option<SocketAddr>,
-    /// Where clients come in that want TLS; only of the answering node, and only if it has TLS.
+    /// The address for clients over TLS. Only set for the called node, and only if it has one.
     #[schemars(with = "Option<String>")]
     pub https: Option<SocketAddr>,
-    /// Address and UDP port of its control endpoint.
+    /// The address and UDP port of the control endpoint.
     #[schemars(with = "String")]
     pub mesh: SocketAddr,
-    /// How many workers it has.
+    /// The number of workers.
     pub workers: u16,
-    /// The version of its software.
+    /// The version of the node's software.
     pub software: String,
-    /// The version of the fleet document it has active.
+    /// The version of the active fleet document.
     pub fleet_version: u64,
-    /// The digest of its active documents, hexadecimal.
+    /// The digest of the active documents in hexadecimal digits.
     pub policy_digest: String,
-    /// The number of documents on its disk that it refuses to apply; their last known good versions stay in force.
+    /// The number of documents on the node's disk that were rejected. Their last valid versions stay in
+    /// use.
     #[serde(default)]
     pub documents_refused: u32,
-    /// The file names of the first 16 refused documents.
+    /// The file names of the first 16 rejected documents.
     #[serde(default)]
     pub refused: Vec<String>,
 }
 
-/// One of `GET /v1/regions`: a region as the answering node sees it.
+/// An element of `GET /v1/regions`: a region as seen by the called node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Region {
-    /// Its name.
+    /// The name of the region.
     #[schemars(with = "String")]
     pub name: RegionName,
-    /// The country whose law it is under.
+    /// The country whose law applies in the region.
     pub country: String,
-    /// Its labels.
+    /// The labels of the region.
     pub labels: Vec<String>,
-    /// Degrees north.
+    /// The latitude in degrees north.
     pub latitude: f64,
-    /// Degrees east.
+    /// The longitude in degrees east.
     pub longitude: f64,
-    /// Great-circle distance from the answering node's region.
+    /// The great-circle distance from the called node's region in kilometres.
     pub distance_km: f64,
-    /// What it costs to route there, in milliseconds.
+    /// The cost of routing requests to the region, in milliseconds.
     pub cost_ms: f64,
-    /// The mean load of its live nodes: 0 idle, 1 at the limit.
+    /// The mean load of the region's live nodes: 0 is idle, 1 is at the limit.
     pub load: f32,
-    /// Whether it is the answering node's own.
+    /// Whether this is the region of the called node.
     pub this: bool,
-    /// Peers there that can be given requests.
+    /// The number of peers in the region that can receive requests.
     pub peers_usable: usize,
-    /// Peers there that this node has or wants tunnels to.
+    /// The number of peers in the region to which the called node has or needs tunnels.
     pub peers: usize,
-    /// The number of tenants that have pools in the region but no usable backend there. For other regions, at most 500
-    /// are counted.
+    /// The number of tenants that have pools in the region but no usable backend there. For other
+    /// regions, at most 500 are counted.
     #[serde(default)]
     pub tenants_down: usize,
 }
 
-/// One of `GET /v1/tenants`.
+/// An element of `GET /v1/tenants`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Tenant {
-    /// Its id.
+    /// The tenant's id.
     pub id: String,
-    /// The version of its document.
+    /// The version of the tenant's document.
     pub version: u64,
-    /// Whether a newer document is refused, and this one stays in force; `/v1/reloads` says why.
+    /// Whether a newer document was rejected and this one stays in use; `/v1/reloads` contains the
+    /// reason.
     #[serde(default)]
     pub kept: bool,
-    /// What it is recognised by, one text for each claim.
+    /// The claims by which requests are assigned to the tenant, one string for each.
     pub claims: Vec<String>,
-    /// The regions where it may be served, one list for each tier.
+    /// The regions where the tenant may be served, one list for each tier.
     #[schemars(with = "Vec<Vec<String>>")]
     pub tiers: Vec<Vec<RegionName>>,
-    /// Which nodes may receive its requests: `any` or `allowed`.
+    /// Which nodes may receive the tenant's requests: `any` or `allowed`.
     pub receive: String,
-    /// The regions it has a pool in.
+    /// The regions in which the tenant has a pool.
     #[schemars(with = "Vec<String>")]
     pub pools: Vec<RegionName>,
 }
 
-/// One of `GET /v1/reloads`: files that the answering node reads again while it runs.
+/// An element of `GET /v1/reloads`: files that the called node reloads while it is running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reload {
-    /// `configuration`, `documents`, `identity` (the node's certificate), `certificates` (for clients) or `geo`.
+    /// `configuration`, `documents`, `identity` (the node's certificate), `certificates` (for clients)
+    /// or `geo`.
     pub what: String,
-    /// Whether they are in force as they are. If not, what was before them stays, but a node that is started with them may
-    /// not start.
+    /// Whether the current version of the files is in use. If not, the previous version stays in use,
+    /// but a node that is started with these files may fail to start.
     pub successful: bool,
-    /// For how long they have not been.
+    /// The time in milliseconds since the files were rejected; none if they are in use.
     pub refused_for_ms: Option<u64>,
-    /// What is wrong with them, at most 20 lines of it.
+    /// The errors in the files, at most 20 lines.
     pub errors: Vec<String>,
-    /// Tenants whose last good document stays in force.
+    /// Tenants whose last valid document stays in use.
     pub kept: Vec<String>,
-    /// Tenants that are not served, because there was no good one before.
+    /// Tenants that are not served because they never had a valid document.
     pub absent: Vec<String>,
 }
 
-/// One of `GET /v1/pools`: a tenant's servers in the answering node's region, under one name.
+/// An element of `GET /v1/pools`: a tenant's backends in the called node's region, under one name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Pool {
-    /// Whose.
+    /// The tenant's id.
     pub tenant: String,
-    /// What it is called; none for the tenant's pool without a name.
+    /// The name of the pool; none for the tenant's pool without a name.
     pub name: Option<String>,
-    /// Whether ejections are ignored, because too few backends are left.
+    /// Whether ejections are ignored because too few backends are left.
     pub panic: bool,
-    /// Requests under way there from this node.
+    /// The number of the called node's requests in progress at the pool.
     pub requests: u32,
-    /// How many there may be.
+    /// The maximum number of requests in progress.
     pub requests_max: u32,
-    /// Requests that wait for a new connection.
+    /// The number of requests that wait for a new connection.
     pub connecting: u32,
-    /// How many may.
+    /// The maximum number of requests that may wait for a new connection.
     pub connecting_max: u32,
-    /// The servers.
+    /// The backends of the pool.
     pub backends: Vec<PoolBackend>,
 }
 
-/// One server of a pool.
+/// A backend of a pool.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PoolBackend {
-    /// Where it is.
+    /// The address of the backend.
     #[schemars(with = "String")]
     pub address: SocketAddr,
-    /// Its share, compared with others.
+    /// The weight of the backend, relative to the others.
     pub weight: u32,
-    /// Whether it is given requests.
+    /// Whether the backend receives requests.
     pub healthy: bool,
-    /// `usable`, `failed` (by its check), `unchecked` (it has just come) or `ejected` (because requests failed there).
+    /// `usable`, `failed` (its health check fails), `unchecked` (it is new and has not been checked) or
+    /// `ejected` (requests to it failed).
     pub condition: String,
-    /// How long it is still out, if it is ejected.
+    /// The remaining time of the ejection in milliseconds, if the backend is ejected.
     pub ejected_for_ms: Option<u64>,
-    /// Requests that failed there since the last that succeeded.
+    /// The number of failed requests since the last successful one.
     pub failures: u32,
-    /// Why the last request failed that did.
+    /// The reason for the last failure.
     pub last_failure: Option<String>,
 }
 
-/// One of `GET /v1/tunnels`: a peer this node keeps a control tunnel to.
+/// An element of `GET /v1/tunnels`: a peer to which the called node maintains a control tunnel.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Tunnel {
-    /// The peer.
+    /// The name of the peer.
     #[schemars(with = "String")]
     pub node: NodeName,
-    /// Its region.
+    /// The region of the peer.
     #[schemars(with = "String")]
     pub region: RegionName,
-    /// Where it is dialled.
+    /// The address to which the tunnel is opened.
     #[schemars(with = "String")]
     pub address: SocketAddr,
     /// `usable`, `suspect`, `draining` or `unreachable`.
     pub condition: String,
-    /// Why there is no tunnel, if there is none.
+    /// The reason if there is no tunnel.
     pub reason: Option<String>,
-    /// The lowest round trip of the last 10 s.
+    /// The shortest round-trip time of the last 10 s, in milliseconds.
     pub rtt_ms: Option<f64>,
-    /// Its load by its own account.
+    /// The share of lost packets on the way to the peer: 0 is none, 1 is all. None if it is not known.
+    #[serde(default)]
+    pub loss: Option<f64>,
+    /// The load that the peer reports.
     pub load: f32,
 }
 
-/// What `GET /v1/why` is asked.
+/// The query of `GET /v1/why`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct WhyQuery {
     /// The tenant's id.
     pub tenant: String,
-    /// The client's address; unknown without.
+    /// The client's address. By default it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ip: Option<IpAddr>,
-    /// The node that would hold the client's connection; the answering one without.
+    /// The node to which the client would be connected. By default it is the called node.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub edge: Option<NodeName>,
-    /// The path; `/` without.
+    /// The path. By default it is `/`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
 }
 
-/// A decision that was not carried out, with every candidate.
+/// The response to `GET /v1/why`: a routing decision that is not carried out, with all candidate
+/// regions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Why {
-    /// The node that would decide.
+    /// The node that would make the decision.
     #[schemars(with = "String")]
     pub edge: NodeName,
-    /// Its region.
+    /// The region of that node.
     #[schemars(with = "String")]
     pub edge_region: RegionName,
-    /// The tenant.
+    /// The tenant's id.
     pub tenant: String,
-    /// The path asked about.
+    /// The path in the query.
     pub path: String,
     /// The client's country: a code, `unknown`, or `not-asked` if no rule depends on it.
     pub client_country: String,
     /// `local`, `relay` or `refuse`.
     pub decision: String,
-    /// The region that would serve it.
+    /// The region that would serve the request.
     #[schemars(with = "Option<String>")]
     pub region: Option<RegionName>,
-    /// Why it would be refused.
+    /// The reason if the request would be refused.
     pub reason: Option<String>,
-    /// The status it would be refused with.
+    /// The HTTP status if the request would be refused.
     pub status: Option<u16>,
-    /// Whether this edge may record the request.
+    /// Whether this edge node may record the request.
     pub record_here: bool,
-    /// Every region, by name.
+    /// All regions, ordered by name.
     pub candidates: Vec<Candidate>,
 }
 
-/// One region in a [`Why`].
+/// A candidate region in the response to `GET /v1/why`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Candidate {
-    /// Which.
+    /// The name of the region.
     #[schemars(with = "String")]
     pub region: RegionName,
-    /// 0 for the first choice; none if the rules forbid it.
+    /// The tier of the region, where 0 is the first choice. None if the rules forbid the region.
     pub tier: Option<u8>,
-    /// What it would cost, in milliseconds.
+    /// The cost of routing the request to the region, in milliseconds.
     pub cost_ms: f64,
-    /// What became of it: `chosen`, or why it lost.
+    /// `chosen`, or the reason why the region was not chosen.
     pub verdict: String,
 }
 
-/// What `POST /v1/drain` and `POST /v1/undrain` are asked: at most one of both; the answering node without.
+/// The query of `POST /v1/drain` and `POST /v1/undrain`: at most one of the two parameters. By default,
+/// it applies to the called node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct DrainQuery {
-    /// The node that is to leave, or to stay.
+    /// The node to drain or undrain.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub node: Option<NodeName>,
-    /// The region whose live nodes are.
+    /// The region whose live nodes to drain or undrain.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub region: Option<RegionName>,
 }
 
-/// One of the answer to `POST /v1/drain` or `POST /v1/undrain`: a node that was told.
+/// An element of the response to `POST /v1/drain` and `POST /v1/undrain`: one of the nodes concerned.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Drained {
-    /// Which.
+    /// The name of the node.
     #[schemars(with = "String")]
     pub node: NodeName,
-    /// How far it has come: `serving`, `draining`, `closing` or `ended`; none if it could not be told.
+    /// The stage of the node: `serving`, `draining`, `closing` or `ended`. None if the node could not be
+    /// reached.
     pub stage: Option<String>,
-    /// Why it could not be told, or does not do it.
+    /// Why the node could not be reached, or did not comply.
     pub error: Option<String>,
     /// The consequences of draining the node, if it is the last one in its region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// The data of one of `GET /v1/events`: something that is no longer as it was.
+/// The data of an event of `GET /v1/events`: a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Change {
-    /// What kind of thing: `ready`, `documents`, `node`, `peer` or `backend`. The event has the same name.
+    /// The kind of the subject: `ready`, `documents`, `node`, `peer` or `backend`. It is also the name
+    /// of the event.
     pub topic: String,
-    /// Which one; a backend as `TENANT/POOL/ADDRESS`.
+    /// The subject that has changed. A backend is written as `TENANT/POOL/ADDRESS`.
     pub subject: String,
-    /// What it was; none if it was not there.
+    /// The previous state; none if the subject is new.
     pub was: Option<String>,
-    /// What it is; none if it is gone.
+    /// The current state; none if the subject was removed.
     pub is: Option<String>,
 }
 
-/// An error answer (RFC 9457).
+/// An error response (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     /// A URN that names the kind of error.
     pub r#type: String,
-    /// The same for people.
+    /// A short description of the kind of error.
     pub title: String,
     /// The HTTP status.
     pub status: u16,
-    /// What is wrong in this case, and what to do.
+    /// A description of this error, and what to do.
     pub detail: String,
 }

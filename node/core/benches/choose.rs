@@ -1,6 +1,7 @@
-//! How long it takes to choose a backend, by balance and size of the pool; and what a request costs shared counters.
+//! Benchmarks for choosing a backend, by balancing algorithm and size of the pool, and for updating the
+//! counters that workers share.
 
-#![expect(clippy::unwrap_used, reason = "a benchmark that cannot be set up has to stop")]
+#![expect(clippy::unwrap_used, reason = "the benchmark panics if its setup fails")]
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use divan::{Bencher, black_box};
 use graticule_node_core::Moment;
 use graticule_node_core::policy::{Balance, HashKey, Pool};
-use graticule_node_core::pool::{Ask, Condition, Loads, Member, MemberId, PeakEwma, PoolState};
+use graticule_node_core::pool::{Condition, Loads, Member, MemberId, PeakEwma, PoolState, SelectionContext};
 use graticule_node_core::shared::{Breaker, RetryBudget, Streak};
 
 fn main() {
@@ -56,7 +57,7 @@ fn choose(bencher: Bencher<'_, '_>, balance: Balance, members: usize) {
     bencher.bench_local(|| {
         turn = turn.wrapping_add(1);
         let chance = turn.wrapping_mul(0x9e37_79b9);
-        let ask = Ask { tried: &[], key: Some(chance.into()), turn, chance, now: NOW };
+        let ask = SelectionContext { tried: &[], key: Some(chance.into()), turn, chance, now: NOW };
         black_box(&pool).choose(black_box(&ask), &worker)
     });
 }
@@ -81,7 +82,7 @@ fn maglev(bencher: Bencher<'_, '_>, members: usize) {
     choose(bencher, Balance::Maglev(HashKey::Address), members);
 }
 
-/// Everything that a request that succeeds does to what workers share.
+/// Updates all shared counters that a successful request updates.
 #[divan::bench]
 fn shared_counters(bencher: Bencher<'_, '_>) {
     let (breaker, streak, budget) = (Breaker::new(), Streak::new(), RetryBudget::new());
@@ -93,13 +94,13 @@ fn shared_counters(bencher: Bencher<'_, '_>) {
     });
 }
 
-/// Building the table of a large pool, as the control side does when a backend comes or goes.
+/// Builds the table of a large pool, as the control runtime does when a backend is added or removed.
 #[divan::bench(args = [16, 1_024])]
 fn build_maglev(bencher: Bencher<'_, '_>, members: usize) {
     bencher.bench_local(|| state(Balance::Maglev(HashKey::Address), black_box(members)));
 }
 
-/// Keeping a copy of a request's head, as is done for every request that may be repeated.
+/// Copies the head of a request, as for every request that may be retried.
 #[divan::bench]
 fn copy_of_a_head(bencher: Bencher<'_, '_>) {
     let names = [

@@ -1,6 +1,6 @@
-//! How long decisions take: 10,000 tenants, 50 regions of three nodes.
+//! Benchmarks for routing decisions with 10,000 tenants and 50 regions of three nodes.
 
-#![expect(clippy::unwrap_used, reason = "a benchmark that cannot be set up has to stop")]
+#![expect(clippy::unwrap_used, reason = "the benchmark panics if its setup fails")]
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -10,14 +10,13 @@ use std::time::Duration;
 
 use divan::{Bencher, black_box};
 use graticule_geo::{Coordinates, Locator};
-use graticule_node_core::decide::{Here, Request};
+use graticule_node_core::decide::{LocalNode, Request};
 use graticule_node_core::headers::Headers;
 use graticule_node_core::mesh::{
-    Condition, Cost, Exceptions, MeshState, PeerId, PeerState, PreferenceMachine, RegionState, Standing,
+    Condition, Cost, Exceptions, MeshState, PeerId, PeerState, PreferenceMachine, RegionMetrics, RegionState,
 };
 use graticule_node_core::policy::{
-    Claim, Claims, Digest, DocumentVersion, Fleet, HostPattern, Permission, Pool, Receive, Region,
-    RequestLimits, Residency, Tenant, TenantIndex, UnknownLocation,
+    Claim, Claims, Digest, DocumentVersion, Fleet, HostPattern, Permission, Pool, Region, Tenant, TenantIndex,
 };
 use graticule_node_core::pool::{Names, Pools};
 use graticule_node_core::{Moment, Policy, RegionIndex, RegionSet, Snapshot, decide};
@@ -27,7 +26,8 @@ fn main() {
     divan::main();
 }
 
-/// A tenant that may be served anywhere and has pools everywhere: every region is a candidate.
+/// Decides for a tenant that may be served anywhere and has pools everywhere, so that every region is a
+/// candidate.
 #[divan::bench(args = [0, 20, 500])]
 fn anywhere(bencher: Bencher<'_, '_>, exceptions: u32) {
     let everywhere = 0..REGIONS;
@@ -35,14 +35,14 @@ fn anywhere(bencher: Bencher<'_, '_>, exceptions: u32) {
     bencher.bench_local(|| decide(black_box(&snapshot), black_box(&request(&headers))));
 }
 
-/// A tenant with two tiers of ten regions, the first of them able.
+/// Decides for a tenant with two tiers of ten regions, of which the first can serve the request.
 #[divan::bench]
 fn two_tiers(bencher: Bencher<'_, '_>) {
     let (snapshot, headers) = (snapshot(20, &[10..20, 30..40]), Headers::new());
     bencher.bench_local(|| decide(black_box(&snapshot), black_box(&request(&headers))));
 }
 
-/// Every pair of 50 regions, as it is done ten times a second.
+/// Updates the preferences between all pairs of 50 regions, as a node does ten times a second.
 #[divan::bench]
 fn update_preferences(bencher: Bencher<'_, '_>) {
     let mut machine = PreferenceMachine::default();
@@ -63,7 +63,7 @@ fn request(headers: &Headers) -> Request<'_> {
         query: "",
         headers,
         client: Some([192, 0, 2, 1].into()),
-        arrival: graticule_node_core::decide::Arrival::Cleartext,
+        arrival: graticule_node_core::decide::ClientTransport::Cleartext,
         tried: RegionSet::EMPTY,
         chance: 0x7654_3210,
     }
@@ -82,37 +82,22 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         mesh: Arc::new(mesh(exceptions)),
         pools: Arc::new(pools.states()),
         tallies: Arc::default(),
-        here: Here { node: "here".parse().unwrap(), region: region(0) },
+        here: LocalNode { node: "here".parse().unwrap(), region: region(0) },
     }
 }
 
 fn tenant(number: u32, tiers: &[Range<usize>]) -> Tenant {
-    let tiers: Vec<RegionSet> = tiers.iter().map(|tier| tier.clone().map(region).collect()).collect();
-    let all = tiers.iter().copied().fold(RegionSet::EMPTY, RegionSet::union);
+    let permission = Permission::new(tiers.iter().map(|tier| tier.clone().map(region).collect()));
+    let all = permission.all;
     Tenant {
-        id: id(number).parse().unwrap(),
-        version: DocumentVersion(1),
         claims: vec![claim(number)],
-        residency: Residency {
-            permission: Permission { tiers, all },
-            by_client: Vec::new(),
-            unknown: UnknownLocation::Refuse,
-            receive: Receive::Any,
-        },
-        routes: Vec::new(),
         pools: all.iter().map(|region| (region, pool())).collect(),
         pool_regions: all,
-        named: Vec::new(),
-        content: Vec::new(),
-        expose_region: false,
-        redirect_http: false,
-        informational: false,
-        limits: RequestLimits::default(),
-        addresses: graticule_node_core::policy::AddressMask::Network,
+        ..Tenant::of(id(number).parse().unwrap(), permission)
     }
 }
 
-/// Zero-padded, so that tenants are in the order of their ids.
+/// Returns a zero-padded id, so that tenants are in the order of their ids.
 fn id(number: u32) -> String {
     format!("t{number:04}")
 }
@@ -146,6 +131,7 @@ fn fleet() -> Fleet {
         mesh: "bench".parse().unwrap(),
         regions: (0..REGIONS).map(region).collect(),
         revoked: BTreeSet::new(),
+        signers: Vec::new(),
     }
 }
 
@@ -153,7 +139,7 @@ fn mesh(exceptions: u32) -> MeshState {
     let mut machine = PreferenceMachine::default();
     let standings = standings(0);
     machine.update(&standings, Moment::default());
-    // Every second tenant id around the one that is asked for, but not that one.
+    // Every second tenant id around that of the request, but not that one.
     let ids = (0..exceptions).map(|at| id(4_501 + 2 * at).parse().unwrap());
     let exceptions = Arc::new(Exceptions::new(ids).into());
     let peer = |id: usize| PeerState {
@@ -163,7 +149,7 @@ fn mesh(exceptions: u32) -> MeshState {
         exceptions: Arc::clone(&exceptions),
         load: Some(0.5),
         rtt: Some(Duration::from_millis(20)),
-        patience: Duration::from_millis(150),
+        acceptance_timeout: Duration::from_millis(150),
     };
     let regions = standings.iter().enumerate().map(|(at, standing)| RegionState {
         cost: standing.cost,
@@ -173,9 +159,9 @@ fn mesh(exceptions: u32) -> MeshState {
     MeshState { regions: regions.collect(), preference: machine.preference() }
 }
 
-fn standings(jitter: u32) -> Vec<Standing> {
+fn standings(jitter: u32) -> Vec<RegionMetrics> {
     let cost = |at: usize| Cost((at * 7_919 % 200_000) as u32 + jitter * (at as u32 % 2));
-    (0..REGIONS).map(|at| Standing { cost: cost(at), load: 0.5, measured: true }).collect()
+    (0..REGIONS).map(|at| RegionMetrics { cost: cost(at), load: 0.5, measured: true }).collect()
 }
 
 const TENANTS: u32 = 10_000;

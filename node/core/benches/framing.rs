@@ -1,4 +1,4 @@
-//! What framing costs: heads with ten headers, small responses, bulk data.
+//! Benchmarks for encoding and decoding heads with ten headers, small responses, and bulk data.
 
 use bytes::{Bytes, BytesMut};
 use divan::counter::BytesCount;
@@ -68,7 +68,7 @@ fn response_decode(bencher: Bencher) {
     });
 }
 
-/// 64 KiB in one frame, arriving in pieces of a datagram.
+/// Decodes 64 KiB in one frame, which arrives in pieces of the size of a datagram.
 #[divan::bench]
 fn data_decode_64_kib(bencher: Bencher) {
     let head = ResponseHead { body: BodyLength::Unknown, ..response() };

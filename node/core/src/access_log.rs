@@ -1,4 +1,4 @@
-//! What does the access log say of a request? One JSON object on a line.
+//! The access log: one JSON object per line for each request.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -7,71 +7,73 @@ use crate::headers::TraceId;
 use crate::outcome::{Outcome, Protocol};
 use crate::policy::AddressMask;
 
+mod filter;
 mod json;
 mod timestamp;
 
+pub use filter::EntryFilter;
 use json::{Object, key};
 pub use timestamp::Timestamps;
 
-/// Everything that a line tells.
+/// An access log entry.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry<'a> {
-    /// When the request ended, in microseconds since 1970.
+    /// The end of the request, in microseconds since the Unix epoch.
     pub ended_us: u64,
-    /// Which node writes.
+    /// The name of the node that writes the entry.
     pub node: &'a str,
-    /// What became of it.
+    /// The outcome of the request.
     pub outcome: &'a Outcome,
-    /// How it came.
+    /// The protocol through which the request reached this node.
     pub protocol: Protocol,
-    /// Whose it was, if that is known.
+    /// The tenant's id, if the tenant was identified.
     pub tenant: Option<&'a str>,
-    /// The edge's region, if this is the edge, and the one that served it, if one did.
+    /// The edge's region, if this node is the edge, and the region that served the request, if any.
     pub regions: [Option<&'a str>; 2],
-    /// What was decided, in a word.
+    /// The label of the routing decision.
     pub decision: &'a str,
-    /// Who answered it or was asked last, if this node asked.
-    pub backend: Option<Asked<'a>>,
-    /// Until a peer accepted it, if one did.
+    /// The backend of the last attempt, if this node sent the request to one.
+    pub backend: Option<LastBackend<'a>>,
+    /// Time until a peer node accepted the request, if one did.
     pub accepted: Option<Duration>,
-    /// Until its answer's head was there, if it was.
+    /// Time until the response head arrived, if it did.
     pub first_byte: Option<Duration>,
-    /// What only regions may keep that the tenant's rules allow to.
-    pub personal: Option<Personal<'a>>,
+    /// Personal data; `None` if the tenant's rules do not permit this region to record it.
+    pub personal: Option<PersonalData<'a>>,
 }
 
-/// The backend that was asked last.
+/// The backend of the last attempt.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked<'a> {
-    /// What its pool is called.
+pub struct LastBackend<'a> {
+    /// The name of its pool.
     pub pool: &'a str,
-    /// Where it is.
+    /// Its address.
     pub address: SocketAddr,
-    /// How many were asked, it included.
+    /// Number of backend attempts for the request, including this one.
     pub attempts: u8,
 }
 
-/// What of a request tells who sent it, or what for.
+/// The data of a request that can identify its client or reveal its purpose.
 #[derive(Debug, Clone, Copy)]
-pub struct Personal<'a> {
-    /// The client, if it can be told.
+pub struct PersonalData<'a> {
+    /// The client's address, if it is known.
     pub client: Option<IpAddr>,
-    /// How much of that may be written.
+    /// The part of the client's address that may be recorded.
     pub addresses: AddressMask,
     /// The method.
     pub method: &'a str,
     /// The host.
     pub host: &'a str,
-    /// The path, without the query: queries carry secrets too often.
+    /// The path without the query, because queries often contain secrets.
     pub path: &'a str,
-    /// The id that the client got with its answer, in ASCII characters.
+    /// The request id that the client received with the response, in ASCII characters.
     pub request_id: Option<&'a [u8]>,
-    /// The id of its trace.
+    /// The trace id.
     pub trace_id: Option<TraceId>,
 }
 
 impl Entry<'_> {
-    /// Appends the line.
+    /// Appends the entry to `out` as one line of JSON.
     pub fn write(&self, timestamps: &mut Timestamps, out: &mut Vec<u8>) {
         let mut object = Object::new(out);
         timestamps.write(self.ended_us, object.raw("{\"time\":"));
@@ -87,7 +89,7 @@ impl Entry<'_> {
             None => object.null(key!("status")),
         }
         object.number(key!("attempts"), self.outcome.attempts.into());
-        if let Some(Asked { pool, address, attempts }) = self.backend {
+        if let Some(LastBackend { pool, address, attempts }) = self.backend {
             object.word(key!("pool"), pool);
             object.address(key!("backend"), address);
             object.number(key!("backend_attempts"), attempts.into());
@@ -106,11 +108,10 @@ impl Entry<'_> {
     }
 }
 
-impl Personal<'_> {
+impl PersonalData<'_> {
     fn write(&self, object: &mut Object<'_>) {
         if let Some(client) = self.client.filter(|_| self.addresses != AddressMask::Nothing) {
-            let out = object.raw(key!("client"));
-            out.push(b'"');
+            let out = object.raw(key!("client").quoted);
             self.addresses.write(client, out);
             out.push(b'"');
         }

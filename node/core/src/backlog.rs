@@ -1,8 +1,9 @@
 //! Selects the streams to evict before data that waits for slow readers fills a tunnel.
 //!
-//! Data that waits for its reader uses a share of its connection's receive window. If the whole window were in use, no
-//! frame of any stream could arrive, so part of it must be free at all times. All streams of a worker share one limit. The
-//! data that waits for a single client has a lower limit, so that a client that reads nothing costs little.
+//! Data that waits for its reader uses a share of its connection's receive window. If the whole window
+//! were in use, no frame of any stream could arrive, so part of it must be free at all times. All
+//! streams of a worker share one limit. The data that waits for a single client has a lower limit, so
+//! that a client that reads nothing costs little.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -46,13 +47,14 @@ impl Progress {
         Self { checks_behind: 0, taken_bytes: 0, left_bytes }
     }
 
-    /// The reader has taken `bytes`.
+    /// Records that the reader has taken `bytes`.
     pub fn take(&mut self, bytes: u64) {
         self.taken_bytes = self.taken_bytes.saturating_add(bytes);
         self.left_bytes = self.left_bytes.saturating_sub(bytes);
     }
 
-    /// The stream is checked. `has_caught_up` is whether its reader had all data at some time since the last check.
+    /// Records a check. `has_caught_up` is whether the reader had all data at some time since the last
+    /// check.
     pub fn check(&mut self, has_caught_up: bool) {
         if has_caught_up {
             (self.checks_behind, self.taken_bytes) = (0, 0);
@@ -61,7 +63,7 @@ impl Progress {
         }
     }
 
-    /// The stream is evicted, and no more data waits for its reader.
+    /// Records that the stream is evicted, so that no more data waits for its reader.
     pub fn evict(&mut self) {
         self.left_bytes = 0;
     }
@@ -84,8 +86,9 @@ impl Limits {
         evicted
     }
 
-    /// Returns the streams to evict of the client with the most waiting data, so that no more than its limit waits for it.
-    /// Returns none unless more data waits for that client than for all others together.
+    /// Returns the streams to evict of the client with the most waiting data, so that no more than its
+    /// limit waits for it. Returns none unless more data waits for that client than for all others
+    /// together.
     fn of_greediest_client(&self, streams: &[Stream]) -> Vec<usize> {
         let mut by_client = BTreeMap::<_, (u64, Vec<usize>)>::new();
         for (at, Stream { client, progress }) in streams.iter().enumerate() {
@@ -117,8 +120,9 @@ impl Limits {
         evicted
     }
 
-    /// Returns the streams among `behind` to evict, so that no more than `bytes_max` waits for the others. Readers that
-    /// take the least come first; among equals, those that have been behind for longest.
+    /// Returns the streams among `behind` to evict, so that no more than `bytes_max` waits for the
+    /// others. Readers that take the least come first; among equals, those that have been behind for
+    /// longest.
     fn reduce(&self, streams: &[Stream], mut behind: Vec<usize>, bytes_max: u64) -> Vec<usize> {
         let waiting_bytes = |at: usize| self.waiting_bytes(streams[at].progress);
         behind.retain(|at| waiting_bytes(*at) > 0);
@@ -143,9 +147,10 @@ impl Limits {
     }
 }
 
-/// The number of checks for which a reader may be behind without counting as slow, unless room is short at once.
+/// The number of checks for which a reader may be behind without counting as slow, unless room is short
+/// at once.
 const CHECKS_BEHIND_MAX: u32 = 5;
-/// The same for the readers of a client for which most of the data waits.
+/// Like [`CHECKS_BEHIND_MAX`], for the readers of the client that most of the waiting data belongs to.
 const CLIENT_CHECKS_BEHIND_MAX: u32 = 2;
 
 #[cfg(test)]

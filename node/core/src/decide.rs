@@ -1,4 +1,5 @@
-//! Where a request goes, and why: one readable function over the stages.
+//! Routing: decides where a request goes, and records why. [`decide`] passes a request through all
+//! stages.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,11 +9,11 @@ use graticule_geo::Locator;
 use graticule_gossip_core::NodeName;
 use http::Method;
 
-use crate::mesh::{MeshState, Sought};
-use crate::path::Readings;
+use crate::mesh::{MeshState, TenantLookup};
+use crate::path::NormalizedPath;
 use crate::policy::{AddressMask, Content, Policy, PoolIndex, Tenant, TenantId, TenantIndex};
-use crate::pool::{Ability, PoolStates};
-use crate::shared::Tallies;
+use crate::pool::{Availability, PoolStates};
+use crate::shared::RequestCounters;
 use crate::{Reason, RegionIndex, RegionSet};
 
 mod location;
@@ -23,85 +24,109 @@ mod routing;
 mod tenant;
 mod two_choices;
 
-pub use rationale::{Candidate, ClientCountry, Rationale, Verdict};
+pub use crate::policy::ClientCountry;
+pub use rationale::{Candidate, Rationale, Verdict};
 
 /// Decides where `request` goes.
 ///
-/// Waits for nothing, and allocates the list of candidates only. Ask again with the failed region in
-/// [`Request::tried`] to retry: every retry passes through residency again.
-pub fn decide(snapshot: &Snapshot, request: &Request<'_>) -> Decided {
-    let mut rationale = Rationale::default();
-    let decision = pass_stages(snapshot, request, &mut rationale).unwrap_or_else(Decision::Refuse);
-    Decided { decision, rationale }
+/// Never blocks or allocates. To retry a request, call this again with the failed region in
+/// [`Request::tried`]: every attempt is checked against the residency rules. The rationale has no
+/// candidates, because only [`explain`] evaluates the regions that the decision does not depend on.
+pub fn decide(snapshot: &Snapshot, request: &Request<'_>) -> ExplainedDecision {
+    Stages { snapshot, request, is_explained: false }.run()
 }
 
-fn pass_stages(
-    snapshot: &Snapshot,
-    request: &Request<'_>,
-    rationale: &mut Rationale,
-) -> Result<Decision, Reason> {
-    // Who is asking?
-    let (tenant, document) = tenant::recognise(&snapshot.policy, request)?;
-    rationale.tenant = Some(tenant);
-    place(snapshot, request, (tenant, document), rationale)
+/// The stages of one decision.
+struct Stages<'a> {
+    snapshot: &'a Snapshot,
+    request: &'a Request<'a>,
+    /// Whether every region gets a verdict.
+    is_explained: bool,
 }
 
-/// The stages that follow when it is known who is asking.
-fn place(
-    snapshot: &Snapshot,
-    request: &Request<'_>,
-    (tenant, document): (TenantIndex, &Tenant),
-    rationale: &mut Rationale,
-) -> Result<Decision, Reason> {
-    let here = snapshot.here.region;
-    if !document.rules_agree(&request.content(), request.alternatives) {
-        return Err(Reason::BadRequest);
+impl Stages<'_> {
+    fn run(&self) -> ExplainedDecision {
+        let mut rationale = Rationale::default();
+        let decision = self.identify_and_route(&mut rationale).unwrap_or_else(Decision::Refuse);
+        ExplainedDecision { decision, rationale }
     }
-    let rules = document.residency_for(request.path);
 
-    // Where are they?
-    rationale.client = location::client(rules, request.client, |address| snapshot.locator.locate(address));
-
-    // Where may it be served, recorded and received?
-    let permission = residency::permission(rules, rationale.client);
-    rationale.record_here = permission.as_ref().is_ok_and(|permission| permission.all.contains(here));
-    // Is it to come another way? Before rules refuse it, but after it is known whether that may be recorded.
-    tenant::named_alike(&snapshot.policy, tenant, request.host, request.arrival)?;
-    if tenant::redirects_to_https(document, request) {
-        // Without a host, there is no URL to redirect to.
-        let has_host = !request.host.is_empty();
-        return has_host.then_some(Decision::Redirect { tenant }).ok_or(Reason::BadRequest);
+    fn identify_and_route(&self, rationale: &mut Rationale) -> Result<Decision, Reason> {
+        // Identify the tenant.
+        let (tenant, document) = tenant::recognise(&self.snapshot.policy, self.request)?;
+        rationale.tenant = Some(tenant);
+        self.route_tenant((tenant, document), rationale)
     }
-    let permission = permission?;
-    residency::may_receive(rules, &permission, here)?;
 
-    // Which region is nearest and able?
-    let sought = Sought::new(&document.id);
-    let split = document.split_for(&request.content());
-    let question =
-        routing::Question { snapshot, tenant, document, sought, split, permission: &permission, request };
-    rationale.candidates = routing::candidates(&question);
-    match rationale.chosen() {
-        Some(region) if region == here => {
-            // Which of its pools here?
-            let pool = snapshot.pools.draw(tenant, split, request.chance).ok_or(Reason::NoCompliantRegion)?;
-            Ok(Decision::Local { tenant, pool })
+    /// Runs the stages that follow the identification of the tenant.
+    fn route_tenant(
+        &self,
+        (tenant, document): (TenantIndex, &Tenant),
+        rationale: &mut Rationale,
+    ) -> Result<Decision, Reason> {
+        let Self { snapshot, request, .. } = self;
+        let here = snapshot.here.region;
+        if !document.rules_agree(&request.content(), request.alternatives) {
+            return Err(Reason::BadRequest);
         }
-        Some(region) => Ok(Decision::Relay { tenant, region }),
-        None => Err(Reason::NoCompliantRegion),
+        let rules = document.residency_for(request.path);
+
+        // Locate the client.
+        rationale.client =
+            location::client(rules, request.client, |address| snapshot.locator.locate(address));
+
+        // Determine where the request may be served, recorded and received.
+        let permission = residency::permission(rules, rationale.client);
+        rationale.record_here = permission.as_ref().is_ok_and(|permission| permission.all.contains(here));
+        // Check the server name and redirects before rules refuse the request, but after `record_here`
+        // is known.
+        tenant::check_server_name(&snapshot.policy, tenant, request.host, request.arrival)?;
+        if tenant::redirects_to_https(document, request) {
+            // Without a host, there is no URL to redirect to.
+            let has_host = !request.host.is_empty();
+            return has_host.then_some(Decision::Redirect { tenant }).ok_or(Reason::BadRequest);
+        }
+        let permission = permission?;
+        residency::may_receive(rules, &permission, here)?;
+
+        // Select the nearest region that is able to serve the request.
+        let sought = TenantLookup::new(&document.id);
+        let split = document.split_for(&request.content());
+        let question = routing::RoutingInput {
+            snapshot,
+            tenant,
+            document,
+            sought,
+            split,
+            permission: &permission,
+            request,
+        };
+        let region = routing::choose(&question);
+        if self.is_explained {
+            rationale.candidates = routing::candidates(&question, region);
+        }
+        match region {
+            Some(region) if region == here => {
+                // Select one of the tenant's pools in this region.
+                let pool = snapshot.pools.draw(tenant, split, request.chance);
+                Ok(Decision::Local { tenant, pool: pool.ok_or(Reason::NoCompliantRegion)? })
+            }
+            Some(region) => Ok(Decision::Relay { tenant, region }),
+            None => Err(Reason::NoCompliantRegion),
+        }
     }
 }
 
-/// Returns the decision for a hypothetical GET request of `tenant`; nothing is sent. `query` is the part of the target
-/// after `?`.
+/// Returns the decision for a hypothetical GET request of `tenant`; nothing is sent. `query` is the part
+/// of the target after `?`.
 pub fn explain(
     snapshot: &Snapshot,
     tenant: TenantIndex,
-    (path, query): (&Readings<'_>, &str),
+    (path, query): (&NormalizedPath<'_>, &str),
     client: Option<IpAddr>,
-) -> Decided {
+) -> ExplainedDecision {
     let headers = Headers::new();
-    // Half of the shares prefer each side of an even split; the middle speaks for most.
+    // The middle of the range gives the result that most requests get.
     let chance = u32::MAX / 2;
     let request = Request {
         host: "",
@@ -110,7 +135,7 @@ pub fn explain(
         alternatives: &path.alternatives,
         query,
         headers: &headers,
-        arrival: Arrival::Secured { server_name: None },
+        arrival: ClientTransport::Secured { server_name: None },
         client,
         tried: RegionSet::EMPTY,
         chance,
@@ -118,19 +143,25 @@ pub fn explain(
     let mut rationale = Rationale { tenant: Some(tenant), ..Rationale::default() };
     let decision = match snapshot.policy.tenant(tenant) {
         None => Err(Reason::UnknownTenant),
-        Some(document) => place(snapshot, &request, (tenant, document), &mut rationale),
+        Some(document) => {
+            let stages = Stages { snapshot, request: &request, is_explained: true };
+            stages.route_tenant((tenant, document), &mut rationale)
+        }
     };
-    Decided { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
+    ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
 }
 
-/// Decides whether this node serves a request that another node has relayed to it. It never relays again.
+/// Decides whether this node serves a request that another node has relayed to it. It never relays it
+/// again.
 ///
-/// Residency is asked once more, for this node's own region, by the documents that are active here: what they forbid is
-/// [`Reason::PolicySkew`], and the edge tries the next compliant region. That includes a tenant that is not known here,
-/// and a client's country that the rules here ask for and the edge's did not. Without a healthy backend the answer is
-/// [`Reason::NoCompliantRegion`]: the edge remembers it for a second and goes elsewhere. The edge alone judges tiers,
-/// because it alone sees which regions are able. Which of the tenant's pools is for the request is asked here.
-pub fn serve(snapshot: &Snapshot, relayed: &Relayed<'_>) -> Result<(TenantIndex, PoolIndex), Reason> {
+/// The residency rules are evaluated again, for this node's region and with the documents that are
+/// active here. If they forbid the request, it fails with [`Reason::PolicySkew`], and the edge tries the
+/// next compliant region. The same applies if the tenant is unknown here, or if only the rules here
+/// depend on the client's country. Without a healthy backend, it fails with
+/// [`Reason::NoCompliantRegion`], which the edge remembers for a second, and the edge tries another
+/// region. Tiers are evaluated by the edge alone, because it alone knows which regions are able. The
+/// pool is selected here.
+pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(TenantIndex, PoolIndex), Reason> {
     let permitted = permitted_here(snapshot, relayed.tenant, relayed.content.path, relayed.client);
     let consistent =
         permitted.filter(|(_, document)| document.rules_agree(&relayed.content, relayed.alternatives));
@@ -140,12 +171,12 @@ pub fn serve(snapshot: &Snapshot, relayed: &Relayed<'_>) -> Result<(TenantIndex,
     Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
 }
 
-/// How much of a client's address this node may record of a request that earlier documents have decided, by those that are
-/// active now; `None` if it may keep nothing personal any more.
+/// Returns how much of a client's address this node may record of a request that was decided with
+/// earlier documents, according to the active ones; `None` if they permit no personal data.
 pub fn recorded(
     snapshot: &Snapshot,
     tenant: &TenantId,
-    path: &Readings<'_>,
+    path: &NormalizedPath<'_>,
     client: ClientCountry,
 ) -> Option<AddressMask> {
     let (_, document) = permitted_here(snapshot, tenant, &path.path, client)?;
@@ -153,7 +184,7 @@ pub fn recorded(
     path.alternatives.iter().all(is_permitted).then_some(document.addresses)
 }
 
-/// A tenant that is known here, if its rules permit this node's region for such a request.
+/// Returns a tenant that is known here, if its rules permit this node's region for such a request.
 fn permitted_here<'s>(
     snapshot: &'s Snapshot,
     tenant: &TenantId,
@@ -166,54 +197,55 @@ fn permitted_here<'s>(
     permits.then_some((index, document))
 }
 
-/// Everything a decision needs: immutable, replaced whole, loaded once for a request.
+/// Everything that a decision depends on. Immutable, replaced as a whole, and loaded once per decision.
 #[derive(Debug, Clone)]
 pub struct Snapshot {
-    /// What the documents say.
+    /// The contents of the documents.
     pub policy: Arc<Policy>,
-    /// Where addresses are.
+    /// Locates IP addresses.
     pub locator: Arc<Locator>,
-    /// What is known of other regions.
+    /// The state of the other regions.
     pub mesh: Arc<MeshState>,
-    /// What is known of this region's backends.
+    /// The state of this region's backends.
     pub pools: Arc<PoolStates>,
-    /// What became of every tenant's requests so far; its positions are the policy's.
-    pub tallies: Arc<Tallies>,
-    /// Who decides.
-    pub here: Here,
+    /// Counters of every tenant's requests, in the order of the policy's tenants.
+    pub tallies: Arc<RequestCounters>,
+    /// The node that decides.
+    pub here: LocalNode,
 }
 
 /// The node that decides.
 #[derive(Debug, Clone)]
-pub struct Here {
+pub struct LocalNode {
     /// Its name.
     pub node: NodeName,
     /// Its region in the snapshot's policy.
     pub region: RegionIndex,
 }
 
-/// The facts of one request, as the ingress found them. No body: a body is never read to decide.
+/// The properties of a request that decisions depend on. The body is never read to decide.
 #[derive(Debug, Clone, Copy)]
 pub struct Request<'a> {
     /// The requested host, in lower case and without port; empty if the request has none.
     pub host: &'a str,
     /// The method.
     pub method: &'a Method,
-    /// The normalized path without query: [`Readings::path`].
+    /// The normalized path without query: [`NormalizedPath::path`].
     pub path: &'a str,
-    /// Other paths that backends may interpret it as: [`Readings::alternatives`].
+    /// Other paths that backends may interpret it as: [`NormalizedPath::alternatives`].
     pub alternatives: &'a [String],
-    /// What follows `?`, as it came; empty if there is nothing.
+    /// The part of the target after `?`, unchanged; empty if there is none.
     pub query: &'a str,
     /// The headers.
     pub headers: &'a Headers,
-    /// How it came to this node.
-    pub arrival: Arrival<'a>,
-    /// The client's address, `None` if it could not be told.
+    /// The security of the connection to the client.
+    pub arrival: ClientTransport<'a>,
+    /// The client's address; `None` if it is unknown.
     pub client: Option<IpAddr>,
-    /// Regions in which this request has failed already.
+    /// Regions in which this request has already failed.
     pub tried: RegionSet,
-    /// Chance, uniform over all values: decides which share of a spilling region, or of several pools, this request is in.
+    /// A random number, uniform over all values. Selects among regions when one sheds load, and among
+    /// several pools.
     pub chance: u32,
 }
 
@@ -223,70 +255,71 @@ impl<'a> Request<'a> {
     }
 }
 
-/// How a request came from its client.
+/// The security of the connection on which a client sent a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Arrival<'a> {
-    /// For everybody on the way to read.
+pub enum ClientTransport<'a> {
+    /// Cleartext HTTP.
     Cleartext,
-    /// Through TLS, ended here or by a trusted proxy.
+    /// TLS, terminated here or by a trusted proxy.
     Secured {
-        /// The host that the client asked for when it set up TLS, in lower case, if that is known here.
+        /// The server name (SNI) that the client sent in the TLS handshake, in lower case, if it is
+        /// known here.
         server_name: Option<&'a str>,
     },
 }
 
-/// The facts of a request that another node relayed, as that node carried them.
+/// The properties of a request that another node relayed, as received from that node.
 #[derive(Debug, Clone, Copy)]
-pub struct Relayed<'a> {
-    /// Whose it is, as the edge recognised it.
+pub struct RelayedRequest<'a> {
+    /// The tenant, as identified by the edge.
     pub tenant: &'a TenantId,
-    /// What it is.
+    /// The properties that content rules match.
     pub content: Content<'a>,
-    /// Other paths that backends may interpret its path as: [`Readings::alternatives`].
+    /// Other paths that backends may interpret its path as: [`NormalizedPath::alternatives`].
     pub alternatives: &'a [String],
-    /// Where the client is, as far as the edge's rules asked.
+    /// The client's country, if the edge's rules depend on it.
     pub client: ClientCountry,
-    /// Chance, uniform over all values: decides which share of several pools this request is in.
+    /// A random number, uniform over all values. Selects one of several pools.
     pub chance: u32,
 }
 
-/// Where a request goes.
+/// The result of routing a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
-    /// To one of the tenant's pools in this region.
+    /// Serve it from one of the tenant's pools in this region.
     Local {
-        /// Whose.
+        /// The tenant.
         tenant: TenantIndex,
-        /// Which.
+        /// The pool.
         pool: PoolIndex,
     },
-    /// Through a tunnel to a node of another region.
+    /// Relay it through a tunnel to a node of another region.
     Relay {
-        /// Whose.
+        /// The tenant.
         tenant: TenantIndex,
-        /// Where.
+        /// The region.
         region: RegionIndex,
     },
-    /// Back to the client, who is to ask again through TLS.
+    /// Redirect the client to HTTPS.
     Redirect {
-        /// Who wants that.
+        /// The tenant.
         tenant: TenantIndex,
     },
-    /// Nowhere.
+    /// Refuse it.
     Refuse(Reason),
 }
 
-/// A decision with its reasons.
+/// A decision with its rationale.
 #[derive(Debug, Clone)]
-pub struct Decided {
-    /// Where the request goes.
+pub struct ExplainedDecision {
+    /// The decision.
     pub decision: Decision,
-    /// Why.
+    /// The reasons for it.
     pub rationale: Rationale,
 }
 
 impl Decision {
-    /// The decision in one word, for the admin API, logs and metrics.
+    /// Returns the decision's label for the admin API, logs and metrics.
     pub fn label(self) -> &'static str {
         match self {
             Self::Local { .. } => "local",

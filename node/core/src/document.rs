@@ -1,146 +1,168 @@
-//! What operators write: one fleet document, one for each tenant, and what they mean together.
+//! The documents that operators write: one for the fleet and one for each tenant.
 //!
-//! A document goes through three forms: the text, a tree of values that know their place; then the document, right in
-//! itself; then its meaning in a fleet, which decisions use. Each form is checked as far as it can be without the next,
-//! and everything that is wrong is reported in one go.
+//! A document is processed in three steps: its text is parsed into a tree of values with locations; the
+//! tree becomes a document that is valid by itself; and the document is resolved in a fleet, which gives
+//! the form that decisions use. Each step checks as much as it can without the next one, and all errors
+//! are reported together.
 
 use std::sync::Arc;
 
 use crate::Policy;
 
-mod assemble;
 mod canonical;
 mod certificates;
-mod diagnostic;
-mod duplicate;
+pub mod changes;
+mod conflicts;
+pub(crate) mod diagnostics;
+mod duplicate_key;
 mod encoding;
+mod file_names;
 mod fleet;
-mod keep;
 mod look_alike;
-mod misnamed;
-mod nesting;
-pub(crate) mod page;
-mod read;
+mod nesting_limit;
+mod parsed_documents;
+mod reload;
 mod resolve;
+pub(crate) mod settings;
+pub(crate) mod source_text;
 pub mod starter;
-mod suggest;
-pub(crate) mod table;
+mod suggestions;
+pub(crate) mod table_reader;
 mod tenant;
-pub(crate) mod text;
-pub(crate) mod tree;
-pub(crate) mod value;
+pub(crate) mod toml_tree;
+pub(crate) mod value_readers;
+mod version_text;
 
-pub use diagnostic::{Diagnostic, Severity};
+pub(crate) use canonical::Canonical;
+pub use diagnostics::{Diagnostic, Severity};
+pub use file_names::misnamed;
 pub use fleet::FleetDocument;
-pub use keep::{Reloaded, load_keeping};
-pub use misnamed::misnamed;
-pub use read::DocumentCache;
+pub use parsed_documents::DocumentCache;
+pub use reload::{ReloadedDocuments, load_or_keep_previous};
 pub use tenant::{AuthorityFile, TenantDocument};
+pub use version_text::with_version;
 
-/// How a document is read: text, tree, tables, values and diagnostics at their places. For other files of this form,
-/// such as scenarios, so that all of them report errors alike.
+/// The parts that read a document: text, tree, tables, values and diagnostics with locations. Also used
+/// for other files of this form, such as scenarios, so that they report errors in the same way.
 pub mod reading {
-    pub use super::page::{At, Page, Spot, listed, shortened};
-    pub use super::suggest::nearest;
-    pub use super::table::{Key, Table, entries, key, name, tables};
-    pub use super::text::Text;
-    pub use super::tree::{Entry, Node, Value, parse};
-    pub use super::value::{
-        assigned_country, boolean, country, distinct, duration, expecting, integer, list, meant_country,
+    pub use super::diagnostics::{Diagnostics, Located, Location, listed, shortened};
+    pub use super::source_text::Text;
+    pub use super::suggestions::nearest;
+    pub use super::table_reader::{Key, Table, entries, key, name, tables};
+    pub use super::toml_tree::{Entry, Node, Value, parse};
+    pub use super::value_readers::{
+        assigned_country, boolean, country, distinct, duration, expecting, integer, intended_country, list,
         mismatch, mismatch_with, number, one_of, parsed, text,
     };
 }
 
-/// The text of one document.
+/// The source of one document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {
-    /// What diagnostics call it: its path, as the reader knows it.
+    /// The name in diagnostics: the document's path, as the operator knows it.
     pub name: String,
     /// Its contents.
     pub text: Vec<u8>,
-    /// Why there are no contents, if its reader could not read it.
+    /// The error, if the document could not be read.
     pub unread: Option<String>,
 }
 
-/// All documents, each right in itself.
+/// All documents, each valid by itself.
 #[derive(Debug, Clone)]
 pub struct Documents {
-    /// The fleet's.
+    /// The fleet document.
     pub fleet: Arc<FleetDocument>,
-    /// The tenants', in the order of their ids.
+    /// The tenants' documents, ordered by id.
     pub tenants: Vec<Arc<TenantDocument>>,
 }
 
-/// What documents gave that are right together.
+/// Documents that are valid together.
 #[derive(Debug, Clone)]
-pub struct Loaded {
-    /// What they mean.
+pub struct LoadedDocuments {
+    /// The policy that they define.
     pub policy: Policy,
-    /// What they say.
+    /// The documents.
     pub documents: Documents,
-    /// What is hardly meant.
+    /// Warnings about probable mistakes.
     pub warnings: Vec<Diagnostic>,
 }
 
-/// Loads a fleet with its tenants, or says everything that is wrong with any of them.
-pub fn load(fleet: &Source, tenants: &[Source]) -> Result<Loaded, Vec<Diagnostic>> {
+/// Loads a fleet document and its tenants' documents. If any of them has errors, fails with all
+/// diagnostics.
+pub fn load(fleet: &Source, tenants: &[Source]) -> Result<LoadedDocuments, Vec<Diagnostic>> {
     load_cached(fleet, tenants, &mut DocumentCache::default())
 }
 
-/// Like [`load`], and also stores the parsed documents in `cache`, so that [`load_keeping`] can reuse them.
+/// Like [`load`], and also stores the parsed documents in `cache`, so that [`load_or_keep_previous`] can
+/// reuse them.
 pub fn load_cached(
     fleet: &Source,
     tenants: &[Source],
     cache: &mut DocumentCache,
-) -> Result<Loaded, Vec<Diagnostic>> {
-    let reading = read::Reading::of(fleet, tenants, cache);
-    let conflicts = assemble::conflicts(&reading.claimants());
-    let loaded = if conflicts.is_empty() { reading.assemble() } else { None };
+) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+    let reading = parsed_documents::ParsedDocuments::of(fleet, tenants, cache);
+    let conflicts = conflicts::conflicts(&reading.claimants());
+    let loaded = if conflicts.is_empty() { reading.build_policy() } else { None };
     let conflicts = conflicts.into_iter().map(|conflict| conflict.diagnostic).collect();
     let diagnostics = reading.into_diagnostics(conflicts);
     match loaded {
         Some((policy, documents)) if !diagnostics.iter().any(Diagnostic::is_error) => {
-            Ok(Loaded { policy, documents, warnings: diagnostics })
+            Ok(LoadedDocuments { policy, documents, warnings: diagnostics })
         }
         _ => Err(diagnostics),
     }
 }
 
-/// Checks a fleet document alone.
-pub fn check_fleet(source: &Source) -> (Option<Arc<FleetDocument>>, Vec<Diagnostic>) {
-    let page = page::Page::new(&source.name);
-    let document = fleet::read(source, &page).document;
-    (document, page.into_diagnostics())
+/// Returns the first conflict between tenants, such as a host that two of them claim. Ignores all other
+/// errors.
+pub fn first_conflict(fleet: &Source, tenants: &[Source]) -> Option<Diagnostic> {
+    let reading = parsed_documents::ParsedDocuments::of(fleet, tenants, &mut DocumentCache::default());
+    conflicts::conflicts(&reading.claimants()).into_iter().map(|conflict| conflict.diagnostic).next()
 }
 
-/// Checks a tenant's document: against a fleet document, or only in itself.
+/// Checks a fleet document by itself.
+pub fn check_fleet(source: &Source) -> (Option<Arc<FleetDocument>>, Vec<Diagnostic>) {
+    let diagnostics = diagnostics::Diagnostics::new(&source.name);
+    let document = fleet::read(source, &diagnostics).document;
+    (document, diagnostics.into_diagnostics())
+}
+
+/// Checks a tenant's document, either against a fleet document or only by itself.
 pub fn check_tenant(
     source: &Source,
     fleet: Option<&FleetDocument>,
 ) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
     let names = fleet.map(FleetDocument::names);
-    let read = read::TenantRead::of(source, fleet, names.as_ref());
+    let read = parsed_documents::ParsedTenant::of(source, fleet, names.as_ref());
     let is_valid = !read.diagnostics.iter().any(Diagnostic::is_error);
     (read.reading.document.filter(|_| is_valid), read.diagnostics)
 }
 
 impl Source {
-    /// The longest document that is read, in bytes.
+    /// Maximum size of a document, in bytes.
     pub const BYTES_MAX: usize = 1 << 20;
 
-    /// A document of this name and contents.
+    /// Creates a document with this name and contents.
     pub fn new(name: impl Into<String>, text: impl Into<Vec<u8>>) -> Self {
         Self { name: name.into(), text: text.into(), unread: None }
     }
 
-    /// A document of this name that could not be read, and why.
+    /// Creates a document with this name that could not be read, for the reason `why`.
     pub fn unreadable(name: impl Into<String>, why: impl Into<String>) -> Self {
         Self { name: name.into(), text: Vec::new(), unread: Some(why.into()) }
     }
 }
 
+impl Source {
+    /// Returns the text, if the document could be read and has a known encoding.
+    pub fn decoded(&self) -> Option<String> {
+        let diagnostics = diagnostics::Diagnostics::new(&self.name);
+        source_text::Text::of(self, &diagnostics).map(|text| text.as_str().to_owned())
+    }
+}
+
 impl Documents {
-    /// How many tenants a fleet can have.
+    /// Maximum number of tenants in a fleet.
     pub const TENANTS_MAX: usize = 100_000;
 }
 

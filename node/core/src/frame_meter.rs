@@ -1,24 +1,26 @@
-//! Does an HTTP/2 client send frames that cost others more than they cost it?
+//! Detects floods of HTTP/2 frames that cost the server more than the client.
 //!
-//! Pings and settings want an answer, resets throw work away, empty frames carry nothing. Each is lawful, and a flood of
-//! them is how HTTP/2 servers are worn down. A meter reads along with the bytes that a client sends and counts such frames
-//! by the second. It checks nothing else: what is no HTTP/2 is the HTTP library's to refuse.
+//! PING and SETTINGS frames require an acknowledgement, resets discard work, and empty frames carry no
+//! data. Each of them is valid, but floods of them are a known denial-of-service attack on HTTP/2
+//! servers. A meter parses the frame headers in the bytes that a client sends, and counts such frames
+//! per second. It validates nothing else: the HTTP library rejects invalid HTTP/2.
 
-use std::fmt;
+use crate::shared::atomic::{AtomicU64, Ordering};
 
-/// How many of each a client may send in one second over one connection.
+/// The number of frames that a client may send per second on one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FrameLimits {
     /// PING, SETTINGS, PRIORITY, and frames of unknown types.
     pub control_frames_per_second_max: u32,
     /// `RST_STREAM`.
     pub resets_per_second_max: u32,
-    /// DATA and CONTINUATION without content that do not end anything.
+    /// DATA and CONTINUATION without content and without an end flag.
     pub empty_frames_per_second_max: u32,
 }
 
-/// Which limit a client is over.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The limit that a client exceeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("more than {}", self.label())]
 pub enum Flood {
     /// [`FrameLimits::control_frames_per_second_max`].
     ControlFrames,
@@ -26,15 +28,15 @@ pub enum Flood {
     Resets,
     /// [`FrameLimits::empty_frames_per_second_max`].
     EmptyFrames,
-    /// One that the HTTP library keeps itself, such as `pending_resets_max`.
+    /// A limit that the HTTP library enforces, such as `pending_resets_max`.
     Library,
 }
 
 impl Flood {
-    /// All of them.
+    /// All kinds of floods.
     pub const ALL: [Self; 4] = [Self::ControlFrames, Self::Resets, Self::EmptyFrames, Self::Library];
 
-    /// What metrics call it: its key in `[ingress.http2]`, if it has one of its own.
+    /// Returns the label in metrics: the key of the limit in `[ingress.http2]`, if it has its own.
     pub fn label(self) -> &'static str {
         match self {
             Self::ControlFrames => "control_frames_per_second_max",
@@ -45,15 +47,23 @@ impl Flood {
     }
 }
 
-impl fmt::Display for Flood {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "more than {}", self.label())
+/// The number of clients that were disconnected for a flood, by exceeded limit.
+#[derive(Debug, Default)]
+pub struct FloodCounts([AtomicU64; Flood::ALL.len()]);
+
+impl FloodCounts {
+    /// Counts a flood.
+    pub fn count(&self, flood: Flood) {
+        self.0[flood as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the label of each limit with its count.
+    pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        Flood::ALL.into_iter().map(|flood| (flood.label(), self.0[flood as usize].load(Ordering::Relaxed)))
     }
 }
 
-impl std::error::Error for Flood {}
-
-/// Counts the frames of one connection, from its first byte.
+/// Counts the frames of one connection, starting with its first byte.
 #[derive(Debug, Clone)]
 pub struct FrameMeter {
     limits: FrameLimits,
@@ -61,15 +71,15 @@ pub struct FrameMeter {
     control_frames: u32,
     resets: u32,
     empty_frames: u32,
-    /// What is known of the next frame's header.
+    /// The bytes of the next frame's header that have arrived.
     header: [u8; HEADER_BYTES],
     header_bytes: usize,
-    /// Bytes until the next header begins.
+    /// The number of bytes before the next header.
     skipped: usize,
 }
 
 impl FrameMeter {
-    /// A meter for a connection that begins with HTTP/2's preface.
+    /// Creates a meter for a connection that begins with the HTTP/2 preface.
     pub fn new(limits: FrameLimits) -> Self {
         Self {
             limits,
@@ -83,7 +93,8 @@ impl FrameMeter {
         }
     }
 
-    /// Reads along with what has come in `second`, a count that only rises.
+    /// Counts the frames in `bytes`, which were received in `second`, a monotonic count. Returns the
+    /// limit that the client exceeds, if any.
     pub fn read(&mut self, mut bytes: &[u8], second: u32) -> Result<(), Flood> {
         if second != self.second {
             (self.second, self.control_frames, self.resets, self.empty_frames) = (second, 0, 0, 0);
@@ -113,28 +124,32 @@ impl FrameMeter {
         self.skipped = length;
         let limits = self.limits;
         match kind {
-            DATA | CONTINUATION if length == 0 && flags & end_of(kind) == 0 => {
-                rise(&mut self.empty_frames, limits.empty_frames_per_second_max, Flood::EmptyFrames)
+            DATA | CONTINUATION if length == 0 && flags & end_flag(kind) == 0 => {
+                increment(&mut self.empty_frames, limits.empty_frames_per_second_max, Flood::EmptyFrames)
             }
-            RST_STREAM => rise(&mut self.resets, limits.resets_per_second_max, Flood::Resets),
-            // What answers a ping or settings of ours is no flood: we decide how many there are.
+            RST_STREAM => increment(&mut self.resets, limits.resets_per_second_max, Flood::Resets),
+            // Acknowledgements are no flood, because this node determines their number.
             PING | SETTINGS if flags & ACK != 0 => Ok(()),
             DATA | HEADERS | CONTINUATION | WINDOW_UPDATE => Ok(()),
-            _ => rise(&mut self.control_frames, limits.control_frames_per_second_max, Flood::ControlFrames),
+            _ => increment(
+                &mut self.control_frames,
+                limits.control_frames_per_second_max,
+                Flood::ControlFrames,
+            ),
         }
     }
 }
 
-fn rise(count: &mut u32, max: u32, flood: Flood) -> Result<(), Flood> {
+fn increment(count: &mut u32, max: u32, flood: Flood) -> Result<(), Flood> {
     *count += 1;
     if *count > max { Err(flood) } else { Ok(()) }
 }
 
-fn end_of(kind: u8) -> u8 {
+fn end_flag(kind: u8) -> u8 {
     if kind == CONTINUATION { END_HEADERS } else { END_STREAM }
 }
 
-/// What every HTTP/2 connection begins with.
+/// The preface that a client sends at the start of every HTTP/2 connection.
 pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 const HEADER_BYTES: usize = 9;
@@ -200,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_carries_something_or_answers_is_not_counted() {
+    fn frames_with_data_and_acknowledgements_are_not_counted() {
         let harmless = [
             frame(DATA, 0, b"x"),
             frame(DATA, END_STREAM, &[]),
@@ -216,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn every_second_begins_anew() {
+    fn counts_are_reset_every_second() {
         let mut meter = FrameMeter::new(LIMITS);
         meter.read(PREFACE, 0).unwrap();
         for second in 1..100 {
@@ -226,14 +241,14 @@ mod tests {
     }
 
     #[test]
-    fn payloads_are_not_read_as_frames() {
+    fn payloads_are_not_parsed_as_frames() {
         let ping = frame(PING, 0, &[0; 8]);
         assert_eq!(read(&times(100, frame(DATA, 0, &ping.repeat(50)))), Ok(()));
     }
 
     proptest! {
         #[test]
-        fn the_count_is_the_same_however_the_bytes_are_cut(
+        fn count_does_not_depend_on_how_the_bytes_are_split(
             kinds in prop::collection::vec((0u8..12, any::<u8>(), 0usize..30), 0..12),
             cuts in prop::collection::vec(1usize..20, 1..40),
         ) {
@@ -253,8 +268,8 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            // Whether they are a flood is nobody's matter here.
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            // Only the absence of a panic matters.
             let _ = FrameMeter::new(LIMITS).read(&bytes, 7);
         }
     }

@@ -1,10 +1,10 @@
-//! What crosses a tunnel: stream kinds and the frames on them, versioned and bounded.
+//! The protocol between nodes: kinds of streams and the frames on them, versioned and with size limits.
 //!
-//! Probes are datagrams, see [`Probe`]. Everything else has a stream.
+//! Probes are sent as datagrams, see [`Probe`]. Everything else is sent on streams.
 //!
-//! Every stream begins with two bytes: its [`StreamKind`] and [`FRAMING_VERSION`]. What follows is frames: one byte kind,
-//! four bytes length (big-endian, like every number here), payload. A gossip stream alone carries no frames but one message
-//! to its end.
+//! Every stream begins with two bytes: its [`StreamKind`] and [`FRAMING_VERSION`]. Frames follow, each
+//! with its kind (one byte), the length of its payload (four bytes, big-endian like every number here)
+//! and the payload. Gossip streams have no frames: they carry one message, which ends with the stream.
 //!
 //! ```text
 //! request, edge -> serving     head  data*  end?
@@ -14,14 +14,17 @@
 //! admin                        call   ->  answer
 //! ```
 //!
-//! **Ends are said, not implied.** A QUIC library that drops a stream half-way finishes it as if all had been written, so
-//! the end of a stream proves nothing. A body of known length is complete with its last byte; one of unknown length, and
-//! either direction of an upgraded connection, only with an `end` frame (which may carry trailers). `finish` of a decoder
-//! tells a complete message from a truncated one.
+//! **Messages end explicitly.** If a QUIC library drops a stream in the middle of a message, it finishes the stream as
+//! if everything had been written, so the end of a stream does not prove that a message is complete. A
+//! body of known length is complete with its last byte; a body of unknown length, and each direction of
+//! an upgraded connection, only with an `end` frame, which may carry trailers. `Decoder::finish`
+//! distinguishes complete messages from truncated ones.
 //!
-//! Data is passed on as it arrives: a data frame's payload is never collected or copied.
+//! Data is forwarded as it arrives: the payload of a data frame is never collected or copied.
 
 use bytes::{Bytes, BytesMut};
+
+pub use crate::mesh::Probe;
 
 mod admin;
 mod body;
@@ -43,14 +46,14 @@ pub use body::{BodyLength, encode_data, encode_data_header, encode_end, encode_t
 pub use decoder::{Decoder, Protocol};
 pub use error::FramingError;
 pub use exceptions::{ExceptionsDecoder, encode_exceptions};
-pub use probe::{PROBE_BYTES, Probe};
+pub use probe::PROBE_BYTES;
 pub use request::{RequestDecoder, RequestFrame, RequestHead, RequestHeadRef, RequestProtocol};
 pub use response::{
     ACCEPTED, ResponseDecoder, ResponseFrame, ResponseHead, ResponseHeadRef, ResponseProtocol,
     encode_accepted, encode_informational, encode_refused,
 };
 
-/// What a stream is for: its first byte.
+/// The purpose of a stream, encoded in its first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum StreamKind {
@@ -58,27 +61,30 @@ pub enum StreamKind {
     Request = 1,
     /// One gossip message; unidirectional.
     Gossip = 2,
-    /// Documents; bidirectional.
-    Policy = 3,
+    /// The history of documents: one notice if the stream is unidirectional, else one request and its
+    /// response.
+    History = 3,
     /// Leases of budgets; bidirectional.
     Lease = 4,
-    /// The answering node's tenants without a healthy backend; bidirectional, nothing is asked but by opening it.
+    /// The tenants for which the accepting node has no healthy backend; bidirectional. Opening the
+    /// stream is the request.
     Exceptions = 5,
     /// One admin call; bidirectional.
     Admin = 6,
 }
 
 impl StreamKind {
-    /// Every kind.
+    /// All kinds of streams.
     pub const ALL: [Self; 6] =
-        [Self::Request, Self::Gossip, Self::Policy, Self::Lease, Self::Exceptions, Self::Admin];
+        [Self::Request, Self::Gossip, Self::History, Self::Lease, Self::Exceptions, Self::Admin];
 
-    /// The two bytes that a stream of this kind begins with, written by whoever opens it.
+    /// Returns the two bytes that the opener of a stream of this kind sends first.
     pub const fn preface(self) -> [u8; PREFACE_BYTES] {
         [self as u8, FRAMING_VERSION]
     }
 
-    /// The kind of a stream that begins with `preface`; an error if the kind or the version is not known here.
+    /// Returns the kind of a stream that begins with `preface`, or an error if the kind or the version
+    /// is unknown.
     pub fn from_preface(preface: [u8; PREFACE_BYTES]) -> Result<Self, FramingError> {
         let [kind, version] = preface;
         let known = Self::ALL.into_iter().find(|known| *known as u8 == kind);
@@ -87,17 +93,19 @@ impl StreamKind {
     }
 }
 
-/// How a head's headers are written.
+/// The encoding of the headers in a head.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum HeadForm {
-    /// Each name and value follows its length. This is the only form that release 0.1.0 knows.
+    /// Each name and value is preceded by its length. This is the only form that release 0.1.0 supports.
     #[default]
     Texts,
-    /// The headers are lines of HTTP/1.1, which follow the lengths of all names and values. A node copies them at once.
+    /// The lengths of all names and values, followed by the headers as lines of HTTP/1.1, which can be
+    /// copied at once.
     Lines,
 }
 
-/// Appends a whole gossip stream: the preface and `message`, 1 to [`GOSSIP_BYTES_MAX`] bytes.
+/// Appends a complete gossip stream: the preface and `message`, which has 1 to [`GOSSIP_BYTES_MAX`]
+/// bytes.
 pub fn encode_gossip(message: &[u8], out: &mut BytesMut) -> Result<(), FramingError> {
     check_gossip(message.len())?;
     out.extend_from_slice(&StreamKind::Gossip.preface());
@@ -105,7 +113,7 @@ pub fn encode_gossip(message: &[u8], out: &mut BytesMut) -> Result<(), FramingEr
     Ok(())
 }
 
-/// The message of a gossip stream, from everything that followed the preface.
+/// Returns the message of a gossip stream, given everything after the preface.
 pub fn decode_gossip(stream: Bytes) -> Result<Bytes, FramingError> {
     check_gossip(stream.len()).map(|()| stream)
 }
@@ -118,27 +126,27 @@ fn check_gossip(length: usize) -> Result<(), FramingError> {
     }
 }
 
-/// The version of everything in this module; the second byte of every stream.
+/// The version of the framing protocol, which is the second byte of every stream.
 pub const FRAMING_VERSION: u8 = 1;
-/// What a stream begins with.
+/// The length of a stream's preface.
 pub const PREFACE_BYTES: usize = 2;
-/// What every frame begins with: kind and length.
-pub const FRAME_HEADER_BYTES: usize = 5;
-/// The payload of a head, an informational head, or an end with trailers.
-pub const HEAD_BYTES_MAX: usize = 128 * 1024;
-/// Header lines of one head or of trailers.
-pub const HEADERS_MAX: usize = 256;
-/// One header's name.
+/// The length of a frame's header: kind and payload length.
+pub(crate) const FRAME_HEADER_BYTES: usize = 5;
+/// The maximum payload of a head, an informational head, or an end with trailers.
+pub(crate) const HEAD_BYTES_MAX: usize = 128 * 1024;
+/// The maximum number of header lines in a head or in trailers.
+pub(crate) const HEADERS_MAX: usize = 256;
+/// The maximum length of a header's name.
 pub const HEADER_NAME_BYTES_MAX: usize = 255;
-/// One header's value.
+/// The maximum length of a header's value.
 pub const HEADER_VALUE_BYTES_MAX: usize = 65_535;
-/// The payload of one data frame.
+/// The maximum payload of a data frame.
 pub const DATA_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Informational heads before one response.
+/// The maximum number of informational heads before a response.
 pub const INFORMATIONAL_MAX: usize = 16;
-/// One gossip message.
+/// The maximum length of a gossip message.
 pub const GOSSIP_BYTES_MAX: usize = 65_507;
-/// The path of an admin call.
+/// The maximum length of the path of an admin call.
 pub const ADMIN_PATH_BYTES_MAX: usize = 2_048;
-/// The body of an admin answer.
+/// The maximum length of the body of an admin response.
 pub const ADMIN_BODY_BYTES_MAX: usize = 4 * 1024 * 1024;

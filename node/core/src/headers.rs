@@ -1,9 +1,11 @@
-//! What becomes of headers on the way: hop-by-hop, the client's address, host, Via, trace and request ids.
+//! Reads and rewrites the headers of forwarded messages: hop-by-hop headers, client address, host,
+//! `Via`, trace and request ids.
 //!
-//! For a request, these are called in order: [`host_of`], [`client_address`] and [`client_used_tls`] read the headers
-//! as received; then [`strip_hop_by_hop`], [`join_cookies`], [`forward_client_address`], [`OwnLines`],
-//! [`trace_context`] and [`request_id`] rewrite them for the next hop. For a response, [`strip_hop_by_hop`] rewrites
-//! the headers and [`strip_trailers`] the trailers.
+//! For a request, these are called in order: [`request_host`], [`client_address`] and
+//! [`client_used_tls`] read the headers as received; then [`strip_hop_by_hop`], [`join_cookies`],
+//! [`forward_client_address`], [`NodeHeaders`], [`ensure_trace_context`] and [`request_id`] rewrite them
+//! for the next hop. For a response, [`strip_hop_by_hop`] rewrites the headers and [`strip_trailers`]
+//! the trailers.
 
 mod address_list;
 mod client_address;
@@ -21,37 +23,43 @@ mod upgrade;
 mod via;
 
 pub use client_address::{
-    ClientAddressHeader, ClientAddressRule, carried_client_address, client_address, forward_client_address,
+    ClientAddressHeader, ClientAddressRule, client_address, forward_client_address, forwarded_client_address,
     forwarded_peer_address,
 };
 pub use client_scheme::{X_FORWARDED_PROTO, client_used_tls, forwarded_proto_is_tls};
 pub use connection_auth::{ConnectionAuth, is_connection_authenticated};
 pub use cookies::{has_at_most_headers, join_cookies};
 pub use hop_by_hop::{
-    asks_for_upgrade, has_foreign_coding, has_two_lengths, strip_hop_by_hop, strip_trailers,
+    has_ambiguous_length, has_forwardable_upgrade, has_unsupported_coding, strip_hop_by_hop, strip_trailers,
 };
 pub(crate) use host::{HTTP_PORT, HTTPS_PORT, address_name};
-pub use host::{Host, HostName, host_of, without_port};
-pub(crate) use kind::Kind;
+pub use host::{Host, HostName, request_host, without_port};
+pub use kind::KnownName;
+pub(crate) use kind::{Kind, KindSet};
 pub use lines::Headers;
 pub use recent_hosts::RecentHosts;
 pub use tracing::{
-    NewTrace, TraceContext, TraceId, X_REQUEST_ID, request_id, set_trace_parent, trace_context, trace_of,
+    NewTrace, TraceContext, TraceId, X_REQUEST_ID, ensure_trace_context, read_trace_context, request_id,
+    set_trace_parent,
 };
-pub use upgrade::{UpgradeAsked, answer_as_http2, ask_as_http1, ask_as_http2, proves_websocket};
-pub use via::{OwnLines, is_loop};
+pub use upgrade::{
+    UpgradeConversion, connect_to_upgrade, is_websocket_accepted, upgrade_response_to_connect,
+    upgrade_to_connect,
+};
+pub use via::{NodeHeaders, is_loop};
 
-/// Header lines that list a client's address and the proxies it came through, together.
-pub const ADDRESS_LIST_BYTES_MAX: usize = 8 * 1024;
-/// Addresses in such a list.
+/// The maximum total length of the header lines that list a client's address and the proxies in front of
+/// the node.
+pub(crate) const ADDRESS_LIST_BYTES_MAX: usize = 8 * 1024;
+/// The maximum number of addresses in such a list.
 pub const ADDRESSES_MAX: usize = 64;
-/// Headers that `Connection` can nominate; more are left as they are.
-pub const NOMINATIONS_MAX: usize = 64;
-/// How often a node's own name may stand in `Via` when a request comes in.
+/// The maximum number of headers that `Connection` can nominate for removal. Further ones are kept.
+pub(crate) const NOMINATIONS_MAX: usize = 64;
+/// The maximum number of times that a node's own name may occur in the `Via` of a received request.
 pub const VIA_OWN_MAX: usize = 2;
-/// Proxies in `Via`.
+/// The maximum number of proxies in `Via`.
 pub const VIA_HOPS_MAX: usize = 64;
-/// An `x-request-id` that is carried on.
+/// The maximum length of an `x-request-id` that is forwarded.
 pub const REQUEST_ID_BYTES_MAX: usize = 128;
-/// A host's name, without port.
-pub const HOST_BYTES_MAX: usize = 253;
+/// The maximum length of a host's name, without its port.
+pub(crate) const HOST_BYTES_MAX: usize = 253;

@@ -1,7 +1,8 @@
 //! Reads and writes HTTP/1.1 messages as an intermediary has to (RFC 9110 and RFC 9112).
 //!
-//! Pure: input is a buffer of received bytes, output a buffer of bytes to send. Message heads are read leniently where
-//! only one interpretation is possible, and refused where two recipients could disagree about the end of a message.
+//! This module performs no I/O: input is a buffer of received bytes, output a buffer of bytes to send.
+//! Message heads are read leniently where only one interpretation is possible, and refused where two
+//! recipients could disagree about the end of a message.
 
 mod body;
 mod fields;
@@ -45,9 +46,9 @@ impl fmt::Display for MessageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Syntax => "invalid HTTP/1.1 syntax",
-            Self::TooLarge => "a head or trailers over the limit",
-            Self::AmbiguousLength => "an ambiguous body length",
-            Self::UnsupportedCoding => "a transfer coding other than chunked",
+            Self::TooLarge => "head or trailers exceed the limit",
+            Self::AmbiguousLength => "ambiguous body length",
+            Self::UnsupportedCoding => "unsupported transfer coding, expected chunked",
         })
     }
 }
@@ -55,9 +56,9 @@ impl fmt::Display for MessageError {
 impl std::error::Error for MessageError {}
 
 /// The maximum length of a message head or of trailers.
-pub const HEAD_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of headers in a response. A tunnel carries 256, including those that nodes add.
-pub const RESPONSE_HEADERS_MAX: usize = 250;
+pub(crate) const RESPONSE_HEADERS_MAX: usize = 250;
 
 #[cfg(test)]
 mod tests;

@@ -1,19 +1,23 @@
-//! Every decision of a Graticule node, and every state machine behind them.
+//! The decisions and state machines of a Graticule node.
 //!
-//! Pure: no runtime, no sockets, no clock, no randomness, no locks. Time and chance are arguments.
+//! The crate has no side effects: it uses no runtime, sockets, clock, randomness or locks. Time and
+//! random numbers are arguments.
 
 pub mod access_log;
 pub mod backlog;
+pub mod change_log;
 pub mod config;
 pub mod decide;
 pub mod document;
+pub mod forecast;
 pub mod frame_meter;
 pub mod framing;
 pub mod headers;
+pub mod history;
 pub mod http1;
-pub mod leaving;
 pub mod mesh;
 pub mod metrics;
+pub mod otlp;
 pub mod outcome;
 pub mod path;
 pub mod policy;
@@ -23,12 +27,13 @@ mod refusal;
 mod region_set;
 pub mod retry;
 pub mod shared;
+pub mod shutdown;
 pub mod slots;
 mod text;
 mod time;
 
 pub use decide::{Snapshot, decide};
 pub use policy::Policy;
-pub use refusal::{Reason, Refusal};
+pub use refusal::Reason;
 pub use region_set::{RegionIndex, RegionSet};
 pub use time::Moment;

@@ -1,9 +1,11 @@
-//! What this node knows first-hand of its peers, and what routing makes of it.
+//! The state of peers and regions as measured by this node, and the preferences between regions that
+//! follow from it.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_gossip_core::NodeName;
+use graticule_gossip_core::{NodeName, RegionName};
 
 use crate::RegionIndex;
 
@@ -11,46 +13,49 @@ mod backoff;
 mod cost;
 mod exceptions;
 mod load;
-mod patience;
 mod peer;
 mod ports;
 mod preference;
+mod probe;
 mod probing;
 mod rendezvous;
 mod rtt;
 mod selection;
+mod timeouts;
 mod tracker;
 
 pub use backoff::Backoff;
 pub use cost::{Cost, LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT, rtt_by_distance};
-pub use exceptions::{Excepted, Exceptions, ExceptionsDigest, Sought};
+pub use exceptions::{ExceptionSet, Exceptions, ExceptionsDigest, TenantLookup};
 pub use load::Load;
-pub use patience::{PROBE_INTERVAL_MAX, PROBE_INTERVAL_MIN, patience, probe_interval};
 pub use peer::Peer;
 pub use ports::worker_address;
-pub use preference::{Preference, PreferenceMachine, Standing};
+pub use preference::{Preference, PreferenceMachine, RegionMetrics};
+pub use probe::Probe;
 pub use probing::{ProbedTunnel, Probing};
 pub use selection::{TUNNELS_PER_REGION_MAX, select};
+pub use timeouts::{PROBE_INTERVAL_MAX, PROBE_INTERVAL_MIN, acceptance_timeout, probe_interval};
 pub use tracker::{MeshEvent, Tracker};
 
-/// First-hand state of the mesh as one decision sees it: part of a snapshot, replaced whole.
+/// The mesh as measured by this node. Part of a snapshot, which is replaced as a whole.
 #[derive(Debug, Clone, Default)]
 pub struct MeshState {
-    /// By [`RegionIndex`] of the snapshot's policy. This node's own region has an entry too; its peers are not used for
-    /// routing (a node reaches its region's backends itself).
+    /// Indexed by [`RegionIndex`] of the snapshot's policy. This node's own region has an entry, too,
+    /// but its peers are not used for routing, because a node reaches the backends of its region
+    /// directly.
     pub regions: Vec<RegionState>,
-    /// Which of two regions is preferred, for every pair.
+    /// The preferred region of every pair.
     pub preference: Preference,
 }
 
 impl MeshState {
-    /// What is known of `region`; `None` if this state was made for another fleet.
+    /// Returns the state of `region`; `None` if this state belongs to another fleet document.
     pub fn region(&self, region: RegionIndex) -> Option<&RegionState> {
         self.regions.get(region.position())
     }
 
-    /// Which of two different regions the request with this chance prefers: by the preference of the pair, or by cost
-    /// while it has none, ties by index.
+    /// Returns which of two different regions is preferred for a request with this `chance`: by the
+    /// preference of the pair or, if it has none, by cost and then by index.
     pub fn prefer(&self, a: RegionIndex, b: RegionIndex, chance: u32) -> RegionIndex {
         let by_cost = || {
             let cost = |region| self.region(region).map_or(Cost::MAX, |state| state.cost);
@@ -63,76 +68,100 @@ impl MeshState {
 /// One region as seen from this node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RegionState {
-    /// What it costs to go there.
+    /// The cost of routing a request to the region.
     pub cost: Cost,
-    /// The mean load of its live nodes: 0 idle, 1 at the limit.
+    /// Mean load of the usable nodes: 0 is idle, 1 is the limit.
     pub load: f32,
-    /// The nodes this node has or wants tunnels to, by name.
+    /// The nodes that this node has or wants tunnels to, ordered by name.
     pub peers: Vec<PeerState>,
 }
 
 impl RegionState {
-    /// Whether its load is at or over [`LOAD_HARD_LIMIT`].
-    pub fn is_overloaded(&self) -> bool {
+    /// Returns whether the load is at or above [`LOAD_HARD_LIMIT`].
+    pub(crate) fn is_overloaded(&self) -> bool {
         self.load >= LOAD_HARD_LIMIT
     }
 }
 
-/// A peer's number within this process: never reused for another name while the process lives.
+/// The number of a peer within this process. The number of a removed peer is reused as late as possible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerId(pub u32);
 
-/// One peer as a decision sees it.
+/// The state of one peer, as used by routing decisions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PeerState {
-    /// Its number here.
+    /// The peer's number in this process.
     pub id: PeerId,
-    /// Its name.
+    /// The node's name.
     pub node: NodeName,
-    /// Whether it can be given requests.
+    /// Whether the peer can receive requests.
     pub condition: Condition,
-    /// Tenants it has no healthy backend for: as it reports, and as refusals of the last second say.
-    pub exceptions: Arc<Excepted>,
-    /// Its load as of its last report; `None` before the first.
+    /// Tenants without a healthy backend at the peer: as it reports, and as it has refused in the last
+    /// second.
+    pub exceptions: Arc<ExceptionSet>,
+    /// The load in the peer's last report; `None` before the first.
     pub load: Option<f32>,
-    /// Lowest round-trip time of the last 10 s, or the last one measured; `None` before the first.
+    /// Lowest round-trip time of the last 10 s, or the last one measured; `None` before the first
+    /// measurement.
     pub rtt: Option<Duration>,
-    /// How long it may leave a request without `accepted` before the request is sent elsewhere.
-    pub patience: Duration,
+    /// How long to wait for the peer to accept a request before the request is sent elsewhere.
+    pub acceptance_timeout: Duration,
 }
 
 impl PeerState {
-    /// Whether a request of `tenant` can be sent to it.
-    pub fn can_serve(&self, tenant: &Sought<'_>) -> bool {
+    /// Returns whether a request of `tenant` can be sent to the peer.
+    pub fn can_serve(&self, tenant: &TenantLookup<'_>) -> bool {
         self.condition == Condition::Usable && !self.exceptions.contains(tenant)
     }
 }
 
-/// Whether a peer can be given requests. In order, from able to not.
+/// The status of the tunnel to a peer, for the admin API.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TunnelStatus {
+    /// The id of the peer in this process.
+    pub id: PeerId,
+    /// The name of the peer.
+    pub node: NodeName,
+    /// The region of the peer.
+    pub region: RegionName,
+    /// The address at which the peer is dialled.
+    pub address: SocketAddr,
+    /// Why there is no tunnel, if there is none.
+    pub reason: Option<String>,
+    /// The lowest round trip of the last 10 s.
+    pub rtt: Option<Duration>,
+    /// The recent packet loss, from 0 for none to 1 for all packets.
+    pub loss: Option<f32>,
+    /// The load that the peer reports.
+    pub load: f32,
+}
+
+/// Whether a peer can receive requests, ordered from usable to unreachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
-    /// Yes.
+    /// The peer receives requests.
     Usable,
-    /// It has left something unanswered for too long.
+    /// The peer has not responded in time.
     Suspect,
-    /// It is leaving.
+    /// The peer is draining.
     Draining,
-    /// There is no tunnel to it.
+    /// There is no tunnel to the peer.
     Unreachable,
 }
 
-/// What a node says of itself with every probe.
+/// The status that a node reports with every probe.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Report {
     /// max(CPU, requests in flight / limit), averaged over a second; 0 to 1 and above.
     pub load: f32,
-    /// Whether it is leaving.
+    /// Whether the node is draining.
     pub draining: bool,
-    /// Version of its active fleet document.
+    /// Version of the active fleet document.
     pub fleet_version: u64,
-    /// Digest of its active documents.
+    /// Digest of the active documents.
     pub policy_digest: [u8; 32],
-    /// Which tenants it has no healthy backend for; the list itself is asked for when this changes.
+    /// Digest of the tenants without a healthy backend. The list itself is requested when the digest
+    /// changes.
     pub exceptions: ExceptionsDigest,
 }
 

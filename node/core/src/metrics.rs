@@ -1,9 +1,17 @@
-//! What do counters look like to Prometheus, and under whose name?
+//! Metrics in the format of Prometheus, with a limited number of tenant labels.
 
 mod exposition;
-mod rising;
+mod mesh;
+mod monotonic_sums;
+mod pools;
+mod rates;
+mod requests;
 mod tenants;
 
 pub use exposition::{Exposition, Family, Kind, Label, Sample, Value};
-pub use rising::Rising;
+pub use mesh::write_mesh;
+use monotonic_sums::MonotonicSums;
+pub use pools::{PoolCounters, write_pools};
+pub use rates::{Rates, quantile_ms};
+pub use requests::write_requests;
 pub use tenants::{ByRole, TenantSeries};

@@ -1,4 +1,4 @@
-//! What became of one request, as counters, logs and traces tell it.
+//! The outcome of one request, as recorded by counters, logs and traces.
 
 use std::time::Duration;
 
@@ -6,20 +6,20 @@ use http::Version;
 
 use crate::Reason;
 
-/// What this node was for a request.
+/// The role of this node for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// It held the client's connection.
+    /// This node holds the client's connection.
     Edge,
-    /// Another node relayed the request to it.
+    /// Another node has relayed the request to this one.
     Serving,
 }
 
 impl Role {
-    /// Both.
+    /// Both roles.
     pub const ALL: [Self; 2] = [Self::Edge, Self::Serving];
 
-    /// The role in one word, for logs and metrics.
+    /// Returns the role in one word, for logs and metrics.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Edge => "edge",
@@ -28,21 +28,21 @@ impl Role {
     }
 }
 
-/// How a request came to this node.
+/// The protocol by which a request has reached this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// From a client of HTTP/1.0.
+    /// HTTP/1.0, from a client.
     Http10,
-    /// From a client of HTTP/1.1.
+    /// HTTP/1.1, from a client.
     Http11,
-    /// From a client of HTTP/2.
+    /// HTTP/2, from a client.
     Http2,
-    /// From another node.
+    /// A tunnel, from another node.
     Tunnel,
 }
 
 impl Protocol {
-    /// What a client speaks whose requests have this version.
+    /// Returns the protocol of client requests with this HTTP version.
     pub fn of(version: Version) -> Self {
         match version {
             Version::HTTP_2 => Self::Http2,
@@ -51,7 +51,7 @@ impl Protocol {
         }
     }
 
-    /// What this node is for such a request.
+    /// Returns the role of this node for requests of this protocol.
     pub const fn role(self) -> Role {
         match self {
             Self::Tunnel => Role::Serving,
@@ -59,7 +59,7 @@ impl Protocol {
         }
     }
 
-    /// The version of HTTP that the client speaks, if it comes from one.
+    /// Returns the client's HTTP version; `None` for requests from another node.
     pub const fn version(self) -> Option<&'static str> {
         match self {
             Self::Http10 => Some("1.0"),
@@ -69,7 +69,7 @@ impl Protocol {
         }
     }
 
-    /// The protocol as logs show it.
+    /// Returns the name of the protocol in logs.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Http10 => "HTTP/1.0",
@@ -80,29 +80,31 @@ impl Protocol {
     }
 }
 
-/// What became of one request.
+/// The outcome of one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outcome {
-    /// What this node was for it.
+    /// The role of this node.
     pub role: Role,
-    /// The status of its answer; `None` if whoever asked was gone before there was one.
+    /// The status of the response; `None` if the client disconnected before there was one.
     pub status: Option<u16>,
-    /// Why it was refused, if it was.
+    /// The reason, if the request was refused.
     pub reason: Option<Reason>,
-    /// Sendings to a backend or a peer by this node, the first included.
+    /// The number of attempts to send the request to a backend or a peer, including the first.
     pub attempts: u8,
-    /// Bytes of its body that were read.
+    /// Bytes of the request body that were read.
     pub bytes_up: u64,
-    /// Bytes of its answer's body that were passed on.
+    /// Bytes of the response body that were forwarded.
     pub bytes_down: u64,
-    /// Whether the answer came to its end.
+    /// Whether the response was complete.
     pub complete: bool,
-    /// From its head to the end of its answer.
+    /// Whether the response came from a backend of this node's region.
+    pub served_here: bool,
+    /// Time from the request head to the end of the response.
     pub total: Duration,
 }
 
 impl Outcome {
-    /// A request that was refused as soon as it came.
+    /// Returns the outcome of a request that was refused immediately.
     pub const fn refused(role: Role, reason: Reason) -> Self {
         Self {
             role,
@@ -112,15 +114,16 @@ impl Outcome {
             bytes_up: 0,
             bytes_down: 0,
             complete: true,
+            served_here: false,
             total: Duration::ZERO,
         }
     }
 }
 
-/// What a status says, as far as counters tell it.
+/// The class of a response status, as counted in metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// 1xx: the connection was given to another protocol.
+    /// 1xx: the connection was upgraded to another protocol.
     Switched,
     /// 2xx.
     Success,
@@ -128,18 +131,18 @@ pub enum Class {
     Redirect,
     /// 4xx.
     ClientError,
-    /// 5xx and everything else.
+    /// 5xx, and everything that is not a valid status.
     ServerError,
-    /// None: whoever asked was gone before.
+    /// No status: the client disconnected before there was a response.
     Gone,
 }
 
 impl Class {
-    /// Every class, in the order of counters.
+    /// All classes, in the order of the counters.
     pub const ALL: [Self; 6] =
         [Self::Switched, Self::Success, Self::Redirect, Self::ClientError, Self::ServerError, Self::Gone];
 
-    /// The class of a status.
+    /// Returns the class of a status.
     pub const fn of(status: Option<u16>) -> Self {
         match status {
             None => Self::Gone,
@@ -153,7 +156,7 @@ impl Class {
         }
     }
 
-    /// The class as metrics show it.
+    /// Returns the label of the class in metrics.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Switched => "1xx",
@@ -174,14 +177,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_status_has_the_class_of_its_first_digit(status in 100u16..600) {
+        fn class_is_first_digit_of_status(status in 100u16..600) {
             let label = Class::of(Some(status)).label();
             prop_assert_eq!(label, format!("{}xx", status / 100));
         }
     }
 
     #[test]
-    fn who_relays_is_served_and_clients_have_an_edge_whatever_they_speak() {
+    fn role_is_serving_for_tunnels_and_edge_for_clients() {
         for (version, label) in
             [(Version::HTTP_10, "HTTP/1.0"), (Version::HTTP_11, "HTTP/1.1"), (Version::HTTP_2, "HTTP/2")]
         {
@@ -193,11 +196,11 @@ mod tests {
     }
 
     #[test]
-    fn classes_are_in_the_order_of_their_numbers() {
+    fn classes_are_ordered_by_discriminant() {
         for (at, class) in Class::ALL.into_iter().enumerate() {
             assert_eq!(class as usize, at);
         }
         assert_eq!(Class::of(None), Class::Gone);
-        assert_eq!(Class::of(Some(999)), Class::ServerError, "whatever a backend says that is no status");
+        assert_eq!(Class::of(Some(999)), Class::ServerError, "an invalid status of a backend");
     }
 }

@@ -1,11 +1,13 @@
 //! Normalizes request paths, so that no alternative spelling of a path bypasses the rules for it.
 //!
-//! Backends interpret `/%65u/x`, `//eu/x` and `/eu%2fx` as `/eu/x`, so a rule for `/eu` must match them too. Backends
-//! differ on `;` and on encoded backslashes. A path that contains one of them has a normalized form for each
-//! interpretation, and is forwarded only if the same rules apply to all forms. Dot segments are refused.
+//! Backends interpret `/%65u/x`, `//eu/x` and `/eu%2fx` as `/eu/x`, so a rule for `/eu` must match them
+//! too. Backends differ on `;` and on encoded backslashes. A path that contains one of them has a
+//! normalized form for each interpretation, and is forwarded only if the same rules apply to all forms.
+//! Dot segments are refused.
 //!
-//! Normalized paths are only used for matching; the request is forwarded with its original path. Matching is
-//! case-sensitive: rules for a case-insensitive backend must cover all upper-case and lower-case variants of a path.
+//! Normalized paths are only used for matching; the request is forwarded with its original path.
+//! Matching is case-sensitive: rules for a case-insensitive backend must cover all upper-case and
+//! lower-case variants of a path.
 
 use std::borrow::Cow;
 
@@ -13,27 +15,30 @@ use crate::Reason;
 
 /// The normalized forms of one path, under every interpretation that backends use.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Readings<'a> {
+pub struct NormalizedPath<'a> {
     /// The form that rules match. Borrowed if the path is already normalized.
     ///
-    /// Visible ASCII characters other than `%` are decoded, including `/`, and all other bytes are percent-encoded with
-    /// upper-case digits. Empty segments are removed, except for a trailing `/`. Path parameters (from `;` to the end
-    /// of the segment) are removed, and an encoded backslash becomes `/`.
+    /// Visible ASCII characters other than `%` are decoded, including `/`, and all other bytes are
+    /// percent-encoded with upper-case digits. Empty segments are removed, except for a trailing `/`.
+    /// Path parameters (from `;` to the end of the segment) are removed, and an encoded backslash
+    /// becomes `/`.
     pub path: Cow<'a, str>,
-    /// The forms for backends that interpret `;` or a backslash differently; at most [`ALTERNATIVES_MAX`], and none for
-    /// a path without these characters. No rule can match a segment that still contains one of them.
+    /// The forms for backends that interpret `;` or a backslash differently; at most
+    /// [`ALTERNATIVES_MAX`], and none for a path without these characters. No rule can match a segment
+    /// that still contains one of them.
     pub alternatives: Vec<String>,
 }
 
-/// Maximum number of [`Readings::alternatives`] of a path.
+/// Maximum number of [`NormalizedPath::alternatives`] of a path.
 pub const ALTERNATIVES_MAX: usize = 5;
 
-/// Normalizes `path`, which must not include a query. The `*` of an OPTIONS request for the whole server becomes `/`.
+/// Normalizes `path`, which must not include a query. The `*` of an OPTIONS request for the whole server
+/// becomes `/`.
 ///
-/// Fails with [`Reason::BadRequest`] if the path does not begin with `/`, has dot segments under any interpretation, or
-/// contains a malformed escape, NUL or an unencoded backslash.
-pub fn read(path: &str) -> Result<Readings<'_>, Reason> {
-    let only = |path| Ok(Readings { path, alternatives: Vec::new() });
+/// Fails with [`Reason::BadRequest`] if the path does not begin with `/`, has dot segments under any
+/// interpretation, or contains a malformed escape, NUL or an unencoded backslash.
+pub fn read(path: &str) -> Result<NormalizedPath<'_>, Reason> {
+    let only = |path| Ok(NormalizedPath { path, alternatives: Vec::new() });
     match path {
         "*" => only(Cow::Borrowed("/")),
         path if !path.starts_with('/') => Err(Reason::BadRequest),
@@ -81,14 +86,14 @@ struct Interpretation {
 enum Parameters {
     /// Parameters are removed after percent-decoding.
     RemovedAfterDecoding,
-    /// Parameters are removed before percent-decoding, as in servlet containers: an encoded `/` does not end them, and
-    /// an encoded `;` does not begin them.
+    /// Parameters are removed before percent-decoding, as in servlet containers: an encoded `/` does not
+    /// end them, and an encoded `;` does not begin them.
     RemovedBeforeDecoding,
     /// Parameters are part of the segment.
     Kept,
 }
 
-fn normalize_all(path: &str) -> Result<Readings<'_>, Reason> {
+fn normalize_all(path: &str) -> Result<NormalizedPath<'_>, Reason> {
     let decoded = decode(path)?;
     let has = |byte| decoded.iter().any(|path_byte| path_byte.byte == byte);
     let parameters = if has(b';') {
@@ -110,7 +115,7 @@ fn normalize_all(path: &str) -> Result<Readings<'_>, Reason> {
         }
     }
     let path = Cow::Owned(forms.remove(0));
-    Ok(Readings { path, alternatives: forms })
+    Ok(NormalizedPath { path, alternatives: forms })
 }
 
 /// Decodes the percent-escapes of a path.

@@ -1,6 +1,6 @@
-//! What the operators' documents mean: the checked form that every decision uses.
+//! The policy: the validated form of the operators' documents, which every decision uses.
 //!
-//! Built only by [`document`](crate::document) from what was written; nothing here can be out of its limits.
+//! It is built only by [`document`](crate::document), so that all of its values are within their limits.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,42 +12,48 @@ use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use crate::{RegionIndex, RegionSet};
 
 mod address_mask;
+mod certificate_requirements;
 mod claims;
+mod client_country;
 mod content;
 mod id;
 mod limits;
 mod pool;
-mod receiving;
+mod signer;
 
 pub use address_mask::AddressMask;
+pub use certificate_requirements::{
+    CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
+};
 pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim, HostPattern, HostPatternError};
-pub use content::{Content, ContentRule, PoolShare, QueryClaim, Split};
+pub use client_country::ClientCountry;
+pub use content::{Content, ContentCondition, ContentRule, PoolShare, QueryClaim, TrafficSplit};
 pub use id::{TenantId, TenantIdError};
 pub use limits::RequestLimits;
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HealthCheck, Pool,
     PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, RetryRule,
 };
-pub use receiving::{CertificateFault, CertificateProblem, ShownCertificate, certificate_faults};
+pub use signer::{Signer, SignerKey, SignerKeyError, SignerName};
 
-/// Everything the documents say, in the form decisions use.
+/// The contents of all documents, in the form that decisions use.
 #[derive(Debug, Clone)]
 pub struct Policy {
     /// The fleet document.
     pub fleet: Fleet,
-    /// Every tenant, by id; a [`TenantIndex`] is a position here.
+    /// All tenants, ordered by id; a [`TenantIndex`] is a position here.
     pub tenants: Vec<Arc<Tenant>>,
-    /// Which tenant claims which host, path and header.
+    /// The index of the hosts, paths and headers that tenants claim.
     pub claims: Claims,
-    /// Identifies the contents of all documents together.
+    /// A digest of all documents.
     pub digest: Digest,
 }
 
-/// The version of one document; only rises.
+/// The version of one document. It never decreases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DocumentVersion(pub u64);
 
-/// SHA-256 over all documents.
+/// A SHA-256 digest of one or all documents.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub [u8; 32]);
 
@@ -63,17 +69,20 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// The checked fleet document.
+/// The validated fleet document.
 #[derive(Debug, Clone)]
 pub struct Fleet {
     /// Its version.
     pub version: DocumentVersion,
-    /// The mesh it is about.
+    /// The name of the mesh.
     pub mesh: MeshName,
-    /// Every region, by name, at most [`RegionSet::REGIONS_MAX`]; a [`RegionIndex`] is a position here.
+    /// All regions, ordered by name, at most [`RegionSet::REGIONS_MAX`]; a [`RegionIndex`] is a position
+    /// here.
     pub regions: Vec<Region>,
-    /// Nodes whose certificates are no longer accepted.
+    /// Nodes whose certificates are revoked.
     pub revoked: BTreeSet<NodeName>,
+    /// Who may sign documents, apart from the root signers.
+    pub signers: Vec<Signer>,
 }
 
 /// One region of the fleet.
@@ -81,11 +90,11 @@ pub struct Fleet {
 pub struct Region {
     /// Its name.
     pub name: RegionName,
-    /// The country whose law it is under.
+    /// The country whose law applies there.
     pub country: Country,
-    /// Where it is.
+    /// Its location.
     pub coordinates: Coordinates,
-    /// What else rules can call it.
+    /// Its labels, which rules can refer to.
     pub labels: BTreeSet<Label>,
 }
 
@@ -93,143 +102,181 @@ pub struct Region {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TenantIndex(pub u32);
 
-/// The checked document of one tenant.
+/// The validated document of one tenant.
 #[derive(Debug, Clone)]
 pub struct Tenant {
     /// Its id.
     pub id: TenantId,
     /// The document's version.
     pub version: DocumentVersion,
-    /// What it is recognised by, as written.
+    /// The claims that its requests are recognised by, as written.
     pub claims: Vec<Claim>,
-    /// Where it may be served, for requests that no route is about.
+    /// Where it may be served, for requests that no route matches.
     pub residency: Residency,
-    /// Rules for parts of it, longest path prefix first.
+    /// Rules for some of its paths, longest path prefix first.
     pub routes: Vec<Route>,
-    /// Its servers, at most one pool for each region, by region: for requests that no content rule is about.
+    /// Its unnamed pools, at most one for each region, ordered by region: for requests that no content
+    /// rule matches.
     pub pools: Vec<(RegionIndex, Pool)>,
-    /// The regions it has such a pool in.
+    /// The regions with an unnamed pool.
     pub pool_regions: RegionSet,
-    /// Pools beside those, by name, at most [`Tenant::NAMED_POOLS_MAX`]: for content rules.
+    /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules.
     pub named: Vec<NamedPools>,
-    /// Which requests go to which pools, first match wins.
+    /// The rules that select pools; the first match applies.
     pub content: Vec<ContentRule>,
-    /// Whether answers may carry `x-graticule-region`.
+    /// Whether responses may have the header `x-graticule-region`.
     pub expose_region: bool,
-    /// Whether clients that come in cleartext are sent to TLS.
+    /// Whether HTTP requests are redirected to HTTPS.
     pub redirect_http: bool,
-    /// Whether what backends say before their answers (1xx) is passed on.
+    /// Whether informational responses (1xx) of backends are forwarded.
     pub informational: bool,
-    /// What each of its requests keeps to.
+    /// The limits for each of its requests.
     pub limits: RequestLimits,
-    /// How much of clients' addresses may be written where requests may be recorded at all.
+    /// How much of client addresses may be recorded, where requests may be recorded at all.
     pub addresses: AddressMask,
 }
 
 impl Tenant {
-    /// The rules for `path`: those of the longest matching route, else the tenant's own.
-    pub fn residency_for(&self, path: &str) -> &Residency {
+    /// Creates a tenant without claims and pools, with the same rules for all clients and the defaults
+    /// of documents.
+    pub fn of(id: TenantId, permission: Permission) -> Self {
+        let residency = Residency {
+            permission,
+            by_client: Vec::new(),
+            unknown: UnknownLocation::Refuse,
+            receive: Receive::Any,
+        };
+        Self {
+            id,
+            version: DocumentVersion(1),
+            claims: Vec::new(),
+            residency,
+            routes: Vec::new(),
+            pools: Vec::new(),
+            pool_regions: RegionSet::EMPTY,
+            named: Vec::new(),
+            content: Vec::new(),
+            expose_region: false,
+            redirect_http: false,
+            informational: false,
+            limits: RequestLimits::default(),
+            addresses: AddressMask::Network,
+        }
+    }
+
+    /// Returns the rules for `path`: those of the longest matching route, otherwise the general ones.
+    pub(crate) fn residency_for(&self, path: &str) -> &Residency {
         let route = self.routes.iter().find(|route| route.path_prefix.matches(path));
         route.map_or(&self.residency, |route| &route.residency)
     }
 
-    /// Returns whether the same rules apply to a request under its own path and under each of the `alternatives`.
-    pub fn rules_agree(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
+    /// Returns whether the same rules apply to a request under its own path and under each of the
+    /// `alternatives`.
+    pub(crate) fn rules_agree(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
         let rules = |path: &str| (self.residency_for(path), self.split_for(&Content { path, ..*content }));
         alternatives.iter().all(|path| rules(path) == rules(content.path))
     }
 
-    /// How many names of pools a tenant can have.
+    /// Maximum number of pool names of a tenant.
     pub const NAMED_POOLS_MAX: usize = 16;
 
-    /// The tenant's servers in `region` for requests that no content rule is about.
+    /// Returns the unnamed pool in `region`.
     pub fn pool(&self, region: RegionIndex) -> Option<&Pool> {
         self.pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
     }
 
-    /// The pool at `index` in `region`.
+    /// Returns the pool at `index` in `region`.
     pub fn pool_at(&self, region: RegionIndex, index: PoolIndex) -> Option<&Pool> {
         let Some(named) = index.named() else { return self.pool(region) };
         let pools = &self.named.get(named)?.pools;
         pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
     }
 
-    /// Every pool index of this tenant, the unnamed one first.
+    /// Returns the regions that have a pool and are permitted for some request.
+    pub(crate) fn served_in(&self) -> RegionSet {
+        let rules = self.routes.iter().map(|route| &route.residency).chain([&self.residency]);
+        let permitted = rules.map(Residency::reach).fold(RegionSet::EMPTY, RegionSet::union);
+        let pools = self.pool_indexes().map(|index| self.regions_of(index));
+        permitted.intersection(pools.fold(RegionSet::EMPTY, RegionSet::union))
+    }
+
+    /// Returns every pool index of this tenant, the unnamed pool first.
     pub fn pool_indexes(&self) -> impl Iterator<Item = PoolIndex> {
         (0..=self.named.len()).map(|at| PoolIndex(at as u8))
     }
 
-    /// The regions that have a pool at `index`.
-    pub fn regions_of(&self, index: PoolIndex) -> RegionSet {
+    /// Returns the regions that have a pool at `index`.
+    pub(crate) fn regions_of(&self, index: PoolIndex) -> RegionSet {
         match index.named() {
             None => self.pool_regions,
             Some(named) => self.named.get(named).map_or(RegionSet::EMPTY, |named| named.regions),
         }
     }
 
-    /// What the pool at `index` is called; `None` for the one without a name.
+    /// Returns the name of the pools at `index`; `None` for the unnamed ones.
     pub fn pool_name(&self, index: PoolIndex) -> Option<&PoolName> {
         self.named.get(index.named()?).map(|named| &named.name)
     }
 
-    /// The pools that a request may go to, with their shares: those of the first content rule that is about it, else
-    /// the unnamed pool.
-    pub fn split_for(&self, content: &Content<'_>) -> &Split {
-        let rule = self.content.iter().find(|rule| rule.matches(content));
-        rule.map_or(Split::UNNAMED, |rule| &rule.split)
+    /// Returns the pools for a request with their shares: those of the first content rule that matches
+    /// it, otherwise the unnamed pool.
+    pub(crate) fn split_for(&self, content: &Content<'_>) -> &TrafficSplit {
+        let rule = self.content.iter().find(|rule| rule.condition.matches(content));
+        rule.map_or(TrafficSplit::UNNAMED, |rule| &rule.split)
     }
 }
 
-/// The pools of one name.
+/// The pools with one name.
 #[derive(Debug, Clone)]
 pub struct NamedPools {
     /// The name.
     pub name: PoolName,
-    /// At most one for each region, by region.
+    /// The pools, at most one for each region, ordered by region.
     pub pools: Vec<(RegionIndex, Pool)>,
-    /// The regions with one.
+    /// The regions with such a pool.
     pub regions: RegionSet,
 }
 
-/// Rules for a part of a tenant.
+/// Residency rules for some of a tenant's paths.
 #[derive(Debug, Clone)]
 pub struct Route {
-    /// The paths it is about.
+    /// The paths that they apply to.
     pub path_prefix: PathPrefix,
-    /// Where they may be served.
+    /// The rules.
     pub residency: Residency,
 }
 
-/// The beginning of a path, matched at segment borders: `/a` matches `/a` and `/a/b`, not `/ab`.
+/// A path prefix that matches whole segments: `/a` matches `/a` and `/a/b`, not `/ab`.
 ///
-/// Prefixes and the paths that are matched by them have the form of [`path`](crate::path).
+/// Prefixes and the paths that they are compared with are normalized as in [`path`](crate::path).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PathPrefix(String);
 
 /// Where a tenant's requests may be served, recorded and received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Residency {
-    /// For every client that no rule in `by_client` is about.
+    /// For clients that no rule in `by_client` matches.
     pub permission: Permission,
-    /// By the client's country, first match wins. Empty if the client's country does not matter.
+    /// By the client's country; the first match applies. Empty if no rule depends on the country.
     pub by_client: Vec<(CountrySet, Permission)>,
-    /// What to do with a client whose country is unknown; asked only if `by_client` is not empty.
+    /// What to do with a client whose country is unknown; used only if `by_client` is not empty.
     pub unknown: UnknownLocation,
     /// Which nodes may receive the tenant's requests.
     pub receive: Receive,
 }
 
-/// The regions in which something may be done, in order of preference.
+/// Permitted regions, in order of preference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Permission {
-    /// Disjoint sets, first choice first; a later one is used only when every region before it is unable.
+    /// Disjoint sets, first choice first; each is used only if every region before it is unavailable.
     pub tiers: Vec<RegionSet>,
-    /// All tiers together.
+    /// The union of all tiers.
     pub all: RegionSet,
 }
 
 impl Permission {
-    /// These tiers, first choice first. A region that is in several counts in the first of them.
+    /// Creates a permission from tiers, first choice first. A region in several tiers counts in the
+    /// first one only.
     pub fn new(tiers: impl IntoIterator<Item = RegionSet>) -> Self {
         let mut all = RegionSet::EMPTY;
         let disjoint = |tier: RegionSet| {
@@ -243,14 +290,14 @@ impl Permission {
 }
 
 impl Residency {
-    /// Every region that is permitted for some client.
+    /// Returns all regions that are permitted for some client.
     pub fn reach(&self) -> RegionSet {
         let by_client = self.by_client.iter().map(|(_, permission)| permission.all);
         by_client.fold(self.permission.all, RegionSet::union)
     }
 }
 
-/// What a tenant wants for clients whose country is unknown.
+/// What to do with clients whose country is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UnknownLocation {
     /// Refuse them.
@@ -262,48 +309,49 @@ pub enum UnknownLocation {
 /// Which nodes may receive a tenant's requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Receive {
-    /// Every node; one outside the tenant's places relays in memory and keeps only counters.
+    /// All nodes. Those outside the permitted regions relay requests in memory, and record only
+    /// counters.
     Any,
-    /// Only nodes in the tenant's places; others answer 421 before they read a body.
+    /// Only nodes in permitted regions. Others respond with 421 before they read a body.
     Allowed,
 }
 
 impl PathPrefix {
-    /// A prefix, if `text` begins with `/`; a `/` at the end does not count.
+    /// Creates a prefix, if `text` begins with `/`. A trailing `/` is ignored.
     pub fn new(text: &str) -> Option<Self> {
         text.starts_with('/').then(|| Self(text.trim_end_matches('/').to_owned()))
     }
 
-    /// Whether `path` is in it.
+    /// Returns whether `path` begins with the prefix.
     pub fn matches(&self, path: &str) -> bool {
         path.strip_prefix(self.0.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// The prefix, without `/` at the end (the root is empty).
+    /// Returns the prefix without a trailing `/`, so that the root is empty.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
 impl Policy {
-    /// The tenant at `index`; `None` if the index was taken from another policy.
+    /// Returns the tenant at `index`; `None` if the index belongs to another policy.
     pub fn tenant(&self, index: TenantIndex) -> Option<&Arc<Tenant>> {
         self.tenants.get(index.0 as usize)
     }
 
-    /// The tenant with this id.
+    /// Returns the index of the tenant with this id.
     pub fn tenant_by_id(&self, id: &TenantId) -> Option<TenantIndex> {
         self.tenants.binary_search_by(|tenant| tenant.id.cmp(id)).ok().map(|at| TenantIndex(at as u32))
     }
 }
 
 impl Fleet {
-    /// The region at `index`; `None` if the index was taken from another policy.
+    /// Returns the region at `index`; `None` if the index belongs to another policy.
     pub fn region(&self, index: RegionIndex) -> Option<&Region> {
         self.regions.get(index.position())
     }
 
-    /// The region of this name.
+    /// Returns the index of the region with this name.
     pub fn region_by_name(&self, name: &RegionName) -> Option<RegionIndex> {
         let found = self.regions.binary_search_by(|region| region.name.cmp(name)).ok();
         found.and_then(RegionIndex::new)

@@ -1,7 +1,6 @@
-//! This region's backends: what is believed of them, and which of them a request gets.
+//! The backend pools of this region: health checks, ejection and load balancing.
 
 mod checks;
-mod draw;
 mod ejection;
 mod event;
 mod fault;
@@ -11,21 +10,23 @@ mod names;
 mod peak_ewma;
 mod plan;
 mod pools;
+mod request_key;
 mod slow_start;
 mod state;
 mod states;
 #[cfg(test)]
 pub(crate) mod testing;
+mod weighted_selection;
 
 pub use checks::{CheckFailure, Checks};
-pub(crate) use draw::scale;
-pub use event::{Askers, PoolEvent, PoolId};
+pub use event::{AffectedPools, PoolEvent, PoolEventCounts, PoolId};
 pub use fault::Fault;
 pub use health::{Health, Transition};
-pub use maglev::key_hash;
 pub use names::{Family, NameEvent, Names, Resolved};
 pub use peak_ewma::PeakEwma;
 pub use plan::{CheckTarget, Plan};
 pub use pools::Pools;
-pub use state::{Ask, Condition, Loads, Member, MemberId, PoolCounts, PoolState};
-pub use states::{Ability, PoolStates, TenantPools};
+pub use request_key::request_key;
+pub use state::{Condition, Loads, Member, MemberId, PoolCounts, PoolState, SelectionContext};
+pub use states::{Availability, PoolStates, TenantPools};
+pub(crate) use weighted_selection::scale;

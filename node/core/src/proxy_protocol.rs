@@ -1,57 +1,61 @@
-//! Who does a load balancer say is connecting? The PROXY protocol, versions 1 and 2.
+//! Parses PROXY protocol headers, versions 1 and 2, in which load balancers send the client's address.
 
-use std::fmt;
 use std::net::IpAddr;
 
 use ppp::{HeaderResult, v1, v2};
 
-/// Why bytes are no PROXY header.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Why a connection has no valid PROXY header.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProxyHeaderError {
-    /// They begin in another way.
+    /// The connection does not begin with a PROXY header.
+    #[error("missing PROXY header, which `proxy_protocol` requires from this network")]
     Missing,
-    /// It is longer than [`PROXY_HEADER_BYTES_MAX`].
+    /// The header is longer than [`PROXY_HEADER_BYTES_MAX`].
+    #[error("PROXY header too long")]
     TooLong,
-    /// It breaks the protocol.
+    /// The header is malformed.
+    #[error("malformed PROXY header")]
     Malformed,
 }
 
-/// How much of a header is to be read before more can be said.
+/// How much of a header must be read next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
-    /// So many bytes in all.
+pub enum NextRead {
+    /// All bytes up to this length of the header.
     Bytes(usize),
     /// One more byte, until the line ends.
     Line,
-    /// Nothing: it is all there.
+    /// Nothing, because the header is complete.
     Nothing,
 }
 
-/// What is to be read after `header`, of which nothing may be read that is not its own: what follows is not the header's.
-pub fn wanted(header: &[u8]) -> Result<Wanted, ProxyHeaderError> {
+/// Returns what to read after this start of a header, but never more than the header: the client's data
+/// follows.
+pub fn next_read(header: &[u8]) -> Result<NextRead, ProxyHeaderError> {
     if header.len() < BEGINNING_BYTES {
-        return Ok(Wanted::Bytes(BEGINNING_BYTES));
+        return Ok(NextRead::Bytes(BEGINNING_BYTES));
     }
     if header.starts_with(V2_SIGNATURE) {
         let Some(length) = header.get(V2_FIXED_BYTES - 2..V2_FIXED_BYTES) else {
-            return Ok(Wanted::Bytes(V2_FIXED_BYTES));
+            return Ok(NextRead::Bytes(V2_FIXED_BYTES));
         };
         let whole = V2_FIXED_BYTES + usize::from(length[0]) * 256 + usize::from(length[1]);
         return match whole {
             _ if whole > PROXY_HEADER_BYTES_MAX => Err(ProxyHeaderError::TooLong),
-            _ if header.len() < whole => Ok(Wanted::Bytes(whole)),
-            _ => Ok(Wanted::Nothing),
+            _ if header.len() < whole => Ok(NextRead::Bytes(whole)),
+            _ => Ok(NextRead::Nothing),
         };
     }
     match header {
         _ if !header.starts_with(V1_SIGNATURE) => Err(ProxyHeaderError::Missing),
-        _ if header.ends_with(b"\n") => Ok(Wanted::Nothing),
+        _ if header.ends_with(b"\n") => Ok(NextRead::Nothing),
         _ if header.len() >= V1_BYTES_MAX => Err(ProxyHeaderError::TooLong),
-        _ => Ok(Wanted::Line),
+        _ => Ok(NextRead::Line),
     }
 }
 
-/// Who a whole header says is connecting; `None` for the load balancer itself, as when it checks health.
+/// Returns the client's address from a complete header; `None` if the load balancer itself connects
+/// (health checks).
 pub fn source(header: &[u8]) -> Result<Option<IpAddr>, ProxyHeaderError> {
     match HeaderResult::parse(header) {
         HeaderResult::V1(Ok(header)) => Ok(match header.addresses {
@@ -74,27 +78,15 @@ fn canonical(address: IpAddr) -> IpAddr {
     address.to_canonical()
 }
 
-impl fmt::Display for ProxyHeaderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Missing => "no PROXY header, which `proxy_protocol` expects from this network",
-            Self::TooLong => "a PROXY header over its limit",
-            Self::Malformed => "a malformed PROXY header",
-        })
-    }
-}
-
-impl std::error::Error for ProxyHeaderError {}
-
-/// The longest header that is read: 16 bytes, addresses, and what load balancers add.
+/// Maximum length of a header: 16 bytes, addresses, and the extensions that load balancers add.
 pub const PROXY_HEADER_BYTES_MAX: usize = 4_096;
-/// The longest header of version 1, by its specification.
+/// Maximum length of a version 1 header, according to the specification.
 const V1_BYTES_MAX: usize = 107;
 const V1_SIGNATURE: &[u8] = b"PROXY ";
 const V2_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Signature, version and command, family, length.
 const V2_FIXED_BYTES: usize = 16;
-/// Enough to tell the version; every header has as many.
+/// Enough to determine the version. Every header is at least as long.
 const BEGINNING_BYTES: usize = V2_SIGNATURE.len();
 
 #[cfg(test)]
@@ -103,14 +95,14 @@ mod tests {
 
     use super::*;
 
-    /// Reads as a connection is read; what was taken of `bytes`, and what it says.
+    /// Reads a header from the start of a connection. Returns its length and the client's address.
     fn read(bytes: &[u8]) -> Result<(usize, Option<IpAddr>), ProxyHeaderError> {
         let mut taken = 0;
         loop {
-            let next = match wanted(&bytes[..taken])? {
-                Wanted::Nothing => return source(&bytes[..taken]).map(|source| (taken, source)),
-                Wanted::Bytes(all) => all,
-                Wanted::Line => taken + 1,
+            let next = match next_read(&bytes[..taken])? {
+                NextRead::Nothing => return source(&bytes[..taken]).map(|source| (taken, source)),
+                NextRead::Bytes(all) => all,
+                NextRead::Line => taken + 1,
             };
             if next > bytes.len() {
                 return Err(ProxyHeaderError::Missing);
@@ -127,7 +119,7 @@ mod tests {
     const IPV4: [u8; 12] = [192, 0, 2, 7, 10, 0, 0, 1, 0x12, 0x34, 0, 80];
 
     #[test]
-    fn both_versions_say_who_connects_and_take_no_byte_too_many() {
+    fn both_versions_are_parsed_without_reading_beyond_the_header() {
         let ipv6 = [&[0x20, 1, 0xd, 0xb8][..], &[0; 11], &[1], &[0; 16], &[1, 1, 0, 80]].concat();
         let cases: [(Vec<u8>, Option<&str>); 7] = [
             (b"PROXY TCP4 192.0.2.7 10.0.0.1 4660 80\r\n".to_vec(), Some("192.0.2.7")),
@@ -146,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_header_is_refused() {
+    fn invalid_headers_are_rejected() {
         let long = [b"PROXY TCP4 ".to_vec(), vec![b'1'; 200], b"\r\n".to_vec()].concat();
         for (bytes, expected) in [
             (b"GET / HTTP/1.1\r\nhost: a\r\n\r\n".to_vec(), ProxyHeaderError::Missing),
@@ -163,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic_or_read_past_its_limit(
+        fn arbitrary_bytes_are_read_within_limit(
             front in prop::sample::select(vec![&b""[..], b"PROXY ", b"PROXY TCP4 ", V2_SIGNATURE]),
             rest in prop::collection::vec(any::<u8>(), 0..300),
         ) {

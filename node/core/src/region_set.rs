@@ -1,20 +1,21 @@
-//! Which regions: a position in the fleet document's list, and a set of them as bits.
+//! The indexes of regions in the fleet document, and sets of them.
 
 use std::fmt;
 
 /// The position of a region in its [`Fleet`](crate::policy::Fleet), which lists them by name.
 ///
-/// Only meaningful together with the policy it was taken from; a [`Snapshot`](crate::Snapshot) keeps both together.
+/// Only meaningful together with the policy it was taken from; a [`Snapshot`](crate::Snapshot) keeps
+/// both together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RegionIndex(u8);
 
 impl RegionIndex {
-    /// The `position`-th region, if there can be one.
+    /// Returns the index of the region at `position`; `None` if that is above the limit.
     pub fn new(position: usize) -> Option<Self> {
         (position < RegionSet::REGIONS_MAX).then_some(Self(position as u8))
     }
 
-    /// Position in the fleet's list.
+    /// Returns the position in the fleet's list.
     pub fn position(self) -> usize {
         usize::from(self.0)
     }
@@ -22,60 +23,60 @@ impl RegionIndex {
 
 const WORDS: usize = RegionSet::REGIONS_MAX / 64;
 
-/// A set of regions. Copying it and every operation on it is a few machine words.
+/// A set of regions, stored as bits. Copies and all operations only take a few machine words.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub struct RegionSet {
     words: [u64; WORDS],
 }
 
 impl RegionSet {
-    /// How many regions a fleet can have.
+    /// Maximum number of regions in a fleet.
     pub const REGIONS_MAX: usize = 256;
 
-    /// No region.
+    /// The empty set.
     pub const EMPTY: Self = Self { words: [0; WORDS] };
 
-    /// Adds one region.
+    /// Adds a region.
     pub fn insert(&mut self, region: RegionIndex) {
         self.words[region.position() / 64] |= 1 << (region.position() % 64);
     }
 
-    /// Whether `region` is a member.
+    /// Returns whether the set contains `region`.
     pub fn contains(&self, region: RegionIndex) -> bool {
         self.words[region.position() / 64] & (1 << (region.position() % 64)) != 0
     }
 
-    /// Whether there is no member.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.words.iter().all(|word| *word == 0)
     }
 
-    /// How many members.
+    /// Returns the number of regions in the set.
     pub fn len(&self) -> usize {
         self.words.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// Members of both.
-    pub fn intersection(self, other: Self) -> Self {
+    /// Returns the regions that are in both sets.
+    pub(crate) fn intersection(self, other: Self) -> Self {
         self.zip(other, |a, b| a & b)
     }
 
-    /// Members of either.
+    /// Returns the regions that are in either set.
     pub fn union(self, other: Self) -> Self {
         self.zip(other, |a, b| a | b)
     }
 
-    /// Members of this set that are not in `other`.
+    /// Returns the regions of this set that are not in `other`.
     pub fn difference(self, other: Self) -> Self {
         self.zip(other, |a, b| a & !b)
     }
 
-    /// Whether every member is in `other` too.
+    /// Returns whether `other` contains all regions of this set.
     pub fn is_subset(self, other: Self) -> bool {
         self.difference(other).is_empty()
     }
 
-    /// The members in order.
+    /// Returns the regions in order.
     pub fn iter(self) -> impl Iterator<Item = RegionIndex> {
         self.words.into_iter().enumerate().flat_map(|(at, mut word)| {
             std::iter::from_fn(move || {
@@ -129,13 +130,13 @@ mod tests {
     }
 
     #[test]
-    fn a_region_beyond_the_limit_has_no_index() {
+    fn region_above_limit_has_no_index() {
         assert_eq!(RegionIndex::new(255).map(RegionIndex::position), Some(255));
         assert_eq!(RegionIndex::new(256), None);
     }
 
     #[test]
-    fn the_ends_of_words_are_members_like_others() {
+    fn regions_at_word_boundaries_are_members() {
         let ends = BTreeSet::from([0, 63, 64, 127, 128, 191, 192, 255]);
         assert_eq!(members(set(&ends)), ends.into_iter().collect::<Vec<_>>());
         assert_eq!(format!("{:?}", set(&BTreeSet::from([64, 3]))), "{3, 64}");
@@ -143,7 +144,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_set_has_its_members_in_order_and_no_others(of in positions()) {
+        fn set_contains_exactly_its_members_in_order(of in positions()) {
             let set = set(&of);
             prop_assert_eq!(members(set), of.iter().copied().collect::<Vec<_>>());
             prop_assert_eq!(set.len(), of.len());
@@ -155,7 +156,7 @@ mod tests {
         }
 
         #[test]
-        fn sets_combine_as_sets_do(a in positions(), b in positions()) {
+        fn set_operations_match_those_of_btree_set(a in positions(), b in positions()) {
             let of = |positions: Vec<&usize>| positions.into_iter().copied().collect::<Vec<_>>();
             prop_assert_eq!(members(set(&a).union(set(&b))), of(a.union(&b).collect()));
             prop_assert_eq!(members(set(&a).intersection(set(&b))), of(a.intersection(&b).collect()));

@@ -1,11 +1,12 @@
-//! The state machine for retries: decides after each attempt to send a request whether it is sent again, and where.
+//! The state machine for retries: decides after each attempt to send a request whether it is sent again,
+//! and where.
 //!
-//! There are two levels, and each has its own [`Retries`]. Within a pool, a request goes from one backend to another.
-//! If that gives no response, or if another node gives none, the request goes to another node or region; there, all
-//! attempts within one pool count as one.
+//! There are two levels, and each has its own [`Retries`]. Within a pool, a request goes from one
+//! backend to another. If that gives no response, or if another node gives none, the request goes to
+//! another node or region; there, all attempts within one pool count as one.
 //!
-//! A request that a backend may have processed is sent again only if it can be repeated. Retries that put load on
-//! failing backends are paid from the tenant's [`RetryBudget`].
+//! A request that a backend may have processed is sent again only if it can be repeated. Retries that
+//! put load on failing backends are paid from the tenant's [`RetryBudget`].
 
 use crate::Reason;
 use crate::policy::RetryRule;
@@ -72,9 +73,9 @@ pub enum Step<T> {
     Stop,
     /// Send the request again.
     Retry {
-        /// Where to.
+        /// The target of the retry.
         to: T,
-        /// How long to wait before.
+        /// The pause before the retry.
         pause: Option<Pause>,
     },
 }
@@ -113,7 +114,8 @@ impl Attempt<'_> {
         alternative.filter(|_| self.replay >= replay_min)
     }
 
-    /// A response that says that the backend is unavailable may be better from another backend of the same pool.
+    /// A response that says that the backend is unavailable may be better from another backend of the
+    /// same pool.
     fn alternative_to_response(&self, status: u16) -> Option<Alternative> {
         let is_unavailable = matches!(status, 502..=504);
         (is_unavailable && matches!(self.target, Target::Backend(_))).then_some(Alternative::OtherBackend)
@@ -124,7 +126,8 @@ impl Attempt<'_> {
         match self.target {
             Target::Backend(_) => alternatives.to_backend,
             Target::Pool => alternatives.to_pool,
-            // The node may have other documents or another release than this one and the nodes of other regions.
+            // The node may have other documents or another release than this one and the nodes of other
+            // regions.
             Target::Node if failure.reach == Reach::Unprocessed => {
                 alternatives.to_node.or(Some(Alternative::OtherRegion))
             }
@@ -168,8 +171,9 @@ impl Attempt<'_> {
 impl Retries {
     /// Handles the outcome of an attempt.
     ///
-    /// `find` searches for an alternative that the request has not been sent to, and is called only if the request may be
-    /// sent there. A retry is paid from `budget`, which successes fill; without a budget, only free retries are possible.
+    /// `find` searches for an alternative that the request has not been sent to, and is called only if
+    /// the request may be sent there. A retry is paid from `budget`, which successes fill; without a
+    /// budget, only free retries are possible.
     pub fn handle_outcome<T>(
         &mut self,
         attempt: &Attempt<'_>,
@@ -210,8 +214,9 @@ impl Retries {
         Some(Step::Retry { to, pause })
     }
 
-    /// Returns the failure of a pool, given that of the last attempt at one of its backends. A request that has reached a
-    /// backend in any attempt does not fail like one that has reached none, nor the other way round.
+    /// Returns the failure of a pool, given that of the last attempt at one of its backends. A request
+    /// that has reached a backend in any attempt does not fail like one that has reached none, nor the
+    /// other way round.
     pub fn pool_failure(&self, last: Failure) -> Failure {
         match (self.is_processed, last.reach) {
             (true, Reach::NotSent | Reach::Unprocessed) => Failure::sent(Reason::BackendFailed),
@@ -220,8 +225,8 @@ impl Retries {
         }
     }
 
-    /// Returns the reason to refuse the request with, given that of the last decision or attempt. If no region is left,
-    /// a limit or a failure of backends says more about the cause.
+    /// Returns the reason to refuse the request with, given that of the last decision or attempt. If no
+    /// region is left, a limit or a failure of backends says more about the cause.
     pub fn refusal(&self, last: Reason) -> Reason {
         if last != Reason::NoCompliantRegion && !self.is_exhausted {
             last
@@ -249,8 +254,8 @@ impl Retries {
         }
     }
 
-    /// Fills the budget after a success. A paid retry in another region that succeeds is returned, because it spares the
-    /// region that has failed.
+    /// Fills the budget after a success. A paid retry in another region that succeeds is returned,
+    /// because it spares the region that has failed.
     fn pay_in(self, target: Target<'_>, budget: &RetryBudget) {
         // The success of a pool is that of its backend, which has been counted.
         if target != Target::Pool {
@@ -262,8 +267,8 @@ impl Retries {
     }
 }
 
-/// Maximum retries of a request that backends report as unprocessed. The pool's retry rule does not apply, because such
-/// a retry repeats no work.
+/// Maximum retries of a request that backends report as unprocessed. The pool's retry rule does not
+/// apply, because such a retry repeats no work.
 const UNPROCESSED_RETRIES_MAX: u32 = 4;
 /// Maximum retries of a request at other nodes and in other regions.
 const RETRIES_ELSEWHERE_MAX: u32 = 7;

@@ -1,18 +1,18 @@
-//! What workers of one node share: a few atomics, model-checked with loom.
+//! Lock-free state that the workers of one node share, model-checked with loom.
 //!
-//! Nothing here locks or waits. Everything else that workers know is in the snapshot, which is replaced whole.
+//! Nothing here blocks. All other shared state is in the snapshot, which is replaced as a whole.
 
 mod breaker;
 mod drain;
 mod in_flight;
-mod pace;
+mod rate_limiter;
 mod recent_max;
+mod rejections;
+mod request_counters;
 mod retry_budget;
-mod slot_holders;
 mod slot_waiters;
 mod streak;
 mod suspects;
-mod tally;
 
 #[cfg(all(test, loom))]
 mod loom_tests;
@@ -20,19 +20,19 @@ mod loom_tests;
 pub use breaker::{Breaker, BreakerGuard};
 pub use drain::Drain;
 pub use in_flight::{InFlight, InFlightGauges, InFlightGuard};
-pub use pace::Pace;
+pub use rate_limiter::RateLimit;
 pub use recent_max::RecentMax;
+pub use rejections::{Rejection, RejectionCounts};
+pub use request_counters::{DURATION_BOUNDS_MS, RequestCounters, TenantCounters, Totals};
 pub use retry_budget::RetryBudget;
-pub use slot_holders::{SlotHolders, WorkerSlotHolders};
 pub use slot_waiters::{SlotWaiter, SlotWaiters};
-pub use streak::{Row, Streak};
+pub use streak::{Streak, StreakEvent};
 pub use suspects::Suspects;
-pub use tally::{DURATION_BOUNDS_MS, Tallies, Tally, Totals};
 
-/// The atomics everything here is made of: loom's when the model is checked.
-mod atomic {
+/// The atomic types used here: those of loom when models are checked.
+pub(crate) mod atomic {
     #[cfg(loom)]
-    pub(super) use loom::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
+    pub(crate) use loom::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
     #[cfg(not(loom))]
-    pub(super) use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
+    pub(crate) use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
 }

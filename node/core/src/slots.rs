@@ -1,8 +1,8 @@
 //! Distributes request slots fairly among clients, and selects stalled requests for eviction.
 //!
-//! A slot is the right to have one request in flight. Pools have `limits.requests_max` slots, and each worker has its
-//! part of `limits.requests_in_flight_max`. While slots are free and no request is queued for one, every request gets a
-//! slot, regardless of its client. When slots run out:
+//! A slot is the right to have one request in flight. Pools have `limits.requests_max` slots, and each
+//! worker has its part of `limits.requests_in_flight_max`. While slots are free and no request is queued
+//! for one, every request gets a slot, regardless of its client. When slots run out:
 //!
 //! - A request that needs a slot evicts a [stalled](Progress) one, preferably of the client with the most slots.
 //! - A client that holds [half of the slots](share) gets no more. Requests of other clients are queued for the next
@@ -12,15 +12,19 @@
 
 mod client;
 mod holder_key;
+mod holders;
 mod progress;
 mod requests;
+mod shared_slots;
 
 pub use client::ClientKey;
 pub use holder_key::{HolderKey, Resource};
+pub use holders::{SlotHolders, WorkerSlotHolders};
 pub use progress::{Progress, SAMPLE_INTERVAL, Sample, Turn};
 pub use requests::{RequestId, Requests};
+pub use shared_slots::{EvictionCounts, SharedSlots, Stalled};
 
-/// The state of a resource when a request asks for one of its slots.
+/// The state of a resource when a request needs one of its slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotUsage {
     /// The number of slots that the request's client already holds.
@@ -36,14 +40,15 @@ pub struct SlotUsage {
     pub is_blocked_by_clients: bool,
 }
 
-/// The decision about a request that asks for a slot.
+/// The decision about a request that needs a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
     /// The request takes a free slot.
     Enter,
     /// The request is queued for the next free slot.
     Queue,
-    /// The request gets no slot, because its client already holds its share or because the resource is overloaded.
+    /// The request gets no slot, because its client already holds its share or because the resource is
+    /// overloaded.
     Refuse,
 }
 
@@ -58,7 +63,8 @@ pub fn admit(ask: SlotUsage) -> Admission {
     }
 }
 
-/// Returns how many of `slots_max` slots one client may hold while slots are short: half of them, rounded up.
+/// Returns how many of `slots_max` slots one client may hold while slots are short: half of them,
+/// rounded up.
 pub fn share(slots_max: u32) -> u32 {
     slots_max.div_ceil(2)
 }

@@ -1,31 +1,32 @@
-//! When: a reading of the node's clock, handed in by whoever calls a core.
+//! Readings of the node's clock, which callers pass to the state machines.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// A reading of the node's boot-time clock (it counts suspended time), in microseconds from an arbitrary start.
+/// A reading of the node's boot-time clock (it counts suspended time), in microseconds from an arbitrary
+/// start.
 ///
-/// Readings of one process can be compared; readings of two cannot.
+/// Only readings of the same process can be compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Moment(u64);
 
 impl Moment {
-    /// The reading `micros` microseconds after the clock's start.
+    /// Returns the reading `micros` microseconds after the clock's start.
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros)
     }
 
-    /// The reading `millis` milliseconds after the clock's start.
+    /// Returns the reading `millis` milliseconds after the clock's start.
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis.saturating_mul(1_000))
     }
 
-    /// Microseconds since the clock's start.
+    /// Returns the microseconds since the clock's start.
     pub const fn as_micros(self) -> u64 {
         self.0
     }
 
-    /// Time from `earlier` to this reading, zero if `earlier` is the later one.
+    /// Returns the time from `earlier` to this reading, or zero if `earlier` is the later one.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
@@ -59,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn time_never_runs_backwards_or_over() {
+    fn sums_and_differences_saturate() {
         let (early, late) = (Moment::from_millis(1), Moment::from_millis(3));
         assert_eq!(late.since(early), Duration::from_millis(2));
         assert_eq!(early.since(late), Duration::ZERO);
@@ -69,7 +70,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_added_has_passed(start in 0u64..1 << 60, micros in 0u64..1 << 60) {
+        fn added_duration_is_the_difference(start in 0u64..1 << 60, micros in 0u64..1 << 60) {
             let (start, passed) = (Moment::from_micros(start), Duration::from_micros(micros));
             prop_assert_eq!((start + passed).since(start), passed);
             prop_assert_eq!(start + passed - passed, start);

@@ -1,13 +1,13 @@
-//! Does docs/refusals.md say what the tables of refusals and verdicts say?
+//! Checks that docs/refusals.md agrees with the tables of refusal reasons and verdicts.
 
-#![expect(clippy::unwrap_used, reason = "a helper of a test is a test")]
+#![expect(clippy::unwrap_used, reason = "helper functions of tests may panic like tests")]
 
 use graticule_node_core::Reason;
 use graticule_node_core::decide::Verdict;
 
 const PAGE: &str = include_str!("../../../docs/refusals.md");
 
-/// The cells of every row of the first table below `heading`.
+/// Returns the cells of every row of the first table below `heading`.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {
     let from = PAGE.find(heading).unwrap();
     let lines = PAGE[from..].lines().skip_while(|line| !line.starts_with('|'));
@@ -22,14 +22,14 @@ fn expected(reason: Reason) -> [String; 4] {
 }
 
 #[test]
-fn every_reason_has_its_row_in_the_table_s_order() {
+fn every_reason_has_its_row_in_the_same_order() {
     let written: Vec<Vec<&str>> = rows("# Refusals").iter().map(|row| row[..4].to_vec()).collect();
     let known: Vec<[String; 4]> = Reason::ALL.into_iter().map(expected).collect();
     assert_eq!(written, known);
 }
 
 #[test]
-fn every_reason_is_explained_and_has_a_remedy() {
+fn every_reason_has_an_explanation_and_a_remedy() {
     for row in rows("# Refusals") {
         assert_eq!(row.len(), 6, "{row:?}");
         assert!(row[4].ends_with('.') && row[5].ends_with('.'), "{row:?}");
@@ -37,7 +37,7 @@ fn every_reason_is_explained_and_has_a_remedy() {
 }
 
 #[test]
-fn every_reason_has_its_status_of_grpc() {
+fn every_reason_has_its_grpc_status() {
     let told = rows("## To clients of gRPC").into_iter().flat_map(|row| {
         let code: u8 = row[0].split(',').next().unwrap().parse().unwrap();
         row[1].split(", ").map(move |label| (Reason::from_label(label.trim_matches('`')).unwrap(), code))

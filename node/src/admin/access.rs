@@ -1,21 +1,21 @@
-//! Who may ask what: tokens, roles, and how much of the node's time all callers together may take.
+//! Authorizes callers of the admin API by token and role, and limits the rate of all calls together.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use graticule_node_api::{Problem, Route};
+use graticule_node_api::{Problem, Route, Session};
 use graticule_node_core::Moment;
 use graticule_node_core::config::{AdminRole, AdminToken};
 
-use super::{AdminState, handlers, host, problem};
+use super::{AdminState, host, problem, problems};
 
-/// Whom the admin API answers.
+/// The access rules and rate limit of the admin API.
 #[derive(Debug)]
 pub struct Access {
     tokens: Vec<AdminToken>,
@@ -23,13 +23,14 @@ pub struct Access {
     is_loopback: bool,
     /// Whether the warning about calls to an untrusted host has been logged.
     has_warned: AtomicBool,
-    /// Calls that may come now, and since when. Only callers of this API wait for each other here.
+    /// The number of calls that are currently permitted, and the time of the last call. Only callers of
+    /// this API contend for the lock.
     calls: Mutex<(f64, Moment)>,
 }
 
 impl Access {
-    /// Requires callers to have one of `tokens`; without tokens, every caller that can reach the address `listen` is
-    /// accepted.
+    /// Requires callers to have one of `tokens`; without tokens, every caller that can reach the address
+    /// `listen` is accepted.
     pub fn new(tokens: Vec<AdminToken>, listen: IpAddr) -> Self {
         Self {
             tokens,
@@ -39,9 +40,9 @@ impl Access {
         }
     }
 
-    /// Checks the untrusted host that a call names, if there is one. Without tokens, an API on a loopback address
-    /// refuses the call, and an API on any other address logs a warning once. With tokens, every host is accepted,
-    /// because a web page has no token.
+    /// Checks the untrusted host that a call names, if there is one. Without tokens, an API on a
+    /// loopback address refuses the call, and an API on any other address logs a warning once. With
+    /// tokens, every host is accepted, because a web page has no token.
     fn check_host(&self, untrusted: Option<&str>) -> Result<(), Problem> {
         let Some(untrusted) = untrusted.filter(|_| self.tokens.is_empty()) else { return Ok(()) };
         if self.is_loopback {
@@ -61,7 +62,7 @@ impl Access {
         Ok(())
     }
 
-    /// Whether somebody with this token may do what `role` may.
+    /// Checks that `token` has the permissions of `role`.
     pub(super) fn check(&self, token: Option<&str>, role: AdminRole) -> Result<(), Problem> {
         if self.tokens.is_empty() {
             return Ok(());
@@ -69,13 +70,11 @@ impl Access {
         let Some(token) = token else {
             let detail =
                 "send `Authorization: Bearer TOKEN`; commands take --token or GRATICULE_TOKEN".to_owned();
-            return Err(problem(401, "no-token", "A token is needed", detail));
+            return Err(problem(401, "no-token", "Token required", detail));
         };
-        let hash = digest(&SHA256, token.as_bytes());
-        // Of hashes, so that how long it takes tells nothing of any token.
-        let Some(known) = self.tokens.iter().find(|known| known.sha256 == hash.as_ref()) else {
+        let Some(known) = self.known(token) else {
             let detail =
-                "this node knows no such token; `[[admin.tokens]]` of its node.toml lists those it knows"
+                "this node does not know the token; `[[admin.tokens]]` in its node.toml lists the valid ones"
                     .to_owned();
             return Err(problem(401, "unknown-token", "Unknown token", detail));
         };
@@ -86,28 +85,42 @@ impl Access {
                 known.role.label(),
                 role.label()
             );
-            return Err(problem(403, "role", "Not with this token", detail));
+            return Err(problem(403, "role", "Insufficient role", detail));
         }
         Ok(())
     }
 
-    /// Counts one call, unless there have been too many lately.
+    /// Returns the name and role of a token. If the API has no tokens, every caller is an operator.
+    pub(super) fn session(&self, token: Option<&str>) -> Session {
+        let known = token.and_then(|token| self.known(token));
+        let role = known.map_or(AdminRole::Operator, |known| known.role);
+        Session { name: known.map(|known| known.name.clone()), role: role.label().to_owned() }
+    }
+
+    fn known(&self, token: &str) -> Option<&AdminToken> {
+        // Compares hashes, so that the duration reveals nothing about any token.
+        let hash = digest(&SHA256, token.as_bytes());
+        self.tokens.iter().find(|known| known.sha256 == hash.as_ref())
+    }
+
+    /// Counts one call. Fails if the rate limit is exceeded.
     fn admit(&self, now: Moment) -> Result<(), Problem> {
-        // It holds two numbers, which are right whatever happened to who changed them last.
+        // The lock guards two numbers, which are valid even if its holder has panicked.
         let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
         let (left, since) = *calls;
         let left = (left + now.since(since).as_secs_f64() * CALLS_PER_SECOND_MAX).min(CALLS_BURST);
         *calls = ((left - 1.0).max(0.0), now);
         if left < 1.0 {
-            let detail = format!("this node answers {CALLS_PER_SECOND_MAX} calls a second; ask less often");
+            let detail = format!("this node accepts {CALLS_PER_SECOND_MAX} calls per second; send fewer");
             return Err(problem(429, "too-many-calls", "Too many calls", detail));
         }
         Ok(())
     }
 }
 
-/// Stands before every path: probes are always answered, all else within limits and by role.
-pub(super) async fn guard(State(state): State<AdminState>, request: Request, next: Next) -> Response {
+/// Middleware for all routes. Open routes such as health probes are always served; the others require a
+/// sufficient role and are rate-limited.
+pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
     let route = Route::of(request.uri().path());
     if route.is_some_and(Route::is_open) {
         return next.run(request).await;
@@ -123,7 +136,7 @@ pub(super) async fn guard(State(state): State<AdminState>, request: Request, nex
         Ok(()) => next.run(request).await,
         Err(problem) => {
             let status = problem.status;
-            let mut response = handlers::problem(problem).into_response();
+            let mut response = problems::problem(problem).into_response();
             let hint = match status {
                 401 => Some((header::WWW_AUTHENTICATE, "Bearer")),
                 429 => Some((header::RETRY_AFTER, "1")),
@@ -137,16 +150,16 @@ pub(super) async fn guard(State(state): State<AdminState>, request: Request, nex
     }
 }
 
-/// The token that a call brings.
+/// Returns the bearer token of a call.
 pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = value.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// Calls that are answered over any longer time.
+/// The sustained rate limit, in calls per second.
 const CALLS_PER_SECOND_MAX: f64 = 1_000.0;
-/// Calls that are answered at once.
+/// The maximum number of calls in a burst.
 const CALLS_BURST: f64 = 2_000.0;
 
 #[cfg(test)]
@@ -171,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_viewer_sees_and_an_operator_does_both() {
+    fn viewer_can_read_and_operator_can_also_change() {
         let access = access();
         for (token, view, operate) in
             [(Some("see"), 200, 403), (Some("do"), 200, 200), (Some("other"), 401, 401), (None, 401, 401)]
@@ -182,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn without_tokens_whoever_reaches_it_may() {
+    fn every_caller_is_authorized_without_tokens() {
         assert_eq!(status(&access_without_tokens("127.0.0.1"), None, AdminRole::Operator), 200);
     }
 
@@ -209,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_limited_and_come_back_with_time() {
+    fn call_limit_recovers_over_time() {
         let access = access();
         let now = Moment::from_millis(1_000_000);
         let admitted = (0..5_000).filter(|_| access.admit(now).is_ok()).count();

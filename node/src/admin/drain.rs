@@ -1,24 +1,25 @@
-//! Leaving and staying: told to this node, to another, or to all of a region.
+//! Drains and undrains this node, another node, or all nodes of a region.
 
 use axum::extract::Query;
 use axum::http::Uri;
 use graticule_gossip_core::{Member, NodeName};
 use graticule_node_api::{DrainQuery, Drained, Problem};
 use graticule_node_core::framing::AdminCall;
-use graticule_node_core::leaving::LeavingInput;
+use graticule_node_core::shutdown::ShutdownInput;
 
 use super::{AdminState, remote};
 
-/// What a call of this path tells a node.
-pub(super) fn input(path: &str) -> Option<LeavingInput> {
+/// Returns the command that a request path stands for.
+pub(super) fn input(path: &str) -> Option<ShutdownInput> {
     match path {
-        DRAIN => Some(LeavingInput::Drain),
-        UNDRAIN => Some(LeavingInput::Undrain),
+        DRAIN => Some(ShutdownInput::Drain),
+        UNDRAIN => Some(ShutdownInput::Undrain),
         _ => None,
     }
 }
 
-/// Tells everybody who is meant, one after the other, so that the answer is in the order of their names.
+/// Drains or undrains the selected nodes one after another, so that the results are in the order of
+/// their names.
 pub(super) async fn answer(
     state: &AdminState,
     uri: &Uri,
@@ -26,7 +27,7 @@ pub(super) async fn answer(
 ) -> Result<Vec<Drained>, Problem> {
     let input = input(uri.path()).ok_or_else(|| bad_query("no such call"))?;
     let query = Query::<DrainQuery>::try_from_uri(uri);
-    let Query(query) = query.map_err(|rejection| bad_query(&super::unreadable(&rejection)))?;
+    let Query(query) = query.map_err(|rejection| bad_query(&super::rejection_reason(&rejection)))?;
     let (mut results, leaving) = (Vec::new(), meant(state, query)?);
     for node in &leaving {
         results.push(if *node == state.node {
@@ -36,14 +37,14 @@ pub(super) async fn answer(
         });
     }
     let answered = results.iter_mut().rev().find(|result| result.error.is_none());
-    if let Some(answered) = answered.filter(|_| input == LeavingInput::Drain) {
+    if let Some(answered) = answered.filter(|_| input == ShutdownInput::Drain) {
         answered.warning = empty_region_warning(state, &leaving);
     }
     Ok(results)
 }
 
-/// This node's own answer, also to a call that another node has passed on.
-pub(super) fn here(state: &AdminState, input: LeavingInput) -> Drained {
+/// Applies a command to this node, also for calls that another node has forwarded.
+pub(super) fn here(state: &AdminState, input: ShutdownInput) -> Drained {
     let error = state.departure.tell(input).err().map(|error| error.to_string());
     let label = state.departure.stage().label().to_owned();
     Drained { node: state.node.clone(), stage: Some(label), error, warning: None }
@@ -62,7 +63,7 @@ async fn there(state: &AdminState, node: NodeName, (path, token): (&str, Option<
     drained.unwrap_or_else(|error| Drained { node, stage: None, error: Some(error), warning: None })
 }
 
-/// The nodes that are meant; of a region, those that gossip holds for alive.
+/// Returns the nodes that a query selects. Of a region, these are the nodes that gossip considers alive.
 fn meant(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>, Problem> {
     let region = match (query.node, query.region) {
         (None, None) => return Ok(vec![state.node.clone()]),
@@ -75,15 +76,15 @@ fn meant(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>, Problem
     let nodes: Vec<_> = members.map(|member| member.announcement.node.clone()).collect();
     if nodes.is_empty() {
         let detail = format!(
-            "this node knows no live node of region `{region}`; `graticule status` shows those it knows"
+            "this node knows no live node of region `{region}`; run `graticule status` to list the known ones"
         );
         return Err(super::problem(404, "unknown-region", "Unknown region", detail));
     }
     Ok(nodes)
 }
 
-/// Returns a warning if the region of `leaving` has no other node that is alive and not draining. All nodes of
-/// `leaving` belong to one region.
+/// Returns a warning if the region of `leaving` has no other node that is alive and not draining. All
+/// nodes of `leaving` belong to one region.
 fn empty_region_warning(state: &AdminState, leaving: &[NodeName]) -> Option<String> {
     let view = state.view.borrow();
     let region = &view.member(leaving.first()?)?.announcement.region;
@@ -99,18 +100,18 @@ fn empty_region_warning(state: &AdminState, leaving: &[NodeName]) -> Option<Stri
     })
 }
 
-/// A node that gossip knows, alive or not.
+/// Returns `node` if gossip knows it, alive or not.
 fn known(state: &AdminState, node: NodeName) -> Result<NodeName, Problem> {
     if node == state.node || state.view.borrow().member(&node).is_some() {
         return Ok(node);
     }
-    let detail = format!("this node knows no node `{node}`; `graticule status` shows those it knows");
+    let detail = format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
     Err(super::problem(404, "unknown-node", "Unknown node", detail))
 }
 
 fn bad_query(what: &str) -> Problem {
     let detail =
-        format!("{what}; expected node=NODE, or region=REGION, or nothing for the node that answers");
+        format!("{what}; expected node=NODE, or region=REGION, or no parameter for the node that responds");
     super::problem(400, "bad-query", "Bad query", detail)
 }
 

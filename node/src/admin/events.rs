@@ -1,52 +1,47 @@
-//! Server-sent events: what changes at this node, told as it changes.
+//! Server-sent events, which report changes at this node as they happen.
 //!
-//! One task samples the state for all subscribers, and encodes the changes once. Changes are not queued: a subscriber
-//! that reads too slowly to get those of every sample gets the combined changes since the last ones that it got.
+//! One task samples the state for all subscribers, and encodes the changes once. Changes are not queued:
+//! a subscriber that reads too slowly to get those of every sample gets the combined changes since the
+//! last ones that it got.
 
-use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::header;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use graticule_node_api::Problem;
-use http_body::Frame;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
+use super::event_stream::event_stream;
 use super::{AdminState, problem};
 use crate::task::{self, Background, Task};
 
 mod observed;
 
-use observed::ObservedState;
+pub(super) use observed::ObservedState;
 
-/// Those who listen to a node's events.
+/// The subscribers to a node's events.
 #[derive(Debug)]
 pub struct Subscribers {
     room: Arc<Semaphore>,
-    /// While anybody listens. Only who subscribes takes this.
-    watching: Mutex<Weak<Watching>>,
+    /// The sampling task, as long as there are subscribers. Only new subscribers take the lock.
+    watching: Mutex<Weak<StateSampler>>,
 }
 
 impl Default for Subscribers {
-    /// Nobody.
     fn default() -> Self {
         Self { room: Arc::new(Semaphore::new(SUBSCRIBERS_MAX)), watching: Mutex::default() }
     }
 }
 
 impl Subscribers {
-    /// What all of them watch.
-    fn watching(&self, state: &AdminState) -> Arc<Watching> {
-        // It holds one pointer, which is right whatever happened to who changed it last.
+    /// Returns the sampling task that all subscribers share, and starts it if there is none.
+    fn watching(&self, state: &Arc<AdminState>) -> Arc<StateSampler> {
+        // The lock guards one pointer, which is valid even if its holder has panicked.
         let mut watching = self.watching.lock().unwrap_or_else(PoisonError::into_inner);
         watching.upgrade().unwrap_or_else(|| {
-            let begun = Arc::new(Watching::begin(state.clone()));
+            let begun = Arc::new(StateSampler::begin(Arc::clone(state)));
             *watching = Arc::downgrade(&begun);
             begun
         })
@@ -55,13 +50,13 @@ impl Subscribers {
 
 /// Samples the node's state until this is dropped.
 #[derive(Debug)]
-struct Watching {
+struct StateSampler {
     samples: watch::Receiver<Arc<Sample>>,
     _task: Task,
 }
 
-impl Watching {
-    fn begin(state: AdminState) -> Self {
+impl StateSampler {
+    fn begin(state: Arc<AdminState>) -> Self {
         let first = Sample { observed: ObservedState::now(&state), number: 0, changes: Bytes::new() };
         let (sender, samples) = watch::channel(Arc::new(first));
         Self { samples, _task: task::spawn("admin events", keep_sampling(state, sender)) }
@@ -88,11 +83,11 @@ impl Sample {
     }
 }
 
-/// Subscribes somebody to what changes from now on.
-pub(super) fn subscribe(state: &AdminState) -> Result<Response, Problem> {
+/// Subscribes a client to all changes from now on.
+pub(super) fn subscribe(state: &Arc<AdminState>) -> Result<Response, Problem> {
     let slot = Arc::clone(&state.subscribers.room).try_acquire_owned().map_err(|_| {
         let detail =
-            format!("{SUBSCRIBERS_MAX} have subscribed to this node's events already; end one of them");
+            format!("this node's events already have {SUBSCRIBERS_MAX} subscribers; disconnect one of them");
         problem(429, "too-many-subscribers", "Too many subscribers", detail)
     })?;
     let (events, stream) = mpsc::channel(1);
@@ -101,12 +96,11 @@ pub(super) fn subscribe(state: &AdminState) -> Result<Response, Problem> {
         follow(watching.samples.clone(), events, &background).await;
         drop((watching, slot));
     });
-    let kind = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
-    Ok((kind, Body::new(Events(stream))).into_response())
+    Ok(event_stream(stream, Arc::default()))
 }
 
 /// Samples the node's state until the task is dropped.
-async fn keep_sampling(state: AdminState, samples: watch::Sender<Arc<Sample>>) {
+async fn keep_sampling(state: Arc<AdminState>, samples: watch::Sender<Arc<Sample>>) {
     loop {
         sleep(SAMPLE_INTERVAL).await;
         let (before, observed) = (Arc::clone(&samples.borrow()), ObservedState::now(&state));
@@ -132,10 +126,10 @@ async fn follow(
     background: &Background,
 ) {
     let mut told = Arc::clone(&samples.borrow_and_update());
-    // The head of the answer leaves with the first bytes.
+    // The response head is sent with the first bytes.
     let mut text = Bytes::from_static(b": from now on\n\n");
     loop {
-        // What changed and changed back is nothing.
+        // There is nothing to report if a change was reverted.
         if !text.is_empty() && events.send(text).await.is_err() {
             return;
         }
@@ -151,32 +145,17 @@ async fn follow(
                 text
             }
             Ok(Err(_)) => return,
-            // A connection that is gone is found only by writing.
+            // A lost connection is detected only by writing to it.
             Err(_) => Bytes::from_static(b": still here\n\n"),
         };
     }
 }
 
-/// The body of an answer that goes on.
-struct Events(mpsc::Receiver<Bytes>);
-
-impl http_body::Body for Events {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        self.0.poll_recv(cx).map(|text| text.map(|text| Ok(Frame::data(text))))
-    }
-}
-
-/// Who may listen at once.
+/// The maximum number of subscribers.
 pub(super) const SUBSCRIBERS_MAX: usize = 16;
 /// How often the state is sampled. A change that is reverted between two samples is not reported.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
-/// How long nothing is said.
+/// How long a stream may be silent before a comment is sent.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -1,53 +1,89 @@
-//! The admin API's paths.
+//! The handlers of the admin API's routes.
 
 use std::sync::{Arc, OnceLock};
 
 use axum::Json;
+use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api as api;
 use graticule_node_core::metrics::Exposition;
 
-use super::{AdminState, access, answers, drain as leave, events, why as explain};
+use super::problems::{by_a_page, in_background, problem};
+use super::{
+    AdminState, access, drain as leave, events, forecast as forecasts, lists, responses, why as explain,
+};
 
-pub(super) async fn health(State(state): State<AdminState>) -> Json<api::Health> {
-    Json(answers::health(&state))
+pub(super) async fn health(State(state): State<Arc<AdminState>>) -> Json<api::Health> {
+    Json(responses::health(&state))
 }
 
-pub(super) async fn ready(State(state): State<AdminState>) -> Response {
-    let ready = answers::ready(&state);
+pub(super) async fn ready(State(state): State<Arc<AdminState>>) -> Response {
+    let ready = responses::ready(&state);
     let status = if ready.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(ready)).into_response()
 }
 
-pub(super) async fn nodes(State(state): State<AdminState>) -> Json<Vec<api::Node>> {
-    Json(answers::nodes(&state))
+pub(super) async fn nodes(State(state): State<Arc<AdminState>>) -> Json<Vec<api::Node>> {
+    Json(responses::nodes(&state))
 }
 
-pub(super) async fn regions(State(state): State<AdminState>) -> Json<Vec<api::Region>> {
-    Json(answers::regions(&state))
+pub(super) async fn regions(State(state): State<Arc<AdminState>>) -> Json<Vec<api::Region>> {
+    Json(responses::regions(&state))
 }
 
-pub(super) async fn tenants(State(state): State<AdminState>) -> Response {
-    in_background(state, |state| Json(answers::tenants(state)).into_response()).await
+pub(super) async fn tenants(State(state): State<Arc<AdminState>>) -> Response {
+    in_background(state, |state| Json(responses::tenants(state)).into_response()).await
 }
 
-pub(super) async fn pools(State(state): State<AdminState>) -> Response {
-    let pools = |state: &AdminState| Json(answers::pools(&state.shared.snapshot(), state.clock.now()));
+pub(super) async fn pools(State(state): State<Arc<AdminState>>) -> Response {
+    let pools = |state: &AdminState| Json(responses::pools(&state.shared.snapshot(), state.clock.now()));
     in_background(state, move |state| pools(state).into_response()).await
 }
 
-pub(super) async fn tunnels(State(state): State<AdminState>) -> Json<Vec<api::Tunnel>> {
-    Json(answers::tunnels(&state))
+pub(super) async fn tunnels(State(state): State<Arc<AdminState>>) -> Json<Vec<api::Tunnel>> {
+    Json(responses::tunnels(&state))
 }
 
-pub(super) async fn reloads(State(state): State<AdminState>) -> Response {
-    in_background(state, |state| Json(answers::reloads(state)).into_response()).await
+pub(super) async fn reloads(State(state): State<Arc<AdminState>>) -> Response {
+    in_background(state, |state| Json(responses::reloads(state)).into_response()).await
 }
 
-pub(super) async fn events(State(state): State<AdminState>) -> Response {
+pub(super) async fn events(State(state): State<Arc<AdminState>>) -> Response {
     events::subscribe(&state).unwrap_or_else(problem)
+}
+
+pub(super) async fn watch(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    query: Result<Query<api::WatchQuery>, QueryRejection>,
+) -> Response {
+    let last_event = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let asked = query.map_err(|rejection| bad_query(&rejection));
+    let watched =
+        asked.and_then(|Query(query)| lists::watch(&state, &query, (access::bearer(&headers), last_event)));
+    watched.unwrap_or_else(problem)
+}
+
+pub(super) async fn forecast(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    query: Result<Query<api::ForecastQuery>, QueryRejection>,
+) -> Response {
+    let forecast = match query {
+        Err(rejection) => Err(bad_query(&rejection)),
+        Ok(Query(query)) => forecasts::answer(&state, &query, access::bearer(&headers)).await,
+    };
+    forecast.map_or_else(problem, |forecast| Json(forecast).into_response())
+}
+
+pub(super) async fn session(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Json<api::Session> {
+    Json(state.access.session(access::bearer(&headers)))
+}
+
+fn bad_query(rejection: &QueryRejection) -> api::Problem {
+    super::problem(400, "bad-query", "Bad query", super::rejection_reason(rejection))
 }
 
 pub(super) async fn openapi() -> Json<&'static serde_json::Value> {
@@ -55,32 +91,20 @@ pub(super) async fn openapi() -> Json<&'static serde_json::Value> {
     Json(DOCUMENT.get_or_init(|| api::openapi(env!("CARGO_PKG_VERSION"))))
 }
 
-pub(super) async fn metrics(State(state): State<AdminState>) -> Response {
+pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> Response {
     let page = |state: &AdminState| state.metrics.at(state.clock.now());
     let kind = [(header::CONTENT_TYPE, Exposition::CONTENT_TYPE)];
     in_background(state, move |state| (kind, page(state)).into_response()).await
 }
 
-/// Computes a response on the background thread. Used for responses whose size grows with the number of documents.
-async fn in_background(
-    state: AdminState,
-    respond: impl FnOnce(&AdminState) -> Response + Send + 'static,
-) -> Response {
-    let background = Arc::clone(&state.background);
-    background.run(move || respond(&state)).await.unwrap_or_else(|| {
-        let detail = "the computation of the response panicked; see the log of this node".to_owned();
-        problem(super::problem(500, "panicked", "Internal error", detail))
-    })
-}
-
 pub(super) async fn why(
-    State(state): State<AdminState>,
+    State(state): State<Arc<AdminState>>,
     RawQuery(raw): RawQuery,
     headers: HeaderMap,
-    query: Result<Query<api::WhyQuery>, axum::extract::rejection::QueryRejection>,
+    query: Result<Query<api::WhyQuery>, QueryRejection>,
 ) -> Response {
     let answered = match query {
-        Err(rejection) => Err(explain::bad_query(&super::unreadable(&rejection))),
+        Err(rejection) => Err(explain::bad_query(&super::rejection_reason(&rejection))),
         Ok(Query(query)) => {
             let (raw, token) = (raw.as_deref().unwrap_or_default(), access::bearer(&headers));
             explain::answer(&state, query, (raw, token)).await
@@ -89,7 +113,7 @@ pub(super) async fn why(
     answered.map_or_else(problem, |why| Json(why).into_response())
 }
 
-pub(super) async fn drain(State(state): State<AdminState>, headers: HeaderMap, uri: Uri) -> Response {
+pub(super) async fn drain(State(state): State<Arc<AdminState>>, headers: HeaderMap, uri: Uri) -> Response {
     if headers.contains_key(header::ORIGIN) {
         return problem(by_a_page());
     }
@@ -98,23 +122,11 @@ pub(super) async fn drain(State(state): State<AdminState>, headers: HeaderMap, u
         .map_or_else(problem, |drained| Json(drained).into_response())
 }
 
-/// Any page that an operator looks at could make their browser post to a loopback address.
-fn by_a_page() -> api::Problem {
-    let detail =
-        "a web page asks for this; use `graticule drain` or another client that is no browser".to_owned();
-    super::problem(403, "browser", "Not for web pages", detail)
-}
-
 pub(super) async fn unknown(uri: Uri) -> Response {
     problem(api::Problem {
         r#type: "urn:graticule:admin:unknown-path".to_owned(),
         title: "Unknown path".to_owned(),
         status: 404,
-        detail: format!("`{}` is no path of the admin API; see docs/admin-api.md", uri.path()),
+        detail: format!("`{}` is not a path of the admin API; see docs/admin-api.md", uri.path()),
     })
-}
-
-pub(super) fn problem(problem: api::Problem) -> Response {
-    let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    (status, [(header::CONTENT_TYPE, "application/problem+json")], Json(problem)).into_response()
 }

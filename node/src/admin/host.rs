@@ -1,13 +1,14 @@
 //! Finds hosts in admin calls that may belong to a web page.
 //!
-//! A web page can make its own host name resolve to this node, have the browser call that name, and read the response
-//! (DNS rebinding). Such a host is never an IP address and never `localhost`.
+//! A web page can make its own host name resolve to this node, have the browser call that name, and read
+//! the response (DNS rebinding). Such a host is never an IP address and never `localhost`.
 
 use std::net::IpAddr;
 
 use axum::http::{HeaderMap, Uri, header};
 
-/// Returns the first host that a call names and that may belong to a web page, or `None` if there is none.
+/// Returns the first host that a call names and that may belong to a web page, or `None` if there is
+/// none.
 pub(super) fn untrusted<'c>(uri: &'c Uri, headers: &'c HeaderMap) -> Option<&'c str> {
     let from_headers =
         headers.get_all(header::HOST).iter().map(|value| value.to_str().unwrap_or("(unreadable)"));

@@ -1,4 +1,4 @@
-//! Which page does Prometheus get? One for all who ask at about the same time.
+//! Caches the metrics page, so that requests at about the same time share one.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,23 +7,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_core::Moment;
 
-/// The page for Prometheus; cheap to clone. However many ask how often, it is written once a second at most.
+/// The metrics page for Prometheus. It is rendered at most once a second, regardless of the number of
+/// requests. Cheap to clone.
 #[derive(Clone)]
 pub struct MetricsPage {
     write: Arc<dyn Fn() -> String + Send + Sync>,
-    /// Only callers of the admin API wait for each other here.
+    /// Only callers of the admin API contend for this lock.
     last: Arc<Mutex<Option<(Moment, Bytes)>>>,
 }
 
 impl MetricsPage {
-    /// The page that `write` writes.
+    /// Creates a page that `write` renders.
     pub fn new(write: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self { write: Arc::new(write), last: Arc::default() }
     }
 
-    /// As it is now, or was less than [`PAGE_AGE_MAX`] before.
+    /// Returns the page as of `now`, or a cached one that is younger than [`PAGE_AGE_MAX`].
     pub(super) fn at(&self, now: Moment) -> Bytes {
-        // A page is put there whole, whatever happened to who wanted another.
+        // A page is stored in one step, so it is valid even if another caller has panicked.
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((written, page)) = &*last
             && now.since(*written) < PAGE_AGE_MAX
@@ -42,7 +43,7 @@ impl fmt::Debug for MetricsPage {
     }
 }
 
-/// How old the page may be. Prometheus asks every 15 s.
+/// The maximum age of a cached page. Prometheus scrapes every 15 s.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

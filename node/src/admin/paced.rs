@@ -1,4 +1,5 @@
-//! Writes long responses in steps, because the control runtime must not be blocked while the kernel copies megabytes.
+//! Writes long responses in steps, because the control runtime must not be blocked while the kernel
+//! copies megabytes.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

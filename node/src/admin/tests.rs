@@ -1,4 +1,4 @@
-//! What the admin API answers, asked over its socket and through another node, and to how many.
+//! Tests of the admin API, over its socket and through another node, and of its connection limits.
 
 use std::net::SocketAddr;
 
@@ -6,41 +6,39 @@ use std::time::Duration;
 
 use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, RefusedDocuments};
 use graticule_node_api as api;
-use graticule_node_core::leaving::LeavingSettings;
 use graticule_node_core::mesh::PeerId;
+use graticule_node_core::shutdown::ShutdownSettings;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::*;
-use crate::shared::{Refusal, Reloadable};
+use crate::node_state::{ReloadRefusal, Reloadable};
 use crate::task::{Task, Threads};
 use crate::testing::{LOOPBACK, policy, raw, run, snapshot, target, tenant};
 use crate::world::World;
 
 mod described;
 mod events;
+mod forecast;
+mod tls;
 mod tokens;
 
-/// An admin server of `node-1` in `eu`, which knows `edge-1` in `us`.
+/// An admin server of `node-1` in `eu`, with `edge-1` in `us` as a peer.
 pub(super) struct Server {
     pub(super) address: SocketAddr,
-    pub(super) state: AdminState,
+    pub(super) state: Arc<AdminState>,
     pub(super) calls: mpsc::Receiver<RemoteCall>,
     _task: Task,
 }
 
 pub(super) fn member(node: &str, region: &str, alive: bool) -> Member {
+    let mesh = MeshAddress { base: "192.0.2.1:7400".parse().unwrap(), workers: 2 };
     let announcement = Announcement {
-        node: node.parse().unwrap(),
-        region: region.parse().unwrap(),
-        generation: Generation(7),
-        mesh: MeshAddress { base: "192.0.2.1:7400".parse().unwrap(), workers: 2 },
         software: "0.1.0".to_owned(),
         fleet_version: 3,
         policy_digest: "ab".repeat(32),
-        draining: false,
-        refused: RefusedDocuments::default(),
+        ..Announcement::new(node.parse().unwrap(), region.parse().unwrap(), Generation(7), mesh)
     };
     Member { announcement, alive }
 }
@@ -54,7 +52,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
     ];
     let edge = target(0, "edge-1", "us", "192.0.2.1:7400".parse().unwrap());
     let (shared, _refusals) =
-        Shared::new(snapshot(policy(&documents), ("node-1", "eu"), std::slice::from_ref(&edge)), 1);
+        NodeState::new(snapshot(policy(&documents), ("node-1", "eu"), std::slice::from_ref(&edge)), 1);
     let mut left = member("left-1", "us", false);
     left.announcement.draining = true;
     let members =
@@ -67,14 +65,15 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         address: edge.base,
         reason: reason.map(str::to_owned),
         rtt: Some(std::time::Duration::from_micros(1_500)),
+        loss: None,
         load: 0.5,
     };
     let tunnels = vec![status(0, None), status(1, Some("no answer"))];
-    let (remote, calls) = mpsc::channel(1);
+    let (remote, calls) = mpsc::channel(4);
     let shared = Arc::new(shared);
-    let settings = LeavingSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
+    let settings = ShutdownSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
     let state = AdminState {
-        departure: Arc::new(Departure::new(&World::system(), Arc::clone(&shared), settings)),
+        departure: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
         shared,
         view: watch::channel(Arc::new(View { members })).1,
         tunnels: watch::channel(Arc::new(tunnels)).1,
@@ -87,7 +86,11 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),
         access: Arc::new(Access::new(Vec::new(), LOOPBACK.ip())),
         subscribers: Arc::default(),
+        own_lists: Arc::default(),
+        fleet_lists: Arc::default(),
+        watchers: watchers(),
         background: Arc::new(Background::start("admin", Threads::Own).unwrap()),
+        history: None,
     };
     (state, calls)
 }
@@ -101,11 +104,20 @@ fn start_within(limits: Limits) -> Server {
 }
 
 pub(super) fn start_with(limits: Limits, change: impl FnOnce(&mut AdminState)) -> Server {
+    start_secured(None, limits, change)
+}
+
+fn start_secured(
+    tls: Option<Arc<ServerConfig>>,
+    limits: Limits,
+    change: impl FnOnce(&mut AdminState),
+) -> Server {
     let (mut state, calls) = state();
     change(&mut state);
+    let state = Arc::new(state);
     let listener = World::system().net.listen(LOOPBACK, false).unwrap();
     let address = listener.local_address().unwrap();
-    let task = task::spawn("admin", serve(listener, state.clone(), limits));
+    let task = task::spawn("admin", serve(listener, tls, Arc::clone(&state), limits));
     Server { address, state, calls, _task: task }
 }
 
@@ -124,7 +136,7 @@ impl Server {
 }
 
 #[test]
-fn health_and_readiness_say_who_and_whether() {
+fn health_names_node_and_readiness_has_reasons() {
     run(async {
         let server = start();
         let (status, health) = server.get("/v1/health").await;
@@ -141,7 +153,7 @@ fn health_and_readiness_say_who_and_whether() {
 }
 
 #[test]
-fn nodes_are_those_of_the_view() {
+fn nodes_lists_members_of_gossip_view() {
     run(async {
         let (status, nodes) = start().get("/v1/nodes").await;
         let nodes: Vec<api::Node> = serde_json::from_value(nodes).unwrap();
@@ -204,7 +216,7 @@ fn untrusted_host_is_refused_without_tokens() {
 }
 
 #[test]
-fn regions_say_what_is_known_of_them() {
+fn regions_have_distance_cost_and_peers() {
     run(async {
         let (_, regions) = start().get("/v1/regions").await;
         let regions: Vec<api::Region> = serde_json::from_value(regions).unwrap();
@@ -220,7 +232,7 @@ fn regions_say_what_is_known_of_them() {
 }
 
 #[test]
-fn tenants_pools_and_tunnels_are_shown() {
+fn tenants_pools_and_tunnels_are_listed() {
     run(async {
         let server = start();
         let (_, tenants) = server.get("/v1/tenants").await;
@@ -248,7 +260,7 @@ fn tenants_pools_and_tunnels_are_shown() {
 }
 
 #[test]
-fn what_is_refused_is_told_with_its_reasons_and_of_the_tenant() {
+fn refused_reload_is_reported_with_errors_and_kept_tenants() {
     run(async {
         let server = start();
         let (status, reloads) = server.get("/v1/reloads").await;
@@ -256,8 +268,10 @@ fn what_is_refused_is_told_with_its_reasons_and_of_the_tenant() {
             (status, &reloads[1]["what"], &reloads[1]["successful"]),
             (200, &"documents".into(), &true.into())
         );
-        let refusal =
-            Refusal { kept: vec!["beta".parse().unwrap()], ..Refusal::of(["beta.toml:1:1: error: x"]) };
+        let refusal = ReloadRefusal {
+            kept: vec!["beta".parse().unwrap()],
+            ..ReloadRefusal::of(["beta.toml:1:1: error: x"])
+        };
         server.state.shared.reloads.record(Reloadable::Documents, server.state.clock.now(), Some(refusal));
         let (_, reloads) = server.get("/v1/reloads").await;
         let told = &reloads[1];
@@ -270,7 +284,7 @@ fn what_is_refused_is_told_with_its_reasons_and_of_the_tenant() {
 }
 
 #[test]
-fn what_is_not_there_or_not_a_get_is_a_problem() {
+fn unknown_path_and_wrong_method_return_errors() {
     run(async {
         let server = start();
         let (status, problem) = server.get("/v2/health").await;
@@ -282,7 +296,7 @@ fn what_is_not_there_or_not_a_get_is_a_problem() {
 }
 
 #[test]
-fn why_answers_for_this_node() {
+fn why_explains_decision_of_this_node() {
     run(async {
         let server = start();
         let (status, why) = server.get("/v1/why?tenant=acme").await;
@@ -304,11 +318,11 @@ fn why_answers_for_this_node() {
 }
 
 #[test]
-fn why_says_what_is_wrong_with_a_question() {
+fn why_rejects_invalid_queries() {
     run(async {
         let server = start();
         for (query, status, kind) in [
-            ("tenant=nobody", 404, "unknown-tenant"),
+            ("tenant=unknown", 404, "unknown-tenant"),
             ("tenant=No%20body", 404, "unknown-tenant"),
             ("", 400, "bad-query"),
             ("tenant=acme&ip=x", 400, "bad-query"),
@@ -327,7 +341,7 @@ fn why_says_what_is_wrong_with_a_question() {
 }
 
 #[test]
-fn a_question_that_cannot_be_read_or_passed_on_is_told_in_words_about_it() {
+fn why_describes_invalid_queries_without_library_terms() {
     run(async {
         let mut server = start();
         for (query, said) in [
@@ -347,20 +361,20 @@ fn a_question_that_cannot_be_read_or_passed_on_is_told_in_words_about_it() {
             );
             assert!(detail.contains(said) && !detail.contains("deserialize"), "{detail}");
         }
-        assert!(server.calls.try_recv().is_err(), "nobody is asked");
+        assert!(server.calls.try_recv().is_err(), "no node is called");
     });
 }
 
 #[test]
-fn why_of_another_edge_is_asked_there() {
+fn why_for_another_edge_is_forwarded() {
     run(async {
         let mut server = start();
-        let there = state().0;
+        let there = Arc::new(state().0);
         let answering = async {
-            let RemoteCall { node, call, answer } = server.calls.recv().await.unwrap();
+            let RemoteCall { node, call, answer, .. } = server.calls.recv().await.unwrap();
             assert_eq!(node.as_str(), "edge-1");
             assert_eq!(call.path, "/v1/why?tenant=acme&edge=edge-1&path=/x");
-            answer.send(Ok(answer_remote(&there, &call))).unwrap();
+            answer.send(Ok(answer_remote(there, call).await)).unwrap();
         };
         let asking = raw(
             server.address,
@@ -372,7 +386,7 @@ fn why_of_another_edge_is_asked_there() {
 }
 
 #[test]
-fn an_edge_that_cannot_be_asked_is_a_bad_gateway() {
+fn unreachable_edge_returns_bad_gateway() {
     run(async {
         let mut server = start();
         let failing = async {
@@ -402,23 +416,25 @@ fn an_edge_that_cannot_be_asked_is_a_bad_gateway() {
 }
 
 #[test]
-fn another_node_may_ask_why_and_no_list_and_is_never_passed_on() {
+fn remote_call_can_use_why_but_not_lists_and_is_not_forwarded() {
     run(async {
         let (state, mut calls) = state();
+        let state = Arc::new(state);
         for path in ["/v1/nodes", "/v1/why", "why", "", "/v1/why?tenant=acme&ip=x"] {
-            let answer = answer_remote(&state, &AdminCall { path: path.to_owned(), token: None });
+            let answer =
+                answer_remote(Arc::clone(&state), AdminCall { path: path.to_owned(), token: None }).await;
             assert_eq!(answer.status, 400, "{path}");
         }
         let asked = AdminCall { path: "/v1/why?tenant=acme&edge=edge-9".to_owned(), token: None };
-        assert_eq!(answer_remote(&state, &asked).status, 200);
-        assert!(calls.try_recv().is_err(), "no third node is asked");
-        let unknown = AdminCall { path: "/v1/why?tenant=nobody".to_owned(), token: None };
-        assert_eq!(answer_remote(&state, &unknown).status, 404);
+        assert_eq!(answer_remote(Arc::clone(&state), asked).await.status, 200);
+        assert!(calls.try_recv().is_err(), "no third node is called");
+        let unknown = AdminCall { path: "/v1/why?tenant=unknown".to_owned(), token: None };
+        assert_eq!(answer_remote(state, unknown).await.status, 404);
     });
 }
 
 #[test]
-fn those_who_ask_nothing_make_room_for_those_who_do() {
+fn idle_connections_make_room_for_new_ones() {
     run(async {
         let limits = Limits { connections_max: 2, head_timeout: Duration::from_millis(300), ..LIMITS };
         let server = start_within(limits);
@@ -438,7 +454,7 @@ fn those_who_ask_nothing_make_room_for_those_who_do() {
 }
 
 #[test]
-fn a_host_that_only_connects_keeps_no_probe_out_and_no_answer_is_cut_off() {
+fn idle_connections_block_no_probe_and_interrupt_no_response() {
     run(async {
         // Longer than the test, so that the server closes no connection because of this timeout.
         let server = start_within(Limits { head_timeout: Duration::from_hours(1), ..LIMITS });
@@ -468,12 +484,12 @@ fn a_host_that_only_connects_keeps_no_probe_out_and_no_answer_is_cut_off() {
 }
 
 #[test]
-fn who_takes_no_answer_makes_room_too() {
+fn client_that_reads_no_response_is_disconnected() {
     run(async {
         let limits = Limits { connections_max: 1, take_timeout: Duration::from_millis(300), ..LIMITS };
         let server = start_within(limits);
         let mut deaf = TcpStream::connect(server.address).await.unwrap();
-        // More answers than all buffers between hold.
+        // More responses than all buffers on the way can hold.
         let asked = "GET /v1/tenants HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(50_000);
         deaf.write_all(asked.as_bytes()).await.unwrap();
         assert_eq!(server.get("/v1/health").await.0, 200);

@@ -1,18 +1,18 @@
-//! A decision that is not carried out: what this node, or another, would do with a request.
+//! Explains how this node, or another one, would route a request, without sending one.
 
 use std::net::IpAddr;
 
 use axum::extract::Query;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, Problem, Why, WhyQuery};
-use graticule_node_core::decide::{ClientCountry, Decided, Decision, explain};
+use graticule_node_core::decide::{ClientCountry, Decision, ExplainedDecision, explain};
 use graticule_node_core::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
 use graticule_node_core::policy::TenantId;
 use graticule_node_core::{RegionIndex, Snapshot, path as paths};
 
 use super::{AdminState, problem, remote};
 
-/// Answers here, or asks the edge that is named.
+/// Explains the decision of this node, or of the edge that the query names.
 pub(super) async fn answer(
     state: &AdminState,
     query: WhyQuery,
@@ -24,34 +24,34 @@ pub(super) async fn answer(
     }
 }
 
-/// Answers a call that came from another node; never asks a third.
+/// Responds to a call from another node. Never forwards it to a third one.
 pub(super) fn answer_remote(state: &AdminState, path: &str) -> (u16, Vec<u8>) {
     let answered = path
         .parse::<http::Uri>()
         .ok()
         .filter(|uri| uri.path() == PATH)
         .and_then(|uri| Query::<WhyQuery>::try_from_uri(&uri).ok())
-        .map_or_else(|| Err(bad_query("not a call that nodes pass on")), |Query(query)| here(state, &query));
+        .map_or_else(|| Err(bad_query("not a call that nodes forward")), |Query(query)| here(state, &query));
     match answered {
         Ok(why) => (200, serde_json::to_vec(&why).unwrap_or_default()),
         Err(problem) => (problem.status, serde_json::to_vec(&problem).unwrap_or_default()),
     }
 }
 
-/// A query that cannot be understood.
+/// Returns the error for an invalid query.
 pub(super) fn bad_query(what: &str) -> Problem {
-    let detail = format!("{what}; expected tenant=ID and, if wanted, ip=ADDRESS, edge=NODE, path=/PATH");
+    let detail = format!("{what}; expected tenant=ID and optionally ip=ADDRESS, edge=NODE, path=/PATH");
     problem(400, "bad-query", "Bad query", detail)
 }
 
 async fn ask(state: &AdminState, edge: NodeName, (raw, token): (&str, Option<&str>)) -> Result<Why, Problem> {
-    let unreachable = |detail: String| problem(502, "edge-unreachable", "The edge cannot be asked", detail);
+    let unreachable = |detail: String| problem(502, "edge-unreachable", "The edge is unreachable", detail);
     let call = AdminCall { path: format!("{PATH}?{raw}"), token: token.map(str::to_owned) };
     let bytes = call.path.len() + token.map_or(0, |token| token.len() + 1);
     if bytes > ADMIN_PATH_BYTES_MAX {
         return Err(bad_query(&format!(
             "the query is too long to be passed on to `{edge}`: {bytes} bytes with the token, of {ADMIN_PATH_BYTES_MAX}; \
-             shorten `path`, or ask that node itself"
+             shorten `path`, or call the admin API of that node"
         )));
     }
     let answered = remote::ask(state, &edge, call).await.map_err(unreachable)?;
@@ -70,7 +70,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         snapshot.policy.tenant_by_id(&id).ok_or_else(|| unknown(format!("no document has id `{id}`")))?;
     let path = query.path.clone().unwrap_or_else(|| "/".to_owned());
     let matched = paths::read(path.split('?').next().unwrap_or_default()).map_err(|_| {
-        bad_query("a path begins with `/`, and one with dot segments or malformed escapes is refused")
+        bad_query("a path must begin with `/` and must not have dot segments or malformed escapes")
     })?;
     let client: Option<IpAddr> = query.ip;
     let query_of = |path: &str| path.split_once('?').map_or(String::new(), |(_, query)| query.to_owned());
@@ -78,21 +78,26 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     Ok(describe((&snapshot, &state.region), &decided, id.as_str(), path))
 }
 
-fn describe((snapshot, own): (&Snapshot, &RegionName), decided: &Decided, tenant: &str, path: String) -> Why {
+fn describe(
+    (snapshot, own): (&Snapshot, &RegionName),
+    decided: &ExplainedDecision,
+    tenant: &str,
+    path: String,
+) -> Why {
     let fleet = &snapshot.policy.fleet;
     let name = |region: RegionIndex| fleet.region(region).map_or(own, |region| &region.name).clone();
     let here = name(snapshot.here.region);
     let (region, reason) = match decided.decision {
         Decision::Local { .. } => (Some(here.clone()), None),
         Decision::Relay { region, .. } => (Some(name(region)), None),
-        // Asked for as if it came through TLS.
+        // The query assumes a request over TLS, which is not redirected.
         Decision::Redirect { .. } => (None, None),
         Decision::Refuse(reason) => (None, Some(reason.row())),
     };
     let candidate = |candidate: &graticule_node_core::decide::Candidate| Candidate {
         region: name(candidate.region),
         tier: candidate.tier,
-        cost_ms: super::answers::cost_ms(candidate.cost),
+        cost_ms: super::responses::cost_ms(candidate.cost),
         verdict: candidate.verdict.label().to_owned(),
     };
     Why {

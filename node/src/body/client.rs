@@ -1,4 +1,5 @@
-//! How long may a client's body rest, and why did it end early?
+//! Limits the length of clients' request bodies and the pauses in them, and determines why a body ended
+//! early.
 
 use std::error::Error;
 use std::fmt;
@@ -14,24 +15,22 @@ use http_body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::{BodyError, Traffic};
-use crate::ingress::Upload;
 use crate::tunnel::ReadError;
 
-/// The body of a client's request. Reading fails if the client sends nothing for too long while more of the body is
-/// awaited, and receives nothing of the response either.
-#[derive(Debug)]
-pub struct ClientBody {
-    upload: Upload,
+/// The body of a client's request. Reading fails if the client sends nothing for too long while more of
+/// the body is awaited, and receives nothing of the response either.
+pub(super) struct ClientBody<U: ?Sized> {
     rest_max: Duration,
-    /// Bytes that may still come.
+    /// The number of bytes that may still arrive.
     left: u64,
-    /// Made when the body is first waited for.
+    /// Created when the body is pending for the first time.
     alarm: Option<Pin<Box<Sleep>>>,
-    /// Whether something has come since the alarm was set.
+    /// Whether data has arrived since the alarm was set.
     moved: bool,
-    /// The request's traffic, and how many bytes of the response had passed at the last check. The client may pause its
-    /// upload as long as the response makes progress.
+    /// The request's traffic, and how many bytes of the response had passed at the last check. The
+    /// client may pause its upload as long as the response makes progress.
     traffic: (Traffic, u64),
+    upload: U,
 }
 
 /// A client sent nothing of its body for too long.
@@ -46,7 +45,7 @@ impl fmt::Display for TooSlow {
 
 impl Error for TooSlow {}
 
-/// A client's body is longer than it may be.
+/// A client's body exceeds the limit.
 #[derive(Debug)]
 struct TooLong;
 
@@ -58,7 +57,8 @@ impl fmt::Display for TooLong {
 
 impl Error for TooLong {}
 
-/// What to refuse a request with whose body has failed: the cause is somewhere in `error`.
+/// Returns the reason for refusing a request whose body has failed with `error`, or with one of its
+/// sources.
 pub fn fault(error: &(dyn Error + 'static)) -> Reason {
     let mut cause = Some(error);
     while let Some(error) = cause {
@@ -76,13 +76,16 @@ pub fn fault(error: &(dyn Error + 'static)) -> Reason {
     Reason::BadRequest
 }
 
-impl ClientBody {
-    /// Wraps `upload`, which fails if the client sends nothing for `rest_max` while more of it is awaited.
-    pub(super) fn new(upload: Upload, rest_max: Duration, traffic: Traffic) -> Self {
+impl<U> ClientBody<U> {
+    /// Wraps `upload`, which fails if the client sends nothing for `rest_max` while more of it is
+    /// awaited.
+    pub(super) fn new(upload: U, rest_max: Duration, traffic: Traffic) -> Self {
         Self { upload, rest_max, left: u64::MAX, alarm: None, moved: false, traffic: (traffic, 0) }
     }
+}
 
-    /// No more than so many bytes may come from now on.
+impl<U: ?Sized> ClientBody<U> {
+    /// Limits the number of bytes that may still arrive.
     pub(super) fn limit(&mut self, bytes_max: u64) {
         self.left = bytes_max;
     }
@@ -90,10 +93,10 @@ impl ClientBody {
     fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, BodyError> {
         let bytes = frame.data_ref().map_or(0, |data| data.len() as u64);
         self.left = self.left.checked_sub(bytes).ok_or(TooLong)?;
-        Ok(without_odd_trailers(frame))
+        Ok(strip_unsafe_trailers(frame))
     }
 
-    /// Whether the client has let its time pass. To be asked whenever nothing has come.
+    /// Completes when the client has paused for too long. Must be called whenever the upload is pending.
     fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let rest_max = self.rest_max;
         let (traffic, passed) = &mut self.traffic;
@@ -106,7 +109,10 @@ impl ClientBody {
     }
 }
 
-impl Body for ClientBody {
+impl<U> Body for ClientBody<U>
+where
+    U: Body<Data = Bytes, Error = BodyError> + Unpin + ?Sized,
+{
     type Data = Bytes;
     type Error = BodyError;
 
@@ -135,8 +141,9 @@ impl Body for ClientBody {
     }
 }
 
-/// Whoever merges trailers into the head must not find there what was taken out of the head.
-pub(super) fn without_odd_trailers(mut frame: Frame<Bytes>) -> Frame<Bytes> {
+/// Removes trailers that would be removed from a head, because a recipient may merge trailers into the
+/// head.
+pub fn strip_unsafe_trailers(mut frame: Frame<Bytes>) -> Frame<Bytes> {
     if let Some(trailers) = frame.trailers_mut() {
         let mut kept = Headers::from(&*trailers);
         headers::strip_trailers(&mut kept);

@@ -155,16 +155,15 @@ mod tests {
     use std::io;
 
     use http_body::Body;
-    use http_body_util::BodyExt;
 
     use super::*;
-    use crate::pool::testing::channel;
     use crate::testing::{frames, run};
+    use crate::upstream::testing::channel;
 
     type Read = Result<Frame<Bytes>, io::Error>;
 
     fn coalesced(body: impl Body<Data = Bytes, Error = io::Error> + Send + 'static) -> Coalesced {
-        Coalesced::new(Source::Test(body.map_err(Into::into).boxed_unsync()), Traffic::default())
+        Coalesced::new(Source::Tunnel(crate::body::boxed(body)), Traffic::default())
     }
 
     fn chunks(lengths: &[usize]) -> Vec<Read> {

@@ -1,7 +1,7 @@
 //! The body of a request, which can be sent several times.
 //!
-//! Each attempt to send the request reads the body from its beginning. What was read is kept as long as another attempt may
-//! need it, which depends on the recipient.
+//! Each attempt to send the request reads the body from its beginning. What was read is kept as long as
+//! another attempt may need it, which depends on the recipient.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -16,25 +16,25 @@ use graticule_node_core::retry::Replay;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 
+use super::client::{ClientBody, fault};
 use super::coalesced::{Coalesced, hint_with};
 use super::source::{NextFrame, Source};
-use super::{BodyError, ClientBody, Traffic, UpgradeBody, fault};
-use crate::ingress::Upload;
-use crate::relay::TunnelBody;
+use super::{BodyError, BoxedBody, Traffic, UpgradeBody};
 
-/// The body of a request. Clones are the same body. An empty one costs nothing.
+/// The body of a request. Clones share the same body. An empty one needs no allocation.
 #[derive(Debug, Clone, Default)]
 pub struct RequestBody(Option<Rc<State>>);
 
 struct State {
     rest: RefCell<Coalesced>,
     /// What was read; `None` once a part of it was not kept, or the body has failed.
-    kept: RefCell<Option<Kept>>,
-    rule: Cell<Keep>,
+    kept: RefCell<Option<ReplayBuffer>>,
+    rule: Cell<ReplayRetention>,
     is_idempotent: bool,
     /// The number of kept frames that the current reader has received.
     passed: Cell<usize>,
-    /// The number of the current reader. Earlier readers belong to failed attempts and receive nothing more.
+    /// The number of the current reader. Earlier readers belong to failed attempts and receive nothing
+    /// more.
     reader: Cell<u32>,
     /// Why the body has failed.
     fault: Cell<Option<Reason>>,
@@ -45,23 +45,24 @@ struct State {
 
 /// Which part of a body is kept for another attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keep {
-    /// All of it if the request may be repeated, up to 64 KiB. For recipients that may process a request as
-    /// soon as it arrives.
+pub enum ReplayRetention {
+    /// All of it if the request may be repeated, up to 64 KiB. For recipients that may process a request
+    /// as soon as it arrives.
     Repeatable,
-    /// All of it, up to the length that an HTTP/2 backend takes before it can report that it does not process the request.
+    /// All of it, up to the length that an HTTP/2 backend takes before it can report the request as
+    /// unprocessed.
     UntilProcessed,
-    /// All of it until the recipient [accepts](RequestBody::accept) the request. No more than 64 KiB is sent
-    /// before.
+    /// All of it until the recipient [accepts](RequestBody::accept) the request. No more than 64 KiB is
+    /// sent before.
     UntilAccepted,
     /// Nothing: there is a response, so the request is not sent again.
     Nothing,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct ReplayBuffer {
     chunks: Vec<Bytes>,
-    /// They end the body, so no other part of it is left then.
+    /// Trailers end the body, so no other part of it follows.
     trailers: Option<HeaderMap>,
     bytes: usize,
 }
@@ -74,9 +75,12 @@ pub struct Reader {
 }
 
 impl RequestBody {
-    /// Wraps a client's request body. The body fails if the client sends nothing for `rest_max` while more of it is
-    /// awaited.
-    pub fn client(upload: Upload, rest_max: Duration, is_idempotent: bool) -> Self {
+    /// Wraps a client's request body. The body fails if the client sends nothing for `rest_max` while
+    /// more of it is awaited.
+    pub fn client<B>(upload: B, rest_max: Duration, is_idempotent: bool) -> Self
+    where
+        B: Body<Data = Bytes, Error = BodyError> + Unpin + 'static,
+    {
         if upload.is_end_stream() {
             return Self::default();
         }
@@ -86,8 +90,8 @@ impl RequestBody {
     }
 
     /// Wraps the body of a relayed request.
-    pub fn tunnel(body: TunnelBody, is_idempotent: bool) -> Self {
-        Self::new(Source::Tunnel(Box::new(body)), Traffic::default(), is_idempotent)
+    pub fn tunnel(body: BoxedBody, is_idempotent: bool) -> Self {
+        Self::new(Source::Tunnel(body), Traffic::default(), is_idempotent)
     }
 
     /// Wraps what a client sends after an upgrade.
@@ -101,7 +105,7 @@ impl RequestBody {
     where
         B: Body<Data = Bytes, Error: Into<BodyError>> + Send + 'static,
     {
-        Self::new(Source::Test(super::boxed(body)), Traffic::default(), is_idempotent)
+        Self::new(Source::Tunnel(super::boxed(body)), Traffic::default(), is_idempotent)
     }
 
     fn new(source: Source, traffic: Traffic, is_idempotent: bool) -> Self {
@@ -110,8 +114,8 @@ impl RequestBody {
         }
         Self(Some(Rc::new(State {
             rest: RefCell::new(Coalesced::new(source, traffic.clone())),
-            kept: RefCell::new(Some(Kept::default())),
-            rule: Cell::new(Keep::Repeatable),
+            kept: RefCell::new(Some(ReplayBuffer::default())),
+            rule: Cell::new(ReplayRetention::Repeatable),
             is_idempotent,
             passed: Cell::default(),
             reader: Cell::default(),
@@ -146,9 +150,9 @@ impl RequestBody {
         self.0.as_ref().map_or(Some(0), |body| body.size_hint(0).exact())
     }
 
-    /// Returns a reader that starts at the beginning of the body; `None` if the body is empty. Earlier readers receive
-    /// nothing more.
-    pub fn reader(&self, rule: Keep) -> Option<Reader> {
+    /// Returns a reader that starts at the beginning of the body; `None` if the body is empty. Earlier
+    /// readers receive nothing more.
+    pub fn reader(&self, rule: ReplayRetention) -> Option<Reader> {
         let body = self.0.as_ref()?;
         body.rule.set(rule);
         body.passed.set(0);
@@ -156,29 +160,32 @@ impl RequestBody {
         Some(Reader { body: Rc::clone(body), number: body.reader.get() })
     }
 
-    /// Ends the current reader, whose attempt has failed. The next reader receives what arrives until then.
-    pub fn end_reader(&self) {
+    /// Ends the current reader, whose attempt has failed. The next reader receives what arrives until
+    /// then.
+    pub(crate) fn end_reader(&self) {
         if let Some(body) = &self.0 {
             body.reader.set(body.reader.get() + 1);
         }
     }
 
-    /// Reads the first frame ahead if nothing was read yet. Only then is it known whether a body of unknown length is empty.
-    pub fn poll_first(&self, cx: &mut Context<'_>) -> Poll<()> {
+    /// Reads the first frame ahead if nothing was read yet, which shows whether a body of unknown length
+    /// is empty.
+    pub(crate) fn poll_first(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.0.as_ref().map_or(Poll::Ready(()), |body| body.rest.borrow_mut().poll_first(cx))
     }
 
-    /// Records that the recipient of [`Keep::UntilAccepted`] has accepted the request, so that the rest may follow.
+    /// Records that the recipient of [`ReplayRetention::UntilAccepted`] has accepted the request, so
+    /// that the rest may follow.
     pub fn accept(&self) {
         if let Some(body) = &self.0 {
-            body.change_rule(Keep::Repeatable);
+            body.change_rule(ReplayRetention::Repeatable);
             body.paused.take().into_iter().for_each(Waker::wake);
         }
     }
 
     /// Stops keeping what is read, because there is a response.
-    pub fn stop_keeping(&self) {
-        self.0.iter().for_each(|body| body.change_rule(Keep::Nothing));
+    pub(crate) fn stop_keeping(&self) {
+        self.0.iter().for_each(|body| body.change_rule(ReplayRetention::Nothing));
     }
 
     /// Returns whether the whole body can be sent again.
@@ -186,8 +193,8 @@ impl RequestBody {
         self.0.as_ref().is_none_or(|body| body.kept.borrow().is_some())
     }
 
-    /// Returns after which failures a request with this body can be sent again. A long body is not sent again if a backend
-    /// may have processed the request.
+    /// Returns after which failures a request with this body can be sent again. A long body is not sent
+    /// again if a backend may have processed the request.
     pub fn replay(&self, is_idempotent: bool) -> Replay {
         let kept = self.0.as_ref().map(|body| body.kept.borrow());
         let kept_bytes = kept.map_or(Some(0), |kept| kept.as_ref().map(|kept| kept.bytes));
@@ -198,7 +205,7 @@ impl RequestBody {
         }
     }
 
-    /// Returns the reason to refuse the request with if the client has broken its body off.
+    /// Returns the reason to refuse the request with if the client has ended its body early.
     pub fn fault(&self) -> Option<Reason> {
         self.0.as_ref()?.fault.get()
     }
@@ -213,7 +220,8 @@ impl State {
                 kept.push(frame);
                 self.allows(kept.bytes)
             }
-            // After an error, a body looks as if it had ended, so what was read must not pass for the whole body.
+            // After an error, a body looks as if it had ended, so what was read must not pass for the
+            // whole body.
             (Some(Err(error)), _) => {
                 self.fault.set(Some(fault(&**error)));
                 false
@@ -227,14 +235,14 @@ impl State {
 
     fn allows(&self, bytes: usize) -> bool {
         match self.rule.get() {
-            Keep::Repeatable => self.is_idempotent && bytes <= REPLAY_BYTES_MAX,
-            Keep::UntilProcessed => bytes <= UNPROCESSED_BYTES_MAX,
-            Keep::UntilAccepted => true,
-            Keep::Nothing => false,
+            ReplayRetention::Repeatable => self.is_idempotent && bytes <= REPLAY_BYTES_MAX,
+            ReplayRetention::UntilProcessed => bytes <= UNPROCESSED_BYTES_MAX,
+            ReplayRetention::UntilAccepted => true,
+            ReplayRetention::Nothing => false,
         }
     }
 
-    fn change_rule(&self, rule: Keep) {
+    fn change_rule(&self, rule: ReplayRetention) {
         self.rule.set(rule);
         let mut kept = self.kept.borrow_mut();
         // The current reader still needs the frames that it has not received.
@@ -272,11 +280,12 @@ impl State {
         }
         let rule = self.rule.get();
         let kept_bytes = self.kept.borrow().as_ref().map_or(0, |kept| kept.bytes);
-        if rule == Keep::UntilAccepted && kept_bytes >= REPLAY_BYTES_MAX {
+        if rule == ReplayRetention::UntilAccepted && kept_bytes >= REPLAY_BYTES_MAX {
             self.paused.set(Some(cx.waker().clone()));
             return Poll::Pending;
         }
-        let split_bytes = if rule == Keep::UntilProcessed { HTTP2_CHUNK_BYTES_MAX } else { usize::MAX };
+        let split_bytes =
+            if rule == ReplayRetention::UntilProcessed { HTTP2_CHUNK_BYTES_MAX } else { usize::MAX };
         let next = ready!(self.rest.borrow_mut().poll_frame(split_bytes, cx));
         self.keep(&next);
         self.passed.set(self.passed.get() + usize::from(next.is_some()));
@@ -284,7 +293,7 @@ impl State {
     }
 }
 
-impl Kept {
+impl ReplayBuffer {
     fn push(&mut self, frame: &Frame<Bytes>) {
         if let Some(chunk) = frame.data_ref() {
             self.bytes += chunk.len();
@@ -330,8 +339,9 @@ impl fmt::Debug for State {
 
 /// The length up to which a body is kept for a request that a backend may have processed.
 pub(crate) const REPLAY_BYTES_MAX: usize = 64 * 1024;
-/// The length up to which a body is kept for an HTTP/2 backend. Servers accept 64 KiB per stream unless they declare
-/// another limit, and accept more once they process the request; the HTTP library holds two more chunks.
+/// The length up to which a body is kept for an HTTP/2 backend. Servers accept 64 KiB per stream unless
+/// they declare another limit, and accept more once they process the request; the HTTP library holds two
+/// more chunks.
 const UNPROCESSED_BYTES_MAX: usize = 128 * 1024;
 /// The maximum length of an HTTP/2 frame, unless a server allows more.
 const HTTP2_CHUNK_BYTES_MAX: usize = 16 * 1024;

@@ -1,4 +1,4 @@
-//! Where the body of a request comes from.
+//! The sources of request bodies.
 
 use std::fmt;
 use std::pin::Pin;
@@ -7,25 +7,23 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 
-use super::{BodyError, ClientBody, UpgradeBody};
-#[cfg(test)]
-use crate::pool::testing::AnyBody;
-use crate::relay::TunnelBody;
+use super::client::ClientBody;
+use super::{BodyError, BoxedBody, UpgradeBody};
 
 /// The result of polling a body; `None` at its end.
 pub(super) type NextFrame = Option<Result<Frame<Bytes>, BodyError>>;
 
+/// The body of a request that arrives from a client.
+type Upload = dyn Body<Data = Bytes, Error = BodyError> + Unpin;
+
 /// The sender of a body.
 pub(super) enum Source {
     /// The client's connection.
-    Client(Box<ClientBody>),
+    Client(Box<ClientBody<Upload>>),
     /// A tunnel.
-    Tunnel(Box<TunnelBody>),
+    Tunnel(BoxedBody),
     /// The client's connection after an upgrade.
     Upgrade(UpgradeBody),
-    /// A test.
-    #[cfg(test)]
-    Test(AnyBody),
 }
 
 impl fmt::Debug for Source {
@@ -38,10 +36,8 @@ impl Source {
     pub(super) fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<NextFrame> {
         match self {
             Self::Client(body) => Pin::new(&mut **body).poll_frame(cx),
-            Self::Tunnel(body) => Pin::new(&mut **body).poll_frame(cx),
+            Self::Tunnel(body) => body.as_mut().poll_frame(cx),
             Self::Upgrade(body) => Pin::new(body).poll_frame(cx),
-            #[cfg(test)]
-            Self::Test(body) => Pin::new(body).poll_frame(cx),
         }
     }
 
@@ -50,8 +46,6 @@ impl Source {
             Self::Client(body) => body.is_end_stream(),
             Self::Tunnel(body) => body.is_end_stream(),
             Self::Upgrade(body) => body.is_end_stream(),
-            #[cfg(test)]
-            Self::Test(body) => body.is_end_stream(),
         }
     }
 
@@ -60,8 +54,6 @@ impl Source {
             Self::Client(body) => body.size_hint(),
             Self::Tunnel(body) => body.size_hint(),
             Self::Upgrade(body) => body.size_hint(),
-            #[cfg(test)]
-            Self::Test(body) => body.size_hint(),
         }
     }
 }

@@ -26,24 +26,25 @@ impl Traffic {
     }
 
     /// Returns whether the last poll of the request's body is still waiting for data.
-    pub fn is_upload_awaited(&self) -> bool {
+    pub(crate) fn is_upload_awaited(&self) -> bool {
         self.0.is_upload_awaited.get()
     }
 
-    /// Records one poll of the request's body: the number of bytes that it yielded, or `None` if it is pending.
-    pub fn count_up(&self, bytes: Option<usize>) {
+    /// Records one poll of the request's body: the number of bytes that it yielded, or `None` if it is
+    /// pending.
+    pub(crate) fn count_up(&self, bytes: Option<usize>) {
         self.0.is_upload_awaited.set(bytes.is_none());
         self.0.up.set(self.up() + bytes.unwrap_or_default() as u64);
     }
 
-    /// Records that data of the request's body waits to be sent, so that no more of it is awaited. Must be called if a
-    /// reader has polled the body for more than it returns.
-    pub fn stop_awaiting_upload(&self) {
+    /// Records that data of the request's body waits to be sent, so that no more of it is awaited. Must
+    /// be called if a reader has polled the body for more than it returns.
+    pub(crate) fn stop_awaiting_upload(&self) {
         self.0.is_upload_awaited.set(false);
     }
 
     /// Records that `bytes` more bytes of the response's body were passed on.
-    pub fn count_down(&self, bytes: usize) {
+    pub(crate) fn count_down(&self, bytes: usize) {
         self.0.down.set(self.down() + bytes as u64);
     }
 }

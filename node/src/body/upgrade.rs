@@ -1,4 +1,4 @@
-//! What a client sends through an upgraded connection, on its way to whoever answers.
+//! The data that a client sends through an upgraded connection.
 
 use std::fmt;
 use std::pin::Pin;
@@ -10,45 +10,46 @@ use tokio::sync::mpsc;
 
 use super::BodyError;
 
-/// The client's end: whoever has taken its connection over puts in here what the client sends.
+/// The sender of the client's data, held by the task that has taken over the client's connection.
 #[derive(Debug)]
 pub struct UpgradeInput(mpsc::Sender<Bytes>);
 
-/// The other end, as a body that begins when the connection has been taken over. An input that is dropped before it is
-/// finished breaks it off.
+/// The client's data as a body, which begins when the connection has been taken over. It fails if the
+/// input is dropped before it is finished.
 #[derive(Debug)]
 pub struct UpgradeBody {
     pieces: mpsc::Receiver<Bytes>,
     ended: bool,
 }
 
-/// The client went away without an end.
+/// The client disconnected without ending its data.
 #[derive(Debug)]
 struct BrokenOff;
 
 impl fmt::Display for BrokenOff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the client's upgraded connection broke off")
+        f.write_str("the client's upgraded connection ended early")
     }
 }
 
 impl std::error::Error for BrokenOff {}
 
-/// Both ends.
+/// Creates an input, and the body that receives its data.
 pub fn upgrade() -> (UpgradeInput, UpgradeBody) {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     (UpgradeInput(sender), UpgradeBody { pieces, ended: false })
 }
 
 impl UpgradeInput {
-    /// Passes on what the client has sent, when there is room. Whether somebody still wants it.
-    pub async fn pass_on(&self, piece: Bytes) -> bool {
+    /// Sends data of the client, as soon as there is room. Returns whether the body still exists.
+    pub(crate) async fn pass_on(&self, piece: Bytes) -> bool {
         piece.is_empty() || self.0.send(piece).await.is_ok()
     }
 
-    /// The client sends nothing more.
+    /// Ends the client's data.
     pub async fn finish(self) {
-        // Nothing is what says so: a sender that is gone says that the client is. Nobody may want to know.
+        // An empty chunk marks the end; a dropped sender means that the client disconnected. The body
+        // may be gone.
         let _ = self.0.send(Bytes::new()).await;
     }
 }
@@ -82,7 +83,7 @@ impl Body for UpgradeBody {
     }
 }
 
-/// Pieces that wait for whoever takes them; each is at most what was read at once.
+/// The maximum number of chunks that wait to be read from the body. Each is at most as long as one read.
 const PIECES_MAX: usize = 4;
 
 #[cfg(test)]
@@ -93,7 +94,7 @@ mod tests {
     use crate::testing::run;
 
     #[test]
-    fn an_end_is_said_and_a_sender_that_is_gone_is_none() {
+    fn finished_input_ends_the_body_and_dropped_input_fails_it() {
         run(async {
             let (input, mut body) = upgrade();
             assert!(input.pass_on(Bytes::from_static(b"a")).await);
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_taken_of_a_client_than_somebody_wants() {
+    fn input_waits_while_the_body_is_not_read() {
         run(async {
             let (input, body) = upgrade();
             for _ in 0..PIECES_MAX {

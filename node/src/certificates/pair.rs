@@ -1,4 +1,4 @@
-//! Are a certificate and a key good, and good together, and whom do they speak for?
+//! Loads a certificate with its key, and reads the names that it is valid for.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,12 +16,13 @@ pub(super) struct Pair {
     pub(super) certified: Arc<CertifiedKey>,
     /// The DNS names in the certificate, in lower case.
     pub(super) names: Vec<String>,
-    /// When the certificate ends.
+    /// When the certificate expires.
     pub(super) not_after: SystemTime,
 }
 
 impl Pair {
-    /// Reads the files. Without a name only one that `may_be_nameless` is of use.
+    /// Reads and checks the files. A certificate without DNS names is an error unless `may_be_nameless`
+    /// is set.
     pub(super) fn load(
         (certificate, key): (&Path, &Path),
         may_be_nameless: bool,
@@ -35,7 +36,7 @@ impl Pair {
         let read = read(&certified.cert[0]);
         let (names, not_after) = read.ok_or_else(|| bad("cannot be read as an X.509 certificate"))?;
         if names.is_empty() && !may_be_nameless {
-            return Err(bad("has no DNS name among its names"));
+            return Err(bad("has no DNS name among its subject alternative names"));
         }
         if names.len() > NAMES_MAX {
             return Err(bad("has more than 1,000 names"));
@@ -44,7 +45,7 @@ impl Pair {
     }
 }
 
-/// The DNS names in a certificate, and when it ends.
+/// Returns the DNS names in a certificate, and when it expires.
 fn read(leaf: &[u8]) -> Option<(Vec<String>, SystemTime)> {
     let (_, certificate) = x509_parser::parse_x509_certificate(leaf).ok()?;
     let extension = certificate.subject_alternative_name().ok()?;
@@ -56,6 +57,6 @@ fn read(leaf: &[u8]) -> Option<(Vec<String>, SystemTime)> {
     Some((dns.collect(), system_time(certificate.validity().not_after)))
 }
 
-/// Names in one certificate.
+/// Maximum number of DNS names in one certificate.
 const NAMES_MAX: usize = 1_000;
 const RENEW: &str = "put a certificate and its key there, both in PEM form";

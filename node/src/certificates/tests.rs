@@ -1,4 +1,4 @@
-//! Which pairs are taken, and what becomes of those that are not.
+//! Tests which certificate is served for a name, and how unusable pairs are reported.
 
 use std::fs;
 
@@ -45,7 +45,7 @@ fn shown(certificates: &Certificates, host: Option<&str>) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn each_name_has_its_pair_and_strangers_have_none() {
+fn certificate_is_selected_by_server_name() {
     let directory = Directory::new();
     let (one, two) =
         (directory.pair("a", &["one.example"]), directory.pair("b", &["Two.example", "*.two.example"]));
@@ -67,7 +67,7 @@ fn each_name_has_its_pair_and_strangers_have_none() {
 }
 
 #[test]
-fn the_default_pair_is_for_those_who_ask_for_nobody() {
+fn default_pair_is_served_without_server_name() {
     let directory = Directory::new();
     let default = directory.pair("default", &["one.example"]);
     let (certificates, _) = directory.load();
@@ -77,7 +77,7 @@ fn the_default_pair_is_for_those_who_ask_for_nobody() {
 }
 
 #[test]
-fn what_breaks_is_said_once_and_keeps_what_it_had() {
+fn invalid_pair_is_reported_once_and_keeps_previous_certificate() {
     let directory = Directory::new();
     let one = directory.pair("one", &["one.example"]);
     let (certificates, _) = directory.load();
@@ -117,7 +117,7 @@ fn expired_certificate_does_not_replace_a_valid_one() {
 }
 
 #[test]
-fn pairs_that_cannot_be_used_are_left_out_with_the_reason() {
+fn unusable_pairs_are_skipped_and_reported() {
     let directory = Directory::new();
     let path = |name: &str| directory.0.path().join(name);
     let first = directory.pair("first", &["one.example"]);
@@ -190,6 +190,6 @@ fn name_conflict_ends_when_the_other_pair_is_removed() {
 }
 
 #[test]
-fn a_directory_that_is_not_there_is_an_error() {
+fn missing_directory_is_an_error() {
     assert!(Certificates::load("/nowhere/at/all".into(), &World::system()).is_err());
 }

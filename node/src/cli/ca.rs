@@ -10,7 +10,7 @@ use super::{Failure, shown};
 use crate::identity::ca;
 use crate::world::World;
 
-/// Make certificates for the mesh.
+/// Create certificates for the mesh.
 #[derive(Debug, clap::Args)]
 pub(super) struct CaOptions {
     #[command(subcommand)]
@@ -19,18 +19,18 @@ pub(super) struct CaOptions {
 
 #[derive(Debug, Subcommand)]
 enum CaCommand {
-    /// Make an authority: ca.pem, and ca.key, which stays with you
+    /// Create a certificate authority: ca.pem, and ca.key, which must be kept off the nodes
     Init {
         /// Where to write it
         directory: PathBuf,
         /// The name of the mesh
         #[arg(long)]
         mesh: MeshName,
-        /// For how long it is valid
+        /// Validity period in days
         #[arg(long, default_value_t = ca::AUTHORITY_DAYS_DEFAULT, value_name = "DAYS")]
         days: u32,
     },
-    /// Make a certificate and key for one node
+    /// Create a certificate and key for one node
     Issue {
         /// The authority's directory
         #[arg(long, value_name = "DIR")]
@@ -44,7 +44,7 @@ enum CaCommand {
         /// Where to write NODE.pem, NODE.key and ca.pem
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// For how long it is valid
+        /// Validity period in days
         #[arg(long, default_value_t = ca::CERTIFICATE_DAYS_DEFAULT, value_name = "DAYS")]
         days: u32,
         /// Replace files that exist

@@ -1,10 +1,9 @@
-//! `graticule check`: every error of documents or a configuration, with line and column.
+//! `graticule check`: reports every error of documents or a configuration, with line and column.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::{Diagnostic, FleetDocument, TenantDocument, check_fleet, check_tenant};
+use graticule_node_core::document::{Diagnostic, Source, check_fleet, check_tenant};
 use serde::Serialize;
 
 use super::Failure;
@@ -19,7 +18,7 @@ pub(super) struct CheckOptions {
     /// A directory of documents (fleet.toml, tenants/), one of its files, or a node's configuration
     #[arg(value_name = "FILE|DIR")]
     path: PathBuf,
-    /// Of a configuration, check only what is written in it, and not the files that it names
+    /// Check only the text of a configuration, and not the files that it names
     #[arg(long)]
     written_only: bool,
     /// Print JSON
@@ -39,20 +38,18 @@ struct Finding {
 
 pub(super) fn run(options: &CheckOptions) -> Result<(), Failure> {
     let checked = if options.path.is_dir() { directory(&options.path) } else { file(options)? };
-    let (errors, warnings, summary) = match checked {
-        Ok((warnings, summary)) => (Vec::new(), warnings, summary),
-        Err(found) => (found, Vec::new(), String::new()),
+    let (found, summary) = match checked {
+        Ok((warnings, summary)) => (warnings, Some(summary)),
+        Err(found) => (found, None),
     };
-    let found = errors.iter().chain(&warnings);
+    let is_valid = summary.is_some();
     if options.json {
-        print_json(&found.map(finding).collect::<Vec<_>>())?;
+        print_json(&found.into_iter().map(finding).collect::<Vec<_>>())?;
     } else {
-        found.for_each(print_error);
-        if errors.is_empty() {
-            print(summary);
-        }
+        found.iter().for_each(print_error);
+        summary.iter().for_each(print);
     }
-    if errors.is_empty() { Ok(()) } else { Err(Failure::Found) }
+    if is_valid { Ok(()) } else { Err(Failure::Found) }
 }
 
 type Checked = Result<(Vec<Diagnostic>, String), Vec<Diagnostic>>;
@@ -74,38 +71,42 @@ fn directory(path: &Path) -> Checked {
     Ok((loaded.warnings, summary))
 }
 
-/// What one file is, is said by its name and place, as in a directory of documents.
+/// Checks one file. Its name and directory determine what it is, as in a directory of documents.
 fn file(options: &CheckOptions) -> Result<Checked, Failure> {
     let path = &*options.path;
     let source = super::source(path)?;
     let name = |path: Option<&Path>| path?.file_name()?.to_str().map(str::to_owned);
     Ok(match (name(Some(path)).as_deref(), name(path.parent()).as_deref()) {
-        (Some("fleet.toml"), _) => {
-            let (document, found) = check_fleet(&source);
-            let summary = |document: Arc<FleetDocument>| format!("fleet `{}`", document.fleet().mesh);
-            checked(path, document.map(summary), found)
-        }
-        (_, Some("tenants")) => {
-            // Its places and regions can be compared only with a fleet document that is there and right.
-            let beside = path.parent().and_then(Path::parent).map(|directory| directory.join("fleet.toml"));
-            let fleet =
-                beside.and_then(|path| super::source(&path).ok()).and_then(|fleet| check_fleet(&fleet).0);
-            let (document, found) = check_tenant(&source, fleet.as_deref());
-            let against = if fleet.is_some() { "" } else { ", not compared with a fleet document" };
-            let summary = |document: Arc<TenantDocument>| format!("tenant `{}`{against}", document.id());
-            checked(path, document.map(summary), found)
-        }
-        _ => {
-            let (config, mut found) = NodeConfig::parse(&source, &[]);
-            let files = config.as_ref().filter(|_| !options.written_only).map(|config| files(config, path));
-            found.extend(files.into_iter().flatten());
-            let config = config.filter(|_| !found.iter().any(Diagnostic::is_error));
-            checked(path, config.map(|config| format!("node `{}`", config.name)), found)
-        }
+        (Some("fleet.toml"), _) => fleet(path, &source),
+        (_, Some("tenants")) => tenant(path, &source),
+        _ => configuration(options, &source),
     })
 }
 
-/// Looks at the files that a configuration names: certificates, keys, authorities, documents and databases.
+fn fleet(path: &Path, source: &Source) -> Checked {
+    let (document, found) = check_fleet(source);
+    checked(path, document.map(|document| format!("fleet `{}`", document.fleet().mesh)), found)
+}
+
+fn tenant(path: &Path, source: &Source) -> Checked {
+    // Places and regions can be checked only against a valid fleet document.
+    let beside = path.parent().and_then(Path::parent).map(|directory| directory.join("fleet.toml"));
+    let fleet = beside.and_then(|path| super::source(&path).ok()).and_then(|fleet| check_fleet(&fleet).0);
+    let (document, found) = check_tenant(source, fleet.as_deref());
+    let against = if fleet.is_some() { "" } else { ", not compared with a fleet document" };
+    checked(path, document.map(|document| format!("tenant `{}`{against}", document.id())), found)
+}
+
+fn configuration(options: &CheckOptions, source: &Source) -> Checked {
+    let (config, mut found) = NodeConfig::parse(source, &[]);
+    let named = config.as_ref().filter(|_| !options.written_only).map(|config| files(config, &options.path));
+    found.extend(named.into_iter().flatten());
+    let config = config.filter(|_| !found.iter().any(Diagnostic::is_error));
+    checked(&options.path, config.map(|config| format!("node `{}`", config.name)), found)
+}
+
+/// Checks the files that a configuration names: certificates, keys, authorities, documents and
+/// databases.
 fn files(config: &NodeConfig, path: &Path) -> Vec<Diagnostic> {
     let config = config.clone().relative_to(path.parent().unwrap_or(Path::new(".")));
     Node::faults(&World::system(), &config)
@@ -118,13 +119,34 @@ fn checked(path: &Path, what: Option<String>, found: Vec<Diagnostic>) -> Checked
     }
 }
 
-fn finding(diagnostic: &Diagnostic) -> Finding {
-    Finding {
-        file: diagnostic.file.clone(),
-        line: diagnostic.line,
-        column: diagnostic.column,
-        severity: diagnostic.severity.to_string(),
-        message: diagnostic.message.clone(),
-        help: diagnostic.help.clone(),
+fn finding(diagnostic: Diagnostic) -> Finding {
+    let Diagnostic { file, line, column, severity, message, help } = diagnostic;
+    Finding { file, line, column, severity: severity.to_string(), message, help }
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::document::starter;
+
+    use super::*;
+
+    #[test]
+    fn name_and_directory_determine_how_a_file_is_checked() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join("tenants")).unwrap();
+        for (name, text) in starter::files() {
+            std::fs::write(home.path().join(name), text).unwrap();
+        }
+        let checked = |name: &str| {
+            let path = home.path().join(name);
+            file(&CheckOptions { path, written_only: true, json: false }).unwrap().map(|(_, summary)| summary)
+        };
+        let tenant = starter::files().into_iter().find(|(name, _)| name.starts_with("tenants/")).unwrap().0;
+        assert!(checked("fleet.toml").unwrap().contains("fleet.toml: fleet `"));
+        assert!(checked(starter::NODE).unwrap().contains(": node `"));
+        assert!(checked(tenant).unwrap().ends_with("`: no errors"));
+        std::fs::write(home.path().join("fleet.toml"), "version = ").unwrap();
+        assert!(!checked("fleet.toml").unwrap_err().is_empty());
+        assert!(checked(tenant).unwrap().contains("not compared with a fleet document"));
     }
 }

@@ -1,38 +1,56 @@
-//! Calls of a node's admin API over its socket.
+//! Calls the admin API of a node.
 
 use std::future::Future;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_api::{self as api, Call};
 use http::{HeaderName, Method, Request, Response, header};
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
 use super::Failure;
-use crate::body::BodyError;
+use crate::message::BodyError;
 use crate::task;
+use crate::world::Stream;
 
 /// Runs a future on a runtime of its own.
 pub(crate) fn block_on<F: Future>(future: F) -> Result<F::Output, Failure> {
-    let runtime = task::local_runtime().map_err(|error| Failure::doing("cannot start", error))?;
+    let runtime = task::local_runtime().map_err(|error| Failure::with_cause("cannot start", error))?;
     Ok(runtime.block_on(future))
 }
 
-/// Makes one call of the admin API at `admin`, which asks for no token.
-pub(crate) async fn call<T: DeserializeOwned>(admin: &str, call: &Call<T>) -> Result<T, Failure> {
-    call_as((admin, None), call).await
+/// The address of an admin API, and the credentials for it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Caller<'a> {
+    /// An address with a port. If it begins with `https://`, TLS is used.
+    pub(super) admin: &'a str,
+    pub(super) token: Option<&'a str>,
+    /// A file with the CA certificates to trust.
+    pub(super) authorities: Option<&'a Path>,
 }
 
-/// Makes one call of the admin API at `admin` with a token, if there is one.
-pub(super) async fn call_as<T: DeserializeOwned>(
-    (admin, token): (&str, Option<&str>),
-    call: &Call<T>,
-) -> Result<T, Failure> {
-    let address = admin.trim_start_matches("http://").trim_end_matches('/');
+/// Calls the admin API at `admin`, which requires no token.
+pub(crate) async fn call<T: DeserializeOwned>(admin: &str, call: &Call<T>) -> Result<T, Failure> {
+    call_as(Caller { admin, token: None, authorities: None }, call).await
+}
+
+/// Calls an admin API.
+pub(super) async fn call_as<T: DeserializeOwned>(caller: Caller<'_>, call: &Call<T>) -> Result<T, Failure> {
+    let Caller { admin, token, .. } = caller;
+    let (address, tls) = match admin.strip_prefix("https://") {
+        Some(address) => (address, Some(tls(caller.authorities)?)),
+        None => (admin.trim_start_matches("http://"), None),
+    };
+    let address = address.trim_end_matches('/');
     let method = match call.method() {
         api::Method::Get => Method::GET,
         api::Method::Post => Method::POST,
@@ -41,19 +59,38 @@ pub(super) async fn call_as<T: DeserializeOwned>(
     let bearer = bearer.map(|token| format!("Bearer {token}"));
     let authorization = bearer.as_deref().map(|bearer| (header::AUTHORIZATION, bearer));
     let headers: Vec<_> = [(header::HOST, address)].into_iter().chain(authorization).collect();
-    let asked = ask(address, (method, call.path()), &headers);
+    let body = Bytes::copy_from_slice(call.body());
+    let asked = ask((address, tls), (method, call.path(), body), &headers);
     let answer = timeout(CALL_TIMEOUT, asked)
         .await
-        .map_err(|_| Failure::doing(admin, "the admin API did not answer in time"))?
+        .map_err(|_| Failure::with_cause(admin, "the admin API did not answer in time"))?
         .map_err(|error| {
-            let advice = "is the node running, and is this its admin address (--admin)?";
+            let usual = "is the node running, and is this its admin address (--admin)?";
+            let advice = api::connection_advice(&error.to_string()).unwrap_or(usual);
             Failure::Failed(format!("cannot reach the admin API at {admin}: {error}; {advice}"))
         })?;
     call.read(answer.status().as_u16(), answer.body()).map_err(|error| Failure::Failed(error.to_string()))
 }
 
-/// Removes what files, Kubernetes Secrets and shells leave around a token: line ends, spaces, quotes and a byte order
-/// mark.
+fn tls(authorities: Option<&Path>) -> Result<Arc<ClientConfig>, Failure> {
+    let contents = authorities.map(std::fs::read).transpose();
+    let shown = || authorities.map(|path| path.display().to_string()).unwrap_or_default();
+    let contents =
+        contents.map_err(|error| Failure::with_cause(format!("cannot read {}", shown()), error))?;
+    let config = api::client_tls(contents.as_deref());
+    config.map(Arc::new).map_err(|error| Failure::Failed(format!("{}: {error}", shown())))
+}
+
+/// Returns whether nothing listens at the caller's address.
+pub(super) async fn is_gone(caller: Caller<'_>) -> bool {
+    let address = caller.admin.rsplit("//").next().unwrap_or_default().trim_end_matches('/');
+    TcpStream::connect(address)
+        .await
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+}
+
+/// Removes what files, Kubernetes Secrets and shells leave around a token: line ends, spaces, quotes and
+/// a byte order mark.
 fn trim_token(token: &str) -> Result<&str, Failure> {
     let is_surrounding = |letter: char| letter.is_whitespace() || matches!(letter, '"' | '\'' | '\u{feff}');
     let token = token.trim_matches(is_surrounding);
@@ -65,34 +102,42 @@ fn trim_token(token: &str) -> Result<&str, Failure> {
     Err(Failure::Failed(message.to_owned()))
 }
 
-/// One GET over a connection of its own; the answer is collected.
+/// Sends a GET request on a new connection, and returns the complete response.
 pub(crate) async fn get(
     address: &str,
     path: &str,
     headers: &[(HeaderName, &str)],
 ) -> Result<Response<Bytes>, BodyError> {
-    ask(address, (Method::GET, path), headers).await
+    ask((address, None), (Method::GET, path, Bytes::new()), headers).await
+}
+
+async fn connect(address: &str, tls: Option<Arc<ClientConfig>>) -> Result<Stream, BodyError> {
+    let stream = TcpStream::connect(address).await?;
+    let Some(tls) = tls else { return Ok(Box::new(stream)) };
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let name = ServerName::try_from(host.to_owned())?;
+    Ok(Box::new(TlsConnector::from(tls).connect(name, stream).await?))
 }
 
 async fn ask(
-    address: &str,
-    (method, path): (Method, &str),
+    (address, tls): (&str, Option<Arc<ClientConfig>>),
+    (method, path, body): (Method, &str, Bytes),
     headers: &[(HeaderName, &str)],
 ) -> Result<Response<Bytes>, BodyError> {
-    let stream = TcpStream::connect(address).await?;
+    let stream = connect(address, tls).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let _connection = task::spawn("client connection", async move {
-        // Its end is seen by whoever waits for the answer.
+        // A connection error also fails the request below.
         let _ = connection.await;
     });
     let request = Request::builder().method(method).uri(path);
     let request = headers.iter().fold(request, |request, (name, value)| request.header(name, *value));
-    let (parts, body) = sender.send_request(request.body(Empty::<Bytes>::new())?).await?.into_parts();
+    let (parts, body) = sender.send_request(request.body(Full::new(body))?).await?.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
     Ok(Response::from_parts(parts, body.to_bytes()))
 }
 
-/// A call that is passed on to the nodes of a region takes its time.
+/// A call that is forwarded to all nodes of a region can take long.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 

@@ -1,10 +1,10 @@
-//! Are there enough file descriptors for what a node's limits allow?
+//! Raises the limit of open files, and checks that it suffices for the node's limits.
 
 use graticule_node_core::config::NodeConfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Takes as many as the system lets this process have, and warns if that is less than the node's limits can need: then
-/// connections fail long before a limit is reached.
+/// Raises the limit as far as the system permits, and warns if that is less than the node's limits can
+/// need: then, connections fail long before a limit is reached.
 pub(super) fn raise(config: &NodeConfig) {
     let granted = getrlimit(Resource::Nofile);
     if let Some(wanted) = raised(granted)
@@ -23,12 +23,13 @@ pub(super) fn raise(config: &NodeConfig) {
     }
 }
 
-/// The limit to ask for, if it is another one than is `granted`.
+/// Returns the limit to request, or `None` if it is already `granted`.
 fn raised(granted: Rlimit) -> Option<Rlimit> {
     (granted.current != granted.maximum).then_some(Rlimit { current: granted.maximum, ..granted })
 }
 
-/// One for each client, one to a backend for each request, and some for everything else.
+/// Returns how many descriptors the node can need: one for each client, one to a backend for each
+/// request, and some for everything else.
 fn needed(config: &NodeConfig) -> u64 {
     let clients = u64::from(config.ingress.limits.connections_max);
     clients + u64::from(config.requests_in_flight_max) + OTHERS
@@ -42,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_granted_yet_is_asked_for() {
+    fn limit_is_raised_to_its_maximum() {
         let limit = |current, maximum| Rlimit { current, maximum };
         assert_eq!(raised(limit(Some(1_024), Some(4_096))), Some(limit(Some(4_096), Some(4_096))));
         assert_eq!(raised(limit(Some(1_024), None)), Some(limit(None, None)));

@@ -1,48 +1,91 @@
-//! `graticule drain` and `graticule undrain`: make nodes leave, or stay after all.
+//! `graticule drain` and `graticule undrain`: shut down nodes gracefully, or cancel that.
 
-use graticule_node_api::{Call, DrainQuery, Drained, Tenant, client};
+use graticule_gossip_core::NodeName;
+use graticule_node_api::{Call, DrainQuery, Drained, Forecast, ForecastQuery, Tenant, client};
 
-use super::client::{block_on, call_as};
+use super::client::{Caller, block_on, call_as};
 use super::output::{print, print_error, print_json, table};
 use super::{AdminOptions, Failure};
 
-/// Whom to tell.
+mod wait;
+
+/// Shut down a node, or all nodes of a region, without losing a request.
 #[derive(Debug, clap::Args)]
 pub(super) struct DrainOptions {
-    /// A node, or a region for all its live nodes; the node that is asked without
+    #[command(flatten)]
+    told: UndrainOptions,
+    /// Wait until the nodes have left
+    #[arg(long)]
+    wait: bool,
+    /// Only print what would happen
+    #[arg(long, conflicts_with = "wait")]
+    dry_run: bool,
+}
+
+/// Select nodes to shut down or to keep running.
+#[derive(Debug, clap::Args)]
+pub(super) struct UndrainOptions {
+    /// A node, or a region for all its live nodes [default: the node at --admin]
     #[arg(value_name = "NODE|REGION")]
     target: Option<String>,
     #[command(flatten)]
     admin: AdminOptions,
 }
 
-/// Makes them leave.
+/// Drains the selected nodes.
 pub(super) fn drain(options: &DrainOptions) -> Result<(), Failure> {
-    run(options, client::drain, stranded)
-}
-
-/// Makes them stay.
-pub(super) fn undrain(options: &DrainOptions) -> Result<(), Failure> {
-    run(options, client::undrain, |_, _| None)
-}
-
-fn run(
-    options: &DrainOptions,
-    tell: fn(&DrainQuery) -> Call<Vec<Drained>>,
-    warning: fn(&DrainQuery, &[Tenant]) -> Option<String>,
-) -> Result<(), Failure> {
-    let (admin, json) = (options.admin.at(), options.admin.json);
-    let (told, warning) = block_on(async {
-        let query = query(admin, options.target.as_deref()).await?;
-        // Who asks for a drain gets it, whether or not this can be told.
-        let tenants =
-            if query.region.is_some() { call_as(admin, &client::tenants()).await.ok() } else { None };
-        let told = call_as(admin, &tell(&query)).await?;
-        Ok::<_, Failure>((told, tenants.and_then(|tenants| warning(&query, &tenants))))
-    })??;
-    if let Some(warning) = warning {
-        print_error(warning);
+    if options.dry_run {
+        return predict(&options.told);
     }
+    let told = run(&options.told, client::drain, true)?;
+    if options.wait {
+        block_on(wait::until_left(options.told.admin.at(), told))??;
+    }
+    Ok(())
+}
+
+/// Cancels the drain of the selected nodes.
+pub(super) fn undrain(options: &UndrainOptions) -> Result<(), Failure> {
+    run(options, client::undrain, false).map(drop)
+}
+
+/// Prints the consequences of a drain.
+fn predict(options: &UndrainOptions) -> Result<(), Failure> {
+    let admin = options.admin.at();
+    let forecast = block_on(async {
+        let query = query(admin, options.target.as_deref()).await?;
+        call_as(admin, &client::forecast(&forecast_query(&query))).await
+    })??;
+    if options.admin.json {
+        return print_json(&forecast);
+    }
+    let text = forecast.to_string();
+    print(if text.is_empty() { "nothing else changes" } else { text.trim_end() });
+    Ok(())
+}
+
+fn forecast_query(query: &DrainQuery) -> ForecastQuery {
+    ForecastQuery {
+        nodes: query.node.as_ref().map(ToString::to_string),
+        regions: query.region.as_ref().map(ToString::to_string),
+    }
+}
+
+/// Drains or undrains nodes with the call `tell`, and returns their names.
+fn run(
+    options: &UndrainOptions,
+    tell: fn(&DrainQuery) -> Call<Vec<Drained>>,
+    has_consequences: bool,
+) -> Result<Vec<NodeName>, Failure> {
+    let (admin, json) = (options.admin.at(), options.admin.json);
+    let (told, consequences) = block_on(async {
+        let query = query(admin, options.target.as_deref()).await?;
+        // The nodes are drained even if the consequences are unknown.
+        let consequences = if has_consequences { consequences(admin, &query).await } else { Vec::new() };
+        let told = call_as(admin, &tell(&query)).await?;
+        Ok::<_, Failure>((told, consequences))
+    })??;
+    consequences.iter().for_each(print_error);
     told.iter()
         .filter_map(|told| told.warning.as_ref())
         .for_each(|warning| print_error(format_args!("warning: {warning}")));
@@ -51,30 +94,48 @@ fn run(
     } else {
         print(shown(&told));
     }
-    if told.iter().any(|told| told.error.is_some()) { Err(Failure::Found) } else { Ok(()) }
+    if told.iter().any(|told| told.error.is_some()) {
+        return Err(Failure::Found);
+    }
+    Ok(told.into_iter().map(|told| told.node).collect())
 }
 
-/// What the target is called by: the admin API takes no guess.
-async fn query(admin: (&str, Option<&str>), target: Option<&str>) -> Result<DrainQuery, Failure> {
+/// Returns the consequences of a drain, with a text for each kind.
+async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Vec<String> {
+    let tenants = if query.region.is_some() { call_as(admin, &client::tenants()).await.ok() } else { None };
+    let warning = tenants.and_then(|tenants| stranded(query, &tenants));
+    // Nodes of older versions do not support this call.
+    let forecast = call_as(admin, &client::forecast(&forecast_query(query))).await.ok();
+    let forecast = forecast.map(|forecast| Forecast {
+        // Warnings cover the rest.
+        refused_count: if warning.is_some() { 0 } else { forecast.refused_count },
+        emptied: Vec::new(),
+        ..forecast
+    });
+    let forecast = forecast.map(|forecast| forecast.to_string().trim_end().to_owned());
+    forecast.into_iter().filter(|text| !text.is_empty()).chain(warning).collect()
+}
+
+/// Finds out whether the target is a node or a region, which the admin API must be given.
+async fn query(caller: Caller<'_>, target: Option<&str>) -> Result<DrainQuery, Failure> {
     let Some(target) = target else { return Ok(DrainQuery::default()) };
-    let node = call_as(admin, &client::nodes()).await?.into_iter().map(|node| node.name);
+    let node = call_as(caller, &client::nodes()).await?.into_iter().map(|node| node.name);
     let node = node.into_iter().find(|node| node.as_str() == target);
-    let region = call_as(admin, &client::regions()).await?.into_iter().map(|region| region.name);
+    let region = call_as(caller, &client::regions()).await?.into_iter().map(|region| region.name);
     let region = region.into_iter().find(|region| region.as_str() == target);
     match (node, region) {
         (Some(_), Some(_)) => Err(Failure::Failed(format!(
-            "`{target}` is both a node and a region; say which: `curl -X POST 'http://{}/v1/drain?region={target}'`",
-            admin.0
+            "`{target}` is both a node and a region; rename one of them, or use the admin API, which takes `node=` or `region=`"
         ))),
         (None, None) => Err(Failure::Failed(format!(
-            "{} knows no node or region `{target}`; `graticule status` shows those it knows",
-            admin.0
+            "{} knows no node or region `{target}`; run `graticule status` to list the known ones",
+            caller.admin
         ))),
         (node, region) => Ok(DrainQuery { node, region }),
     }
 }
 
-/// What is to be said of tenants that a region which is drained leaves nowhere to be served.
+/// Returns a warning if draining a region leaves tenants without a region that may and can serve them.
 fn stranded(query: &DrainQuery, tenants: &[Tenant]) -> Option<String> {
     let region = query.region.as_ref()?;
     let serves = |tenant: &Tenant| {
@@ -91,7 +152,7 @@ fn stranded(query: &DrainQuery, tenants: &[Tenant]) -> Option<String> {
     (!stranded.is_empty()).then(|| {
         format!(
             "warning: only `{region}` may and can serve {named}{more}: their requests are refused from now on\n  help: \
-             `graticule undrain {region}` takes it back while its nodes still run"
+             run `graticule undrain {region}` to cancel this while its nodes are still running"
         )
     })
 }
@@ -105,7 +166,7 @@ fn shown(told: &[Drained]) -> String {
     table(&["NODE", "STAGE", "ERROR"], &rows)
 }
 
-/// Tenants that a warning names.
+/// The maximum number of tenants that a warning lists.
 const TENANTS_NAMED_MAX: usize = 10;
 
 #[cfg(test)]
@@ -130,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_other_region_is_named() {
+    fn warning_lists_tenants_without_another_region() {
         let tenants = [
             tenant("here", &[&["eu"]], &["eu"]),
             tenant("forbidden-elsewhere", &[&["eu"]], &["eu", "us"]),
@@ -151,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_some_are_named() {
+    fn warning_lists_limited_number_of_tenants() {
         let tenants: Vec<Tenant> =
             (10..25).map(|at| tenant(&format!("t{at}"), &[&["eu"]], &["eu"])).collect();
         let warning = stranded(&draining("eu"), &tenants).unwrap();

@@ -2,32 +2,105 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use graticule_node_core::document::starter;
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_core::document::{Source, check_fleet, starter};
 
-use super::output::print;
+use super::output::{print, print_error};
 use super::{Failure, shown};
 
 /// Write starter documents and a node's configuration.
 #[derive(Debug, clap::Args)]
 pub(super) struct InitOptions {
-    /// Where to write them; made if it is not there
-    #[arg(value_name = "DIR")]
-    directory: PathBuf,
+    /// Directory to write to, created if missing; with --node, the current one by default
+    #[arg(value_name = "DIR", required_unless_present = "node")]
+    directory: Option<PathBuf>,
+    /// Write the configuration of this node to NODE.toml, and the documents only if there are none yet
+    #[arg(long, requires = "region")]
+    node: Option<NodeName>,
+    /// Region of the node, one of those in fleet.toml
+    #[arg(long, requires = "node")]
+    region: Option<RegionName>,
 }
 
 pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
-    let files = starter::files();
-    let paths: Vec<_> = files.iter().map(|(name, _)| options.directory.join(name)).collect();
+    let directory = options.directory.as_deref().unwrap_or(Path::new(""));
+    match (&options.node, &options.region) {
+        (Some(node), Some(region)) => init_node(directory, node, region),
+        _ => write_new(directory, &starter::files()),
+    }
+}
+
+fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(), Failure> {
+    let fleet = directory.join(starter::FLEET);
+    let starters = starter::files();
+    let (mut files, source) = if fleet.exists() {
+        (Vec::new(), super::source(&fleet)?)
+    } else {
+        let documents: Vec<_> = starters.iter().filter(|(name, _)| *name != starter::NODE).cloned().collect();
+        let text = starters.iter().find(|(name, _)| *name == starter::FLEET).map_or("", |(_, text)| text);
+        let source = Source::new(shown(&fleet), text);
+        (documents, source)
+    };
+    check_region(&source, region)?;
+
+    let name = format!("{node}.toml");
+    if name == starter::FLEET {
+        return Err(Failure::Failed(format!(
+            "a node cannot be named `{node}`: {name} is the fleet document"
+        )));
+    }
+    let template = starters.iter().find(|(name, _)| *name == starter::NODE).map_or("", |(_, text)| text);
+    files.push((&name, configuration(template, node)));
+    write_new(directory, &files)?;
+    let certificates = directory.join("certificates");
+    print_error(format_args!(
+        "next, issue its certificate: graticule ca issue --ca AUTHORITY --region {region} --node {node} --out {}",
+        shown(&certificates)
+    ));
+    Ok(())
+}
+
+/// Fails unless the fleet document is valid and defines the region.
+fn check_region(source: &Source, region: &RegionName) -> Result<(), Failure> {
+    let (document, found) = check_fleet(source);
+    let Some(document) = document else {
+        found.iter().for_each(print_error);
+        return Err(Failure::Found);
+    };
+    let regions = &document.fleet().regions;
+    if regions.iter().any(|defined| defined.name == *region) {
+        return Ok(());
+    }
+    let defined: Vec<&str> = regions.iter().map(|defined| defined.name.as_str()).collect();
+    Err(Failure::Failed(format!(
+        "{} defines no region `{region}`, only {}; nothing was written: choose one of them, or add `[regions.{region}]` \
+         to the file (`graticule init DIR` writes one to start from)",
+        source.name,
+        defined.join(", ")
+    )))
+}
+
+/// Returns the starter configuration with the name, data directory and certificate of the node.
+fn configuration(template: &str, node: &NodeName) -> String {
+    template
+        .replace("name = \"eu-central-1\"", &format!("name = \"{node}\""))
+        .replace("data = \"data\"", &format!("data = \"data/{node}\""))
+        .replace("certificates/node.", &format!("certificates/{node}."))
+}
+
+/// Writes the files, given as paths in the directory with their contents, unless one of them exists.
+pub(super) fn write_new(directory: &Path, files: &[(impl AsRef<Path>, String)]) -> Result<(), Failure> {
+    let paths: Vec<_> = files.iter().map(|(name, _)| directory.join(name)).collect();
     if let Some(there) = paths.iter().find(|path| path.exists()) {
         return Err(Failure::Failed(format!(
             "{} exists; nothing was written: choose another directory or remove it",
             shown(there)
         )));
     }
-    for (path, (_, text)) in paths.iter().zip(&files) {
-        let failed = |error| Failure::doing(format!("cannot write {}", shown(path)), error);
+    for (path, (_, text)) in paths.iter().zip(files) {
+        let failed = |error| Failure::with_cause(format!("cannot write {}", shown(path)), error);
         path.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
         let file = OpenOptions::new().write(true).create_new(true).open(path);
         file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(failed)?;

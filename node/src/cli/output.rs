@@ -1,4 +1,4 @@
-//! What commands print, and how they end: of this program and of the simulator.
+//! The output and exit status of commands, of this program and of the simulator.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -7,43 +7,43 @@ use std::sync::OnceLock;
 
 use serde::Serialize;
 
-/// Why a command ended without success.
+/// The reason why a command did not succeed.
 #[derive(Debug)]
 pub enum Failure {
-    /// What was checked or asked for has errors, which have been printed.
+    /// The command found errors and has printed them.
     Found,
-    /// The command could not be done; with what to do about it.
+    /// The command failed. The message says why, and what to do about it.
     Failed(String),
 }
 
 impl Failure {
-    /// A failure to do something, because of an error.
-    pub fn doing(what: impl fmt::Display, error: impl fmt::Display) -> Self {
+    /// Returns a failure with what failed, and the error that caused it.
+    pub fn with_cause(what: impl fmt::Display, error: impl fmt::Display) -> Self {
         Self::Failed(format!("{what}: {error}"))
     }
 }
 
-/// Prints a failure of `program`; exit status 1 for findings, 2 for failures. Output that got lost is one.
+/// Prints a failure of `program`, and returns exit status 1 for findings and 2 for failures. Lost output
+/// is a failure.
 pub fn result(program: &str, result: Result<(), Failure>) -> ExitCode {
-    let lost = LOST.get().map(|error| Failure::doing("cannot write to standard output", error));
+    let lost = LOST.get().map(|error| Failure::with_cause("cannot write to standard output", error));
     match lost.map_or(result, Err) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Failure::Found) => ExitCode::from(1),
         Err(Failure::Failed(message)) => {
-            // Nobody left to tell if standard error is closed.
+            // If standard error is closed, the failure cannot be reported.
             let _ = writeln!(io::stderr(), "{program}: {message}");
             ExitCode::from(2)
         }
     }
 }
 
-/// Prints lines to standard output. A reader that has gone away is no failure; what is lost otherwise is told by
-/// [`result`].
+/// Prints lines to standard output. A closed pipe is not a failure; [`result`] reports other errors.
 pub fn print(text: impl fmt::Display) {
     if let Err(error) = writeln!(io::stdout().lock(), "{text}")
         && error.kind() != io::ErrorKind::BrokenPipe
     {
-        // The first one tells enough.
+        // Only the first error is reported.
         let _ = LOST.set(error);
     }
 }
@@ -57,13 +57,17 @@ pub fn print_error(text: impl fmt::Display) {
 
 /// Prints one value as JSON.
 pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
-    let text = serde_json::to_string(value).map_err(|error| Failure::doing("cannot write JSON", error))?;
+    let text =
+        serde_json::to_string(value).map_err(|error| Failure::with_cause("cannot write JSON", error))?;
     print(text);
     Ok(())
 }
 
-/// Rows under headings, in columns as wide as they need to be.
+/// Returns a table of rows under headings, in columns as wide as their widest cell. Control characters are
+/// replaced, because cells can contain texts of other people.
 pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
+    let printable = |cell: &String| cell.replace(char::is_control, " ");
+    let rows: Vec<Vec<_>> = rows.iter().map(|row| row.iter().map(printable).collect()).collect();
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
         cells.chain([headings[column].chars().count()]).max().unwrap_or_default()

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::PathBuf;
 
 use graticule_node_core::config::NodeConfig;
-use graticule_node_core::leaving::LeavingInput;
+use graticule_node_core::shutdown::ShutdownInput;
 use rustls::crypto::aws_lc_rs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -12,13 +12,13 @@ use super::client::block_on;
 use super::{Failure, descriptors, environment, output};
 use crate::node::{Node, StartError};
 use crate::telemetry;
-use crate::tunnel::Farewell;
-use crate::world::{Notice, Supervisor, World};
+use crate::tunnel::ShutdownReason;
+use crate::world::{Supervisor, SupervisorNotification, World};
 
 mod settings;
 mod supervise;
 
-use settings::{Settings, Watching};
+use settings::{ConfigWatcher, Settings};
 
 /// Run one node.
 #[derive(Debug, clap::Args)]
@@ -34,35 +34,38 @@ pub(super) struct NodeOptions {
     until_input_closes: bool,
 }
 
-pub(super) fn run(options: &NodeOptions) -> Result<(), Failure> {
+pub(super) fn run(options: NodeOptions) -> Result<(), Failure> {
     seed_random_numbers();
     block_on(run_node(options))?
 }
 
-/// Lets the TLS library seed its random numbers, which takes about 30 ms of CPU time once. During a handshake, that would block
-/// the control runtime.
+/// Makes the TLS library seed its random numbers, which takes about 30 ms of CPU time once. During a
+/// handshake, that would block the control runtime.
 fn seed_random_numbers() {
     // If it fails, the first handshake fails, too, and reports it.
     let _ = aws_lc_rs::default_provider().secure_random.fill(&mut [0]);
 }
 
-async fn run_node(options: &NodeOptions) -> Result<(), Failure> {
-    // Before all else: a signal that comes early must not end the process as if nobody had asked for it.
+async fn run_node(options: NodeOptions) -> Result<(), Failure> {
+    // First of all, so that an early signal does not kill the process.
     let signals = Signals::new()?;
-    let mut settings = Settings::new(World::system(), options.config.clone(), overrides(options)?);
+    let overrides = overrides(&options.set)?;
+    let mut settings = Settings::new(World::system(), options.config, overrides);
     let (config, diagnostics) = settings.read()?;
     diagnostics.iter().for_each(output::print_error);
     let config = config.ok_or(Failure::Found)?;
-    let log = telemetry::start(&config).map_err(|error| Failure::doing("cannot set up logging", error))?;
+    let log =
+        telemetry::start(&config).map_err(|error| Failure::with_cause("cannot set up logging", error))?;
     descriptors::raise(&config);
-    let settings = Watching::new(settings, config.clone(), log);
+    let settings = ConfigWatcher::new(settings, config.clone(), log);
     serve(config, (settings, signals), options.until_input_closes).await
 }
 
-/// What stands above the file; later settings win: environment, then flags.
-fn overrides(options: &NodeOptions) -> Result<Vec<(String, String)>, Failure> {
+/// Returns the settings that override the file: first those of the environment, then those of flags,
+/// which take precedence.
+fn overrides(flags: &[String]) -> Result<Vec<(String, String)>, Failure> {
     let mut overrides = environment()?;
-    for set in &options.set {
+    for set in flags {
         let (key, value) = set.split_once('=').ok_or_else(|| {
             Failure::Failed(format!("`--set {set}`: expected KEY=VALUE, such as ingress.http=0.0.0.0:80"))
         })?;
@@ -73,38 +76,44 @@ fn overrides(options: &NodeOptions) -> Result<Vec<(String, String)>, Failure> {
 
 async fn serve(
     config: NodeConfig,
-    (mut settings, mut signals): (Watching, Signals),
+    (mut settings, mut signals): (ConfigWatcher, Signals),
     until_input_closes: bool,
 ) -> Result<(), Failure> {
-    let name = config.name.clone();
     let supervisor = Supervisor::from_environment().map_err(|error| {
-        Failure::doing("cannot use NOTIFY_SOCKET; unset it if nobody listens there", error)
+        Failure::with_cause("cannot use NOTIFY_SOCKET; unset it if there is no supervisor", error)
     })?;
-    let node = Node::start(config.clone()).await.map_err(|error| cannot_start(&error, &config))?;
-    let addresses = node.addresses();
-    tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, "started");
-    let farewell = tokio::select! {
-        farewell = node.left() => farewell,
-        () = signals.handle(&node, &supervisor, &mut settings) => Farewell::Stopped,
-        () = supervise::run(&node, &supervisor) => Farewell::Stopped,
-        () = input_closed(), if until_input_closes => Farewell::Stopped,
+    let node = tokio::select! {
+        started = Node::start(config.clone()) => started.map_err(|error| cannot_start(&error, &config))?,
+        // A node without documents may wait for them for a long time.
+        () = signals.stop() => {
+            tracing::info!("stopped before it had started");
+            return Ok(());
+        }
     };
-    tracing::info!(node = %name, "stopping");
-    node.stop(farewell).await;
+    let addresses = node.addresses();
+    tracing::info!(node = %config.name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, "started");
+    let shutdown_reason = tokio::select! {
+        shutdown_reason = node.left() => shutdown_reason,
+        () = signals.handle(&node, &supervisor, &mut settings) => ShutdownReason::Stopped,
+        () = supervise::run(&node, &supervisor) => ShutdownReason::Stopped,
+        () = input_closed(), if until_input_closes => ShutdownReason::Stopped,
+    };
+    tracing::info!(node = %config.name, "stopping");
+    node.stop(shutdown_reason).await;
     Ok(())
 }
 
-/// Why there is no node, with where its configuration names what failed.
+/// Describes why the node cannot start, with the location of the cause in its configuration.
 fn cannot_start(error: &StartError, config: &NodeConfig) -> Failure {
     if let StartError::Documents(_) = error {
-        // They have places of their own.
-        return Failure::doing("cannot start the node", error);
+        // These errors have locations of their own.
+        return Failure::with_cause("cannot start the node", error);
     }
     let found: Vec<_> = error.diagnostics(config).iter().map(ToString::to_string).collect();
-    Failure::doing("cannot start the node", found.join("\n"))
+    Failure::with_cause("cannot start the node", found.join("\n"))
 }
 
-/// The signals that a node listens to.
+/// The signals that a node handles.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -113,13 +122,21 @@ struct Signals {
 
 impl Signals {
     fn new() -> Result<Self, Failure> {
-        let of = |kind| signal(kind).map_err(|error| Failure::doing("cannot wait for signals", error));
+        let of = |kind| signal(kind).map_err(|error| Failure::with_cause("cannot wait for signals", error));
         let (terminate, interrupt) = (of(SignalKind::terminate())?, of(SignalKind::interrupt())?);
         Ok(Self { terminate, interrupt, hangup: of(SignalKind::hangup())? })
     }
 
+    /// Waits for a signal that ends the process.
+    async fn stop(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+
     /// Handles each signal, and checks the configuration for changes every second. Never returns.
-    async fn handle(&mut self, node: &Node, supervisor: &Supervisor, settings: &mut Watching) {
+    async fn handle(&mut self, node: &Node, supervisor: &Supervisor, settings: &mut ConfigWatcher) {
         let Self { terminate, interrupt, hangup } = self;
         // Reloading large files takes a while, and must not delay the signals that stop the node.
         tokio::join!(
@@ -142,34 +159,34 @@ async fn reload_on_signal(
     node: &Node,
     hangup: &mut Signal,
     supervisor: &Supervisor,
-    settings: &mut Watching,
+    settings: &mut ConfigWatcher,
 ) {
     loop {
         tokio::select! {
-            () = settings.due() => settings.look(&node.shared().reloads),
+            () = settings.due() => settings.reload_if_changed(&node.shared().reloads),
             _ = hangup.recv() => {
                 tracing::info!("SIGHUP: looking for changed files");
-                supervise::tell(supervisor, Notice::Reloading);
-                settings.look(&node.shared().reloads);
+                supervise::tell(supervisor, SupervisorNotification::Reloading);
+                settings.reload_if_changed(&node.shared().reloads);
                 node.reload().await;
-                supervise::tell(supervisor, Notice::Ready);
+                supervise::tell(supervisor, SupervisorNotification::Ready);
             }
         }
     }
 }
 
 fn leave(node: &Node, signal: &str) {
-    tracing::info!(signal, "told to end");
+    tracing::info!(signal, "received a signal; shutting down");
     // Signals are never refused.
-    let _ = node.departure().tell(LeavingInput::Signal);
+    let _ = node.drain_control().tell(ShutdownInput::Signal);
 }
 
-/// Ends when whoever started the process has closed its end, or has died.
+/// Completes when standard input is closed, for example because the parent process has died.
 pub(crate) async fn input_closed() {
     let (closed, wait) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
         let mut rest = Vec::new();
-        // Whatever comes or fails, there is no more to wait for.
+        // The wait is over, whether the read succeeds or fails.
         let _ = std::io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut rest);
         let _ = closed.send(());
     });

@@ -1,14 +1,18 @@
-//! `graticule status`: the fleet in a table.
+//! `graticule status`: shows the fleet in tables.
 
 use graticule_node_api::client;
+use graticule_node_api::history::History;
 use graticule_node_api::{Node, Pool, Region, Reload, Tunnel};
 use serde::Serialize;
 
-use super::client::{block_on, call_as};
+use super::client::{Caller, block_on, call_as};
 use super::output::{print, print_json, table};
 use super::{AdminOptions, Failure};
 
+mod history;
 mod pools;
+
+pub(super) use history::missing_leader;
 
 /// Show the fleet as one node sees it.
 #[derive(Debug, clap::Args)]
@@ -24,6 +28,9 @@ struct Status {
     tunnels: Vec<Tunnel>,
     reloads: Vec<Reload>,
     pools: Vec<Pool>,
+    /// The history of documents with its unfinished changes, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<History>,
 }
 
 pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
@@ -39,17 +46,21 @@ pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
     }
     status.nodes.iter().filter_map(refused_by_peer).for_each(print);
     status.reloads.iter().filter_map(refused).for_each(print);
+    if let Some(history) = &status.history {
+        history::notes(history).iter().for_each(print);
+    }
     Ok(())
 }
 
-async fn ask(admin: (&str, Option<&str>)) -> Result<Status, Failure> {
+async fn ask(admin: Caller<'_>) -> Result<Status, Failure> {
     Ok(Status {
         nodes: call_as(admin, &client::nodes()).await?,
         regions: call_as(admin, &client::regions()).await?,
         tunnels: call_as(admin, &client::tunnels()).await?,
-        // A node of an older version does not know.
+        // Nodes of older versions do not support this call.
         reloads: call_as(admin, &client::reloads()).await.unwrap_or_default(),
         pools: call_as(admin, &client::pools()).await?,
+        history: call_as(admin, &client::history()).await.ok().and_then(history::unfinished),
     })
 }
 
@@ -107,7 +118,7 @@ fn refused_by_peer(node: &Node) -> Option<String> {
     ))
 }
 
-/// What this node would not start with.
+/// Describes files that this node has refused, and with which it would not start.
 fn refused(reload: &Reload) -> Option<String> {
     let seconds = reload.refused_for_ms? / 1_000;
     let (what, errors) = (&reload.what, reload.errors.join("\n"));
@@ -116,7 +127,7 @@ fn refused(reload: &Reload) -> Option<String> {
     ))
 }
 
-/// Where clients come in, as far as the answering node knows.
+/// Returns the addresses of the node's listeners for clients, as far as the responding node knows them.
 fn clients(node: &Node) -> String {
     let http = node.http.map(|address| format!("http {address}"));
     let https = node.https.map(|address| format!("https {address}"));
@@ -124,5 +135,5 @@ fn clients(node: &Node) -> String {
     if shown.is_empty() { "-".to_owned() } else { shown.join(", ") }
 }
 
-/// Enough to see whether two are the same.
+/// Enough to tell two digests apart.
 const DIGEST_CHARS: usize = 12;

@@ -1,10 +1,10 @@
-//! What commands print, and which settings of the environment count.
+//! Tests of commands, and of settings from the environment.
 
 use graticule_node_api::{Candidate, Why};
 
 use super::*;
 
-/// Does what a command line says.
+/// Runs a command line.
 fn graticule(arguments: &[&str]) -> Result<(), Failure> {
     let arguments = std::iter::once("graticule").chain(arguments.iter().copied());
     dispatch(Arguments::try_parse_from(arguments).unwrap_or_else(|error| panic!("{error}")).command)
@@ -18,7 +18,7 @@ fn failed(result: Result<(), Failure>) -> String {
 }
 
 #[test]
-fn the_command_line_is_consistent_and_names_whose_data_is_inside() {
+fn command_line_is_consistent_and_version_has_attribution() {
     Arguments::command().debug_assert();
     assert!(Arguments::command().render_version().contains(graticule_geo::ATTRIBUTION));
     assert!(Arguments::try_parse_from(["graticule"]).is_err());
@@ -27,7 +27,7 @@ fn the_command_line_is_consistent_and_names_whose_data_is_inside() {
 }
 
 #[test]
-fn what_init_writes_passes_the_check_and_is_never_overwritten() {
+fn initial_files_pass_check_and_are_not_overwritten() {
     let directory = tempfile::tempdir().unwrap();
     let new = directory.path().join("new");
     let (path, node) = (new.to_str().unwrap(), new.join("node.toml"));
@@ -44,7 +44,7 @@ fn what_init_writes_passes_the_check_and_is_never_overwritten() {
 }
 
 #[test]
-fn check_ends_with_findings_for_what_is_wrong_and_fails_for_what_is_not_there() {
+fn check_reports_errors_and_fails_for_missing_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
     assert!(matches!(graticule(&["check", path]), Err(Failure::Found)), "there is no fleet document");
@@ -60,7 +60,7 @@ fn check_ends_with_findings_for_what_is_wrong_and_fails_for_what_is_not_there() 
 }
 
 #[test]
-fn check_takes_each_file_for_what_it_is() {
+fn check_recognizes_kind_of_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     graticule(&["init", directory.path().to_str().unwrap()]).unwrap();
@@ -76,11 +76,11 @@ fn check_takes_each_file_for_what_it_is() {
     let tenant = graticule(&["check", &path("tenants/anywhere.toml")]);
     assert!(matches!(tenant, Err(Failure::Found)), "the fleet has none of its regions");
     std::fs::remove_file(path("fleet.toml")).unwrap();
-    graticule(&["check", &path("tenants/anywhere.toml")]).expect("in itself it is right");
+    graticule(&["check", &path("tenants/anywhere.toml")]).expect("it is valid without a fleet document");
 }
 
 #[test]
-fn no_file_is_read_without_end() {
+fn endless_file_is_read_up_to_size_limit() {
     assert_eq!(source(Path::new("/dev/zero")).unwrap().text.len(), Source::BYTES_MAX + 1);
     for arguments in [["check", "/dev/zero"], ["node", "--config=/dev/zero"]] {
         assert!(matches!(graticule(&arguments), Err(Failure::Found)), "{arguments:?}");
@@ -88,7 +88,7 @@ fn no_file_is_read_without_end() {
 }
 
 #[test]
-fn certificates_are_issued_by_an_authority_that_exists() {
+fn issuing_certificate_requires_authority() {
     let directory = tempfile::tempdir().unwrap();
     let (ca, out) = (directory.path().join("ca"), directory.path().join("out"));
     let (ca, out) = (ca.to_str().unwrap(), out.to_str().unwrap());
@@ -105,7 +105,7 @@ fn certificates_are_issued_by_an_authority_that_exists() {
 }
 
 #[test]
-fn a_node_that_does_not_answer_is_named_with_what_to_do() {
+fn unreachable_node_is_reported_with_advice() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     for arguments in [vec!["status"], vec!["why", "--tenant", "acme"]] {
         let text = failed(graticule(&[&arguments[..], &["--admin", &free]].concat()));
@@ -114,7 +114,7 @@ fn a_node_that_does_not_answer_is_named_with_what_to_do() {
 }
 
 #[test]
-fn a_nodes_configuration_is_read_with_flags_that_make_sense() {
+fn invalid_node_options_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("node.toml");
     let text = failed(graticule(&["node", "--config", file.to_str().unwrap()]));
@@ -127,7 +127,7 @@ fn a_nodes_configuration_is_read_with_flags_that_make_sense() {
 }
 
 #[test]
-fn the_environment_is_read_where_it_is_meant() {
+fn only_node_settings_are_read_from_environment() {
     use std::os::unix::ffi::OsStringExt;
     let variables = [
         ("GRATICULE_INGRESS__HTTP".into(), "0.0.0.0:80".into()),
@@ -143,7 +143,7 @@ fn the_environment_is_read_where_it_is_meant() {
     for variable in unreadable {
         let text = match overrides(std::iter::once(variable)) {
             Err(Failure::Failed(text)) => text,
-            other => panic!("a setting must not get lost: {other:?}"),
+            other => panic!("a setting must not be ignored: {other:?}"),
         };
         assert!(text.contains("the variable GRATICULE_N") && text.contains("not UTF-8"), "{text}");
     }
@@ -175,7 +175,7 @@ fn why() -> Why {
 }
 
 #[test]
-fn a_relayed_decision_is_explained_with_every_candidate() {
+fn relay_decision_is_explained_with_every_candidate() {
     let expected = "acme /x at edge-1 (us): relayed to eu\n\
                     the client is in DE; edge-1 may not record the request\n\n\
                     REGION  TIER  COST MS  VERDICT\n\
@@ -185,7 +185,7 @@ fn a_relayed_decision_is_explained_with_every_candidate() {
 }
 
 #[test]
-fn local_and_refused_decisions_are_told_apart() {
+fn local_and_refused_decisions_are_explained() {
     let local = Why { edge_region: "eu".parse().unwrap(), record_here: true, ..why() };
     let text = super::why::explain(&local);
     assert!(text.contains("served here, in eu") && text.contains("edge-1 may record"), "{text}");

@@ -1,4 +1,4 @@
-//! `graticule token`: a token for the admin API, and what nodes are to know of it.
+//! `graticule token`: generates a token for the admin API, and its entry in the configuration of nodes.
 
 use std::fmt::Write;
 
@@ -7,13 +7,13 @@ use aws_lc_rs::rand;
 
 use super::{Failure, output};
 
-/// Draw a token for the admin API.
+/// Generate a token for the admin API.
 #[derive(Debug, clap::Args)]
 pub(super) struct TokenOptions {
-    /// Whose it is
+    /// Name of the token's owner
     #[arg(long)]
     name: String,
-    /// What it may do
+    /// Role of the token
     #[arg(long, value_enum)]
     role: Role,
 }
@@ -22,21 +22,22 @@ pub(super) struct TokenOptions {
 enum Role {
     /// Read
     Viewer,
-    /// Read, drain and undrain
+    /// Read, drain and undrain nodes, and publish documents
     Operator,
 }
 
-/// Writes the table for node.toml to standard output; the token itself, which is nowhere else, to standard error.
+/// Writes the table for node.toml to standard output, and the token itself, which is stored nowhere, to
+/// standard error.
 pub(super) fn run(options: &TokenOptions) -> Result<(), Failure> {
     let mut bytes = [0; TOKEN_BYTES];
-    rand::fill(&mut bytes).map_err(|_| Failure::Failed("the machine gives no randomness".to_owned()))?;
+    rand::fill(&mut bytes).map_err(|_| Failure::Failed("cannot get random numbers".to_owned()))?;
     let token = format!("graticule_{}", hex(&bytes));
     let role = match options.role {
         Role::Viewer => "viewer",
         Role::Operator => "operator",
     };
     let hash = hex(digest(&SHA256, token.as_bytes()).as_ref());
-    output::print_error(format_args!("the token, shown this once: {token}"));
+    output::print_error(format_args!("the token, which is shown only once: {token}"));
     output::print(format_args!(
         "[[admin.tokens]]\nname = {:?}\nrole = \"{role}\"\nsha256 = \"{hash}\"",
         options.name
@@ -46,7 +47,7 @@ pub(super) fn run(options: &TokenOptions) -> Result<(), Failure> {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
-        // Strings can be written to.
+        // Writing to a string cannot fail.
         let _ = write!(text, "{byte:02x}");
         text
     })

@@ -1,4 +1,4 @@
-//! `graticule why`: where a request would go, and why not elsewhere.
+//! `graticule why`: explains where a request would go, and why not elsewhere.
 
 use std::net::IpAddr;
 
@@ -21,29 +21,25 @@ pub(super) struct WhyOptions {
     /// The node that would hold the client's connection
     #[arg(long, value_name = "NODE")]
     edge: Option<NodeName>,
-    /// The path asked for
+    /// The request's path
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
     #[command(flatten)]
     admin: AdminOptions,
 }
 
-pub(super) fn run(options: &WhyOptions) -> Result<(), Failure> {
-    let query = WhyQuery {
-        tenant: options.tenant.clone(),
-        ip: options.ip,
-        edge: options.edge.clone(),
-        path: options.path.clone(),
-    };
-    let why = block_on(call_as(options.admin.at(), &client::why(&query)))??;
-    if options.admin.json {
+pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
+    let WhyOptions { tenant, ip, edge, path, admin } = options;
+    let query = WhyQuery { tenant, ip, edge, path };
+    let why = block_on(call_as(admin.at(), &client::why(&query)))??;
+    if admin.json {
         return print_json(&why);
     }
     print(explain(&why));
     Ok(())
 }
 
-/// A decision in sentences and a table.
+/// Describes a decision in sentences and a table.
 pub(crate) fn explain(why: &Why) -> String {
     let outcome = match (&why.region, &why.reason) {
         (Some(region), _) if *region == why.edge_region => format!("served here, in {region}"),

@@ -8,7 +8,7 @@ fn documents(machine: &Machine) -> Documents {
     Documents::new("docs".into(), Arc::clone(&machine.world.disk))
 }
 
-fn reload(machine: &Machine, previous: &Loaded) -> Reloaded {
+fn reload(machine: &Machine, previous: &LoadedDocuments) -> ReloadedDocuments {
     let documents = documents(machine);
     let files = machine.disk.list(&documents.tenants()).unwrap();
     documents.reload(Ok(&files), &previous.documents, &mut DocumentCache::default())
@@ -49,7 +49,7 @@ fn misnamed_document_causes_a_warning() {
 }
 
 #[test]
-fn every_error_is_told_with_its_file() {
+fn errors_are_reported_with_their_files() {
     let machine = machine();
     machine.disk.put("docs/tenants/acme.toml", "version = ");
     machine.disk.put("docs/tenants/beta.toml", "id = 3");
@@ -63,7 +63,7 @@ fn every_error_is_told_with_its_file() {
 }
 
 #[test]
-fn a_document_over_its_limit_is_an_error_and_not_read() {
+fn too_large_document_is_an_error() {
     let machine = machine();
     machine.disk.put("docs/tenants/acme.toml", vec![b'#'; Source::BYTES_MAX + 1]);
     let errors = documents(&machine).load().unwrap_err();
@@ -71,7 +71,7 @@ fn a_document_over_its_limit_is_an_error_and_not_read() {
 }
 
 #[test]
-fn a_broken_tenant_keeps_its_last_good_document_and_disturbs_nobody() {
+fn invalid_tenant_keeps_last_known_good_document_and_others_are_loaded() {
     let machine = machine();
     let first = documents(&machine).load().unwrap();
     machine.disk.put("docs/tenants/acme.toml", "version = ");
@@ -86,7 +86,7 @@ fn a_broken_tenant_keeps_its_last_good_document_and_disturbs_nobody() {
 }
 
 #[test]
-fn a_tenant_s_document_that_cannot_be_read_holds_nobody_else_back() {
+fn unreadable_tenant_document_does_not_block_others() {
     let machine = machine();
     let first = documents(&machine).load().unwrap();
     machine.disk.put("docs/tenants/acme.toml", vec![b'#'; Source::BYTES_MAX + 1]);
@@ -99,7 +99,7 @@ fn a_tenant_s_document_that_cannot_be_read_holds_nobody_else_back() {
 }
 
 #[test]
-fn a_fleet_that_cannot_be_read_keeps_everything() {
+fn unreadable_fleet_document_keeps_all_documents() {
     let machine = machine();
     let first = documents(&machine).load().unwrap();
     machine.disk.remove("docs/fleet.toml");

@@ -1,4 +1,4 @@
-//! What became of a request, from its head to the end of its answer: told once, when it is over.
+//! Records the outcome of a request in counters, logs and traces, once the response has ended.
 
 use std::fmt::Debug;
 use std::net::IpAddr;
@@ -7,70 +7,71 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::UNIX_EPOCH;
 
-use graticule_node_core::access_log::{Asked, Entry, Personal};
-use graticule_node_core::decide::{self, ClientCountry, Decided};
+use graticule_node_core::access_log::{Entry, LastBackend, PersonalData};
+use graticule_node_core::decide::{self, ClientCountry, ExplainedDecision};
 use graticule_node_core::headers::{TraceContext, TraceId, X_REQUEST_ID, without_port};
 use graticule_node_core::outcome::{Outcome, Protocol, Role};
 use graticule_node_core::policy::{AddressMask, PoolName, Tenant, TenantIndex};
 use graticule_node_core::{Moment, Reason, RegionIndex, Snapshot, path};
 
 use super::slots::Slot;
-use super::{Active, Gateway, Recorders};
-use crate::body::{ResponseBody, Traffic, Witness};
+use super::{ActivePolicy, Gateway, Recorders};
+use crate::body::Traffic;
 use crate::message::{Response, UpstreamRequest};
-use crate::pool::{Trail, Visit};
-use crate::shared::{Span, place};
+use crate::node_state::{Span, parent_span};
+use crate::response_body::{BodyObserver, ResponseBody};
+use crate::upstream::{BackendAttempt, LastAttempt};
 
-/// The account of one request. It is given when this is dropped, wherever that happens: with the answer's body, or
-/// before there was one.
-pub(super) struct Account {
+/// The record of one request. It is written when this is dropped: with the response body, or earlier if
+/// there is no response.
+pub(super) struct RequestRecord {
     gateway: Rc<Gateway>,
-    /// In flight until the account is given.
+    /// Counts the request as in flight until the record is written.
     slot: Slot,
     protocol: Protocol,
     begun: Moment,
     accepted: Option<Moment>,
-    /// Known where it is told.
+    /// Known only if the request is logged or traced.
     first_byte: Option<Moment>,
-    /// What it was decided by, with what was decided.
-    decided: Option<(Rc<Active>, Verdict)>,
+    /// The last decision, and the part of the snapshot that it is based on.
+    decided: Option<(Rc<ActivePolicy>, DecisionSummary)>,
     traffic: Option<Traffic>,
     outcome: Outcome,
-    /// Which backend was asked.
-    trail: Trail,
-    /// Known only where somebody wants to know.
-    head: Option<Head>,
-    /// Whether it gets a span, once that was asked.
+    /// The last attempt to send the request to a backend.
+    trail: LastAttempt,
+    /// Known only if the request is logged, traced or watched.
+    head: Option<LoggedHead>,
+    /// Whether the request gets a span; `None` until this is decided.
     spans: Option<bool>,
 }
 
-/// What was decided last.
+/// A summary of the last routing decision.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Verdict {
+pub(super) struct DecisionSummary {
     pub(super) label: &'static str,
     pub(super) tenant: Option<TenantIndex>,
-    /// Where the request goes, unless it is refused.
+    /// The region that the request is sent to, unless it is refused.
     pub(super) region: Option<RegionIndex>,
-    /// Whether this node may keep what is personal.
+    /// Whether this node may record personal data.
     pub(super) record: bool,
-    /// Where the client is, for rules that ask.
+    /// The client's country, if rules depend on it.
     pub(super) client: ClientCountry,
 }
 
-/// What of a request logs and traces tell.
+/// The part of a request that is logged and traced.
 #[derive(Debug)]
-pub(super) struct Head {
+pub(super) struct LoggedHead {
     pub(super) request: Rc<UpstreamRequest>,
     pub(super) client: Option<IpAddr>,
-    /// Where it stands in its trace.
+    /// The trace context of the request.
     pub(super) trace: Option<TraceContext>,
-    /// Drawn for this node's span.
+    /// The random ID of this node's span.
     pub(super) span: u64,
 }
 
-impl Verdict {
-    /// What `decided` says at a node of `here`.
-    pub(super) fn of(decided: &Decided, here: RegionIndex) -> Self {
+impl DecisionSummary {
+    /// Summarizes `decided` for a node in region `here`.
+    pub(super) fn of(decided: &ExplainedDecision, here: RegionIndex) -> Self {
         use graticule_node_core::decide::Decision;
         let region = match decided.decision {
             Decision::Local { .. } => Some(here),
@@ -82,14 +83,14 @@ impl Verdict {
         Self { label: decided.decision.label(), tenant, region, record, client: rationale.client }
     }
 
-    /// The same for a request that is refused after all, before anybody was asked.
+    /// Returns the summary for a request that is refused before it is sent anywhere.
     pub(super) fn refused(self) -> Self {
         Self { label: REFUSED, region: None, ..self }
     }
 }
 
-impl Account {
-    /// Opens the account of a request that holds `slot`. The request's duration is measured from now.
+impl RequestRecord {
+    /// Starts the record of a request that holds `slot`. The request's duration is measured from now.
     pub(super) fn begin(gateway: &Rc<Gateway>, protocol: Protocol, slot: Slot) -> Box<Self> {
         let outcome = Outcome {
             role: protocol.role(),
@@ -99,6 +100,7 @@ impl Account {
             bytes_up: 0,
             bytes_down: 0,
             complete: false,
+            served_here: false,
             total: std::time::Duration::ZERO,
         };
         let begun = gateway.world.clock.now();
@@ -114,21 +116,24 @@ impl Account {
             decided,
             traffic,
             outcome,
-            trail: Trail::default(),
+            trail: LastAttempt::default(),
             head,
             spans: None,
         })
     }
 
-    /// Keeps what logs tell, if there are any.
-    pub(super) fn describe(&mut self, head: impl FnOnce() -> Head) {
+    /// Stores the head of the request, if it is logged, traced or watched.
+    pub(super) fn describe(&mut self, head: impl FnOnce() -> LoggedHead) {
         let Recorders { access_log, traces } = &self.gateway.recorders;
-        if access_log.is_some() || traces.is_some() {
+        if access_log.is_some()
+            || traces.is_some()
+            || self.gateway.shared.request_tails.is_watched(self.begun)
+        {
             self.head = Some(head());
         }
     }
 
-    /// Returns the slots that the request holds until the account is dropped.
+    /// Returns the slots that the request holds until this is dropped.
     pub(super) fn slot(&self) -> &Slot {
         &self.slot
     }
@@ -141,13 +146,13 @@ impl Account {
         }
     }
 
-    /// Where it is noted which backend is asked.
-    pub(super) fn trail(&self) -> &Trail {
+    /// Returns the cell that records the last attempt to send the request to a backend.
+    pub(super) fn trail(&self) -> &LastAttempt {
         &self.trail
     }
 
-    /// It was decided, and what was decided is tried now.
-    pub(super) fn tries(&mut self, snapshot: &Snapshot, verdict: Verdict) {
+    /// Records a decision, and counts the attempt that follows from it.
+    pub(super) fn begin_attempt(&mut self, snapshot: &Snapshot, verdict: DecisionSummary) {
         self.trail.set(None);
         self.decided = Some((self.gateway.active(snapshot), verdict));
         if verdict.region.is_some() {
@@ -155,15 +160,17 @@ impl Account {
         }
     }
 
-    /// The span that whatever comes of the request is part of, if this node records one.
+    /// Returns the ID of this node's span, if it records one. Backends and peers receive it as the
+    /// parent span.
     pub(super) fn span(&mut self) -> Option<u64> {
         let span = self.traced().map(|(head, ..)| head.span.max(1))?;
         let lane = self.gateway.recorders.traces.as_ref()?;
         self.spans.get_or_insert_with(|| lane.admits(self.begun)).then_some(span)
     }
 
-    /// What a span of it would tell, if there is to be one: it is traced, and the tenant's rules allow that here.
-    fn traced(&self) -> Option<(&Head, TraceContext, &Tenant, AddressMask)> {
+    /// Returns the data of a span, if the request is traced and the tenant's rules allow recording it
+    /// here.
+    fn traced(&self) -> Option<(&LoggedHead, TraceContext, &Tenant, AddressMask)> {
         self.gateway.recorders.traces.as_ref()?;
         let head = self.head.as_ref()?;
         let context = head.trace.filter(|context| context.sampled)?;
@@ -171,8 +178,8 @@ impl Account {
         Some((head, context, owner, addresses))
     }
 
-    /// Whose request it is, if what is personal may be kept of it here, and how much of its client's address: by what it
-    /// was decided by, and by what is active now.
+    /// Returns the tenant, and the mask for the client's address, if personal data may be recorded here.
+    /// Both the policy of the decision and the current one must allow it.
     fn recorded(&self) -> Option<(&Tenant, AddressMask)> {
         let (active, verdict) = self.decided.as_ref().filter(|(_, verdict)| verdict.record)?;
         let owner = active.policy.tenant(verdict.tenant?)?;
@@ -185,18 +192,18 @@ impl Account {
         Some((owner, addresses.max(owner.addresses)))
     }
 
-    /// It is not forwarded, or got no answer.
+    /// Records that the request is refused, or got no response.
     pub(super) fn refused(&mut self, reason: Reason) {
         self.outcome.reason = Some(reason);
         self.outcome.status = Some(reason.row().status);
-        // What this node says itself is said whole.
+        // A response that this node generates is complete.
         self.outcome.complete = true;
     }
 
-    /// Its answer begins; the account is given when its body has ended.
+    /// Records the start of the response. The record is written when the response body has ended.
     pub(super) fn answers(mut self: Box<Self>, response: &mut Response<ResponseBody>) {
         self.first_byte = self.head.as_ref().map(|_| self.gateway.world.clock.now());
-        // What a client of gRPC gets for a refusal says less.
+        // A refusal in the format of gRPC has status 200, so the status of the reason is kept.
         if self.outcome.reason.is_none() {
             self.outcome.status = Some(response.status().as_u16());
         }
@@ -211,7 +218,7 @@ impl Account {
         else {
             return;
         };
-        // Nobody stands under a span that was not admitted.
+        // A span that was not admitted has no children.
         if self.spans != Some(true) {
             return;
         }
@@ -220,9 +227,9 @@ impl Account {
         });
         lane.push(Span {
             trace: context.trace,
-            parent: place(context, head.span),
+            parent: parent_span(context, head.span),
             id: head.span.max(1),
-            ended: self.gateway.world.clock.wall(),
+            ended: self.gateway.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default(),
             outcome,
             accepted: self.accepted.map(|accepted| accepted.since(self.begun)),
             protocol: self.protocol,
@@ -235,44 +242,46 @@ impl Account {
         });
     }
 
-    /// The backend that was asked last.
-    fn asked<'a>(&self, owner: &'a Tenant) -> Option<Asked<'a>> {
-        let Visit { pool, backend: address, attempts } = self.trail.get()?;
+    /// Returns the backend of the last attempt.
+    fn asked<'a>(&self, owner: &'a Tenant) -> Option<LastBackend<'a>> {
+        let BackendAttempt { pool, backend: address, attempts } = self.trail.get()?;
         let pool = owner.pool_name(pool).map_or("default", PoolName::as_str);
-        Some(Asked { pool, address, attempts })
+        Some(LastBackend { pool, address, attempts })
     }
 
-    fn log(&self, ended: &Outcome) {
-        let Some(lane) = &self.gateway.recorders.access_log else { return };
+    fn log(&self, ended: &Outcome, now: Moment) {
+        if !self.gateway.is_recording(now) {
+            return;
+        }
         let Some((active, verdict)) = &self.decided else {
             let active = self.gateway.active(&self.gateway.snapshot());
-            return lane.write(&nobodys(&self.gateway, &active, self.protocol, ended));
+            return self.gateway.record(&anonymous_entry(&self.gateway, &active, self.protocol, ended), now);
         };
         let recorded = self.recorded();
-        // Elsewhere only counters.
+        // Where a tenant's requests must not be recorded, they are only counted.
         if recorded.is_none() && verdict.tenant.is_some() {
             return;
         }
         let name = |region| active.policy.fleet.region(region).map(|region| region.name.as_str());
         let since = |moment: Option<Moment>| moment.map(|moment| moment.since(self.begun));
-        let nobodys = nobodys(&self.gateway, active, self.protocol, ended);
-        let [edge, _] = nobodys.regions;
-        lane.write(&Entry {
-            tenant: recorded.map(|(owner, _)| owner.id.as_str()),
-            regions: [edge, verdict.region.and_then(name)],
-            decision: verdict.label,
-            backend: recorded.and_then(|(owner, _)| self.asked(owner)),
-            accepted: since(self.accepted),
-            first_byte: since(self.first_byte),
-            // Whose rules would allow it, if it is nobody's?
-            personal: recorded.zip(self.head.as_ref()).map(|((_, mask), head)| head.personal(mask)),
-            ..nobodys
-        });
+        let mut entry = anonymous_entry(&self.gateway, active, self.protocol, ended);
+        entry.regions[1] = verdict.region.and_then(name);
+        entry.decision = verdict.label;
+        entry.accepted = since(self.accepted);
+        entry.first_byte = since(self.first_byte);
+        // Without a tenant, there are no rules that allow the rest.
+        if let Some((owner, mask)) = recorded {
+            entry.tenant = Some(owner.id.as_str());
+            entry.backend = self.asked(owner);
+            entry.personal = self.head.as_ref().map(|head| head.personal(mask));
+        }
+        self.gateway.record(&entry, now);
     }
 }
 
-/// Tells of a request that is refused before there is an account of it. Whose it is, if that is known, only counters say.
-pub(super) fn refused_at_once(
+/// Records a request that is refused before it has an `RequestRecord`. Only counters contain its tenant,
+/// if that is known.
+pub(super) fn record_early_refusal(
     gateway: &Gateway,
     protocol: Protocol,
     tenant: impl FnOnce(&Snapshot) -> Option<TenantIndex>,
@@ -281,15 +290,16 @@ pub(super) fn refused_at_once(
     let (snapshot, outcome) = (gateway.snapshot(), Outcome::refused(protocol.role(), reason));
     let active = gateway.active(&snapshot);
     gateway.count(&active, tenant(&snapshot), &outcome);
-    if let Some(lane) = &gateway.recorders.access_log {
-        lane.write(&nobodys(gateway, &active, protocol, &outcome));
+    let now = gateway.world.clock.now();
+    if gateway.is_recording(now) {
+        gateway.record(&anonymous_entry(gateway, &active, protocol, &outcome), now);
     }
 }
 
-/// What is said of a refused request of which nothing more is known, or may be said.
-fn nobodys<'a>(
+/// Returns the log entry of a refused request of which nothing else is known, or may be recorded.
+fn anonymous_entry<'a>(
     gateway: &'a Gateway,
-    active: &'a Active,
+    active: &'a ActivePolicy,
     protocol: Protocol,
     outcome: &'a Outcome,
 ) -> Entry<'a> {
@@ -311,10 +321,10 @@ fn nobodys<'a>(
     }
 }
 
-impl Head {
-    fn personal(&self, addresses: AddressMask) -> Personal<'_> {
+impl LoggedHead {
+    fn personal(&self, addresses: AddressMask) -> PersonalData<'_> {
         let UpstreamRequest { method, target, authority, headers, .. } = &*self.request;
-        Personal {
+        PersonalData {
             client: self.client,
             addresses,
             method: method.as_str(),
@@ -326,7 +336,7 @@ impl Head {
     }
 }
 
-impl Witness for Account {
+impl BodyObserver for RequestRecord {
     fn asked(&mut self, cx: &Context<'_>) {
         self.slot.record_response_poll(cx);
     }
@@ -342,29 +352,31 @@ impl Witness for Account {
     }
 }
 
-impl Drop for Account {
+impl Drop for RequestRecord {
     fn drop(&mut self) {
         if self.outcome.reason.is_none() && self.slot.is_evicted() {
             (self.outcome.reason, self.outcome.complete) = (Some(Reason::Overloaded), false);
         }
         let bytes_up = self.traffic.as_ref().map_or(0, Traffic::up);
-        let total = self.gateway.world.clock.now().since(self.begun);
-        let outcome = Outcome { bytes_up, total, ..self.outcome };
-        // By the documents that it was decided by: the tenant's number means nothing in another.
+        let now = self.gateway.world.clock.now();
+        let served_here = self.outcome.reason.is_none()
+            && self.decided.as_ref().is_some_and(|(active, verdict)| verdict.region == Some(active.region));
+        let outcome = Outcome { bytes_up, served_here, total: now.since(self.begun), ..self.outcome };
+        // Indexes of tenants are valid only in the policy of the decision.
         match &self.decided {
             Some((active, verdict)) => self.gateway.count(active, verdict.tenant, &outcome),
             None => self.gateway.count(&self.gateway.active(&self.gateway.snapshot()), None, &outcome),
         }
-        self.log(&outcome);
+        self.log(&outcome, now);
         self.trace(outcome);
     }
 }
 
-impl Debug for Account {
+impl Debug for RequestRecord {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Account").field("outcome", &self.outcome).finish_non_exhaustive()
+        f.debug_struct("RequestRecord").field("outcome", &self.outcome).finish_non_exhaustive()
     }
 }
 
-/// As [`graticule_node_core::decide::Decision::label`] has it.
+/// The label of refusals, as in [`graticule_node_core::decide::Decision::label`].
 const REFUSED: &str = "refuse";

@@ -1,18 +1,18 @@
-//! Answers as clients see them: what is passed on, and what this node says itself.
+//! Responses to clients: headers for those of backends, and the responses that this node generates.
 
 use bytes::Bytes;
 use graticule_node_core::Reason;
-use graticule_node_core::headers::{self, Headers, OwnLines};
+use graticule_node_core::headers::{self, Headers, KnownName, NodeHeaders};
 use graticule_node_core::policy::Tenant;
 use http::StatusCode;
 use http::uri::PathAndQuery;
 use serde::Serialize;
 
 use super::GatewaySettings;
-use crate::body::ResponseBody;
 use crate::message::Response;
+use crate::response_body::ResponseBody;
 
-/// RFC 9457.
+/// A problem document (RFC 9457).
 #[derive(Serialize)]
 struct Problem<'a> {
     r#type: String,
@@ -23,17 +23,18 @@ struct Problem<'a> {
     request_id: Option<&'a str>,
 }
 
-/// How whoever is refused wants to be told.
+/// The format of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Manner {
-    /// As HTTP has it.
+pub(super) enum ErrorFormat {
+    /// An HTTP status with a problem document.
     Http,
-    /// As gRPC has it: an answer that is all trailers.
+    /// A gRPC response that consists only of trailers.
     Grpc,
 }
 
-impl Manner {
-    /// As a request with these headers wants it. gRPC-Web, whose type goes on with `-web`, is HTTP to us.
+impl ErrorFormat {
+    /// Returns the format for requests with these headers. gRPC-Web, whose type continues with `-web`,
+    /// counts as HTTP.
     pub(super) fn of(fields: &Headers) -> Self {
         let kind = fields.get("content-type").and_then(|kind| kind.split_at_checked(GRPC.len()));
         match kind {
@@ -43,17 +44,17 @@ impl Manner {
     }
 }
 
-/// A refusal, with `Proxy-Status`.
+/// Returns the response to a refused request, with `Proxy-Status`.
 pub(super) fn refusal(
     settings: &GatewaySettings,
-    manner: Manner,
+    manner: ErrorFormat,
     reason: Reason,
     request_id: Option<&[u8]>,
 ) -> Response<ResponseBody> {
     let row = reason.row();
     let mut response = match manner {
-        Manner::Http => problem(reason, request_id),
-        Manner::Grpc => trailers_only(reason),
+        ErrorFormat::Http => problem(reason, request_id),
+        ErrorFormat::Grpc => trailers_only(reason),
     };
     let fields = response.headers_mut();
     if let Some(id) = request_id {
@@ -65,7 +66,7 @@ pub(super) fn refusal(
     response
 }
 
-/// Problem+json, and `Retry-After` where it helps.
+/// Returns a problem document, with `Retry-After` if a retry may help.
 fn problem(reason: Reason, request_id: Option<&[u8]>) -> Response<ResponseBody> {
     let row = reason.row();
     let problem = Problem {
@@ -87,7 +88,7 @@ fn problem(reason: Reason, request_id: Option<&[u8]>) -> Response<ResponseBody> 
     response
 }
 
-/// What gRPC takes for an answer without messages: success, but for its trailers, which are the headers.
+/// Returns a gRPC response without messages: a success whose headers are the trailers.
 fn trailers_only(reason: Reason) -> Response<ResponseBody> {
     let row = reason.row();
     let mut response = Response::new(ResponseBody::own(Bytes::new()));
@@ -98,9 +99,13 @@ fn trailers_only(reason: Reason) -> Response<ResponseBody> {
     response
 }
 
-/// A refusal of a request that could not be read, or is not to be: what follows it may be no request either, so it is not
-/// looked at.
-pub(super) fn unread(settings: &GatewaySettings, manner: Manner, reason: Reason) -> Response<ResponseBody> {
+/// Returns the response to a request that was not read. The connection is closed, unless the node is
+/// overloaded, because what follows may not be a request.
+pub(super) fn refuse_unread(
+    settings: &GatewaySettings,
+    manner: ErrorFormat,
+    reason: Reason,
+) -> Response<ResponseBody> {
     let mut response = refusal(settings, manner, reason, None);
     if reason != Reason::Overloaded {
         response.headers_mut().insert("connection", "close");
@@ -120,7 +125,7 @@ pub(super) fn readiness(is_ready: bool) -> Response<ResponseBody> {
     response
 }
 
-/// Sends a client to where TLS is; the method and body stay (308).
+/// Redirects a client to HTTPS with the same method and body (308).
 pub(super) fn redirect(
     settings: &GatewaySettings,
     (host, target): (&str, &PathAndQuery),
@@ -138,16 +143,17 @@ pub(super) fn redirect(
     response
 }
 
-/// Makes a backend's answer ready to be passed on by the node that asked the backend.
-pub(super) fn from_backend<B>(response: &mut Response<B>) {
+/// Prepares a backend's response for forwarding. Called by the node that sent the request to the
+/// backend.
+pub(super) fn strip_backend_headers<B>(response: &mut Response<B>) {
     let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     headers::strip_hop_by_hop(response.headers_mut(), is_upgrade);
-    response.headers_mut().remove(REGION);
+    response.headers_mut().remove(REGION.name());
 }
 
-/// Adds what the edge says about an answer.
-pub(super) fn from_edge<B>(
-    own_lines: &OwnLines,
+/// Adds the headers of the edge to a response.
+pub(super) fn add_edge_headers<B>(
+    own_lines: &NodeHeaders,
     response: &mut Response<B>,
     tenant: &Tenant,
     region: Option<&str>,
@@ -155,12 +161,12 @@ pub(super) fn from_edge<B>(
     let fields = response.headers_mut();
     fields.append_all(own_lines.response());
     match region.filter(|_| tenant.expose_region) {
-        Some(region) => fields.insert(REGION, region),
-        None => fields.remove(REGION),
+        Some(region) => fields.insert_known(REGION, region),
+        None => fields.remove(REGION.name()),
     }
 }
 
-/// The type of gRPC's requests, before what it may go on with.
+/// The content type of gRPC requests, without suffix.
 const GRPC: &[u8] = b"application/grpc";
 const PROXY_STATUS: &str = "proxy-status";
-const REGION: &str = "x-graticule-region";
+const REGION: KnownName = KnownName::new("x-graticule-region: ");

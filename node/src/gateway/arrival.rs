@@ -1,5 +1,7 @@
 //! Serves a client's request: admits it to a request slot, reads its head, and routes it.
 
+use std::future::Future;
+use std::pin::Pin;
 use std::rc::Rc;
 
 use graticule_node_core::Reason;
@@ -7,57 +9,93 @@ use graticule_node_core::headers::{self, Headers};
 use graticule_node_core::outcome::Protocol;
 use graticule_node_core::shared::InFlightGuard;
 use graticule_node_core::slots::{Admission, ClientKey};
+use http::Method;
 use http::uri::PathAndQuery;
-use http::{Method, Version};
 
-use super::account::Account;
-use super::answer::Manner;
+use super::account::RequestRecord;
+use super::answer::ErrorFormat;
 use super::dispatch::Pending;
 use super::{Gateway, answer, facts};
-use crate::body::ResponseBody;
 use crate::ingress::{Client, Handler, Upload};
 use crate::message::{ClientRequest, Response};
+use crate::response_body::ResponseBody;
+
+/// A response that is being prepared. Boxed, because it has more than a thousand bytes and would be
+/// moved several times.
+pub(super) type FutureResponse = Pin<Box<dyn Future<Output = Response<ResponseBody>>>>;
 
 impl Gateway {
-    /// Serves one request of a client, from its head to the head of its response.
-    pub(super) async fn serve(
+    /// Serves one request of a client: takes one of the worker's request slots, or queues the request,
+    /// or refuses it.
+    pub(super) fn serve(
         self: Rc<Self>,
-        request: ClientRequest<Upload>,
-        client: Client,
-    ) -> Response<ResponseBody> {
+        request: Box<ClientRequest<Upload>>,
+        client: &Client,
+    ) -> FutureResponse {
         if self.is_readiness_check(&request) {
             // It takes no request slot, so that a full node responds too.
-            return answer::readiness(self.shared.is_ready());
+            return self.respond(answer::readiness(self.shared.is_ready()));
         }
-        let (protocol, manner) = (Protocol::of(request.version), Manner::of(&request.headers));
-        let guard = match self.acquire_slot(|| self.client_key(&request.headers, &client)) {
-            Ok(guard) => Some(guard),
-            // Boxed: queueing is rare, and without the box it would enlarge the future of every request.
-            Err(Admission::Queue) => Box::pin(self.queue_for_slot(&request.headers, &client)).await,
-            Err(_) => None,
-        };
-        let Some(guard) = guard else { return self.overloaded(request.version, manner) };
+        match self.acquire_slot(|| self.client_key(&request.headers, client)) {
+            Ok(guard) => self.serve_admitted(request, client, guard),
+            Err(Admission::Queue) => Box::pin(self.serve_queued(request, client.clone())),
+            Err(_) => self.respond(self.overloaded(&request)),
+        }
+    }
 
-        let facts = facts::read(&self, request, &client);
+    async fn serve_queued(
+        self: Rc<Self>,
+        request: Box<ClientRequest<Upload>>,
+        client: Client,
+    ) -> Response<ResponseBody> {
+        match self.queue_for_slot(&request.headers, &client).await {
+            Some(guard) => self.serve_admitted(request, &client, guard).await,
+            None => self.respond(self.overloaded(&request)).await,
+        }
+    }
+
+    /// Serves a request that has a slot, from its head to the head of its response. Only the returned
+    /// future waits.
+    fn serve_admitted(
+        self: Rc<Self>,
+        request: Box<ClientRequest<Upload>>,
+        client: &Client,
+        guard: InFlightGuard,
+    ) -> FutureResponse {
+        let (protocol, manner) = (Protocol::of(request.version), ErrorFormat::of(&request.headers));
+        let facts = facts::read(&self, request, client);
         let address = facts.as_ref().ok().and_then(|(facts, _)| facts.client).unwrap_or(client.address);
         let slot = self.slots.take(ClientKey::of(address), guard);
         let eviction = slot.eviction();
-        let mut account = Account::begin(&self, protocol, slot);
+        let mut account = RequestRecord::begin(&self, protocol, slot);
         let (facts, body) = match facts {
             Ok(facts) => facts,
             Err(reason) => {
-                let mut response = answer::unread(&self.settings, manner, reason);
+                let mut response = answer::refuse_unread(&self.settings, manner, reason);
                 account.refused(reason);
                 account.answers(&mut response);
-                return response;
+                return self.respond(response);
             }
         };
 
-        let mut pending = Pending::new(self, facts, manner, body, account);
-        let response = eviction.unless_evicted(pending.route()).await;
-        let mut response = response.unwrap_or_else(|| pending.refuse(Reason::RequestTimeout));
-        pending.account.answers(&mut response);
-        response
+        let mut pending = Pending::new(Rc::clone(&self), facts, manner, body, account);
+        Box::pin(async move {
+            let response = eviction.unless_evicted(pending.route()).await;
+            let mut response = response.unwrap_or_else(|| pending.refuse(Reason::RequestTimeout));
+            pending.account.answers(&mut response);
+            self.add_date(&mut response);
+            response
+        })
+    }
+
+    /// Returns a response that is ready.
+    fn respond(&self, mut response: Response<ResponseBody>) -> FutureResponse {
+        self.add_date(&mut response);
+        Box::pin(std::future::ready(response))
+    }
+
+    fn add_date(&self, response: &mut Response<ResponseBody>) {
+        self.dates.add_to(response, || self.world.clock.wall());
     }
 
     fn is_readiness_check<B>(&self, request: &ClientRequest<B>) -> bool {
@@ -74,8 +112,8 @@ impl Gateway {
         is_free.then(|| self.in_flight.try_enter(slots_max)).flatten()
     }
 
-    /// Takes one of the worker's request slots for a client. `client` is called only if slots are short. Returns
-    /// `Admission::Queue` or `Admission::Refuse` as the error if there is no slot.
+    /// Takes one of the worker's request slots for a client. `client` is called only if slots are short.
+    /// Returns `Admission::Queue` or `Admission::Refuse` as the error if there is no slot.
     pub(super) fn acquire_slot(
         &self,
         client: impl FnOnce() -> ClientKey,
@@ -88,7 +126,8 @@ impl Gateway {
         }
         let is_full = self.in_flight.count() >= slots_max;
         match self.slots.admit(client(), slots_max, is_full) {
-            // Evicted requests still count as in flight until their tasks run, so the limit is raised by their number.
+            // Evicted requests still count as in flight until their tasks run, so the limit is raised by
+            // their number.
             Admission::Enter => {
                 let slots_max = slots_max.saturating_add(self.slots.evicted());
                 self.in_flight.try_enter(slots_max).ok_or(Admission::Refuse)
@@ -97,12 +136,13 @@ impl Gateway {
         }
     }
 
-    fn overloaded(&self, version: Version, manner: Manner) -> Response<ResponseBody> {
-        self.refused(version, Reason::Overloaded);
-        answer::unread(&self.settings, manner, Reason::Overloaded)
+    fn overloaded<B>(&self, request: &ClientRequest<B>) -> Response<ResponseBody> {
+        self.refused(request.version, Reason::Overloaded);
+        answer::refuse_unread(&self.settings, ErrorFormat::of(&request.headers), Reason::Overloaded)
     }
 
-    /// Returns the client that a request is counted for: the one that a trusted proxy names, or the connected peer.
+    /// Returns the client that a request is counted for: the one that a trusted proxy names, or the
+    /// connected peer.
     fn client_key(&self, fields: &Headers, client: &Client) -> ClientKey {
         let address = headers::client_address(fields, client.address, &self.settings.client_address);
         ClientKey::of(address.unwrap_or(client.address))

@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use graticule_node_core::headers::KnownName;
+
 use crate::message::Response;
 
 /// The last date that was formatted, with its time in seconds.
@@ -12,7 +14,7 @@ pub(super) struct DateCache(RefCell<(u64, String)>);
 impl DateCache {
     /// Adds the current time to a response that has no `date` header.
     pub(super) fn add_to<B>(&self, response: &mut Response<B>, now: impl FnOnce() -> SystemTime) {
-        if response.headers().contains("date") {
+        if response.headers().contains(DATE.name()) {
             return;
         }
         let now = now();
@@ -21,9 +23,11 @@ impl DateCache {
         if last.0 != second || last.1.is_empty() {
             *last = (second, httpdate::fmt_http_date(now));
         }
-        response.headers_mut().append("date", &last.1);
+        response.headers_mut().insert_known(DATE, &last.1);
     }
 }
+
+const DATE: KnownName = KnownName::new("date: ");
 
 #[cfg(test)]
 mod tests {
@@ -32,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn date_follows_the_clock_and_replaces_none() {
+    fn date_follows_the_clock_and_does_not_replace_another() {
         let cache = DateCache::default();
         let dated = |seconds| {
             let mut response = Response::new(());

@@ -1,10 +1,11 @@
-//! Where a decision is carried out: here, through a tunnel, or not at all; and what happens when that fails.
+//! Carries out routing decisions: sends a request to a local pool or through a tunnel, and retries it
+//! after a failure.
 
 use std::rc::Rc;
 
-use graticule_node_core::decide::{Decided, Decision, Request, decide, peers};
+use graticule_node_core::decide::{Decision, ExplainedDecision, Request, decide, peers};
 use graticule_node_core::framing::{BodyLength, RequestHeadRef};
-use graticule_node_core::mesh::{PeerId, Sought};
+use graticule_node_core::mesh::{PeerId, TenantLookup};
 use graticule_node_core::policy::{Policy, PoolIndex, Tenant, TenantIndex};
 use graticule_node_core::retry::{Alternative, Attempt, Cost, Failure, Pause, Retries, Step, Target};
 use graticule_node_core::slots::ClientKey;
@@ -13,31 +14,32 @@ use http::StatusCode;
 use smallvec::SmallVec;
 use tokio::time::{Instant, timeout_at};
 
-use super::account::{Account, Verdict};
-use super::answer::Manner;
-use super::facts::{Facts, Upgrade};
-use super::{Current, Gateway, answer};
-use crate::body::{self, RequestBody, ResponseBody, UpgradeInput};
-use crate::early::{Early, Heard, Listener};
+use super::account::{DecisionSummary, RequestRecord};
+use super::answer::ErrorFormat;
+use super::facts::{RequestFacts, Upgrade};
+use super::{Gateway, SharedSnapshot, answer};
+use crate::body::{self, RequestBody, UpgradeInput};
+use crate::informational::{InformationalChannel, InformationalResponse, InformationalSender};
 use crate::ingress;
 use crate::message::Response;
-use crate::pool::{Asked, Outgoing};
-use crate::relay::{self, Relayed, Tunnel};
+use crate::relay::{self, Tunnel, TunnelRequest};
+use crate::response_body::ResponseBody;
+use crate::upstream::{OutgoingRequest, TargetPool};
 
-/// One request until it is answered.
+/// A request that has no response yet.
 pub(super) struct Pending {
     gateway: Rc<Gateway>,
-    facts: Facts,
+    facts: RequestFacts,
     /// The client that the request is counted for.
     client: ClientKey,
-    /// How its client is told of a refusal.
-    manner: Manner,
+    /// The format of an error response.
+    manner: ErrorFormat,
     body: RequestBody,
-    /// Where what the client sends is to go if the connection is upgraded.
+    /// The destination of the client's data if the connection is upgraded.
     input: Option<UpgradeInput>,
-    /// When the request must have its answer.
+    /// When the request must have a response.
     deadline: Option<Instant>,
-    /// Whether the tenant's limits have been seen to.
+    /// Whether the tenant's limits have been applied.
     is_limited: bool,
     /// The regions that are not tried again.
     tried: RegionSet,
@@ -45,28 +47,28 @@ pub(super) struct Pending {
     tried_peers: SmallVec<[PeerId; 4]>,
     retries: Retries,
     chance: u32,
-    pub(super) account: Box<Account>,
+    pub(super) account: Box<RequestRecord>,
 }
 
-/// What a tenant wants of one attempt beside an answer.
+/// Options of one attempt that only some tenants use.
 #[derive(Default)]
-struct Asking {
+struct AttemptOptions {
     deadline: Option<Instant>,
-    /// Where the backend's informational responses arrive, if they are passed on.
-    heard: Option<Heard>,
+    /// Receives the backend's informational responses, if they are passed on.
+    heard: Option<InformationalChannel>,
 }
 
 /// The result of sending the request to a pool or another node.
 type Sent = Result<Response<ResponseBody>, Failure>;
 
 impl Pending {
-    /// Nothing decided yet.
+    /// Creates a request without a decision.
     pub(super) fn new(
         gateway: Rc<Gateway>,
-        facts: Facts,
-        manner: Manner,
+        facts: RequestFacts,
+        manner: ErrorFormat,
         upload: ingress::Upload,
-        mut account: Box<Account>,
+        mut account: Box<RequestRecord>,
     ) -> Self {
         let (input, body) = if facts.upgrade.is_some() {
             let (input, body) = body::upgrade();
@@ -95,21 +97,24 @@ impl Pending {
         }
     }
 
-    /// Decides where the request goes and sends it there, until there is a response or it must not be sent again.
+    /// Decides where the request goes and sends it there, until there is a response or it must not be
+    /// sent again.
     pub(super) async fn route(&mut self) -> Response<ResponseBody> {
         loop {
             let snapshot = self.gateway.snapshot();
             let decided = self.decide(&snapshot);
             if decided.decision == NO_REGION && self.retries.has_backend_failure() {
-                // The account is that of the attempt that failed.
+                // The record keeps the attempt that failed.
                 return self.refuse(self.retries.refusal(Reason::NoCompliantRegion));
             }
             let asking = self.asking(&snapshot, &decided);
             self.account_for(&snapshot, &decided, asking.is_ok());
             let sent = match asking {
                 Err(reason) => Err(Failure::not_sent(reason)),
-                Ok(Asking { deadline: None, heard: None }) => self.attempt(&snapshot, &decided, None).await,
-                // Rare, so it may cost an allocation; every request would pay for its size otherwise.
+                Ok(AttemptOptions { deadline: None, heard: None }) => {
+                    self.attempt(&snapshot, &decided, None).await
+                }
+                // Boxed, because these options are rare and would enlarge the future of every request.
                 Ok(asking) => Box::pin(self.attempt_with(&snapshot, &decided, asking)).await,
             };
             let step = self.next_step(&snapshot, decided.decision, &sent);
@@ -122,25 +127,36 @@ impl Pending {
         }
     }
 
-    async fn attempt(&mut self, snapshot: &Snapshot, decided: &Decided, listener: Option<&Listener>) -> Sent {
+    async fn attempt(
+        &mut self,
+        snapshot: &Snapshot,
+        decided: &ExplainedDecision,
+        listener: Option<&InformationalSender>,
+    ) -> Sent {
         match decided.decision {
             Decision::Refuse(reason) => Err(Failure::not_sent(reason)),
             Decision::Redirect { .. } => Ok(self.redirect()),
             Decision::Local { tenant, pool } => self.local(snapshot, (tenant, pool), listener).await,
             Decision::Relay { tenant, region } => {
-                self.relay(snapshot, decided, (tenant, region), listener).await
+                // Boxed, because it would enlarge the future of every request.
+                Box::pin(self.relay(snapshot, decided, (tenant, region), listener)).await
             }
         }
     }
 
-    /// The same for a tenant who wants more.
-    async fn attempt_with(&mut self, snapshot: &Snapshot, decided: &Decided, asking: Asking) -> Sent {
+    /// Makes an attempt with the options of a tenant.
+    async fn attempt_with(
+        &mut self,
+        snapshot: &Snapshot,
+        decided: &ExplainedDecision,
+        asking: AttemptOptions,
+    ) -> Sent {
         let early = self.facts.early.clone();
         let attempt = async {
-            let Some((mut heads, listener)) = asking.heard.map(Heard::split) else {
+            let Some((mut heads, listener)) = asking.heard.map(InformationalChannel::split) else {
                 return self.attempt(snapshot, decided, None).await;
             };
-            let pass_on = |head: &Early| {
+            let pass_on = |head: &InformationalResponse| {
                 if let Some((early, version)) = &early {
                     early.send(*version, head.status, &head.headers);
                 }
@@ -171,11 +187,12 @@ impl Pending {
         let budget = snapshot.pools.of(tenant).map(|pools| &*pools.budget);
         let mut retries = self.retries;
         let step = retries.handle_outcome(&attempt, budget, |alternative, cost| {
-            // The next decision shows whether there is an alternative. Only before a payment, it must be known.
+            // The next decision finds the alternative, if any. It must be known before only if the retry
+            // is paid for.
             let is_possible = cost == Cost::Free
                 || alternative == Alternative::OtherNode
                     && owner.is_some_and(|owner| self.has_other_node(owner, region))
-                || self.could_leave(region);
+                || self.has_other_region(region);
             is_possible.then_some(alternative)
         });
         self.retries = retries;
@@ -191,10 +208,10 @@ impl Pending {
         step
     }
 
-    /// Sees to the tenant's limits and wishes.
-    fn asking(&mut self, snapshot: &Snapshot, decided: &Decided) -> Result<Asking, Reason> {
+    /// Applies the tenant's limits, and returns the options for the next attempt.
+    fn asking(&mut self, snapshot: &Snapshot, decided: &ExplainedDecision) -> Result<AttemptOptions, Reason> {
         let tenant = decided.rationale.tenant.and_then(|tenant| snapshot.policy.tenant(tenant));
-        let Some(tenant) = tenant else { return Ok(Asking::default()) };
+        let Some(tenant) = tenant else { return Ok(AttemptOptions::default()) };
         if !std::mem::replace(&mut self.is_limited, true) {
             self.deadline = tenant.limits.request_timeout.map(|timeout| Instant::now() + timeout);
             if let Some(bytes_max) = tenant.limits.body_bytes_max {
@@ -205,18 +222,19 @@ impl Pending {
             }
         }
         let listens = tenant.informational && self.facts.early.is_some();
-        Ok(Asking { deadline: self.deadline, heard: listens.then(Heard::default) })
+        Ok(AttemptOptions { deadline: self.deadline, heard: listens.then(InformationalChannel::default) })
     }
 
-    /// What an upgrade comes to.
+    /// Checks the response to an upgrade request, and connects the client's data to an upgraded backend.
     fn answered(&mut self, mut response: Response<ResponseBody>) -> Response<ResponseBody> {
         let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let is_believed = match &self.facts.upgrade {
-            // A client of HTTP/2 gets no proof that the backend means it, so it is asked for here.
+            // An HTTP/2 client does not receive `sec-websocket-accept`, so the backend's value is
+            // verified here.
             Some(Upgrade::Connect { key: Some(key) }) if is_upgrade => {
-                headers::proves_websocket(response.headers(), key)
+                headers::is_websocket_accepted(response.headers(), key)
             }
-            // The client would take success for an upgrade that took place.
+            // The client would interpret a success as a completed upgrade.
             Some(Upgrade::Connect { .. }) => is_upgrade || !response.status().is_success(),
             _ => true,
         };
@@ -229,7 +247,7 @@ impl Pending {
         response
     }
 
-    fn decide(&self, snapshot: &Snapshot) -> Decided {
+    fn decide(&self, snapshot: &Snapshot) -> ExplainedDecision {
         decide(snapshot, &self.request(self.tried))
     }
 
@@ -256,10 +274,11 @@ impl Pending {
         }
     }
 
-    /// Tells what was decided, and, if it is tried, whoever is asked next whose span it is in.
-    fn account_for(&mut self, snapshot: &Current, decided: &Decided, is_tried: bool) {
-        let verdict = Verdict::of(decided, snapshot.here.region);
-        self.account.tries(snapshot, if is_tried { verdict } else { verdict.refused() });
+    /// Records a decision, and adds this node's span, if there is one, to the trace headers for the next
+    /// recipient.
+    fn account_for(&mut self, snapshot: &SharedSnapshot, decided: &ExplainedDecision, is_tried: bool) {
+        let verdict = DecisionSummary::of(decided, snapshot.here.region);
+        self.account.begin_attempt(snapshot, if is_tried { verdict } else { verdict.refused() });
         if let Some(span) = self.account.span() {
             headers::set_trace_parent(&mut Rc::make_mut(&mut self.facts.request).headers, span);
         }
@@ -270,7 +289,7 @@ impl Pending {
         answer::refusal(&self.gateway.settings, self.manner, reason, self.request_id())
     }
 
-    /// The same again, through TLS.
+    /// Redirects the client to HTTPS.
     fn redirect(&self) -> Response<ResponseBody> {
         let target = &self.facts.request.target;
         answer::redirect(&self.gateway.settings, (self.facts.host(), target), self.request_id())
@@ -285,7 +304,7 @@ impl Pending {
         &mut self,
         snapshot: &Snapshot,
         (tenant, index): (TenantIndex, PoolIndex),
-        listener: Option<&Listener>,
+        listener: Option<&InformationalSender>,
     ) -> Sent {
         let here = snapshot.here.region;
         let asked = self.gateway.asked(snapshot, (tenant, index), &self.facts.request.headers);
@@ -294,16 +313,16 @@ impl Pending {
         };
         let slot = self.account.slot();
         if !slot.try_enter_pool(&asked) {
-            let queued = Box::pin(slot.queue_for_pool(&asked, !self.could_leave(here)));
+            let queued = Box::pin(slot.queue_for_pool(&asked, !self.has_other_region(here)));
             queued.await.map_err(Failure::not_sent)?;
         }
-        let asked = Asked { trail: Some(self.account.trail()), ..asked };
-        let outgoing = Outgoing { request: &self.facts.request, body: &self.body, listener };
+        let asked = TargetPool { trail: Some(self.account.trail()), ..asked };
+        let outgoing = OutgoingRequest { request: &self.facts.request, body: &self.body, listener };
         let response = self.gateway.backends.send(&asked, self.gateway.chance(), outgoing).await?;
         let mut response = response.map(ResponseBody::backend);
-        answer::from_backend(&mut response);
+        answer::strip_backend_headers(&mut response);
         let region = region_name(&snapshot.policy, here);
-        answer::from_edge(&self.gateway.own_lines, &mut response, owner, region);
+        answer::add_edge_headers(&self.gateway.own_lines, &mut response, owner, region);
         Ok(response)
     }
 
@@ -315,9 +334,9 @@ impl Pending {
     async fn relay(
         &mut self,
         snapshot: &Snapshot,
-        decided: &Decided,
+        decided: &ExplainedDecision,
         (tenant, region): (TenantIndex, RegionIndex),
-        listener: Option<&Listener>,
+        listener: Option<&InformationalSender>,
     ) -> Sent {
         let gateway = Rc::clone(&self.gateway);
         let Some(owner) = snapshot.policy.tenant(tenant) else {
@@ -341,30 +360,31 @@ impl Pending {
             upgrade: self.facts.upgrade.is_some(),
         };
         let open_timeout = gateway.settings.open_timeout;
-        let may_leave = || self.has_other_node(owner, region) || self.could_leave(region);
+        let may_leave = || self.has_other_node(owner, region) || self.has_other_region(region);
         let (body, client) = (&self.body, self.client);
-        let request = Relayed { head, body, may_leave, open_timeout, client, listener };
+        let request = TunnelRequest { head, body, may_leave, open_timeout, client, listener };
         let sent =
             relay::send(&gateway.world, &tunnel, request, |at| gateway.shared.suspect(target, at)).await;
         match sent {
             Ok(response) => {
-                let mut response = response.map(ResponseBody::tunnel);
+                let mut response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
                 let region = region_name(&snapshot.policy, region);
-                answer::from_edge(&gateway.own_lines, &mut response, owner, region);
+                answer::add_edge_headers(&gateway.own_lines, &mut response, owner, region);
                 Ok(response)
             }
             Err(failure) => {
-                // It speaks of one pool: of a tenant with several, it says nothing about the others.
+                // The refusal concerns one pool. If the tenant has several, the node may be able to
+                // serve the others.
                 if failure == Failure::unprocessed(Reason::NoCompliantRegion) && owner.content.is_empty() {
                     gateway.shared.refused(target, &owner.id);
                 }
-                // If the client has broken the body off, that is the cause, whatever the node reports.
+                // If the client's body ended early, that is the cause, whatever the node reports.
                 Err(self.body.fault().map_or(failure, Failure::sent))
             }
         }
     }
 
-    /// A tunnel to a node of `region` which this request has not tried.
+    /// Returns a tunnel to a node of `region` that the request was not sent to.
     fn tunnel(&self, snapshot: &Snapshot, owner: &Tenant, region: RegionIndex) -> Option<Rc<Tunnel>> {
         let tunnels = &self.gateway.tunnels;
         let state = snapshot.mesh.regions.get(region.position())?;
@@ -373,18 +393,19 @@ impl Pending {
         tunnels.get(peer.id)
     }
 
-    /// Returns whether `region` has a node that can serve the request and that it was not sent to, as things are now.
+    /// Returns whether `region` currently has a node that can serve the request and that it was not sent
+    /// to.
     fn has_other_node(&self, owner: &Tenant, region: RegionIndex) -> bool {
         let snapshot = self.gateway.snapshot();
-        let sought = Sought::new(&owner.id);
+        let sought = TenantLookup::new(&owner.id);
         snapshot.mesh.regions.get(region.position()).is_some_and(|state| {
             let mut peers = state.peers.iter().filter(|peer| peer.can_serve(&sought));
             peers.any(|peer| !self.tried_peers.contains(&peer.id))
         })
     }
 
-    /// Whether the request could be sent to another region than `region`, as things are now.
-    fn could_leave(&self, region: RegionIndex) -> bool {
+    /// Returns whether the request could currently be sent to a region other than `region`.
+    fn has_other_region(&self, region: RegionIndex) -> bool {
         let mut tried = self.tried;
         tried.insert(region);
         let decided = decide(&self.gateway.snapshot(), &self.request(tried));

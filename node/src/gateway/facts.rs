@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use graticule_node_core::decide::Arrival;
+use graticule_node_core::decide::ClientTransport;
 use graticule_node_core::headers::{self, HostName, NewTrace, TraceContext};
 use graticule_node_core::{Reason, path};
 use http::uri::PathAndQuery;
@@ -12,131 +12,133 @@ use http::{Method, Version};
 use http_body::Body;
 
 use super::Gateway;
-use super::account::Head;
-use crate::ingress::{Client, EarlyWriter, Secured, Upload};
+use super::account::LoggedHead;
+use crate::ingress::{Client, InformationalWriter, TlsInfo, Upload};
 use crate::message::{ClientRequest, UpstreamRequest};
 
-/// A request as decisions and dispatch see it.
+/// The properties of a request that determine its route, and the request itself.
 #[derive(Debug)]
-pub(super) struct Facts {
-    /// The request as it is sent to backends and peers. Its account refers to it, too.
+pub(super) struct RequestFacts {
+    /// The request as it is sent to backends and peers. The record of the request shares it.
     pub(super) request: Rc<UpstreamRequest>,
     /// The form of the path that rules match, if the path does not have it already.
     matched_path: Option<String>,
-    /// Other paths that backends may read the target as. Rules have to give the same result for all of them.
+    /// Other paths that backends may read the target as. Rules have to give the same result for all of
+    /// them.
     pub(super) alternatives: Vec<String>,
     host: HostName,
     /// Sends informational responses to the client, which uses this version.
-    pub(super) early: Option<(EarlyWriter, Version)>,
-    /// How its connection is to be upgraded, if the client asks for that.
+    pub(super) early: Option<(InformationalWriter, Version)>,
+    /// The upgrade that the client requests, if any.
     pub(super) upgrade: Option<Upgrade>,
-    /// What its connection's TLS has found out, if there was TLS.
-    secured: Option<Rc<Secured>>,
+    /// The results of the TLS handshake, if the connection uses TLS.
+    secured: Option<Rc<TlsInfo>>,
     /// Whether the client of a trusted proxy used TLS, if the proxy reports it.
     behind_tls: Option<bool>,
-    /// The client's address, if it can be told.
+    /// The client's address, if it is known.
     pub(super) client: Option<IpAddr>,
-    /// Where it stands in its trace.
+    /// The trace context of the request.
     trace: TraceContext,
-    /// Drawn for this node's span.
+    /// The random ID of this node's span.
     span: u64,
 }
 
-/// How a client asks for an upgrade.
+/// How a client requests an upgrade.
 #[derive(Debug)]
 pub(super) enum Upgrade {
-    /// By a header, in HTTP/1.1.
+    /// With the `upgrade` header, in HTTP/1.1.
     Header,
-    /// By `CONNECT` with a protocol, in HTTP/2 (RFC 8441).
+    /// With `CONNECT` and a protocol, in HTTP/2 (RFC 8441).
     Connect {
-        /// What whoever agrees has to prove, if it is a WebSocket.
+        /// The `sec-websocket-key` that the backend has to confirm, if the protocol is WebSocket.
         key: Option<String>,
     },
 }
 
-impl Facts {
-    /// Returns what the account of the request needs.
-    pub(super) fn for_account(&self) -> Head {
+impl RequestFacts {
+    /// Returns the part of the request that is logged and traced.
+    pub(super) fn for_account(&self) -> LoggedHead {
         let (trace, request) = (Some(self.trace), Rc::clone(&self.request));
-        Head { request, client: self.client, trace, span: self.span }
+        LoggedHead { request, client: self.client, trace, span: self.span }
     }
 
-    /// Returns the name of the host that the client asks for.
+    /// Returns the requested host name.
     pub(super) fn host(&self) -> &str {
         self.host.of(&self.request.authority)
     }
 
-    /// Returns the path as rules see it.
+    /// Returns the path in the form that rules match.
     pub(super) fn path(&self) -> &str {
         self.matched_path.as_deref().unwrap_or_else(|| self.request.target.path())
     }
 
-    /// Returns how the request came here.
-    pub(super) fn arrival(&self) -> Arrival<'_> {
+    /// Returns whether the client used TLS, and the server name that it requested.
+    pub(super) fn arrival(&self) -> ClientTransport<'_> {
         match (self.behind_tls, &self.secured) {
-            (Some(false), _) | (None, None) => Arrival::Cleartext,
-            (_, Some(secured)) => Arrival::Secured { server_name: secured.server_name.as_deref() },
-            (Some(true), None) => Arrival::Secured { server_name: None },
+            (Some(false), _) | (None, None) => ClientTransport::Cleartext,
+            (_, Some(secured)) => ClientTransport::Secured { server_name: secured.server_name.as_deref() },
+            (Some(true), None) => ClientTransport::Secured { server_name: None },
         }
     }
 }
 
-/// Reads the facts of a request that came over a connection from `client`.
+/// Checks and rewrites the head of a request from `client`, and returns it with the body.
 pub(super) fn read(
     gateway: &Gateway,
-    request: ClientRequest<Upload>,
+    mut request: Box<ClientRequest<Upload>>,
     client: &Client,
-) -> Result<(Facts, Upload), Reason> {
-    // It stands for the preface of HTTP/2, and for no request (RFC 7540, 11.6).
+) -> Result<(RequestFacts, Upload), Reason> {
+    // `PRI` is reserved for the HTTP/2 preface, and is not a request (RFC 7540, section 11.6).
     if request.method.as_str() == "PRI" {
         return Err(Reason::BadRequest);
     }
     let Client { address: peer, secured, early } = client;
-    let mut request = request;
     let upgrade = upgrade(&mut request, gateway)?;
-    let ClientRequest { method, target, version, headers: mut fields, body, .. } = request;
+    let ClientRequest { method, target, version, headers: fields, .. } = &mut *request;
+    let version = *version;
     let (authority, host) =
-        headers::host_of(&method, &target, version, &fields, &gateway.hosts)?.into_parts();
-    if headers::has_foreign_coding(&fields) {
+        headers::request_host(method, target, version, fields, &gateway.hosts)?.into_parts();
+    if headers::has_unsupported_coding(fields) {
         return Err(Reason::NotSupported);
     }
-    let target = rooted(target.path_and_query)?;
+    let target = to_origin_form(target.path_and_query.take())?;
     if target.as_str().len() > TARGET_BYTES_MAX {
         return Err(Reason::HeadersTooLarge);
     }
-    let path::Readings { path, alternatives } = path::read(target.path())?;
+    let path::NormalizedPath { path, alternatives } = path::read(target.path())?;
     let matched_path = match path {
         Cow::Borrowed(path) if path == target.path() => None,
         form => Some(form.into_owned()),
     };
-    if headers::is_loop(&fields, gateway.settings.name.as_str()) {
+    if headers::is_loop(fields, gateway.settings.name.as_str()) {
         return Err(Reason::BadRequest);
     }
     let rule = &gateway.settings.client_address;
-    let address = headers::client_address(&fields, *peer, rule);
-    headers::strip_hop_by_hop(&mut fields, upgrade.is_some());
-    headers::join_cookies(&mut fields);
-    // The client has its 100 already, or gets it when its body is read.
+    let address = headers::client_address(fields, *peer, rule);
+    headers::strip_hop_by_hop(fields, upgrade.is_some());
+    headers::join_cookies(fields);
+    // The client has already received status 100, or receives it when its body is read.
     fields.remove("expect");
-    let behind_tls = headers::client_used_tls(&fields, *peer, rule);
-    headers::forward_client_address(&mut fields, rule, *peer);
-    if behind_tls.unwrap_or(secured.is_some()) && !headers::forwarded_proto_is_tls(&fields) {
+    let behind_tls = headers::client_used_tls(fields, *peer, rule);
+    headers::forward_client_address(fields, rule, *peer);
+    if behind_tls.unwrap_or(secured.is_some()) && !headers::forwarded_proto_is_tls(fields) {
         fields.insert(headers::X_FORWARDED_PROTO, "https");
     }
     let span = gateway.chance_bits() as u64;
     let new = NewTrace { trace: gateway.chance_bits(), parent: span, sampled: gateway.begins_trace() };
-    let trace = headers::trace_context(&mut fields, new);
-    headers::request_id(&mut fields, gateway.chance_bits());
+    let trace = headers::ensure_trace_context(fields, new);
+    headers::request_id(fields, gateway.chance_bits());
     fields.append_all(gateway.own_lines.via(version));
-    if fields.get("host") != Some(authority.as_str().as_bytes()) {
+    if fields.host() != Some(authority.as_str().as_bytes()) {
         fields.insert("host", authority.as_str());
     }
-    let facts = Facts {
+    let ClientRequest { method, headers, body, .. } = *request;
+    let facts = RequestFacts {
         request: Rc::new(UpstreamRequest {
             method,
             target,
             authority,
-            headers: fields,
+            headers,
             is_upgrade: upgrade.is_some(),
         }),
         early: early.clone().map(|early| (early, version)),
@@ -153,22 +155,23 @@ pub(super) fn read(
     Ok((facts, body))
 }
 
-/// Which upgrade is asked for, in the form of HTTP/1.1 afterwards. A request with a body gets its answer without one, as
-/// the protocol allows.
+/// Returns the requested upgrade, and converts the request to the form of HTTP/1.1. An upgrade is
+/// ignored if the request has a body, as the protocol allows.
 fn upgrade(request: &mut ClientRequest<Upload>, gateway: &Gateway) -> Result<Option<Upgrade>, Reason> {
     let ClientRequest { method, headers: fields, version, protocol, body, .. } = request;
     if *method == Method::CONNECT {
-        // Without a protocol, it would lead to wherever the client wants.
+        // Without a protocol, it would open a tunnel to any destination that the client names.
         let protocol = protocol.as_ref().ok_or(Reason::NotSupported)?;
-        let key = headers::ask_as_http1(method, fields, protocol.as_str(), gateway.chance_bits())?;
+        let key = headers::connect_to_upgrade(method, fields, protocol.as_str(), gateway.chance_bits())?;
         return Ok(Some(Upgrade::Connect { key }));
     }
-    let asked = *version == Version::HTTP_11 && headers::asks_for_upgrade(fields) && body.is_end_stream();
+    let asked =
+        *version == Version::HTTP_11 && headers::has_forwardable_upgrade(fields) && body.is_end_stream();
     Ok(asked.then_some(Upgrade::Header))
 }
 
-/// Path and query in origin form: a target in absolute form may lack its path.
-fn rooted(target: Option<PathAndQuery>) -> Result<PathAndQuery, Reason> {
+/// Returns path and query in origin form. A target in absolute form may lack its path.
+fn to_origin_form(target: Option<PathAndQuery>) -> Result<PathAndQuery, Reason> {
     match target {
         None => Ok(PathAndQuery::from_static("/")),
         Some(target) if target.as_str().starts_with('?') => {
@@ -178,5 +181,5 @@ fn rooted(target: Option<PathAndQuery>) -> Result<PathAndQuery, Reason> {
     }
 }
 
-/// Path and query.
+/// The maximum length of path and query.
 const TARGET_BYTES_MAX: usize = 16 * 1024;

@@ -1,10 +1,10 @@
-//! The serving node's part of a relayed request: asks residency again, then its own pool.
+//! Serves relayed requests: checks residency again, and sends them to a pool of this region.
 
 use std::future::Future;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use graticule_node_core::decide::{Relayed, serve};
+use graticule_node_core::decide::{RelayedRequest, serve};
 use graticule_node_core::framing::RequestHead;
 use graticule_node_core::outcome::Protocol;
 use graticule_node_core::policy::{Content, PoolIndex, TenantIndex};
@@ -12,34 +12,35 @@ use graticule_node_core::slots::ClientKey;
 use graticule_node_core::{Reason, Snapshot, headers, path};
 use http::Version;
 
-use super::account::{self, Account, Head, Verdict};
+use super::account::{self, DecisionSummary, LoggedHead, RequestRecord};
 use super::slots::Slot;
-use super::{Current, Gateway, answer};
-use crate::body::{RequestBody, ResponseBody};
-use crate::early::Listener;
+use super::{Gateway, SharedSnapshot, answer};
+use crate::body::RequestBody;
+use crate::informational::InformationalSender;
 use crate::message::{Response, UpstreamRequest};
-use crate::pool::{Asked, Outgoing, PooledBody};
-use crate::relay::Server;
+use crate::relay::RelayHandler;
+use crate::response_body::ResponseBody;
+use crate::upstream::{OutgoingRequest, PooledBody, TargetPool};
 
-/// A relayed request that this node takes.
+/// A relayed request that this node has accepted.
 #[derive(Debug)]
 pub struct Admission {
-    snapshot: Current,
+    snapshot: SharedSnapshot,
     tenant: TenantIndex,
     pool: PoolIndex,
-    /// The client's address, if it can be told.
+    /// The client's address, if it is known.
     client: Option<IpAddr>,
-    account: Box<Account>,
+    account: Box<RequestRecord>,
 }
 
-impl Server for Gateway {
+impl RelayHandler for Gateway {
     type Admission = Admission;
 
     fn admit(self: &Rc<Self>, head: &RequestHead, edge: IpAddr) -> Result<Admission, Reason> {
         let admitted = self.try_admit(head, edge);
         admitted.inspect_err(|reason| {
             let tenant = |snapshot: &Snapshot| snapshot.policy.tenant_by_id(&head.tenant);
-            account::refused_at_once(self, Protocol::Tunnel, tenant, *reason);
+            account::record_early_refusal(self, Protocol::Tunnel, tenant, *reason);
         })
     }
 
@@ -61,7 +62,7 @@ impl Server for Gateway {
         admission: Admission,
         head: RequestHead,
         body: RequestBody,
-        listener: Option<Listener>,
+        listener: Option<InformationalSender>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>> {
         let Admission { snapshot, tenant, pool, client, mut account } = admission;
         account.set_traffic(body.traffic());
@@ -69,20 +70,20 @@ impl Server for Gateway {
         headers.append_all(self.own_lines.via(Version::HTTP_11));
         headers.insert("host", authority.as_str());
         let mut request = Rc::new(UpstreamRequest { method, target, authority, headers, is_upgrade });
-        account.describe(|| Head {
+        account.describe(|| LoggedHead {
             request: Rc::clone(&request),
             client,
-            trace: headers::trace_of(&request.headers),
+            trace: headers::read_trace_context(&request.headers),
             span: self.chance_bits() as u64,
         });
         if let Some(span) = account.span() {
             headers::set_trace_parent(&mut Rc::make_mut(&mut request).headers, span);
         }
         async move {
-            let outgoing = Outgoing { request: &request, body: &body, listener: listener.as_ref() };
+            let outgoing = OutgoingRequest { request: &request, body: &body, listener: listener.as_ref() };
             let sent = match self.asked(&snapshot, (tenant, pool), &request.headers) {
                 Some(asked) => {
-                    let asked = Asked { trail: Some(account.trail()), ..asked };
+                    let asked = TargetPool { trail: Some(account.trail()), ..asked };
                     self.send_to_backend(account.slot(), &asked, outgoing).await
                 }
                 None => Err(Reason::NoCompliantRegion),
@@ -94,7 +95,7 @@ impl Server for Gateway {
                     return Err(reason);
                 }
             };
-            answer::from_backend(&mut response);
+            answer::strip_backend_headers(&mut response);
             response.headers_mut().append_all(self.own_lines.via(Version::HTTP_11));
             account.answers(&mut response);
             Ok(response)
@@ -104,10 +105,10 @@ impl Server for Gateway {
 
 impl Gateway {
     fn try_admit(self: &Rc<Self>, head: &RequestHead, edge: IpAddr) -> Result<Admission, Reason> {
-        // This is the address that is forwarded to backends. If the edge does not send it, all clients of the edge
-        // count as one.
+        // This is the address that is forwarded to backends. If the edge does not send it, all clients
+        // of the edge count as one.
         let rule = &self.settings.client_address;
-        let client = headers::carried_client_address(&head.headers, rule);
+        let client = headers::forwarded_client_address(&head.headers, rule);
         let counted = client.or_else(|| headers::forwarded_peer_address(&head.headers, rule));
         let counted = ClientKey::of(counted.unwrap_or(edge));
         let guard = self.acquire_slot(|| counted).map_err(|_| Reason::Overloaded)?;
@@ -116,18 +117,20 @@ impl Gateway {
             return Err(Reason::Draining);
         }
         let snapshot = self.snapshot();
-        let path::Readings { path, alternatives } = path::read(head.target.path())?;
+        let path::NormalizedPath { path, alternatives } = path::read(head.target.path())?;
         let query = head.target.query().unwrap_or_default();
         let content = Content { method: &head.method, path: &path, query, headers: &head.headers };
         let chance = self.chance();
         let (tenant, country) = (&head.tenant, head.client);
-        let relayed = Relayed { tenant, content, alternatives: &alternatives, client: country, chance };
+        let relayed =
+            RelayedRequest { tenant, content, alternatives: &alternatives, client: country, chance };
         let (tenant, pool) = serve(&snapshot, &relayed)?;
-        let mut account = Account::begin(self, Protocol::Tunnel, self.slots.take(counted, guard));
-        // Who may serve may record.
+        let mut account = RequestRecord::begin(self, Protocol::Tunnel, self.slots.take(counted, guard));
+        // A node that may serve a request may also record it.
         let (label, region) = ("serve", Some(snapshot.here.region));
-        let verdict = Verdict { label, tenant: Some(tenant), region, record: true, client: head.client };
-        account.tries(&snapshot, verdict);
+        let verdict =
+            DecisionSummary { label, tenant: Some(tenant), region, record: true, client: head.client };
+        account.begin_attempt(&snapshot, verdict);
         Ok(Admission { snapshot, tenant, pool, client, account })
     }
 
@@ -135,8 +138,8 @@ impl Gateway {
     async fn send_to_backend(
         &self,
         slot: &Slot,
-        asked: &Asked<'_>,
-        outgoing: Outgoing<'_>,
+        asked: &TargetPool<'_>,
+        outgoing: OutgoingRequest<'_>,
     ) -> Result<Response<PooledBody>, Reason> {
         if !slot.try_enter_pool(asked) {
             Box::pin(slot.queue_for_pool(asked, true)).await?;

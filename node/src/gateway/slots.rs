@@ -1,7 +1,8 @@
-//! One worker's request slots: tracks which requests hold them, and evicts stalled requests when slots are short.
+//! One worker's request slots: tracks which requests hold them, and evicts stalled requests when slots
+//! are short.
 //!
-//! [`graticule_node_core::slots`] decides which request to evict. This module samples the progress of all requests and
-//! ends those that are evicted.
+//! [`graticule_node_core::slots`] decides which request to evict. This module samples the progress of
+//! all requests and ends those that are evicted.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -9,11 +10,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
 
-use graticule_node_core::shared::{Breaker, InFlightGuard, WorkerSlotHolders};
-use graticule_node_core::slots::{ClientKey, HolderKey, RequestId, Requests, Resource, SAMPLE_INTERVAL};
+use graticule_node_core::shared::{Breaker, InFlightGuard};
+use graticule_node_core::slots::{
+    ClientKey, HolderKey, RequestId, Requests, Resource, SAMPLE_INTERVAL, WorkerSlotHolders,
+};
 
 use crate::body::Traffic;
-use crate::shared::Shared;
+use crate::node_state::NodeState;
 use crate::task;
 
 mod eviction;
@@ -25,7 +28,7 @@ use flow::Flow;
 
 /// The request slots of one worker.
 pub(super) struct Slots {
-    shared: Arc<Shared>,
+    shared: Arc<NodeState>,
     holders: WorkerSlotHolders,
     requests: RefCell<Requests<Flow>>,
     /// Whether the task that samples the requests is running.
@@ -38,8 +41,8 @@ pub(super) struct Slots {
     blocked_by_clients: Cell<Option<(Resource, bool)>>,
 }
 
-/// The slots that one request holds: one of the worker's, and one of the pool that it was last sent to. Dropping this
-/// releases both.
+/// The slots that one request holds: one of the worker's, and one of the pool that it was last sent to.
+/// Dropping this releases both.
 #[derive(Debug)]
 pub(super) struct Slot {
     slots: Rc<Slots>,
@@ -56,7 +59,7 @@ impl fmt::Debug for Slots {
 
 impl Slots {
     /// Creates the slots of one worker.
-    pub(super) fn new(shared: Arc<Shared>, worker: usize) -> Rc<Self> {
+    pub(super) fn new(shared: Arc<NodeState>, worker: usize) -> Rc<Self> {
         let holders = shared.slots.holders.worker(worker);
         let requests = RefCell::new(Requests::new(holders.clone()));
         Rc::new(Self {
@@ -70,7 +73,8 @@ impl Slots {
         })
     }
 
-    /// Takes one of the worker's slots for a request of `client`. `guard` counts the request as in flight.
+    /// Takes one of the worker's slots for a request of `client`. `guard` counts the request as in
+    /// flight.
     pub(super) fn take(self: &Rc<Self>, client: ClientKey, guard: InFlightGuard) -> Slot {
         let id = self.requests.borrow_mut().enter(client, Flow::default());
         if !self.is_monitoring.replace(true) {
@@ -79,8 +83,8 @@ impl Slots {
         Slot { slots: Rc::clone(self), id, client, _guard: guard }
     }
 
-    /// Samples the progress of all requests while there are any, and evicts stalled ones whose pool slots any worker
-    /// needs.
+    /// Samples the progress of all requests while there are any, and evicts stalled ones whose pool
+    /// slots any worker needs.
     async fn monitor(self: Rc<Self>) {
         let mut samples_until_log = 0;
         while !self.requests.borrow().is_empty() {
@@ -100,7 +104,8 @@ impl Slots {
         self.is_monitoring.set(false);
     }
 
-    /// Evicts the slowest request that has to give its slot to a request of `client`. Returns whether there was one.
+    /// Evicts the slowest request that has to give its slot to a request of `client`. Returns whether
+    /// there was one.
     fn evict(&self, resource: Resource, client: ClientKey) -> bool {
         let held = self.holders.on_all_workers(HolderKey::new(resource, client));
         let slowest = self.requests.borrow().eviction_candidate(resource, held);
@@ -110,9 +115,9 @@ impl Slots {
         })
     }
 
-    /// Ends a request. Before it has a response, waking its task is enough, because [`Eviction`] then ends the request.
-    /// Once it has a response, its task is aborted, because the HTTP library does not poll the body while the client
-    /// does not read.
+    /// Ends a request. Before it has a response, waking its task is enough, because [`Eviction`] then
+    /// ends the request. Once it has a response, its task is aborted, because the HTTP library does not
+    /// poll the body while the client does not read.
     fn end(&self, id: RequestId) {
         let mut requests = self.requests.borrow_mut();
         let Some(flow) = requests.evict(id) else { return };
@@ -121,7 +126,7 @@ impl Slots {
         let (task, has_response) = (flow.task().cloned(), flow.has_response());
         drop(requests);
         match task {
-            Some(task) if has_response => task::end_by_waker(&task),
+            Some(task) if has_response => task::abort_by_waker(&task),
             Some(task) => task.wake(),
             None => {}
         }

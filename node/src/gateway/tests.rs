@@ -1,4 +1,4 @@
-//! Nodes with real ingress, tunnels and backends, as a client sees them.
+//! Tests of nodes with real listeners, tunnels and backends, from a client's point of view.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use graticule_node_core::Policy;
 use graticule_node_core::config;
 use graticule_node_core::headers::ClientAddressHeader;
 use graticule_node_core::mesh::PeerId;
-use graticule_node_core::shared::Tallies;
+use graticule_node_core::shared::RequestCounters;
 use http_body::Frame;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -20,13 +20,13 @@ use tokio::sync::watch;
 use http::{Request, Response};
 
 use super::*;
-use crate::ingress::{self, Entrance, IngressLimits};
-use crate::pool::testing::{AnyBody, Backend, full};
+use crate::ingress::{self, IngressLimits, ListenerConfig};
+use crate::node_state::{PeerTarget, Phase};
 use crate::relay::serve_connection;
-use crate::shared::{PeerTarget, Phase};
 use crate::task::{self, Task};
 use crate::testing::{LOOPBACK, Pair, eventually, pair, policy, raw, run, snapshot, target, tenant};
 use crate::tunnel::Backlog;
+use crate::upstream::testing::{AnyBody, Backend, full};
 
 mod accounts;
 mod heads;
@@ -37,7 +37,7 @@ mod streams;
 mod fairness;
 
 /// One node: a worker's gateway behind a real listener.
-struct Site {
+struct TestNode {
     address: SocketAddr,
     gateway: Rc<Gateway>,
     tasks: Vec<Task>,
@@ -45,7 +45,7 @@ struct Site {
     _phase: watch::Sender<Phase>,
 }
 
-impl Site {
+impl TestNode {
     fn new(snapshot: Snapshot) -> Self {
         Self::with_limit(snapshot, 100)
     }
@@ -66,10 +66,10 @@ impl Site {
         body_timeout: Duration,
     ) -> Self {
         let world = World::system();
-        let tallies = Arc::new(Tallies::new(&snapshot.policy, 1));
+        let tallies = Arc::new(RequestCounters::new(&snapshot.policy, 1));
         let snapshot = Snapshot { tallies, ..snapshot };
         let name = snapshot.here.node.clone();
-        let (shared, refusals) = Shared::new(snapshot, 1);
+        let (shared, refusals) = NodeState::new(snapshot, 1);
         let in_flight = shared.in_flight.worker(0).unwrap();
         let connections = shared.connections.worker(0).unwrap();
         let settings = GatewaySettings {
@@ -85,7 +85,7 @@ impl Site {
             https_port: Some(8443),
             name,
         };
-        let backends = Connections::new(&world, crate::pool::testing::links());
+        let backends = Connections::new(&world, crate::upstream::testing::links());
         let tunnels = Rc::new(Tunnels::new(Backlog::new(Arc::default())));
         let gateway = Gateway::new(
             Arc::new(shared),
@@ -109,10 +109,10 @@ impl Site {
             header_timeout: Duration::from_secs(5),
             idle_timeout: Duration::from_secs(5),
         };
-        let limits = IngressLimits { client, http2: config::Http2Limits::default() };
+        let limits = IngressLimits { client, http2: config::Http2Limits::unconfigured().unwrap() };
         let (phase, phases) = watch::channel(Phase::Serving);
         let serving = ingress::run(
-            vec![Entrance { listener, announcing: Arc::default(), tls: None }],
+            vec![ListenerConfig { listener, announcing: Arc::default(), tls: None }],
             limits,
             Rc::clone(&gateway),
             (connections, phases),
@@ -124,7 +124,8 @@ impl Site {
         self.ask("GET", path, more).await
     }
 
-    /// One request to `acme.example`; `more` are header lines, and then a body.
+    /// Sends a request to `acme.example`, and returns the response. `more` contains header lines, and
+    /// then a body.
     async fn ask(&self, method: &str, path: &str, more: &str) -> String {
         let separator = if more.contains("\r\n\r\n") { "" } else { "\r\n" };
         let request = format!(
@@ -136,8 +137,8 @@ impl Site {
 
 /// An edge in `us` with a tunnel to a node in `eu`.
 struct Fleet {
-    edge: Site,
-    node: Site,
+    edge: TestNode,
+    node: TestNode,
     pair: Pair,
 }
 
@@ -148,7 +149,7 @@ impl Fleet {
 
     /// Starts nodes whose clients may pause for `body_timeout`.
     async fn with_body_timeout(at_edge: Policy, at_node: Policy, body_timeout: Duration) -> Self {
-        let site = |snapshot| Site::with_body_timeout(snapshot, 100, Recorders::default(), body_timeout);
+        let site = |snapshot| TestNode::with_body_timeout(snapshot, 100, Recorders::default(), body_timeout);
         let pair = pair().await;
         let peer = target(0, "node-1", "eu", pair.node.endpoint.local_addr().unwrap());
         let edge = site(snapshot(at_edge, ("edge-1", "us"), std::slice::from_ref(&peer)));
@@ -164,8 +165,8 @@ impl Fleet {
     }
 }
 
-/// Gives the edge a tunnel to each peer; all lead over the pair's connection.
-fn keep(edge: &Site, peers: &[PeerTarget], pair: &Pair) {
+/// Creates a tunnel from the edge to each peer. All of them use the pair's connection.
+fn keep(edge: &TestNode, peers: &[PeerTarget], pair: &Pair) {
     edge.gateway.tunnels.retarget(peers, |tunnel| {
         tunnel.set_connection(Some(pair.edge.connection.clone()));
         task::spawn("kept", std::future::pending())
@@ -180,7 +181,7 @@ fn status(answer: &str) -> u16 {
     answer.split(' ').nth(1).unwrap_or_else(|| panic!("no answer: {answer:?}")).parse().unwrap()
 }
 
-/// The values of a header, in order.
+/// Returns the values of a header, in order.
 fn values<'a>(answer: &'a str, name: &str) -> Vec<&'a str> {
     let head = answer.split("\r\n\r\n").next().unwrap();
     let lines = head.lines().filter_map(|line| line.split_once(": "));
@@ -207,7 +208,7 @@ fn assert_refused(answer: &str, reason: Reason) {
     assert_eq!(values(answer, "retry-after"), wait);
 }
 
-/// Answers with the request it got, as text; the body last.
+/// Responds with the received request as text, with the body last.
 async fn echo(request: Request<Incoming>) -> Response<AnyBody> {
     let (parts, body) = request.into_parts();
     let mut said = format!("{} {}\n", parts.method, parts.uri);
@@ -219,7 +220,7 @@ async fn echo(request: Request<Incoming>) -> Response<AnyBody> {
     Response::new(full(said))
 }
 
-/// How long bodies may rest here.
+/// The maximum pause between two chunks of a body.
 const BODY_TIMEOUT: Duration = Duration::from_millis(300);
 
 fn nowhere() -> SocketAddr {
@@ -228,10 +229,10 @@ fn nowhere() -> SocketAddr {
 }
 
 #[test]
-fn a_local_request_reaches_its_backend_as_a_proxy_passes_it_on() {
+fn request_is_forwarded_to_local_backend_with_proxy_headers() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
-        let site = Site::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         let more = "connection: x-private\r\nx-private: 1\r\nkeep-alive: 5\r\nte: trailers\r\nupgrade: h2c\r\n\
                     x-forwarded-for: 198.51.100.9\r\nx-request-id: id-1\r\nx-kept: yes\r\n";
         let answer = site.get("/public//x?q=%41", more).await;
@@ -258,10 +259,10 @@ fn a_local_request_reaches_its_backend_as_a_proxy_passes_it_on() {
 }
 
 #[test]
-fn the_authority_of_the_target_is_the_host() {
+fn host_is_the_authority_of_an_absolute_target() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
-        let site = Site::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         let answer = site.get("http://acme.example:8080/x", "").await;
         assert!(body(&answer).contains("GET /x\n"), "{answer}");
         assert!(body(&answer).contains("host: acme.example:8080\n"), "{answer}");
@@ -269,7 +270,7 @@ fn the_authority_of_the_target_is_the_host() {
 }
 
 #[test]
-fn a_target_in_absolute_form_may_lack_its_path_here_and_through_a_tunnel() {
+fn absolute_target_without_path_is_forwarded_locally_and_through_a_tunnel() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let acme = acme(&["DE"], &[("eu", backend.address)]);
@@ -284,7 +285,7 @@ fn a_target_in_absolute_form_may_lack_its_path_here_and_through_a_tunnel() {
 }
 
 #[test]
-fn a_body_that_breaks_off_is_the_client_s_fault_here_and_through_a_tunnel() {
+fn invalid_or_late_body_is_a_client_error_locally_and_through_a_tunnel() {
     run(async {
         let backend = Backend::on_loopback(|request: Request<Incoming>| async {
             let whole = request.into_body().collect().await.is_ok();
@@ -300,7 +301,7 @@ fn a_body_that_breaks_off_is_the_client_s_fault_here_and_through_a_tunnel() {
                     assert_refused(&site.ask(method, "/", &more).await, Reason::BadRequest);
                 }
             }
-            // A piece is late after others were in time.
+            // The next chunk arrives too late.
             let slow = format!("content-length: 9\r\n\r\n{}", "abc");
             assert_refused(&site.ask("POST", "/", &slow).await, Reason::RequestTimeout);
         }
@@ -308,7 +309,7 @@ fn a_body_that_breaks_off_is_the_client_s_fault_here_and_through_a_tunnel() {
 }
 
 #[test]
-fn a_body_may_take_long_if_its_pieces_do_not() {
+fn slow_body_succeeds_if_each_chunk_is_in_time() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let acme = acme(&["DE"], &[("eu", backend.address)]);
@@ -330,7 +331,7 @@ fn a_body_may_take_long_if_its_pieces_do_not() {
 }
 
 #[test]
-fn trailers_bring_nothing_that_was_taken_out_of_the_head() {
+fn trailers_contain_no_header_that_is_removed_from_the_head() {
     run(async {
         let backend = Backend::on_loopback(|request: Request<Incoming>| async {
             let came = request.into_body().collect().await.unwrap().trailers().cloned().unwrap_or_default();
@@ -354,7 +355,7 @@ fn trailers_bring_nothing_that_was_taken_out_of_the_head() {
     });
 }
 
-/// Numbers without order, the same in every run.
+/// Returns pseudorandom bytes, the same in every run.
 fn noise() -> impl Iterator<Item = u8> {
     let mut state = 7_u64;
     std::iter::repeat_with(move || {
@@ -364,7 +365,7 @@ fn noise() -> impl Iterator<Item = u8> {
 }
 
 #[test]
-fn a_member_that_sends_rubbish_harms_nobody() {
+fn random_data_from_a_peer_does_not_affect_requests() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let acme = acme(&["DE"], &[("eu", backend.address)]);
@@ -377,7 +378,7 @@ fn a_member_that_sends_rubbish_harms_nobody() {
             if at % 3 > 0 {
                 bytes.splice(..0, request);
             }
-            // What was refused already takes no more.
+            // A stream that was already refused accepts no data.
             let _ = sender.write_all(&bytes).await;
             match at % 4 {
                 0 => drop(sender.finish()),
@@ -394,7 +395,7 @@ fn a_member_that_sends_rubbish_harms_nobody() {
 }
 
 #[test]
-fn the_region_is_said_only_where_the_tenant_exposes_it_and_never_a_backends_word() {
+fn region_header_is_sent_only_if_exposed_and_never_taken_from_backend() {
     run(async {
         let backend = Backend::on_loopback(|_| async {
             Response::builder().header("x-graticule-region", "mars").body(full("")).unwrap()
@@ -402,22 +403,22 @@ fn the_region_is_said_only_where_the_tenant_exposes_it_and_never_a_backends_word
         .await;
         let document = tenant("acme", &["DE"], &[("eu", backend.address)]);
         let secret = document.replace("[[match]]", "expose_region = false\n[[match]]");
-        let hidden = Site::new(snapshot(policy(&[secret]), ("node-1", "eu"), &[]));
+        let hidden = TestNode::new(snapshot(policy(&[secret]), ("node-1", "eu"), &[]));
         assert!(values(&hidden.get("/", "").await, "x-graticule-region").is_empty());
-        let shown = Site::new(snapshot(policy(&[document]), ("node-1", "eu"), &[]));
+        let shown = TestNode::new(snapshot(policy(&[document]), ("node-1", "eu"), &[]));
         assert_eq!(values(&shown.get("/", "").await, "x-graticule-region"), ["eu"]);
     });
 }
 
 #[test]
-fn hop_by_hop_headers_of_a_backend_go_no_further() {
+fn hop_by_hop_headers_of_backend_are_removed() {
     run(async {
         let backend = Backend::on_loopback(|_| async {
             let answer = Response::builder().header("connection", "x-private").header("x-private", "1");
             answer.header("keep-alive", "timeout=5").header("x-kept", "yes").body(full("ok")).unwrap()
         })
         .await;
-        let site = Site::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         let answer = site.get("/", "").await;
         assert_eq!(values(&answer, "x-kept"), ["yes"]);
         assert!(values(&answer, "x-private").is_empty() && values(&answer, "keep-alive").is_empty());
@@ -425,13 +426,13 @@ fn hop_by_hop_headers_of_a_backend_go_no_further() {
 }
 
 #[test]
-fn a_backends_older_version_is_not_the_clients_business() {
+fn http_1_0_response_is_sent_as_http_1_1() {
     run(async {
         let backend = Backend::on_loopback(|_| async {
             Response::builder().version(http::Version::HTTP_10).body(full("ok")).unwrap()
         })
         .await;
-        let site = Site::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         let answer = site.get("/", "").await;
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
         assert_eq!(body(&answer), "ok");
@@ -439,9 +440,9 @@ fn a_backends_older_version_is_not_the_clients_business() {
 }
 
 #[test]
-fn what_breaks_the_rules_is_refused_with_its_reason() {
+fn invalid_request_is_refused_with_its_reason() {
     run(async {
-        let site = Site::new(snapshot(acme(&["DE"], &[("eu", nowhere())]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(acme(&["DE"], &[("eu", nowhere())]), ("node-1", "eu"), &[]));
         assert_refused(&site.ask("CONNECT", "acme.example:443", "").await, Reason::NotSupported);
         let coded = "transfer-encoding: gzip, chunked\r\n\r\n0\r\n\r\n";
         assert_refused(&site.ask("POST", "/", coded).await, Reason::NotSupported);
@@ -461,9 +462,9 @@ fn what_breaks_the_rules_is_refused_with_its_reason() {
 }
 
 #[test]
-fn a_refusal_carries_the_requests_id() {
+fn refusal_contains_request_id() {
     run(async {
-        let site = Site::new(snapshot(acme(&["US"], &[("us", nowhere())]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(acme(&["US"], &[("us", nowhere())]), ("node-1", "eu"), &[]));
         let answer = site.get("/", "x-request-id: id-7\r\n").await;
         assert_refused(&answer, Reason::NoCompliantRegion);
         assert_eq!(values(&answer, "x-request-id"), ["id-7"]);
@@ -472,12 +473,12 @@ fn a_refusal_carries_the_requests_id() {
 }
 
 #[test]
-fn where_a_tenant_may_not_be_received_nothing_is_read() {
+fn body_is_not_read_where_the_tenant_may_not_be_received() {
     run(async {
         let document = tenant("acme", &["US"], &[("us", nowhere())]);
         let document = document.replace("[residency]\n", "[residency]\nreceive = \"allowed\"\n");
-        let site = Site::new(snapshot(policy(&[document]), ("node-1", "eu"), &[]));
-        // The body never comes.
+        let site = TestNode::new(snapshot(policy(&[document]), ("node-1", "eu"), &[]));
+        // The body is never sent.
         let answer = site.ask("POST", "/", "content-length: 10\r\nexpect: 100-continue\r\n").await;
         assert_refused(&answer, Reason::ReceiveNotAllowed);
         assert!(!answer.starts_with("HTTP/1.1 100"));
@@ -485,18 +486,18 @@ fn where_a_tenant_may_not_be_received_nothing_is_read() {
 }
 
 #[test]
-fn an_expecting_client_is_told_to_go_on_and_the_backend_is_not_asked() {
+fn node_responds_to_expect_continue_and_does_not_forward_it() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
-        let site = Site::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         let answer = site.ask("POST", "/", "content-length: 4\r\nexpect: 100-continue\r\n\r\nbody").await;
-        let answer = answer.strip_prefix("HTTP/1.1 100 Continue\r\n\r\n").expect("it is told to go on");
+        let answer = answer.strip_prefix("HTTP/1.1 100 Continue\r\n\r\n").expect("100 Continue");
         assert!(body(answer).ends_with("\n\nbody"), "{answer}");
         assert!(!body(answer).contains("expect"), "{answer}");
     });
 }
 
-/// A backend that answers when it is told to.
+/// Starts a backend that responds when it is notified.
 async fn patient() -> (Backend, Rc<tokio::sync::Notify>) {
     let waiting = Rc::new(tokio::sync::Notify::new());
     let there = Rc::clone(&waiting);
@@ -511,32 +512,32 @@ async fn patient() -> (Backend, Rc<tokio::sync::Notify>) {
 }
 
 #[test]
-fn a_node_at_its_limit_refuses() {
+fn request_is_refused_at_the_limit() {
     run(async {
         let (backend, waiting) = patient().await;
         let policy = acme(&["DE"], &[("eu", backend.address)]);
-        let site = Site::with_limit(snapshot(policy, ("node-1", "eu"), &[]), 1);
+        let site = TestNode::with_limit(snapshot(policy, ("node-1", "eu"), &[]), 1);
         let refused = async {
-            eventually("the first is there", || backend.seen.requests.get() == 1).await;
+            eventually("the first request arrives", || backend.seen.requests.get() == 1).await;
             assert_refused(&site.get("/", "").await, Reason::Overloaded);
             waiting.notify_one();
         };
         let (first, ()) = tokio::join!(site.get("/", ""), refused);
         assert_eq!(body(&first), "done");
-        eventually("and is counted no longer", || site.gateway.in_flight.count() == 0).await;
+        eventually("no request is in flight", || site.gateway.in_flight.count() == 0).await;
     });
 }
 
 #[test]
-fn a_client_that_goes_away_is_noticed_at_the_backend_and_counted_no_longer() {
+fn client_disconnect_closes_backend_connection_and_frees_the_slot() {
     run(async {
         let backend = Backend::on_loopback(|_| std::future::pending()).await;
-        let site = Site::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         tokio::select! {
-            _ = site.get("/", "") => panic!("there is no answer"),
-            () = eventually("it is there", || backend.seen.open.get() == 1) => {}
+            _ = site.get("/", "") => panic!("the backend does not respond"),
+            () = eventually("the request arrives", || backend.seen.open.get() == 1) => {}
         }
-        eventually("it is gone", || backend.seen.open.get() == 0).await;
-        eventually("it is not counted", || site.gateway.in_flight.count() == 0).await;
+        eventually("the backend connection is closed", || backend.seen.open.get() == 0).await;
+        eventually("no request is in flight", || site.gateway.in_flight.count() == 0).await;
     });
 }

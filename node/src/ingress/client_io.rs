@@ -14,13 +14,24 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use super::stream::ClientStream;
 use crate::buffers;
 
-/// A client's stream, with the bytes that were received and not parsed yet. Clones share the same stream.
+/// A client's stream, with the bytes that were received and not parsed yet. Clones share the same
+/// stream.
 #[derive(Debug, Clone)]
 pub(super) struct ClientIo(Rc<Inner>);
 
 struct Inner {
     stream: RefCell<ClientStream>,
     input: RefCell<BytesMut>,
+}
+
+/// What was received on a connection.
+pub(super) enum Arrival<T> {
+    /// A whole message.
+    Message(T),
+    /// Bytes that are kept until the rest arrives.
+    Part,
+    /// The client has closed its sending side.
+    End,
 }
 
 impl fmt::Debug for Inner {
@@ -46,17 +57,40 @@ impl ClientIo {
         pin!(stream.read_buf(&mut *input)).poll(cx)
     }
 
-    /// Like [`poll_receive`](Self::poll_receive), for a connection that may be idle: it has no buffer until something arrives.
-    pub(super) fn poll_receive_first(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    /// Receives bytes on a connection that may be idle: it has no buffer until something has to be kept.
+    /// `read` returns a message and its length if the bytes begin with a whole one. It is not called if
+    /// earlier bytes precede them.
+    pub(super) fn poll_receive_first<T, E>(
+        &self,
+        cx: &mut Context<'_>,
+        read: impl FnOnce(&[u8]) -> Result<Option<(T, usize)>, E>,
+    ) -> Poll<io::Result<Arrival<Result<T, E>>>> {
         buffers::with_arrivals(|arrivals| {
             let mut arrivals = ReadBuf::new(arrivals);
             ready!(Pin::new(&mut *self.0.stream.borrow_mut()).poll_read(cx, &mut arrivals))?;
-            let mut input = self.0.input.borrow_mut();
-            if input.capacity() == 0 {
-                *input = buffers::take();
+            let mut arrived = arrivals.filled();
+            if arrived.is_empty() {
+                return Poll::Ready(Ok(Arrival::End));
             }
-            input.extend_from_slice(arrivals.filled());
-            Poll::Ready(Ok(arrivals.filled().len()))
+            let mut input = self.0.input.borrow_mut();
+            let mut arrival = Arrival::Part;
+            if input.is_empty() {
+                match read(arrived) {
+                    Ok(Some((message, length))) => {
+                        arrived = &arrived[length..];
+                        arrival = Arrival::Message(Ok(message));
+                    }
+                    Ok(None) => {}
+                    Err(error) => return Poll::Ready(Ok(Arrival::Message(Err(error)))),
+                }
+            }
+            if !arrived.is_empty() {
+                if input.capacity() == 0 {
+                    *input = buffers::take();
+                }
+                input.extend_from_slice(arrived);
+            }
+            Poll::Ready(Ok(arrival))
         })
     }
 

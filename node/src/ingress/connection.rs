@@ -1,74 +1,55 @@
-//! One client's connection from its first byte to its last.
+//! Serves a client connection from its first byte to its last.
 
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use graticule_node_core::Reason;
 use graticule_node_core::frame_meter::Flood;
 use graticule_node_core::headers::{self, Headers};
 use graticule_node_core::http1::MessageError;
-use h2::{RecvStream, server};
+use graticule_node_core::shared::Rejection;
+use h2::RecvStream;
 use http::{HeaderMap, Method, Request, Version as HttpVersion, header};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::answering::{Answering, RequestInfo};
 use super::client_io::ClientIo;
-use super::closing::Closing;
-use super::early::EarlyWriter;
+use super::connection_monitor::{ConnectionMonitor, Phase};
 use super::http1::End;
-use super::http2::{self, KeepAlive, PingTimes, Responder};
-use super::limits::{Deadlines, IngressLimits};
-use super::parting::{PARTING_TIMEOUT, Parting, UPLOAD_PARTING_TIMEOUT};
+use super::http2::{self, KeepAlive, PingTimes};
+use super::informational::InformationalWriter;
+use super::lingering_close::{LINGER_TIMEOUT, LingeringClose, UPLOAD_LINGER_TIMEOUT};
+use super::pending_response::{PendingResponse, RequestInfo};
+use super::responder::Responder;
+use super::server::{LAST_REQUEST_GRACE, Server};
 use super::stream::{ClientStream, Opening, Version, sniff};
 use super::upload::Upload;
-use super::watching::{Phase, Watch};
 use super::{Accepted, Client, Handler};
-use super::{announced, handshake};
+use super::{handshake, proxy_header};
 use crate::message::ClientRequest;
-use crate::shared::Rejection;
 use crate::task;
-use crate::ticker::Ticker;
-use crate::world::{Arrival, Stream, Taking};
-
-/// Serves the connections of one worker.
-pub(super) struct Server<H> {
-    pub(super) limits: IngressLimits,
-    deadlines: Deadlines,
-    http2: server::Builder,
-    pub(super) handler: Rc<H>,
-    ticker: Ticker,
-    pub(super) closing: Closing,
-}
+use crate::world::{IncomingConnection, Stream, WriteTimeoutStream};
 
 impl<H: Handler> Server<H> {
-    pub(super) fn new(limits: IngressLimits, handler: Rc<H>, closing: Closing) -> Self {
-        let (deadlines, http2) = (limits.deadlines(), limits.http2());
-        Self { limits, deadlines, http2, handler, ticker: Ticker::default(), closing }
-    }
-
-    /// Serves one connection to its end. A client that is gone is cut off with its requests at once, while nobody reads what
-    /// it has sent, too.
+    /// Serves one connection to its end. If the client resets it, its requests are cancelled at once,
+    /// even if nothing is reading from it.
     pub(super) async fn serve(self: Rc<Self>, accepted: Accepted) {
-        let Accepted { arrival: Arrival { stream, peer, reset }, is_announced, tls } = accepted;
-        let (holder, gone) = oneshot::channel::<()>();
-        // In a task of its own: with the connection's it would be polled, and take a lock, at every step of every request.
+        let Accepted { arrival: IncomingConnection { stream, peer, reset }, is_announced, tls } = accepted;
+        let serving = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+        // In a separate task: polled with the connection, it would take a lock at every step of every
+        // request.
         let _watching = task::spawn("client reset", async move {
             reset.await;
-            drop(holder);
+            tracing::debug!(%peer, "client reset its connection");
+            task::abort_by_waker(&serving);
         });
-        let serving = pin!(self.serve_stream(stream, peer, (is_announced, tls)));
-        tokio::select! {
-            biased;
-            () = serving => {}
-            _ = gone => tracing::debug!(%peer, "a client connection was reset"),
-        }
+        self.serve_stream(stream, peer, (is_announced, tls)).await;
     }
 
     async fn serve_stream(
@@ -77,21 +58,21 @@ impl<H: Handler> Server<H> {
         peer: SocketAddr,
         (is_announced, tls): (bool, Option<Arc<ServerConfig>>),
     ) {
-        let watch = Watch::new(&self.ticker, self.deadlines, self.closing.clone());
+        let watch = ConnectionMonitor::new(&self.ticker, self.deadlines, self.closing.clone());
         let mut client = Client { address: peer.ip(), secured: None, early: None };
         if is_announced {
-            watch.hear();
-            match self.in_time(&watch, announced::read(&mut stream)).await {
+            watch.await_proxy_header();
+            match self.in_time(&watch, proxy_header::read(&mut stream)).await {
                 Some(Ok(address)) => client.address = address.unwrap_or(client.address),
                 Some(Err(error)) => {
-                    self.reject(announced::rejection(&error));
-                    return tracing::debug!(%error, "a load balancer's connection was closed");
+                    self.reject(proxy_header::rejection(&error));
+                    return tracing::debug!(%error, "cannot read the PROXY header of a load balancer");
                 }
                 None => return self.reject_late(Rejection::ProxyTimeout),
             }
         }
         if let Some(tls) = tls {
-            watch.shake_hands();
+            watch.await_handshake();
             let shaken = match self.in_time(&watch, Box::pin(handshake::make(stream, tls))).await {
                 Some(Ok(shaken)) => shaken,
                 Some(Err(error)) => return self.reject(handshake::rejection(&error)),
@@ -106,19 +87,20 @@ impl<H: Handler> Server<H> {
         }
         watch.sniff();
         match self.in_time(&watch, sniff(&mut stream)).await {
-            // Boxed, each for itself: an HTTP/1 connection is not to be as large as one of HTTP/2.
+            // Boxed separately, so that an HTTP/1 connection is not as large as an HTTP/2 one.
             Some(Ok((Version::Http2, opening))) if client.secured.is_none() => {
                 Box::pin(self.serve_2((opening, stream), watch, client)).await;
             }
-            // Under TLS both have not agreed on HTTP/2, and so it is not spoken: what begins with its preface breaks the rules.
+            // Over TLS, HTTP/2 must be negotiated in the handshake. Without that, its preface is an
+            // invalid request.
             Some(Ok((Version::Http1 | Version::Http2, opening))) => {
                 Box::pin(self.serve_1((opening, stream), watch, client)).await;
             }
             Some(Ok((Version::Neither, _))) => {
                 self.reject(Some(Rejection::NotHttp));
-                part(stream, b"").await;
+                send_and_close(stream, b"").await;
             }
-            Some(Err(error)) => tracing::debug!(%error, "a client connection ended before its first request"),
+            Some(Err(error)) => tracing::debug!(%error, "client connection ended before its first request"),
             None => self.reject_late(Rejection::FirstBytesTimeout),
         }
     }
@@ -129,13 +111,14 @@ impl<H: Handler> Server<H> {
         }
     }
 
-    /// Whoever is late because the node closes has done nothing wrong.
+    /// Reports a timeout, unless it is due to the shutdown of the node.
     fn reject_late(&self, rejection: Rejection) {
         self.reject((!self.closing.has_begun()).then_some(rejection));
     }
 
-    /// What comes before the first request, unless the client takes too long or the node closes.
-    async fn in_time<T>(&self, watch: &Watch, opening: impl Future<Output = T>) -> Option<T> {
+    /// Returns the output of `opening`, which precedes the first request; `None` if the client takes too
+    /// long or the node shuts down.
+    async fn in_time<T>(&self, watch: &ConnectionMonitor, opening: impl Future<Output = T>) -> Option<T> {
         let mut opening = pin!(opening);
         tokio::select! {
             biased;
@@ -145,10 +128,15 @@ impl<H: Handler> Server<H> {
         }
     }
 
-    async fn serve_1(self: Rc<Self>, stream: (Opening, Stream), watch: Rc<Watch>, mut client: Client) {
+    async fn serve_1(
+        self: Rc<Self>,
+        stream: (Opening, Stream),
+        watch: Rc<ConnectionMonitor>,
+        mut client: Client,
+    ) {
         watch.open();
         let io = ClientIo::new(ClientStream::new(self.taking(stream), Rc::clone(&watch), None));
-        client.early = Some(EarlyWriter::Http1(watch.early().clone()));
+        client.early = Some(InformationalWriter::Http1(watch.early().clone()));
         let end = tokio::select! {
             biased;
             end = self.serve_requests(&io, &watch, &client) => end,
@@ -157,7 +145,7 @@ impl<H: Handler> Server<H> {
                 if is_late {
                     self.handler.refused(HttpVersion::HTTP_11, Reason::RequestTimeout);
                 }
-                return part(io, if is_late { REQUEST_TIMEOUT } else { b"" }).await;
+                return send_and_close(io, if is_late { REQUEST_TIMEOUT } else { b"" }).await;
             }
         };
         let idle_max = match end {
@@ -167,25 +155,30 @@ impl<H: Handler> Server<H> {
                 return Box::pin(takeover.carry(io, opening, self.limits.client.upgrade_timeout)).await;
             }
             End::Unreadable(error) => {
-                tracing::debug!(%error, "a client's request cannot be read");
+                tracing::debug!(%error, "cannot parse a client's request");
                 let (reason, response) = match error {
                     MessageError::TooLarge => (Reason::HeadersTooLarge, HEADERS_TOO_LARGE),
                     _ => (Reason::BadRequest, BAD_REQUEST),
                 };
                 self.handler.refused(HttpVersion::HTTP_11, reason);
-                return part_within(io, response, UPLOAD_PARTING_TIMEOUT).await;
+                return send_and_linger(io, response, UPLOAD_LINGER_TIMEOUT).await;
             }
             End::Failure(error) => {
                 tracing::debug!(%error, "client connection ended");
-                PARTING_TIMEOUT
+                LINGER_TIMEOUT
             }
-            End::Close if watch.closes_during_upload() => UPLOAD_PARTING_TIMEOUT,
-            End::Close => PARTING_TIMEOUT,
+            End::Close if watch.closes_during_upload() => UPLOAD_LINGER_TIMEOUT,
+            End::Close => LINGER_TIMEOUT,
         };
         Box::pin(linger(io, idle_max)).await;
     }
 
-    async fn serve_2(self: Rc<Self>, stream: (Opening, Stream), watch: Rc<Watch>, client: Client) {
+    async fn serve_2(
+        self: Rc<Self>,
+        stream: (Opening, Stream),
+        watch: Rc<ConnectionMonitor>,
+        client: Client,
+    ) {
         watch.await_preface();
         let frames = self.limits.http2.frames;
         let stream = ClientStream::new(self.taking(stream), Rc::clone(&watch), Some(frames));
@@ -213,10 +206,10 @@ impl<H: Handler> Server<H> {
         let ended = if let Some(ended) = ended {
             ended
         } else {
-            watch.say_farewell();
+            watch.start_goaway();
             requests.shut_down();
-            // Requests that were sent before the client received GOAWAY still get a response. A client that ignores
-            // GOAWAY is disconnected after a timeout.
+            // Requests that were sent before the client received GOAWAY still get a response. A client
+            // that ignores GOAWAY is disconnected after a timeout.
             tokio::select! {
                 biased;
                 ended = requests => ended,
@@ -224,7 +217,7 @@ impl<H: Handler> Server<H> {
             }
         };
         if let Err(error) = ended {
-            let flood = watch.flood().or(is_too_much(&error).then_some(Flood::Library));
+            let flood = watch.flood().or(is_library_flood(&error).then_some(Flood::Library));
             if let Some(flood) = flood {
                 self.handler.flooded(flood);
             }
@@ -232,9 +225,9 @@ impl<H: Handler> Server<H> {
         }
     }
 
-    /// With a limit to how long the client may take nothing.
-    fn taking(&self, (opening, stream): (Opening, Stream)) -> (Opening, Taking) {
-        (opening, Taking::new(stream, self.limits.client.body_timeout))
+    /// Limits how long writes may wait for the client to read.
+    fn taking(&self, (opening, stream): (Opening, Stream)) -> (Opening, WriteTimeoutStream) {
+        (opening, WriteTimeoutStream::new(stream, self.limits.client.body_timeout))
     }
 
     /// Handles one request in a separate task.
@@ -242,11 +235,11 @@ impl<H: Handler> Server<H> {
         &self,
         request: Request<RecvStream>,
         responder: Responder,
-        watch: &Rc<Watch>,
+        watch: &Rc<ConnectionMonitor>,
         client: &Client,
     ) {
         let activity = watch.begin(false);
-        let early = EarlyWriter::Http2(responder.clone());
+        let early = InformationalWriter::Http2(responder.clone());
         let (mut parts, stream) = request.into_parts();
         let (method, version, fields) = (parts.method, parts.version, Headers::from(&parts.headers));
         let continue_writer = fields.contains("expect").then(|| early.clone());
@@ -263,9 +256,9 @@ impl<H: Handler> Server<H> {
         }
         let client = Client { early: Some(early), ..client.clone() };
         let (target, protocol) = (parts.uri.into_parts(), parts.extensions.remove());
-        let request = ClientRequest { method, target, version, headers: fields, protocol, body };
+        let request = Box::new(ClientRequest { method, target, version, headers: fields, protocol, body });
         let answer = fits.then(|| Rc::clone(&self.handler).handle(request, &client));
-        let answering = Answering::new(answer, activity, info);
+        let answering = PendingResponse::new(answer, activity, info);
         let idle_max = self.limits.client.upgrade_timeout;
         // Boxed, because the runtime moves a spawned future several times.
         let responding = Box::pin(http2::respond(answering, responder, input, upload, idle_max));
@@ -273,39 +266,41 @@ impl<H: Handler> Server<H> {
     }
 }
 
-/// Returns the length of a request's body in bytes, as its head declares it; h2 has validated the header.
+/// Returns the length of a request's body in bytes, as its head declares it; h2 has validated the
+/// header.
 fn content_length(headers: &HeaderMap) -> Option<u64> {
     headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-/// Whether the library has hung up on a client of HTTP/2 because that made it remember too much.
-fn is_too_much(error: &h2::Error) -> bool {
+/// Returns whether the HTTP/2 library has closed a connection because the client made it store too much.
+fn is_library_flood(error: &h2::Error) -> bool {
     error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM)
 }
 
 /// Sends the last bytes of a connection, if there are any, and closes it.
-async fn part(stream: impl AsyncRead + AsyncWrite + Unpin, word: &[u8]) {
-    part_within(stream, word, PARTING_TIMEOUT).await;
+async fn send_and_close(stream: impl AsyncRead + AsyncWrite + Unpin, word: &[u8]) {
+    send_and_linger(stream, word, LINGER_TIMEOUT).await;
 }
 
-/// Like [`part`], for a client that may send nothing for `idle_max` before the connection is closed.
-async fn part_within(mut stream: impl AsyncRead + AsyncWrite + Unpin, word: &[u8], idle_max: Duration) {
-    let sent = timeout(PARTING_TIMEOUT, async {
+/// Like [`send_and_close`], for a client that may send nothing for `idle_max` before the connection is
+/// closed.
+async fn send_and_linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, word: &[u8], idle_max: Duration) {
+    let sent = timeout(LINGER_TIMEOUT, async {
         stream.write_all(word).await?;
         stream.shutdown().await
     });
-    // It may not listen any more.
+    // The client may have disconnected.
     if let Ok(Ok(())) = sent.await {
         linger(stream, idle_max).await;
     }
 }
 
-/// Closes the sending side, and then reads on so that a client that may still be sending can receive its response. A
-/// client whose response broke off would otherwise wait for the rest.
+/// Closes the sending side, and then reads on so that a client that may still be sending can receive its
+/// response. A client whose response broke off would otherwise wait for the rest.
 async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, idle_max: Duration) {
     // After a complete response, the sending side is already closed.
-    let _ = timeout(PARTING_TIMEOUT, stream.shutdown()).await;
-    let mut parting = Parting::new(idle_max);
+    let _ = timeout(LINGER_TIMEOUT, stream.shutdown()).await;
+    let mut parting = LingeringClose::new(idle_max);
     poll_fn(|cx| parting.poll(&mut stream, cx)).await;
 }
 
@@ -314,8 +309,6 @@ const REQUEST_TIMEOUT: &[u8] =
 const BAD_REQUEST: &[u8] = b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 const HEADERS_TOO_LARGE: &[u8] =
     b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-/// How long a connection may still bring a request when its node closes.
-pub(super) const LAST_REQUEST_GRACE: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
@@ -335,6 +328,6 @@ mod tests {
             assert_eq!((&response[..], begun.elapsed()), (&b"half"[..], Duration::ZERO));
             client
         };
-        tokio::join!(reading, linger(stream, PARTING_TIMEOUT));
+        tokio::join!(reading, linger(stream, LINGER_TIMEOUT));
     }
 }

@@ -15,18 +15,27 @@ use http_body::Body;
 use tokio::io::AsyncWrite;
 use tokio::time::{sleep, timeout};
 
-use super::answering::{Answering, Attended, RequestInfo};
-use super::client_io::ClientIo;
-use super::connection::{LAST_REQUEST_GRACE, Server};
+use super::client_io::{Arrival, ClientIo};
+use super::connection_monitor::ConnectionMonitor;
+use super::pending_response::{PendingResponse, RequestInfo, TrackedBody};
 use super::remainder::Remainder;
-use super::takeover::Takeover;
+use super::server::{LAST_REQUEST_GRACE, Server};
+use super::upgraded_connection::UpgradeTarget;
 use super::upload::Upload;
-use super::watching::Watch;
 use super::{Client, Handler};
-use crate::body::{BodyError, ResponseBody};
 use crate::buffers;
 use crate::http1::MessageWriter;
-use crate::message::{ClientRequest, Response};
+use crate::message::{BodyError, ClientRequest, Response};
+use crate::response_body::ResponseBody;
+
+/// A request whose body has not been read.
+struct ReceivedRequest {
+    /// The request, still with an empty body.
+    request: Box<ClientRequest<Upload>>,
+    framing: Framing,
+    /// Whether the client may send another request on the connection.
+    keep_alive: bool,
+}
 
 /// Why no further request is read from a connection.
 pub(super) enum End {
@@ -35,22 +44,27 @@ pub(super) enum End {
     /// The client has sent a request that cannot be read.
     Unreadable(MessageError),
     /// The connection carries another protocol from now on.
-    Upgrade(Box<Takeover>),
+    Upgrade(Box<UpgradeTarget>),
     /// The connection or a response has failed.
     Failure(BodyError),
 }
 
 impl<H: Handler> Server<H> {
     /// Reads requests and writes their responses until the connection has to close.
-    pub(super) async fn serve_requests(&self, io: &ClientIo, watch: &Rc<Watch>, client: &Client) -> End {
+    pub(super) async fn serve_requests(
+        &self,
+        io: &ClientIo,
+        watch: &Rc<ConnectionMonitor>,
+        client: &Client,
+    ) -> End {
         let mut closed = pin!(async {
             self.closing.begun().await;
-            // A request may already be on its way. Its response says that the connection closes.
+            // A request may already be on its way. Its response announces that the connection closes.
             sleep(LAST_REQUEST_GRACE).await;
         });
         loop {
             let served = match self.next_request(io, closed.as_mut()).await {
-                Ok(Some(head)) => self.exchange(head, io, watch, client).await,
+                Ok(Some(received)) => self.exchange(received, io, watch, client).await,
                 Ok(None) => return End::Close,
                 Err(error) => return End::Unreadable(error),
             };
@@ -62,23 +76,29 @@ impl<H: Handler> Server<H> {
         }
     }
 
-    /// Reads the head of the next request. Returns `None` if none comes before the client disconnects or `closed`.
+    /// Reads the head of the next request. Returns `None` if none comes before the client disconnects or
+    /// `closed`.
     async fn next_request(
         &self,
         io: &ClientIo,
         mut closed: Pin<&mut impl Future<Output = ()>>,
-    ) -> Result<Option<RequestHead>, MessageError> {
+    ) -> Result<Option<ReceivedRequest>, MessageError> {
         let limits = self.limits.client;
         let mut reader = HeadReader::new(limits.header_bytes_max as usize);
         let head = poll_fn(|cx| {
             loop {
-                let read = |head: &[u8]| read_request(head, limits.headers_max as usize);
+                let read = |head: &[u8]| {
+                    let head = read_request(head, limits.headers_max as usize)?;
+                    Ok(head.map(|(head, length)| (ReceivedRequest::from(head), length)))
+                };
                 if let Some(head) = io.parse(|input| reader.read(input, read))? {
                     return Poll::Ready(Ok(Some(head)));
                 }
-                match io.poll_receive_first(cx) {
-                    Poll::Ready(Ok(1..)) => {}
-                    Poll::Ready(_) => return Poll::Ready(Ok(None)),
+                // A head that arrives in one piece is read before anything is copied.
+                match io.poll_receive_first(cx, |arrived| reader.read_first(arrived, read)) {
+                    Poll::Ready(Ok(Arrival::Message(head))) => return Poll::Ready(head.map(Some)),
+                    Poll::Ready(Ok(Arrival::Part)) => {}
+                    Poll::Ready(Ok(Arrival::End) | Err(_)) => return Poll::Ready(Ok(None)),
                     Poll::Pending => return closed.as_mut().poll(cx).map(|()| Ok(None)),
                 }
             }
@@ -86,24 +106,27 @@ impl<H: Handler> Server<H> {
         head.await
     }
 
-    /// Handles one request and writes its response. Succeeds if the connection can be used for another one.
+    /// Handles one request and writes its response. Succeeds if the connection can be used for another
+    /// one.
     async fn exchange(
         &self,
-        head: RequestHead,
+        received: ReceivedRequest,
         io: &ClientIo,
-        watch: &Rc<Watch>,
+        watch: &Rc<ConnectionMonitor>,
         client: &Client,
     ) -> Result<(), End> {
-        let activity = watch.begin(head.version == Version::HTTP_10 || !head.keep_alive);
+        let ReceivedRequest { mut request, framing: upload, keep_alive } = received;
+        let (version, is_head) = (request.version, request.method == Method::HEAD);
+        let activity = watch.begin(version == Version::HTTP_10 || !keep_alive);
         let _until_request_is_read = activity.share();
-        let (version, is_head) = (head.version, head.method == Method::HEAD);
-        let (keep_alive, sends_trailers) = (head.keep_alive, accepts_trailers(&head.headers));
-        let (request, remainder) = request(head, io, watch);
+        let sends_trailers = accepts_trailers(&request.headers);
+        let remainder = remainder(&request, upload, io, watch);
+        request.body = Upload::http1(remainder.clone());
 
         let answer = Rc::clone(&self.handler).handle(request, client);
         let info = RequestInfo { version, is_head, remainder: remainder.clone() };
-        let response = await_response(Answering::new(Some(answer), activity, info), io).await?;
-        let (status, mut fields, body) = response.into_parts();
+        let response = await_response(PendingResponse::new(Some(answer), activity, info), io, watch).await?;
+        let (status, mut fields, mut body) = response.into_parts();
         let framing = framing(status, (version, is_head), &body);
         let closes =
             !keep_alive || framing == Some(Framing::UntilClose) || fields.get("connection") == Some(b"close");
@@ -111,7 +134,8 @@ impl<H: Handler> Server<H> {
 
         let mut output = buffers::take();
         write_response_head(&mut output, (version, status), &fields, framing);
-        let writer = MessageWriter::new(output, framing, body).reading_ahead();
+        // The writer borrows the body, because it is moved while it is prepared.
+        let writer = MessageWriter::new(output, framing, &mut body).reading_ahead();
         let mut writer = if sends_trailers { writer } else { writer.without_trailers() };
         let mut stream = io.clone();
         let written = poll_fn(|cx| {
@@ -123,8 +147,9 @@ impl<H: Handler> Server<H> {
         });
         written.await.map_err(|error| End::Failure(error.into()))?;
         buffers::give_back(writer.into_buffer());
+        drop(body);
 
-        if let Some(takeover) = watch.take_over() {
+        if let Some(takeover) = watch.take_upgrade_target() {
             return Err(End::Upgrade(Box::new(takeover)));
         }
         if closes {
@@ -138,34 +163,49 @@ impl<H: Handler> Server<H> {
     }
 }
 
-/// Returns the request as handlers get it, and the record of its body if it has one.
-fn request(
-    head: RequestHead,
-    io: &ClientIo,
-    watch: &Rc<Watch>,
-) -> (ClientRequest<Upload>, Option<Rc<Remainder>>) {
-    let RequestHead { method, target, version, headers, framing, .. } = head;
-    // HTTP/1.0 has no informational responses.
-    let expects_continue = version == Version::HTTP_11
-        && headers.get("expect").is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
-    let remainder =
-        (framing != Framing::Length(0)).then(|| Remainder::new(io.clone(), framing, expects_continue, watch));
-    watch.set_uploading(remainder.is_some());
-    let body = Upload::http1(remainder.clone());
-    (ClientRequest { method, target, version, headers, protocol: None, body }, remainder)
+impl From<RequestHead> for ReceivedRequest {
+    fn from(head: RequestHead) -> Self {
+        let RequestHead { method, target, version, headers, framing, keep_alive } = head;
+        let body = Upload::empty();
+        let request = Box::new(ClientRequest { method, target, version, headers, protocol: None, body });
+        Self { request, framing, keep_alive }
+    }
 }
 
-/// Waits for the response. Meanwhile, sends informational responses, and fails if the client disconnects.
-async fn await_response(
-    answering: Answering<impl Future<Output = Response<ResponseBody>>>,
+/// Returns the record of a request's body; `None` if it is empty.
+fn remainder(
+    request: &ClientRequest<Upload>,
+    framing: Framing,
     io: &ClientIo,
-) -> Result<Response<Attended>, End> {
-    let (mut answering, mut stream) = (pin!(answering), io.clone());
+    watch: &Rc<ConnectionMonitor>,
+) -> Option<Rc<Remainder>> {
+    let has_body = framing != Framing::Length(0);
+    watch.set_uploading(has_body);
+    has_body.then(|| {
+        let expected = request.headers.get("expect");
+        // HTTP/1.0 has no informational responses.
+        let expects_continue = request.version == Version::HTTP_11
+            && expected.is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
+        Remainder::new(io.clone(), framing, expects_continue, watch)
+    })
+}
+
+/// Waits for the response. Meanwhile, sends informational responses, and fails if the client
+/// disconnects.
+async fn await_response(
+    answering: PendingResponse<impl Future<Output = Response<ResponseBody>>>,
+    io: &ClientIo,
+    watch: &ConnectionMonitor,
+) -> Result<Response<TrackedBody>, End> {
+    let mut answering = pin!(answering);
     poll_fn(|cx| {
         if let Poll::Ready(response) = answering.as_mut().poll(cx) {
             return Poll::Ready(Ok(response));
         }
-        match Pin::new(&mut stream).poll_flush(cx) {
+        if !watch.needs_flush() {
+            return Poll::Pending;
+        }
+        match Pin::new(&mut io.clone()).poll_flush(cx) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(End::Failure(error.into()))),
             _ => Poll::Pending,
         }
@@ -173,8 +213,9 @@ async fn await_response(
     .await
 }
 
-/// Determines how the end of a response's body is found; `None` if it has no body (RFC 9112, section 6.3).
-fn framing(status: StatusCode, (version, is_head): (Version, bool), body: &Attended) -> Option<Framing> {
+/// Determines how the end of a response's body is found; `None` if it has no body (RFC 9112, section
+/// 6.3).
+fn framing(status: StatusCode, (version, is_head): (Version, bool), body: &TrackedBody) -> Option<Framing> {
     if is_head
         || status.is_informational()
         || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
@@ -186,7 +227,8 @@ fn framing(status: StatusCode, (version, is_head): (Version, bool), body: &Atten
     Some(length.map_or(unknown, Framing::Length))
 }
 
-/// Says in the response whether the connection closes, unless the client's version makes that clear.
+/// Announces in the response whether the connection closes, unless the client's version makes that
+/// clear.
 fn set_connection_option(status: StatusCode, headers: &mut Headers, version: Version, closes: bool) {
     let option = match (closes, version) {
         _ if status == StatusCode::SWITCHING_PROTOCOLS => return,
@@ -199,6 +241,9 @@ fn set_connection_option(status: StatusCode, headers: &mut Headers, version: Ver
 
 /// Returns whether a client has asked for trailers (RFC 9110, section 6.5.1).
 fn accepts_trailers(headers: &Headers) -> bool {
+    if !headers.contains("te") {
+        return false;
+    }
     let mut codings = headers.get_all("te").flat_map(|line| line.split(|byte| *byte == b','));
     codings.any(|coding| coding.trim_ascii().eq_ignore_ascii_case(b"trailers"))
 }

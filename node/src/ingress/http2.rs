@@ -1,17 +1,15 @@
-//! Serves an HTTP/2 connection: accepts the client's requests, and detects a client that no longer responds.
+//! Serves an HTTP/2 connection: accepts the client's requests, and detects a client that no longer
+//! responds.
 
-use std::cell::RefCell;
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use graticule_node_core::headers::Headers;
-use h2::server::SendResponse;
-use h2::{Reason, RecvStream, SendStream};
-use http::{HeaderMap, Request, Response, StatusCode};
+use h2::{Reason, RecvStream};
+use http::Request;
 
+use super::responder::Responder;
 use super::stream::ClientStream;
 
 mod duplex;
@@ -31,17 +29,13 @@ pub(super) struct Requests<F> {
     accept: F,
 }
 
-/// Sends the responses to one request: any number of informational responses, then the final one. Clones share the same
-/// stream.
-#[derive(Debug, Clone)]
-pub struct Responder(Rc<RefCell<Option<SendResponse<Bytes>>>>);
-
 impl<F: FnMut(Request<RecvStream>, Responder) + Unpin> Requests<F> {
     pub(super) fn new(connection: Connection, keep_alive: KeepAlive, accept: F) -> Self {
         Self { connection, keep_alive, accept }
     }
 
-    /// Starts a graceful shutdown: sends GOAWAY, and completes once every request that was received has its response.
+    /// Starts a graceful shutdown: sends GOAWAY, and completes once every request that was received has
+    /// its response.
     pub(super) fn shut_down(&mut self) {
         self.connection.graceful_shutdown();
     }
@@ -58,40 +52,8 @@ impl<F: FnMut(Request<RecvStream>, Responder) + Unpin> Future for Requests<F> {
         }
         while let Some(accepted) = ready!(connection.poll_accept(cx)) {
             let (request, response) = accepted?;
-            accept(request, Responder(Rc::new(RefCell::new(Some(response)))));
+            accept(request, Responder::new(response));
         }
         Poll::Ready(Ok(()))
-    }
-}
-
-impl Responder {
-    /// Sends an informational response, unless the final response has already started.
-    pub(super) fn send_informational(&self, status: StatusCode, headers: &Headers) {
-        let mut sender = self.0.borrow_mut();
-        let Some(sender) = &mut *sender else { return };
-        let mut response = Response::new(());
-        *response.status_mut() = status;
-        *response.headers_mut() = HeaderMap::from(headers);
-        // A closed stream is reported to the task that waits for the final response.
-        if let Err(error) = sender.send_informational(response) {
-            tracing::debug!(%error, "could not send an informational response");
-        }
-    }
-
-    /// Completes when the client resets the stream or disconnects.
-    async fn reset(&self) {
-        poll_fn(|cx| match &mut *self.0.borrow_mut() {
-            Some(sender) => sender.poll_reset(cx).map(drop),
-            None => Poll::Pending,
-        })
-        .await;
-    }
-
-    /// Sends the head of the final response. `end_of_stream` means that no body follows. Fails if the stream is closed
-    /// or the final response has already started.
-    fn send(&self, head: Response<()>, end_of_stream: bool) -> Result<SendStream<Bytes>, h2::Error> {
-        let sender = self.0.borrow_mut().take();
-        let mut sender = sender.ok_or_else(|| h2::Error::from(Reason::INTERNAL_ERROR))?;
-        sender.send_response(head, end_of_stream).inspect_err(|_| sender.send_reset(Reason::INTERNAL_ERROR))
     }
 }

@@ -1,21 +1,22 @@
-//! What one worker's clients may ask for, and how long they may take.
+//! Limits and timeouts for the clients of one worker.
 
 use graticule_node_core::config::{self, Http2Limits};
 use h2::server;
 
-use super::parting::PARTING_TIMEOUT;
+use super::lingering_close::LINGER_TIMEOUT;
 use crate::ticker::Ticks;
 
-/// Limits of one worker's client side.
+/// The limits of one worker's ingress.
 #[derive(Debug, Clone, Copy)]
 pub struct IngressLimits {
-    /// As they are configured, with this worker's share of the connections; further ones wait in the kernel's queue.
+    /// The configured limits, with this worker's share of the connections; further ones wait in the
+    /// kernel's queue.
     pub client: config::IngressLimits,
-    /// What HTTP/2 needs beside.
+    /// Additional limits for HTTP/2.
     pub http2: Http2Limits,
 }
 
-/// The times among the limits, as the worker's clock counts them.
+/// The timeouts among the limits, in ticks of the worker's clock.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deadlines {
     pub(super) sniff: Ticks,
@@ -34,11 +35,11 @@ impl IngressLimits {
             handshake: Ticks::at_least(self.client.handshake_timeout),
             head: Ticks::at_least(self.client.header_timeout),
             idle: Ticks::at_least(self.client.idle_timeout),
-            parting: Ticks::at_least(PARTING_TIMEOUT),
+            parting: Ticks::at_least(LINGER_TIMEOUT),
         }
     }
 
-    /// HTTP/2, with everything set that can be.
+    /// Returns the configuration of HTTP/2 connections, with every available limit.
     pub(super) fn http2(&self) -> server::Builder {
         let limits = self.http2;
         let mut builder = server::Builder::new();

@@ -1,8 +1,8 @@
 //! Detects whether a half-closed client still waits for its response.
 //!
-//! TCP reports a client that has only closed its sending side and one that has closed its socket in the same way. The
-//! second responds with a reset when it is sent something. So while the response is not ready, its first bytes are
-//! sent, which are always the same.
+//! TCP reports a client that has only closed its sending side and one that has closed its socket in the
+//! same way. The second responds with a reset when it is sent something. So while the response is not
+//! ready, its first bytes are sent, which are always the same.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,12 +12,12 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::world::Taking;
+use crate::world::WriteTimeoutStream;
 
 /// A client connection on which the beginning of a status line can be sent before the response is ready.
 #[derive(Debug)]
 pub(super) struct ProbedStream {
-    stream: Taking,
+    stream: WriteTimeoutStream,
     /// The number of bytes of the next status line that have already been sent.
     sent_ahead: usize,
     /// Fires when the next byte is to be sent. Created by the first probe.
@@ -27,12 +27,12 @@ pub(super) struct ProbedStream {
 }
 
 impl ProbedStream {
-    pub(super) fn new(stream: Taking) -> Self {
+    pub(super) fn new(stream: WriteTimeoutStream) -> Self {
         Self { stream, sent_ahead: 0, alarm: None, pause: Duration::ZERO }
     }
 
-    /// Sends one byte of the status line after `delay`, and further ones at doubling intervals. Must be polled while a
-    /// half-closed client waits for a response. Returns an error if the client is gone.
+    /// Sends one byte of the status line after `delay`, and further ones at doubling intervals. Must be
+    /// polled while a half-closed client waits for a response. Returns an error if the client is gone.
     pub(super) fn probe(&mut self, delay: Duration, cx: &mut Context<'_>) -> io::Result<()> {
         let Self { stream, sent_ahead, alarm, pause } = self;
         let alarm = alarm.get_or_insert_with(|| {
@@ -52,7 +52,8 @@ impl ProbedStream {
         Ok(())
     }
 
-    /// Stops probing. Returns how many leading bytes of `piece` have already been sent, or `None` if none have.
+    /// Stops probing. Returns how many leading bytes of `piece` have already been sent, or `None` if
+    /// none have.
     fn skip(&mut self, piece: &[u8]) -> Option<usize> {
         self.alarm = None;
         let skipped = self.sent_ahead.min(piece.len());

@@ -1,8 +1,8 @@
-//! The body of one HTTP/1 request on its connection, and what happens to the unread part of it when the response begins:
-//! the connection discards it, or closes.
+//! The body of one HTTP/1 request on its connection, and what happens to the unread part of it when the
+//! response begins: the connection discards it, or closes.
 //!
-//! A server that responds early and closes the connection without announcing it loses the client's next request (RFC
-//! 9112, section 9.6).
+//! A server that responds early and closes the connection without announcing it loses the client's next
+//! request (RFC 9112, section 9.6).
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -19,15 +19,16 @@ use http_body::Frame;
 use tokio::io::AsyncWrite;
 
 use super::client_io::ClientIo;
-use super::early::EarlyWriter;
-use super::watching::Watch;
-use crate::body::BodyError;
+use super::connection_monitor::ConnectionMonitor;
+use super::informational::InformationalWriter;
+use crate::message::BodyError;
 
-/// The part of a request's body that was not read yet. The reader of the body and the connection share it.
+/// The part of a request's body that was not read yet. The reader of the body and the connection share
+/// it.
 pub(super) struct Remainder {
     io: ClientIo,
     decoder: RefCell<BodyDecoder>,
-    watch: Rc<Watch>,
+    watch: Rc<ConnectionMonitor>,
     /// Whether the client may be waiting for 100 Continue before it sends the body.
     expects_continue: Cell<bool>,
     /// Whether the reader has dropped the body.
@@ -44,7 +45,12 @@ impl fmt::Debug for Remainder {
 
 impl Remainder {
     /// Creates the record of a body of which nothing has been read.
-    pub(super) fn new(io: ClientIo, framing: Framing, expects_continue: bool, watch: &Rc<Watch>) -> Rc<Self> {
+    pub(super) fn new(
+        io: ClientIo,
+        framing: Framing,
+        expects_continue: bool,
+        watch: &Rc<ConnectionMonitor>,
+    ) -> Rc<Self> {
         Rc::new(Self {
             io,
             decoder: RefCell::new(BodyDecoder::new(framing)),
@@ -58,7 +64,7 @@ impl Remainder {
     /// Reads the next part of the body.
     pub(super) fn poll_frame(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         if self.expects_continue.replace(false) {
-            let early = EarlyWriter::Http1(self.watch.early().clone());
+            let early = InformationalWriter::Http1(self.watch.early().clone());
             early.send(Version::HTTP_11, StatusCode::CONTINUE, &Headers::new());
             // What cannot be written now is written with the response.
             let _ = Pin::new(&mut self.io.clone()).poll_flush(cx);
@@ -105,18 +111,20 @@ impl Remainder {
         self.connection.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Decides, when the response begins, whether the connection must close after it: because too much of the body is
-    /// unread to discard it, because the client may still be waiting for 100 Continue, or because `keep_alive` is false.
+    /// Decides, when the response begins, whether the connection must close after it: because too much
+    /// of the body is unread to discard it, because the client may still be waiting for 100 Continue, or
+    /// because `keep_alive` is false.
     pub(super) fn decide_close(&self, keep_alive: bool) -> bool {
         let is_short = self.unread().is_some_and(|bytes| bytes <= DISCARDED_BYTES_MAX);
-        // A client that has not received 100 Continue may send the body or omit it. It must not get it after the response
-        // has begun.
+        // A client that has not received 100 Continue may send the body or omit it. It must not get it
+        // after the response has begun.
         let awaits_continue = self.expects_continue.replace(false);
         let is_discarded = keep_alive && is_short && !awaits_continue;
         !self.has_ended() && !is_discarded
     }
 
-    /// Discards the body if its reader has dropped it. Completes at the end of the body, and fails if it never comes.
+    /// Discards the body if its reader has dropped it. Completes at the end of the body, and fails if it
+    /// never comes.
     pub(super) fn poll_discard(&self, cx: &mut Context<'_>) -> Poll<Result<(), BodyError>> {
         while !self.has_ended() {
             if !self.is_abandoned.get() {

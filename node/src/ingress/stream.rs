@@ -1,4 +1,4 @@
-//! A client's bytes: which version of HTTP they begin with, and who reads along.
+//! The byte stream of a client connection, with detection of the HTTP version and metering of frames.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,20 +9,20 @@ use std::time::Duration;
 use graticule_node_core::frame_meter::{FrameLimits, FrameMeter, PREFACE};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-use super::early::EarlyBytes;
-use super::parting::Parting;
+use super::connection_monitor::ConnectionMonitor;
+use super::informational::InformationalQueue;
+use super::lingering_close::LingeringClose;
 use super::probe::ProbedStream;
-use super::watching::Watch;
-use crate::world::{Stream, Taking};
+use crate::world::{Stream, WriteTimeoutStream};
 
-/// A version of HTTP, as far as its bytes differ.
+/// The protocol of a connection, as detected from its first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Version {
     /// HTTP/1.0 or 1.1.
     Http1,
-    /// HTTP/2, known beforehand by the client.
+    /// HTTP/2 with prior knowledge.
     Http2,
-    /// None: whoever speaks something else could not read an answer.
+    /// Another protocol. Its clients could not parse a response.
     Neither,
 }
 
@@ -30,12 +30,12 @@ pub(super) enum Version {
 #[derive(Debug, Default)]
 pub(super) struct Opening {
     bytes: [u8; PREFACE.len()],
-    /// Those that have not been read again.
+    /// The range of bytes that the HTTP library has not read yet.
     from: usize,
     to: usize,
 }
 
-/// Reads until the version can be told. No deadline: the caller has one.
+/// Reads until the protocol is known. The caller must set a deadline.
 pub(super) async fn sniff(stream: &mut Stream) -> io::Result<(Version, Opening)> {
     let mut opening = Opening::default();
     loop {
@@ -43,7 +43,7 @@ pub(super) async fn sniff(stream: &mut Stream) -> io::Result<(Version, Opening)>
         opening.to += read;
         let seen = &opening.bytes[..opening.to];
         if read == 0 || !PREFACE.starts_with(seen) {
-            let version = if is_foreign(seen) { Version::Neither } else { Version::Http1 };
+            let version = if is_not_http(seen) { Version::Neither } else { Version::Http1 };
             return Ok((version, opening));
         }
         if seen.len() == PREFACE.len() {
@@ -52,16 +52,16 @@ pub(super) async fn sniff(stream: &mut Stream) -> io::Result<(Version, Opening)>
     }
 }
 
-/// Whether bytes cannot be the beginning of an HTTP/1 request: no method first, or nothing after it that could be a target
-/// or is followed by a version.
-fn is_foreign(opening: &[u8]) -> bool {
+/// Returns whether bytes cannot be the beginning of an HTTP/1 request: they do not begin with a method,
+/// or neither a valid target nor a valid version follows it.
+fn is_not_http(opening: &[u8]) -> bool {
     // Empty lines before a request are allowed.
     let from = opening.iter().position(|byte| !b"\r\n".contains(byte)).unwrap_or(opening.len());
     let mut words = opening[from..].split(|byte| *byte == b' ');
     let method = words.next().unwrap_or_default();
     let is_control = |byte: &u8| !byte.is_ascii() || (byte.is_ascii_control() && !b"\r\n".contains(byte));
     let target = words.next().filter(|target| !target.is_empty());
-    // It may be cut off, at any of its letters.
+    // The version may be incomplete.
     let foreign_version =
         words.next().is_some_and(|version| !version.iter().zip(HTTP_1).all(|(a, b)| a == b));
     let is_target = |target: &[u8]| target.iter().any(|byte| b"/*:".contains(byte));
@@ -70,33 +70,35 @@ fn is_foreign(opening: &[u8]) -> bool {
 
 const HTTP_1: &[u8] = b"HTTP/1.";
 
-/// A client's connection from its first byte. Tells the connection's watch what moves.
+/// A client's connection from its first byte. Reports reads and writes to the connection's
+/// [`ConnectionMonitor`].
 #[derive(Debug)]
 pub(super) struct ClientStream {
     opening: Opening,
     /// Whether the client has closed its sending side.
     is_half_closed: bool,
     stream: ProbedStream,
-    watch: Rc<Watch>,
+    watch: Rc<ConnectionMonitor>,
     meter: Option<FrameMeter>,
-    parting: Parting,
+    parting: LingeringClose,
 }
 
 impl ClientStream {
-    /// A stream of which `opening` has been read. With `frames`, those of HTTP/2 are counted.
+    /// Creates a stream from which `opening` has already been read. With `frames`, HTTP/2 frames are
+    /// metered.
     pub(super) fn new(
-        (opening, stream): (Opening, Taking),
-        watch: Rc<Watch>,
+        (opening, stream): (Opening, WriteTimeoutStream),
+        watch: Rc<ConnectionMonitor>,
         frames: Option<FrameLimits>,
     ) -> Self {
         let (stream, meter) = (ProbedStream::new(stream), frames.map(FrameMeter::new));
-        Self { opening, is_half_closed: false, stream, watch, meter, parting: Parting::default() }
+        Self { opening, is_half_closed: false, stream, watch, meter, parting: LingeringClose::default() }
     }
 
     fn poll_early(
         &mut self,
         cx: &mut Context<'_>,
-        poll: fn(&EarlyBytes, Pin<&mut ProbedStream>, &mut Context<'_>) -> Poll<io::Result<()>>,
+        poll: fn(&InformationalQueue, Pin<&mut ProbedStream>, &mut Context<'_>) -> Poll<io::Result<()>>,
     ) -> Poll<io::Result<()>> {
         poll(self.watch.early(), Pin::new(&mut self.stream), cx)
     }
@@ -112,8 +114,9 @@ impl ClientStream {
         Poll::Ready(Ok(()))
     }
 
-    /// Detects a client that disconnects while it waits for a response. Nothing else is read meanwhile, because a
-    /// half-closed client still gets its response. Probes a half-closed client after `probe_delay`.
+    /// Detects a client that disconnects while it waits for a response. Nothing else is read meanwhile,
+    /// because a half-closed client still gets its response. Probes a half-closed client after
+    /// `probe_delay`.
     fn detect_disconnect(&mut self, probe_delay: Duration, cx: &mut Context<'_>) -> io::Result<()> {
         let Opening { bytes, from, to } = &mut self.opening;
         if !self.is_half_closed && from == to {
@@ -142,7 +145,7 @@ impl AsyncRead for ClientStream {
         watch.has_read(read);
         if let Some(meter) = meter {
             let metered = meter.read(read, watch.second());
-            metered.inspect_err(|flood| watch.cut_off(*flood)).map_err(io::Error::other)?;
+            metered.inspect_err(|flood| watch.record_flood(*flood)).map_err(io::Error::other)?;
         }
         Poll::Ready(Ok(()))
     }
@@ -150,7 +153,7 @@ impl AsyncRead for ClientStream {
 
 impl AsyncWrite for ClientStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.poll_early(cx, EarlyBytes::poll_rest))?;
+        ready!(self.poll_early(cx, InformationalQueue::poll_finish_partial))?;
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes));
         self.watch.has_written(*written.as_ref().unwrap_or(&0));
         Poll::Ready(written)
@@ -161,7 +164,7 @@ impl AsyncWrite for ClientStream {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_early(cx, EarlyBytes::poll_rest))?;
+        ready!(self.poll_early(cx, InformationalQueue::poll_finish_partial))?;
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, pieces));
         self.watch.has_written(*written.as_ref().unwrap_or(&0));
         Poll::Ready(written)
@@ -172,7 +175,7 @@ impl AsyncWrite for ClientStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.poll_early(cx, EarlyBytes::poll_all))?;
+        ready!(self.poll_early(cx, InformationalQueue::poll_write_queued))?;
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         // An HTTP/1 connection is flushed whenever it is polled while it waits for the response.
         Poll::Ready(match self.watch.probe_delay() {
@@ -181,14 +184,15 @@ impl AsyncWrite for ClientStream {
         })
     }
 
-    /// After a farewell of HTTP/2, lets the client read it: new streams may have crossed it, and the library gives the
-    /// connection back to nobody who could read them.
+    /// After GOAWAY, keeps reading until the client closes, so that it receives the frame. It may have
+    /// opened streams in the meantime, and nothing else reads from the connection after the library has
+    /// finished.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Self { stream, watch, parting, .. } = &mut *self;
         if !parting.has_begun() {
             ready!(Pin::new(&mut *stream).poll_shutdown(cx))?;
         }
-        if watch.has_said_farewell() { parting.poll(stream, cx).map(Ok) } else { Poll::Ready(Ok(())) }
+        if watch.has_sent_goaway() { parting.poll(stream, cx).map(Ok) } else { Poll::Ready(Ok(())) }
     }
 }
 
@@ -199,8 +203,9 @@ mod tests {
     use super::*;
     use crate::testing::run;
 
-    /// The version of a stream that begins with these pieces, and whether anything was lost.
-    async fn told(pieces: &[&[u8]]) -> (Version, Vec<u8>) {
+    /// Returns the detected protocol of a stream that begins with these pieces, and all bytes that can
+    /// be read from it.
+    async fn detect_version(pieces: &[&[u8]]) -> (Version, Vec<u8>) {
         let (mut client, server) = tokio::io::duplex(64);
         let mut server: Stream = Box::new(server);
         let sending = async {
@@ -218,12 +223,12 @@ mod tests {
     }
 
     #[test]
-    fn the_preface_tells_http_2_however_it_is_cut() {
+    fn http2_preface_is_detected_in_pieces() {
         run(async {
             for at in 1..PREFACE.len() {
                 let (first, second) = PREFACE.split_at(at);
                 assert_eq!(
-                    told(&[first, second, b"x"]).await,
+                    detect_version(&[first, second, b"x"]).await,
                     (Version::Http2, [PREFACE, &b"x"[..]].concat())
                 );
             }
@@ -231,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_is_http_1_and_is_read_from_its_first_byte() {
+    fn http1_request_is_detected_and_read_from_its_first_byte() {
         run(async {
             let almost = [&PREFACE[..23], b"x"].concat();
             for bytes in [
@@ -250,14 +255,14 @@ mod tests {
                 b"GET /",
                 &almost,
             ] {
-                let told = told(&[bytes]).await;
+                let told = detect_version(&[bytes]).await;
                 assert_eq!(told, (Version::Http1, bytes.to_vec()), "{}", bytes.escape_ascii());
             }
         });
     }
 
     #[test]
-    fn who_speaks_no_http_is_not_answered_in_it() {
+    fn non_http_connection_gets_no_response() {
         run(async {
             for bytes in [
                 &b"\x16\x03\x01\x02\0\x01\0"[..],
@@ -266,7 +271,7 @@ mod tests {
                 b"\xff\xff",
                 b"USER a b",
             ] {
-                assert_eq!(told(&[bytes]).await.0, Version::Neither, "{}", bytes.escape_ascii());
+                assert_eq!(detect_version(&[bytes]).await.0, Version::Neither, "{}", bytes.escape_ascii());
             }
         });
     }

@@ -1,4 +1,4 @@
-//! What clients may do, and what cuts them off.
+//! Tests of HTTP/1 clients, PROXY headers, TLS handshakes and limits.
 
 use std::cell::{Cell, RefCell};
 
@@ -15,18 +15,18 @@ use crate::task::Task;
 use crate::testing::{LOOPBACK, eventually, frames, raw, run};
 use crate::world::World;
 
-mod closing;
 mod gone;
 mod http2;
-mod secured;
+mod shutdown_notice;
+mod tls;
 
-/// Answers with the size of the body and who sent it.
+/// Responds with the client's address and the size of the request body.
 #[derive(Default)]
 struct Sizes {
     under_way: Cell<usize>,
-    /// What it has heard of requests that it was not given.
+    /// Requests that were refused before they reached the handler.
     refused: RefCell<Vec<(Version, Reason)>>,
-    /// What it has heard of clients that were cut off.
+    /// Floods for which clients were disconnected.
     floods: RefCell<Vec<Flood>>,
     /// Why connections were closed before their first request.
     rejections: RefCell<Vec<&'static str>>,
@@ -35,7 +35,7 @@ struct Sizes {
 impl Handler for Sizes {
     fn handle(
         self: Rc<Self>,
-        request: ClientRequest<Upload>,
+        request: Box<ClientRequest<Upload>>,
         client: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
         let peer = client.address;
@@ -65,12 +65,12 @@ struct HandlerFn<F>(F);
 
 impl<F, A> Handler for HandlerFn<F>
 where
-    F: Fn(ClientRequest<Upload>) -> A + 'static,
+    F: Fn(Box<ClientRequest<Upload>>) -> A + 'static,
     A: Future<Output = Response<ResponseBody>> + 'static,
 {
     fn handle(
         self: Rc<Self>,
-        request: ClientRequest<Upload>,
+        request: Box<ClientRequest<Upload>>,
         _: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<F, A> {
         (self.0)(request)
@@ -90,10 +90,10 @@ where
 }
 
 impl Sizes {
-    /// Waits until it has heard of such requests of HTTP/1, and of no others.
-    async fn until_told(&self, reasons: impl IntoIterator<Item = Reason>) {
+    /// Waits until HTTP/1 requests have been refused for exactly these reasons.
+    async fn wait_for_refusals(&self, reasons: impl IntoIterator<Item = Reason>) {
         let expected: Vec<_> = reasons.into_iter().map(|reason| (Version::HTTP_11, reason)).collect();
-        eventually("it is told", || *self.refused.borrow() == expected).await;
+        eventually("the refusals are reported", || *self.refused.borrow() == expected).await;
     }
 }
 
@@ -101,7 +101,7 @@ fn limits() -> IngressLimits {
     limits_with(|_| {})
 }
 
-/// [`limits`], but for what is changed.
+/// Returns [`limits`] with changes.
 fn limits_with(change: impl FnOnce(&mut config::IngressLimits)) -> IngressLimits {
     let mut client = config::IngressLimits {
         connections_max: 2,
@@ -116,7 +116,7 @@ fn limits_with(change: impl FnOnce(&mut config::IngressLimits)) -> IngressLimits
         idle_timeout: Duration::from_millis(300),
     };
     change(&mut client);
-    IngressLimits { client, http2: Http2Limits::default() }
+    IngressLimits { client, http2: Http2Limits::unconfigured().unwrap() }
 }
 
 struct Running {
@@ -129,7 +129,7 @@ fn start(limits: IngressLimits) -> (SocketAddr, Rc<Sizes>, Running) {
     start_behind(limits, &[])
 }
 
-/// Behind load balancers of these networks.
+/// Starts an ingress behind load balancers of these networks.
 fn start_behind(limits: IngressLimits, announcing: &[&str]) -> (SocketAddr, Rc<Sizes>, Running) {
     start_secured(limits, announcing, None)
 }
@@ -160,7 +160,7 @@ fn serve_secured<H: Handler>(
     let (phase, phases) = watch::channel(Phase::Serving);
     let open = InFlightGauges::new(1).worker(0).unwrap();
     let serving = super::run(
-        vec![Entrance { listener, announcing, tls }],
+        vec![ListenerConfig { listener, announcing, tls }],
         limits,
         Rc::clone(handler),
         (open.clone(), phases),
@@ -171,7 +171,7 @@ fn serve_secured<H: Handler>(
 const GET: &str = "GET / HTTP/1.1\r\nhost: a\r\n";
 
 #[test]
-fn requests_are_answered_one_after_the_other_on_one_connection() {
+fn pipelined_requests_are_answered_in_order() {
     run(async {
         let (address, _handler, _running) = start(limits());
         let two = format!(
@@ -184,7 +184,7 @@ fn requests_are_answered_one_after_the_other_on_one_connection() {
 }
 
 #[test]
-fn heads_over_their_limits_are_refused() {
+fn request_head_over_limit_is_refused() {
     run(async {
         let (address, handler, _running) = start(limits());
         let long = raw(address, &format!("{GET}x-long: {}\r\n\r\n", "x".repeat(9_000))).await;
@@ -192,7 +192,7 @@ fn heads_over_their_limits_are_refused() {
         let many = (0..11).map(|at| format!("x-{at}: 1\r\n")).collect::<Vec<_>>().concat();
         let many = raw(address, &format!("{GET}{many}\r\n")).await;
         assert!(many.starts_with("HTTP/1.1 431"), "{many}");
-        handler.until_told([Reason::HeadersTooLarge; 2]).await;
+        handler.wait_for_refusals([Reason::HeadersTooLarge; 2]).await;
         let fits =
             raw(address, &format!("{GET}x-long: {}\r\nconnection: close\r\n\r\n", "x".repeat(7_000))).await;
         assert!(fits.starts_with("HTTP/1.1 200"), "{fits}");
@@ -229,7 +229,7 @@ fn http_1_0_response_of_unknown_length_announces_close() {
 }
 
 #[test]
-fn what_is_no_http_is_refused() {
+fn malformed_request_is_refused() {
     run(async {
         let (address, handler, _running) = start(limits());
         for text in [
@@ -241,13 +241,13 @@ fn what_is_no_http_is_refused() {
             let answer = raw(address, text).await;
             assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400"), "{text:?}: {answer}");
         }
-        // The first was of another protocol.
-        handler.until_told([Reason::BadRequest; 3]).await;
+        // The first one is of another protocol.
+        handler.wait_for_refusals([Reason::BadRequest; 3]).await;
     });
 }
 
 #[test]
-fn a_head_that_takes_too_long_ends_the_connection() {
+fn slow_request_head_times_out() {
     run(async {
         let (address, handler, _running) = start(limits());
         let mut told = 0;
@@ -258,13 +258,13 @@ fn a_head_that_takes_too_long_ends_the_connection() {
             told += usize::from(!answer.is_empty());
             assert!(begun.elapsed() >= Duration::from_millis(250), "{:?}", begun.elapsed());
         }
-        assert!(told > 0, "none got as far as a head");
-        handler.until_told(std::iter::repeat_n(Reason::RequestTimeout, told)).await;
+        assert!(told > 0, "no connection waited for the rest of a head");
+        handler.wait_for_refusals(std::iter::repeat_n(Reason::RequestTimeout, told)).await;
     });
 }
 
 #[test]
-fn further_connections_wait_for_a_place() {
+fn connection_over_limit_waits_for_a_slot() {
     run(async {
         let (address, _handler, _running) =
             start(limits_with(|limits| limits.sniff_timeout = Duration::from_secs(10)));
@@ -275,7 +275,7 @@ fn further_connections_wait_for_a_place() {
         let mut answer = String::new();
         let waiting =
             tokio::time::timeout(Duration::from_millis(200), third.read_to_string(&mut answer)).await;
-        assert!(waiting.is_err(), "there is no place yet: {answer}");
+        assert!(waiting.is_err(), "there is no free slot yet: {answer}");
         drop(idle);
         third.read_to_string(&mut answer).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
@@ -283,18 +283,18 @@ fn further_connections_wait_for_a_place() {
 }
 
 #[test]
-fn a_client_that_goes_away_ends_its_request() {
+fn client_disconnect_cancels_upload() {
     run(async {
         let (address, handler, _running) = start(limits());
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\nabc").await.unwrap();
-        eventually("it is there", || handler.under_way.get() == 1).await;
+        eventually("the handler gets the request", || handler.under_way.get() == 1).await;
         drop(stream);
-        eventually("it is over", || handler.under_way.get() == 0).await;
+        eventually("the request is cancelled", || handler.under_way.get() == 0).await;
     });
 }
 
-/// One of those under way, until this is dropped.
+/// Counts a request as in progress until this is dropped.
 struct UnderWay(Rc<Cell<usize>>);
 
 impl UnderWay {
@@ -310,19 +310,19 @@ impl Drop for UnderWay {
     }
 }
 
-/// Answers without end.
+/// Responds with an endless body.
 #[derive(Default)]
-struct Talker {
+struct EndlessHandler {
     under_way: Rc<Cell<usize>>,
 }
 
-impl Handler for Talker {
+impl Handler for EndlessHandler {
     fn handle(
         self: Rc<Self>,
-        _: ClientRequest<Upload>,
+        _: Box<ClientRequest<Upload>>,
         _: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-        let (sender, body) = crate::pool::testing::channel();
+        let (sender, body) = crate::upstream::testing::channel();
         let under_way = UnderWay::begin(&self.under_way);
         task::spawn_detached("talk", async move {
             let _under_way = under_way;
@@ -346,9 +346,9 @@ impl Handler for Talker {
 }
 
 #[test]
-fn a_client_that_takes_nothing_of_its_answer_is_given_up() {
+fn client_that_does_not_read_its_response_is_disconnected() {
     run(async {
-        let talker = Rc::new(Talker::default());
+        let talker = Rc::new(EndlessHandler::default());
         let (address, _running) = serve(&talker, limits(), &[]);
         let mut idle = TcpStream::connect(address).await.unwrap();
         idle.write_all(format!("{GET}\r\n").as_bytes()).await.unwrap();
@@ -362,11 +362,11 @@ fn a_client_that_takes_nothing_of_its_answer_is_given_up() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         assert!(begun.elapsed() >= Duration::from_millis(250), "{:?}", begun.elapsed());
-        reader.read_exact(&mut piece).await.expect("who takes something now and then stays");
+        reader.read_exact(&mut piece).await.expect("a client that reads from time to time stays connected");
     });
 }
 
-/// Reads one answer with a body of this length.
+/// Reads one response, whose body ends with `body_ends_with`.
 async fn answer(stream: &mut TcpStream, body_ends_with: &str) -> String {
     let mut text = String::new();
     while !text.ends_with(body_ends_with) {
@@ -379,7 +379,7 @@ async fn answer(stream: &mut TcpStream, body_ends_with: &str) -> String {
 }
 
 #[test]
-fn a_closing_node_ends_idle_connections_and_says_which_answer_is_the_last() {
+fn shutdown_closes_idle_connections_and_announces_last_response() {
     run(async {
         let (address, handler, running) = start(limits_with(|limits| limits.connections_max = 10));
         let mut idle = TcpStream::connect(address).await.unwrap();
@@ -392,11 +392,11 @@ fn a_closing_node_ends_idle_connections_and_says_which_answer_is_the_last() {
         let mut late = TcpStream::connect(address).await.unwrap();
 
         running.phase.send_replace(Phase::Closing);
-        eventually("nobody else can connect", || std::net::TcpStream::connect(address).is_err()).await;
-        assert_eq!(running.open.count(), 3, "the listener counts no more, and every connection does");
+        eventually("no other client can connect", || std::net::TcpStream::connect(address).is_err()).await;
+        assert_eq!(running.open.count(), 3, "only connections are counted, and not the listener");
         late.write_all(format!("{GET}\r\n").as_bytes()).await.unwrap();
         let last = answer(&mut late, "Ok(0)").await;
-        assert!(last.contains("\r\nconnection: close\r\n"), "a request on its way is answered: {last}");
+        assert!(last.contains("\r\nconnection: close\r\n"), "a request on its way gets a response: {last}");
 
         let mut rest = String::new();
         idle.read_to_string(&mut rest).await.unwrap();
@@ -409,12 +409,12 @@ fn a_closing_node_ends_idle_connections_and_says_which_answer_is_the_last() {
 }
 
 #[test]
-fn what_the_kernel_has_accepted_is_served_before_the_listener_goes() {
+fn queued_connections_are_served_before_listener_closes() {
     run(async {
         let (address, _handler, running) = start(limits_with(|limits| limits.connections_max = 1));
         let mut streams = Vec::new();
         for _ in 0..20 {
-            // Blocking: the runtime accepts none of them meanwhile, and has room for one at a time.
+            // Blocking calls: the runtime accepts no connection in the meantime, and has one slot.
             let mut stream = std::net::TcpStream::connect(address).unwrap();
             std::io::Write::write_all(&mut stream, format!("{GET}\r\n").as_bytes()).unwrap();
             streams.push(stream);
@@ -433,7 +433,7 @@ fn what_the_kernel_has_accepted_is_served_before_the_listener_goes() {
 }
 
 #[test]
-fn a_load_balancer_says_who_the_client_is() {
+fn proxy_header_sets_client_address() {
     run(async {
         let (address, _handler, _running) = start_behind(limits(), &["127.0.0.0/8"]);
         let request = format!("{GET}connection: close\r\n\r\n");
@@ -441,12 +441,12 @@ fn a_load_balancer_says_who_the_client_is() {
         assert!(named.ends_with("192.0.2.7 Ok(0)"), "{named}");
         let itself = raw(address, &format!("PROXY UNKNOWN\r\n{request}")).await;
         assert!(itself.ends_with("127.0.0.1 Ok(0)"), "{itself}");
-        assert_eq!(raw(address, &request).await, "", "a header is expected from there");
+        assert_eq!(raw(address, &request).await, "", "load balancers must send a header");
     });
 }
 
 #[test]
-fn a_header_that_takes_too_long_ends_the_connection() {
+fn slow_proxy_header_times_out() {
     run(async {
         let (address, _handler, _running) = start_behind(limits(), &["127.0.0.1/32"]);
         for opening in ["", "PROXY TCP4 192.0.2.7"] {
@@ -458,7 +458,7 @@ fn a_header_that_takes_too_long_ends_the_connection() {
 }
 
 #[test]
-fn nobody_else_says_who_the_client_is() {
+fn proxy_header_from_other_network_is_refused() {
     run(async {
         let (address, _handler, _running) = start_behind(limits(), &["10.0.0.0/8"]);
         let lie = raw(address, &format!("PROXY TCP4 192.0.2.7 10.0.0.1 4660 80\r\n{GET}\r\n")).await;
@@ -466,7 +466,7 @@ fn nobody_else_says_who_the_client_is() {
     });
 }
 
-/// TLS without any certificate.
+/// Returns a TLS configuration without certificates.
 fn tls() -> Arc<ServerConfig> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let tls = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
@@ -476,19 +476,20 @@ fn tls() -> Arc<ServerConfig> {
     )
 }
 
-/// What a client begins TLS with that asks for a name.
+/// Returns the first TLS message of a client that requests a host name.
 fn hello() -> Vec<u8> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.unwrap().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-    let name = "nobody.example".try_into().unwrap();
+    let name = "unknown.example".try_into().unwrap();
     let mut client = rustls::ClientConnection::new(Arc::new(config), name).unwrap();
     let mut bytes = Vec::new();
     client.write_tls(&mut bytes).unwrap();
     bytes
 }
 
-/// Why connections that begin with each of these are closed; they say nothing more, and do not end by themselves.
+/// Returns why connections that begin with each of `openings` are closed. Their clients send nothing
+/// more, and do not close them.
 async fn rejections(
     announcing: &[&str],
     tls: Option<Arc<ServerConfig>>,
@@ -499,14 +500,14 @@ async fn rejections(
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(opening).await.unwrap();
         let mut rest = Vec::new();
-        // It may be reset.
+        // The connection may be reset.
         let _ = stream.read_to_end(&mut rest).await;
     }
     handler.rejections.borrow().clone()
 }
 
 #[test]
-fn a_connection_that_is_closed_before_its_first_request_leaves_its_reason() {
+fn rejected_connections_are_reported_with_reason() {
     run(async {
         let balancer: &[&str] = &["127.0.0.0/8"];
         let late = b"PROXY TCP4 203.0.113.7 ";
@@ -528,7 +529,7 @@ fn a_connection_that_is_closed_before_its_first_request_leaves_its_reason() {
 }
 
 #[test]
-fn a_client_that_goes_by_itself_was_not_rejected() {
+fn client_that_disconnects_is_not_reported_as_rejected() {
     run(async {
         let (address, handler, _running) = start_secured(limits(), &[], Some(tls()));
         for opening in [&b""[..], &hello()[..9]] {
@@ -536,6 +537,6 @@ fn a_client_that_goes_by_itself_was_not_rejected() {
             stream.write_all(opening).await.unwrap();
         }
         raw(address, GET).await;
-        assert_eq!(*handler.rejections.borrow(), ["tls-handshake"], "those before it have ended before");
+        assert_eq!(*handler.rejections.borrow(), ["tls-handshake"], "the other clients have disconnected");
     });
 }

@@ -11,9 +11,9 @@ use h2::{Reason, RecvStream};
 use http::{StatusCode, Version};
 use http_body::{Body, Frame, SizeHint};
 
-use super::early::EarlyWriter;
+use super::informational::InformationalWriter;
 use super::remainder::Remainder;
-use crate::body::BodyError;
+use crate::message::BodyError;
 
 /// The body of a client's request.
 #[derive(Debug)]
@@ -39,12 +39,12 @@ struct Http2Body {
     /// The number of unread bytes; `None` if the length is unknown.
     unread: Option<u64>,
     /// Sends 100 Continue when the body is first read; `None` if the client does not expect it.
-    continue_writer: Option<EarlyWriter>,
+    continue_writer: Option<InformationalWriter>,
     data_ended: bool,
     end: UploadEnd,
 }
 
-/// Tells whether the end of an HTTP/2 request's body was read.
+/// Records whether the end of an HTTP/2 request's body was read.
 #[derive(Debug, Clone, Default)]
 pub(super) struct UploadEnd(Rc<Cell<bool>>);
 
@@ -68,12 +68,12 @@ impl Upload {
         )
     }
 
-    /// Returns the body of an HTTP/2 request, and its end if it is not empty. `length` is its length in bytes, if known;
-    /// `continue_writer` sends 100 Continue to a client that expects it.
+    /// Returns the body of an HTTP/2 request, and its end if it is not empty. `length` is its length in
+    /// bytes, if known; `continue_writer` sends 100 Continue to a client that expects it.
     pub(super) fn http2(
         stream: RecvStream,
         length: Option<u64>,
-        continue_writer: Option<EarlyWriter>,
+        continue_writer: Option<InformationalWriter>,
     ) -> (Self, Option<UploadEnd>) {
         if stream.is_end_stream() {
             return (Self::empty(), None);
@@ -130,8 +130,8 @@ impl Http2Body {
     }
 }
 
-/// Ends a body whose stream failed. A client that resets its stream with `NO_ERROR` wants no more of its body to be
-/// read (RFC 9113, section 8.1), which is not an error.
+/// Ends a body whose stream failed. A client that resets its stream with `NO_ERROR` only cancels the
+/// rest of its body (RFC 9113, section 8.1), which is not an error.
 fn end_of_failed_stream(error: h2::Error) -> Option<Result<Frame<Bytes>, BodyError>> {
     (error.reason() != Some(Reason::NO_ERROR)).then(|| Err(error.into()))
 }

@@ -1,4 +1,4 @@
-//! Activates each new policy as soon as the region's pools are ready for it.
+//! Activates each new policy as soon as the state of the region's pools is known.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::reload::DropQueue;
-use crate::mesh::Tracking;
-use crate::pool::checks::CheckedPolicy;
-use crate::shared::Shared;
+use crate::node_state::NodeState;
+use crate::peers::Tracking;
 use crate::task::Background;
+use crate::upstream::checks::CheckedPolicy;
 
-/// What is needed to activate policies.
+/// The state needed to activate policies.
 pub(super) struct Activation {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<NodeState>,
     pub(super) tracking: Rc<Tracking>,
     /// The name of this node's region. The region's index can change with the policy.
     pub(super) region: RegionName,
@@ -60,7 +60,8 @@ pub(super) async fn run(activation: Activation, mut checked: watch::Receiver<Che
 }
 
 impl Activation {
-    /// Replaces the policy and everything that is indexed by it in one step; `None` if a computation panicked.
+    /// Atomically replaces the policy and all state that is indexed by it. Returns `None` if a
+    /// computation panicked.
     async fn activate(
         &self,
         CheckedPolicy { policy, pools }: CheckedPolicy,

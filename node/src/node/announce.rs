@@ -1,18 +1,18 @@
-//! What this node says of itself: to all by gossip, to each peer with every probe.
+//! The state that this node publishes: to the mesh by gossip, and to each peer in probes.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_gossip::Gossip;
-use graticule_gossip_core::{Announcement, Generation, MeshAddress, RefusedDocuments};
+use graticule_gossip_core::{Announcement, Generation, MeshAddress};
 use graticule_node_core::Snapshot;
 use graticule_node_core::mesh::{Exceptions, Report};
 
 use crate::identity::PeerIdentity;
-use crate::mesh::Tracking;
-use crate::shared::Shared;
+use crate::node_state::NodeState;
+use crate::peers::Tracking;
 
-/// What gossip says.
+/// Returns the announcement for gossip.
 pub(super) fn announcement(
     snapshot: &Snapshot,
     own: &PeerIdentity,
@@ -20,19 +20,16 @@ pub(super) fn announcement(
     draining: bool,
 ) -> Announcement {
     Announcement {
-        node: own.node.clone(),
-        region: own.region.clone(),
-        generation,
-        mesh,
         software: env!("CARGO_PKG_VERSION").to_owned(),
         fleet_version: snapshot.policy.fleet.version.0,
         policy_digest: snapshot.policy.digest.to_string(),
         draining,
-        refused: RefusedDocuments::default(),
+        ..Announcement::new(own.node.clone(), own.region.clone(), generation, mesh)
     }
 }
 
-/// What probes say, and the exceptions that peers ask for; the load is added by whoever probes.
+/// Returns the report for probes, to which the load is added when a probe is sent, and the exceptions
+/// for peers.
 pub(super) fn report(snapshot: &Snapshot, draining: bool) -> (Report, Exceptions) {
     let exceptions = exceptions(snapshot);
     let report = Report {
@@ -45,15 +42,20 @@ pub(super) fn report(snapshot: &Snapshot, draining: bool) -> (Report, Exceptions
     (report, exceptions)
 }
 
-/// Tenants with pools here and no backend in any of them that is given requests.
+/// Returns the tenants that have pools in this region, but no available backend in any of them.
 fn exceptions(snapshot: &Snapshot) -> Exceptions {
     let mut failed = snapshot.pools.exhausted().filter_map(|at| Some(snapshot.policy.tenant(at)?.id.clone()));
     let tenants = failed.by_ref().take(Exceptions::TENANTS_MAX).collect();
     Exceptions { tenants, many: failed.next().is_some() }
 }
 
-/// Keeps both up to date; gossip ends with the future.
-pub(super) async fn run(shared: Arc<Shared>, gossip: Gossip, mut said: Announcement, tracking: Rc<Tracking>) {
+/// Updates announcement and report after changes. Gossip stops when the future is dropped.
+pub(super) async fn run(
+    shared: Arc<NodeState>,
+    gossip: Gossip,
+    mut said: Announcement,
+    tracking: Rc<Tracking>,
+) {
     let mut published = shared.published();
     let mut known = shared.snapshot();
     while published.changed().await.is_ok() {

@@ -1,4 +1,4 @@
-//! What would keep a node from starting, told where its configuration asks for it.
+//! Locates start errors in the configuration file.
 
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Diagnostic;
@@ -7,7 +7,8 @@ use super::StartError;
 use crate::identity::IdentityError;
 
 impl StartError {
-    /// What is wrong: of documents in their own places, of all else where the configuration says so.
+    /// Returns the errors with their locations: in the documents, or for other errors at the key in the
+    /// configuration.
     pub fn diagnostics(&self, config: &NodeConfig) -> Vec<Diagnostic> {
         match self {
             Self::Documents(diagnostics) => diagnostics.clone(),
@@ -15,7 +16,7 @@ impl StartError {
         }
     }
 
-    /// The key of the configuration that names what failed.
+    /// Returns the configuration key that the error is about, if there is one.
     fn key(&self, config: &NodeConfig) -> Option<&'static str> {
         let ingress = &config.ingress;
         match self {
@@ -38,6 +39,8 @@ impl StartError {
             Self::Listen(address, _) if *address == config.mesh.listen => Some("mesh.listen"),
             Self::Endpoint(_) => Some("mesh.listen"),
             Self::Certificates(_) => Some("ingress.certificates"),
+            Self::AdminCertificates(_) => Some("admin.certificates"),
+            Self::History(_) => Some("history"),
             Self::Geo(_) => Some("geo.databases"),
             Self::AccessLog(..) => Some("access_log.path"),
             Self::Documents(_) | Self::Identity(_) | Self::Listen(..) | Self::Gossip(_) | Self::Thread(_) => {

@@ -8,9 +8,9 @@ use graticule_gossip_core::Generation;
 
 use crate::world::World;
 
-/// Returns the generation of this start: the Unix time in milliseconds, or the last generation plus one if that is
-/// higher because the clock was set back. The last generation is stored in the data directory. If it cannot be read or
-/// written, only the time is used.
+/// Returns the generation of this start: the Unix time in milliseconds, or the last generation plus one
+/// if that is higher because the clock was set back. The last generation is stored in the data
+/// directory. If it cannot be read or written, only the time is used.
 pub(super) fn next(world: &World, data: &Path) -> Generation {
     let path = data.join(FILE);
     let last = read(world, &path).unwrap_or_else(|error| {

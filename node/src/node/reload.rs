@@ -1,4 +1,5 @@
-//! Watches the files of a running node (certificates, documents and geo databases) and reloads those that change.
+//! Watches the files of a running node (certificates, documents and geo databases) and reloads those
+//! that change.
 //!
 //! Files are read and checked on background threads; the control runtime only publishes the results.
 
@@ -11,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::identity::PeerIdentity;
-use crate::shared::{Refusal, Reloadable, Shared};
+use crate::node_state::{NodeState, ReloadRefusal, Reloadable};
 use crate::task::Background;
 use crate::world::Clock;
 
@@ -19,6 +20,7 @@ mod certificates;
 mod documents;
 mod drop_queue;
 mod file_watcher;
+pub(super) mod geo;
 mod log_dedup;
 mod removed;
 mod start;
@@ -28,13 +30,14 @@ use documents::DocumentFiles;
 pub(super) use drop_queue::DropQueue;
 pub(super) use file_watcher::{FileWatcher, ReadReason};
 pub(super) use log_dedup::LogDedup;
-pub(super) use start::{ReloadRequests, ReloadSetup, start};
+pub(super) use start::{LoadedFiles, ReloadRequests, ReloadSetup, start};
 
 /// The result of one pass over a group of watched files.
 #[derive(Debug, Default)]
 pub(super) struct Updates {
-    /// The kinds of files that were read, each with the reason why its current contents are refused, if they are.
-    pub(super) results: Vec<(Reloadable, Option<Refusal>)>,
+    /// The kinds of files that were read, each with the reason why its current contents are refused, if
+    /// they are.
+    pub(super) results: Vec<(Reloadable, Option<ReloadRefusal>)>,
     /// The policy of new documents.
     pub(super) policy: Option<Arc<Policy>>,
     /// The locator of new geo databases.
@@ -44,13 +47,14 @@ pub(super) struct Updates {
 /// Publishes reloaded files to the rest of the node.
 #[derive(Clone)]
 pub(super) struct Publisher {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<NodeState>,
     pub(super) policies: watch::Sender<Arc<Policy>>,
     pub(super) clock: Arc<dyn Clock>,
 }
 
-/// Polls for changed files every second and for each of `requests`, and confirms a request once the files have been
-/// read. `poll` runs in the background; its first argument says whether a reload was requested.
+/// Polls for changed files every second and for each of `requests`, and confirms a request once the
+/// files have been read. `poll` runs in the background; its first argument says whether a reload was
+/// requested.
 async fn watch(
     mut poll: impl FnMut(bool, &mut Updates) + Send + 'static,
     background: Background,
@@ -102,12 +106,12 @@ impl Publisher {
     }
 }
 
-/// Returns the region in the fleet of `policy` that a node certificate is for, or why the fleet has no place for that
-/// node.
+/// Returns the region in the fleet of `policy` that a node's certificate names, or an error if the fleet
+/// does not include that node.
 pub(super) fn place(policy: &Policy, own: &PeerIdentity) -> Result<RegionIndex, String> {
     if policy.fleet.mesh != own.mesh {
         return Err(format!(
-            "the certificate is of mesh `{}`, the fleet document of mesh `{}`; issue a certificate of this mesh (graticule ca issue), or use the documents of the other",
+            "the certificate is of mesh `{}`, the fleet document of mesh `{}`; issue a certificate for that mesh (graticule ca issue) or use the documents of the certificate's mesh",
             own.mesh, policy.fleet.mesh
         ));
     }

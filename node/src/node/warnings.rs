@@ -1,5 +1,5 @@
-//! Finds problems of the configured certificates that `graticule check` reports as warnings. They do not prevent a
-//! start.
+//! Finds problems of the configured certificates that `graticule check` reports as warnings. They do not
+//! prevent a start.
 
 use std::path::Path;
 
@@ -10,16 +10,16 @@ use crate::certificates::Certificates;
 use crate::identity::inspection;
 use crate::world::World;
 
-/// Returns the warnings about the mesh's authorities, and about the node's own certificate if `is_usable`: an unusable
-/// one is reported as an error.
+/// Returns the warnings about the mesh's authorities, and about the node's own certificate if
+/// `is_usable`: an unusable one is reported as an error.
 pub(super) fn of_mesh(world: &World, config: &NodeConfig, is_usable: bool) -> Vec<Diagnostic> {
     let own = is_usable.then(|| of_file(world, config, ("mesh.certificate", &config.mesh.certificate)));
     let authorities = of_file(world, config, ("mesh.authorities", &config.mesh.authorities));
     own.into_iter().flatten().chain(authorities).collect()
 }
 
-/// Appends the warnings about the certificates that clients are served to `found`, the diagnostics about hosts without
-/// one.
+/// Appends the warnings about the certificates that clients are served to `found`, the diagnostics about
+/// hosts without one.
 pub(super) fn of_clients(
     world: &World,
     config: &NodeConfig,
@@ -33,6 +33,14 @@ pub(super) fn of_clients(
         found.extend(of_file(world, config, (CLIENTS, Path::new(&shown.file))));
     }
     found
+}
+
+/// Returns a warning if clients that connect to the admin API by address would find no certificate.
+pub(super) fn of_admin(config: &NodeConfig, certificates: &Certificates) -> Option<Diagnostic> {
+    let message = "no pair is named `default`, so clients that connect to an IP address are refused";
+    let help = "name the pair for them default.pem and default.key";
+    (!certificates.has_default())
+        .then(|| config.places.warning("admin.certificates", message.to_owned(), help))
 }
 
 fn of_file(world: &World, config: &NodeConfig, (key, path): (&str, &Path)) -> Vec<Diagnostic> {

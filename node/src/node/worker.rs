@@ -1,4 +1,4 @@
-//! One worker: its own listener, its own QUIC endpoint, its own backend connections, on one thread.
+//! Runs a worker: a thread with its own client listeners, QUIC endpoint and backend connections.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::MeshAddress;
+use graticule_node_core::config::NodeConfig;
 use graticule_node_core::mesh::{Backoff, worker_address};
 use graticule_node_core::shared::InFlightGauges;
 use ipnet::IpNet;
@@ -17,21 +18,21 @@ use tokio::time::timeout;
 
 use super::StartError;
 use crate::gateway::{Gateway, GatewaySettings, Recorders};
-use crate::identity::refusal::Refusal;
-use crate::identity::{Expect, Identity, PeerIdentity};
-use crate::ingress::{self, Entrance, IngressLimits};
-use crate::pool::{Connections, Links};
+use crate::identity::refusal::PeerRefusal;
+use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
+use crate::ingress::{self, IngressLimits, ListenerConfig};
+use crate::node_state::{NodeState, Phase};
 use crate::relay::{Tunnel, Tunnels, serve_connection};
-use crate::shared::{Phase, Shared};
 use crate::task::{self, Task};
-use crate::tunnel::{self, Backlog, Carries, Dial, Farewell, Parting};
+use crate::tunnel::{self, Backlog, Dial, EndpointGuard, ShutdownReason, TunnelPurpose};
+use crate::upstream::{Connections, PoolContext};
 use crate::world::{Listener, World};
 
-/// What a worker is made of; sent to its thread.
+/// The components that a worker needs to start. They are sent to its thread.
 #[derive(Debug)]
 pub(super) struct WorkerSetup {
     pub(super) world: World,
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<NodeState>,
     pub(super) identity: Identity,
     pub(super) http: SocketAddr,
     pub(super) https: Option<(SocketAddr, Arc<ServerConfig>)>,
@@ -39,11 +40,11 @@ pub(super) struct WorkerSetup {
     pub(super) mesh: SocketAddr,
     pub(super) limits: IngressLimits,
     pub(super) settings: GatewaySettings,
-    pub(super) links: Links,
+    pub(super) links: PoolContext,
     pub(super) recorders: Recorders,
 }
 
-/// Runs until `phase` says that the node ends, or is gone. Tells through `ready` where it listens.
+/// Runs a worker until the node stops or its `phase` is dropped. Sends the listen addresses to `ready`.
 pub(super) async fn run(
     setup: WorkerSetup,
     ready: oneshot::Sender<Result<ClientAddresses, StartError>>,
@@ -63,26 +64,31 @@ pub(super) async fn run(
         ended = phase.wait_for(|phase| matches!(phase, Phase::Ended(_))) => ended.map(|phase| *phase),
         never = shared.pulse.answer(index, is_well) => match never {},
     };
-    let farewell = match ended {
-        Ok(Phase::Ended(farewell)) => farewell,
-        // An error means that the node is gone, which is as good a reason to stop.
-        _ => Farewell::Stopped,
+    let shutdown_reason = match ended {
+        Ok(Phase::Ended(shutdown_reason)) => shutdown_reason,
+        // An error means that the node was dropped.
+        _ => ShutdownReason::Stopped,
     };
-    parting.say(farewell, tasks).await;
+    parting.close_and_wait(shutdown_reason, tasks).await;
 }
 
 struct Started {
     tasks: Vec<Task>,
-    parting: Parting,
+    parting: EndpointGuard,
     address: ClientAddresses,
 }
 
-/// Where clients come in: HTTP, and HTTPS if there is any.
+/// The addresses of the HTTP listener and, if it is configured, of the HTTPS listener.
 pub(super) type ClientAddresses = (SocketAddr, Option<SocketAddr>);
 
-fn listen(world: &World, address: SocketAddr) -> Result<(Box<dyn Listener>, SocketAddr), StartError> {
+/// Binds a listener and returns its address. Several workers can have the same address if it is `shared`.
+pub(super) fn listen(
+    world: &World,
+    address: SocketAddr,
+    shared: bool,
+) -> Result<(Box<dyn Listener>, SocketAddr), StartError> {
     let failed = |error| StartError::Listen(address, error);
-    let listener = world.net.listen(address, true).map_err(failed)?;
+    let listener = world.net.listen(address, shared).map_err(failed)?;
     let address = listener.local_address().map_err(failed)?;
     Ok((listener, address))
 }
@@ -102,16 +108,17 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         recorders,
     } = setup;
     let index = settings.worker;
-    let (plain, http) = listen(&world, http)?;
-    let mut entrances = vec![Entrance { listener: plain, announcing: Arc::clone(&announcing), tls: None }];
+    let (plain, http) = listen(&world, http, true)?;
+    let mut entrances =
+        vec![ListenerConfig { listener: plain, announcing: Arc::clone(&announcing), tls: None }];
     let mut address = (http, None);
     if let Some((https, tls)) = https {
-        let (secured, https) = listen(&world, https)?;
-        entrances.push(Entrance { listener: secured, announcing, tls: Some(tls) });
+        let (secured, https) = listen(&world, https, true)?;
+        entrances.push(ListenerConfig { listener: secured, announcing, tls: Some(tls) });
         address.1 = Some(https);
     }
     let server = (identity.server_config()?, &identity.tunnel_secret());
-    let endpoint = tunnel::bind(&world, mesh, server, Carries::Requests)?;
+    let endpoint = tunnel::bind(&world, mesh, server, TunnelPurpose::Requests)?;
     let backlog = Backlog::new(Arc::clone(&shared.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
     let backends = Connections::new(&world, links);
@@ -128,7 +135,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     );
     let gateway = Rc::new(gateway);
     let dialler = Rc::new(Dialler { world, shared, identity, endpoint: endpoint.clone(), index });
-    let parting = Parting::new(endpoint.clone());
+    let parting = EndpointGuard::new(endpoint.clone());
     let accepting = {
         let (admitting, gateway) = (Rc::clone(&dialler), Rc::clone(&gateway));
         tunnel::accept(
@@ -139,21 +146,24 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     };
     let flushing = gateway.is_logging().then(|| task::spawn("access log", flush(Rc::clone(&gateway))));
     let mut tasks = vec![
+        task::spawn(
+            "snapshots",
+            refresh(Arc::clone(&dialler.shared), Rc::clone(&tunnels), Rc::clone(&gateway)),
+        ),
         task::spawn("ingress", ingress::run(entrances, limits, gateway, (open, phase.clone()))),
         task::spawn("tunnel acceptor", accepting),
-        task::spawn("suspicion", refresh(Arc::clone(&dialler.shared), Rc::clone(&tunnels))),
         task::spawn("tunnel targets", retarget(dialler, tunnels)),
     ];
     tasks.extend(flushing);
     Ok(Started { tasks, parting, address })
 }
 
-fn admit(shared: &Shared, world: &World, peer: &PeerIdentity) -> Result<(), Refusal> {
+fn admit(shared: &NodeState, world: &World, peer: &PeerIdentity) -> Result<(), PeerRefusal> {
     let snapshot = shared.snapshot();
     tunnel::admit(&snapshot.policy.fleet, &snapshot.here.node, peer, world.clock.wall())
 }
 
-/// Hands lines of the access log over that have waited for others for long enough.
+/// Periodically sends buffered lines of the access log to its writer.
 async fn flush(gateway: Rc<Gateway>) {
     loop {
         tokio::time::sleep(FLUSH_INTERVAL).await;
@@ -161,15 +171,16 @@ async fn flush(gateway: Rc<Gateway>) {
     }
 }
 
-/// Tells the tunnels who is suspect and who is reachable, with every snapshot.
-async fn refresh(shared: Arc<Shared>, tunnels: Rc<Tunnels>) {
+/// Updates the condition of peers in the table of tunnels after each new snapshot, and releases the earlier one.
+async fn refresh(shared: Arc<NodeState>, tunnels: Rc<Tunnels>, gateway: Rc<Gateway>) {
     let mut published = shared.published();
     while published.changed().await.is_ok() {
         tunnels.refresh(&shared.snapshot());
+        gateway.refresh();
     }
 }
 
-/// Keeps a tunnel to every target.
+/// Maintains a tunnel to each target.
 async fn retarget(dialler: Rc<Dialler>, tunnels: Rc<Tunnels>) {
     let mut targets = dialler.shared.targets();
     loop {
@@ -184,14 +195,15 @@ async fn retarget(dialler: Rc<Dialler>, tunnels: Rc<Tunnels>) {
 #[derive(Debug)]
 struct Dialler {
     world: World,
-    shared: Arc<Shared>,
+    shared: Arc<NodeState>,
     identity: Identity,
     endpoint: Endpoint,
     index: usize,
 }
 
 impl Dialler {
-    /// Dials one peer, again and again with growing pauses, for as long as it is wanted.
+    /// Maintains the tunnel to one peer: dials it, with exponential backoff after failures, until the
+    /// task is dropped.
     async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>) {
         let mut backoff = Backoff::default();
         let mut chance = self.world.chance.generator();
@@ -199,7 +211,7 @@ impl Dialler {
             let admit = |peer: &_| admit(&self.shared, &self.world, peer);
             let dial = || tunnel::dial(&self.endpoint, &self.identity, self.target(&tunnel), admit);
             let expected_rtt = tunnel.target.expected_rtt;
-            match tunnel::dial_afresh(dial, || tunnel.reachable_again(), expected_rtt).await {
+            match tunnel::dial_with_restart(dial, || tunnel.reachable_again(), expected_rtt).await {
                 Ok((connection, peer)) => {
                     let begun = self.world.clock.now();
                     tunnel.set_connection(Some(connection.clone()));
@@ -207,7 +219,7 @@ impl Dialler {
                     tunnel.set_connection(None);
                     backoff.ended(self.world.clock.now().since(begun));
                     let node = &tunnel.target.node;
-                    tracing::debug!(%node, worker = self.index, reason, "a worker's tunnel ended");
+                    tracing::debug!(%node, worker = self.index, reason, "worker tunnel closed");
                 }
                 Err(error) => {
                     let node = &tunnel.target.node;
@@ -223,12 +235,19 @@ impl Dialler {
         let own = self.shared.snapshot().here.node.clone();
         let mesh = MeshAddress { base: target.base, workers: target.workers };
         let address = worker_address(&own, self.index as u16, mesh).unwrap_or(target.base);
-        let expect = Expect::node(target.node.clone(), target.region.clone());
-        Dial { address, expect, expected_rtt: target.expected_rtt, carries: Carries::Requests }
+        let expect = ExpectedPeer::node(target.node.clone(), target.region.clone());
+        Dial { address, expect, expected_rtt: target.expected_rtt, carries: TunnelPurpose::Requests }
     }
 }
 
 /// How long a worker may take to bind its sockets.
 pub(super) const START_DEADLINE: Duration = Duration::from_secs(10);
-/// How long a line of the access log waits for others.
+/// The maximum time for which a line of the access log is buffered.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Returns the configured number of workers, which is the number of cores by default.
+pub(super) fn workers(config: &NodeConfig) -> usize {
+    let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let workers = config.workers.map_or_else(cores, usize::from);
+    workers.clamp(1, usize::from(NodeConfig::WORKERS_MAX))
+}

@@ -1,4 +1,4 @@
-//! A body as it comes out of a tunnel.
+//! Bodies that arrive through a tunnel.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -12,17 +12,18 @@ use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 
 use super::tunnels::TunnelGuard;
-use crate::body::BodyError;
+use crate::message::BodyError;
+use crate::response_body::RelayedBody;
 use crate::task::Task;
 use crate::tunnel::{FrameReader, ReadError};
 
-/// A body that a peer sends. Dropping it before its end tells the peer to stop.
+/// A body that a peer sends. Dropping it before its end stops the peer.
 #[derive(Debug)]
 pub struct TunnelBody {
     source: Source,
     remaining: BodyLength,
     ended: bool,
-    /// When the peer accepted the request, of an answer.
+    /// When the peer accepted the request; `None` for the body of a request.
     accepted: Option<Moment>,
     _held: Option<(TunnelGuard, Option<Task>)>,
 }
@@ -39,12 +40,13 @@ enum Part {
 }
 
 impl TunnelBody {
-    /// The body of a relayed request.
+    /// Creates the body of a relayed request.
     pub fn request(reader: FrameReader<RequestProtocol>, length: BodyLength) -> Self {
         Self::new(Source::Request(reader), length, None)
     }
 
-    /// The body of a relayed answer to what was accepted then; `held` lives until it is dropped.
+    /// Creates the body of a response to a request that was accepted at `accepted`. `held` is dropped
+    /// with the body.
     pub fn answer(
         reader: FrameReader<ResponseProtocol>,
         length: BodyLength,
@@ -52,11 +54,6 @@ impl TunnelBody {
         held: (TunnelGuard, Option<Task>),
     ) -> Self {
         Self { accepted: Some(accepted), ..Self::new(Source::Answer(reader), length, Some(held)) }
-    }
-
-    /// When the peer accepted the request, of an answer.
-    pub fn accepted(&self) -> Option<Moment> {
-        self.accepted
     }
 
     fn new(source: Source, length: BodyLength, held: Option<(TunnelGuard, Option<Task>)>) -> Self {
@@ -87,7 +84,7 @@ impl Source {
     }
 }
 
-/// The decoder lets nothing but these through after a head.
+/// Returns the part of a body in a frame. After a head, the decoder returns no other frames.
 fn request_part(frame: RequestFrame) -> Option<Part> {
     match frame {
         RequestFrame::Data(chunk) => Some(Part::Data(chunk)),
@@ -101,6 +98,12 @@ fn answer_part(frame: ResponseFrame) -> Option<Part> {
         ResponseFrame::Data(chunk) => Some(Part::Data(chunk)),
         ResponseFrame::Trailers(trailers) => Some(Part::Trailers(HeaderMap::from(&trailers))),
         _ => None,
+    }
+}
+
+impl RelayedBody for TunnelBody {
+    fn accepted(&self) -> Option<Moment> {
+        self.accepted
     }
 }
 

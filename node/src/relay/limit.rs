@@ -1,25 +1,27 @@
-//! How long may something take that is most often there at once?
+//! Timeouts: for futures that are usually ready at once, and for those that every request waits for.
 
-use std::future::Future;
-use std::pin::Pin;
+use std::cell::RefCell;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use pin_project_lite::pin_project;
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 pin_project! {
-    /// See [`within`].
+    /// The future of [`within`].
     pub(super) struct Within<F> {
         #[pin]
         future: F,
         limit: Duration,
-        // Made when there is something to wait for.
+        // Created when `future` is pending for the first time.
         alarm: Option<Pin<Box<Sleep>>>,
     }
 }
 
-/// The output of `future`, or `None` if it takes longer than `limit`. Costs no timer if there is no need to wait.
+/// Completes with the output of `future`, or with `None` after `limit`. Creates no timer if `future` is
+/// ready at once.
 pub(super) fn within<F: Future>(limit: Duration, future: F) -> Within<F> {
     Within { future, limit, alarm: None }
 }
@@ -38,18 +40,56 @@ impl<F: Future> Future for Within<F> {
     }
 }
 
+/// Timers of finished waits. Using one again costs less than creating another.
+#[derive(Debug, Default)]
+pub(super) struct SpareTimers(RefCell<Vec<Pin<Box<Sleep>>>>);
+
+impl SpareTimers {
+    /// Completes with the output of `future`, or with `None` after `limit`.
+    pub(super) async fn within<F: Future>(&self, limit: Duration, future: F) -> Option<F::Output> {
+        let deadline = Instant::now() + limit;
+        let spare = self.0.borrow_mut().pop();
+        let mut timer = spare.unwrap_or_else(|| Box::pin(sleep_until(deadline)));
+        // A timer that ends too early is set again. That is rare, while setting it for each request costs
+        // time.
+        if timer.is_elapsed() || timer.deadline() > deadline {
+            timer.as_mut().reset(deadline);
+        }
+        let mut future = pin!(future);
+        let output = poll_fn(|cx| {
+            if let Poll::Ready(output) = future.as_mut().poll(cx) {
+                return Poll::Ready(Some(output));
+            }
+            while timer.as_mut().poll(cx).is_ready() {
+                if timer.deadline() >= deadline {
+                    return Poll::Ready(None);
+                }
+                timer.as_mut().reset(deadline);
+            }
+            Poll::Pending
+        });
+        let output = output.await;
+        let mut spare = self.0.borrow_mut();
+        if spare.len() < SPARE_TIMERS_MAX {
+            spare.push(timer);
+        }
+        output
+    }
+}
+
+/// The number of unused timers that are kept.
+const SPARE_TIMERS_MAX: usize = 64;
+
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
-
-    use tokio::time::Instant;
 
     use super::*;
 
     const LIMIT: Duration = Duration::from_secs(1);
 
     #[tokio::test(start_paused = true)]
-    async fn what_comes_in_time_is_passed_on() {
+    async fn future_in_time_returns_its_output() {
         let begun = Instant::now();
         assert_eq!(within(Duration::ZERO, ready(7)).await, Some(7));
         assert_eq!(begun.elapsed(), Duration::ZERO);
@@ -61,7 +101,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_takes_longer_is_waited_for_no_longer() {
+    async fn timer_that_is_used_again_has_the_new_limit() {
+        let timers = SpareTimers::default();
+        for (wait, limit) in [(90, 100), (110, 120), (70, 60), (10, 20), (300, 200)] {
+            let [wait, limit] = [wait, limit].map(Duration::from_millis);
+            let begun = Instant::now();
+            let output = timers.within(limit, sleep(wait)).await;
+            assert_eq!(output.is_some(), wait < limit);
+            assert!(begun.elapsed() < wait.min(limit) + Duration::from_millis(5));
+            assert_eq!(timers.0.borrow().len(), 1);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_future_times_out() {
         let begun = Instant::now();
         assert_eq!(within(LIMIT, pending::<u8>()).await, None);
         assert!(

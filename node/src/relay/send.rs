@@ -1,4 +1,4 @@
-//! One request sent through one tunnel, up to the head of its answer.
+//! Sends a request through a tunnel, and waits for the head of the response.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -18,37 +18,37 @@ use tokio::time::{Instant, timeout};
 use super::limit::within;
 use super::tunnels::{Link, Tunnel, TunnelGuard};
 use super::{TunnelBody, upload};
-use crate::body::{Keep, RequestBody};
-use crate::early::{Early, Listener};
+use crate::body::{ReplayRetention, RequestBody};
+use crate::informational::{InformationalResponse, InformationalSender};
 use crate::message::Response;
 use crate::task::{self, Task};
 use crate::tunnel::{FrameReader, FrameWriter, ReadError, WatchedBody};
 use crate::world::World;
 
-/// A request for one tunnel.
+/// A request to send through a tunnel.
 #[derive(Debug)]
-pub struct Relayed<'a, M> {
+pub struct TunnelRequest<'a, M> {
     /// The request's head.
     pub head: RequestHeadRef<'a>,
     /// Its body.
     pub body: &'a RequestBody,
-    /// Whether it could and should be sent elsewhere if this peer stays silent.
+    /// Returns whether the request could and should be sent elsewhere if this peer does not respond.
     pub may_leave: M,
-    /// How long it waits for a place in the tunnel.
+    /// How long the request waits for a free stream in the tunnel.
     pub open_timeout: Duration,
     /// The client that sent it.
     pub client: ClientKey,
-    /// Who hears what the backend says before its answer, if anybody does.
-    pub listener: Option<&'a Listener>,
+    /// Receives the backend's informational responses, if they are passed on.
+    pub listener: Option<&'a InformationalSender>,
 }
 
-/// Sends a request and waits for the head of its answer.
+/// Sends a request and waits for the head of its response.
 ///
-/// `suspect` is told when the peer has left the request without `accepted` for longer than its patience.
+/// `suspect` is called with the time of sending if the peer does not send `accepted` in time.
 pub async fn send<M: Fn() -> bool>(
     world: &World,
     tunnel: &Rc<Tunnel>,
-    request: Relayed<'_, M>,
+    request: TunnelRequest<'_, M>,
     suspect: impl Fn(Moment),
 ) -> Result<Response<Box<TunnelBody>>, Failure> {
     let guard = tunnel.enter();
@@ -77,9 +77,12 @@ pub async fn send<M: Fn() -> bool>(
     Ok(answer(head, client, exchange.reader, accepted, (guard, uploading)))
 }
 
-/// Waits for a tunnel that is about to stand only if the request can go nowhere else: the control side has reached
-/// the peer, and each worker's own tunnel follows a round trip later.
-async fn connection<M: Fn() -> bool>(tunnel: &Tunnel, request: &Relayed<'_, M>) -> Result<Link, Failure> {
+/// Returns the tunnel's connection. Waits for one that is being made only if the request can go nowhere
+/// else: the control side has reached the peer, and each worker's own tunnel follows a round trip later.
+async fn connection<M: Fn() -> bool>(
+    tunnel: &Tunnel,
+    request: &TunnelRequest<'_, M>,
+) -> Result<Link, Failure> {
     match tunnel.link() {
         Some(link) => Ok(link),
         None if (request.may_leave)() => Err(UNSENT),
@@ -87,9 +90,9 @@ async fn connection<M: Fn() -> bool>(tunnel: &Tunnel, request: &Relayed<'_, M>) 
     }
 }
 
-/// Sends the head at once, with the end of the request if there is no body; a body follows by itself.
+/// Sends the head at once, with the end of the request if there is no body. A task sends the body.
 async fn start_upload(body: &RequestBody, mut writer: FrameWriter) -> Result<Option<Task>, WriteError> {
-    let Some(body) = body.reader(Keep::UntilAccepted).filter(|_| !body.is_empty()) else {
+    let Some(body) = body.reader(ReplayRetention::UntilAccepted).filter(|_| !body.is_empty()) else {
         writer.finish().await?;
         return Ok(None);
     };
@@ -99,16 +102,17 @@ async fn start_upload(body: &RequestBody, mut writer: FrameWriter) -> Result<Opt
 
 struct Exchange<'a, M> {
     tunnel: &'a Tunnel,
-    request: Relayed<'a, M>,
+    request: TunnelRequest<'a, M>,
     reader: FrameReader<ResponseProtocol>,
 }
 
 impl<M: Fn() -> bool> Exchange<'_, M> {
-    /// Waits for `accepted`: no longer than the peer's patience if the request could go elsewhere, else until the peer is
-    /// suspect. A request that must not be processed twice waits longer, because a node that is only busy or stalled may have
-    /// forwarded it.
+    /// Waits for `accepted`: at most for the peer's timeout if the request could go elsewhere, otherwise
+    /// until the peer is suspect. A request that must not be processed twice waits longer, because a
+    /// node that is only busy or stalled may have forwarded it.
     async fn accepted(&mut self, suspect: impl Fn()) -> Result<(), Failure> {
-        let frame = if let Ok(frame) = timeout(self.tunnel.patience(), self.reader.next()).await {
+        let limit = self.tunnel.acceptance_timeout();
+        let frame = if let Some(frame) = self.tunnel.timers().within(limit, self.reader.next()).await {
             frame
         } else {
             suspect();
@@ -119,7 +123,8 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
             } else if (self.request.may_leave)() {
                 return Err(late);
             } else {
-                // There is no alternative, and the peer may only be slow. The request fails once the peer is suspect.
+                // There is no alternative, and the peer may only be slow. The request fails once the
+                // peer is suspect.
                 tokio::select! {
                     biased;
                     frame = self.reader.next() => frame,
@@ -140,8 +145,8 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
         }
     }
 
-    /// Waits for the first frame although it is late. Returns `None` if the peer has been silent for long enough to be dead, or
-    /// takes far too long.
+    /// Waits for the first frame although it is late. Returns `None` if the peer has been silent for
+    /// long enough to be dead, or takes far too long.
     async fn late_frame(&mut self) -> Option<Result<Option<ResponseFrame>, ReadError>> {
         let deadline = Instant::now() + LATE_FRAME_TIMEOUT;
         let heard =
@@ -158,19 +163,20 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
         }
     }
 
-    /// Returns the exact reason of a refusal. `reason` may stand for a newer one that release 0.1.0 does not know. The
-    /// peer sends that one in its next frame, which arrives with the refusal.
+    /// Returns the exact reason of a refusal. `reason` may stand for a newer one that release 0.1.0 does
+    /// not know. The peer sends that one in its next frame, which arrives with the refusal.
     async fn exact_reason(&mut self, reason: Reason) -> Reason {
         if !reason.may_replace_newer_reason() {
             return reason;
         }
-        match timeout(self.tunnel.patience(), self.reader.next()).await {
+        match timeout(self.tunnel.acceptance_timeout(), self.reader.next()).await {
             Ok(Ok(Some(ResponseFrame::ExactReason(Some(exact))))) => exact,
             _ => reason,
         }
     }
 
-    /// Waits for the answer's head; leaves a peer that turns suspect if the request may be repeated elsewhere.
+    /// Waits for the head of the response. Fails if the peer becomes suspect and the request may be
+    /// repeated elsewhere.
     async fn head(&mut self) -> Result<ResponseHead, Failure> {
         loop {
             let frame = tokio::select! {
@@ -182,7 +188,7 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
                 Ok(Some(ResponseFrame::Head(head))) => return Ok(head),
                 Ok(Some(ResponseFrame::Informational(ResponseHead { status, headers, .. }))) => {
                     if let Some(listener) = self.request.listener {
-                        listener.hear(Early { status, headers });
+                        listener.queue_response(InformationalResponse { status, headers });
                     }
                 }
                 Ok(Some(ResponseFrame::Refused(reason))) => {
@@ -197,7 +203,7 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
     }
 }
 
-async fn leave<M: Fn() -> bool>(tunnel: &Tunnel, request: &Relayed<'_, M>) {
+async fn leave<M: Fn() -> bool>(tunnel: &Tunnel, request: &TunnelRequest<'_, M>) {
     tunnel.suspected().await;
     let replay = request.body.replay(request.head.method.is_idempotent());
     if replay != Replay::Always || !(request.may_leave)() {
@@ -220,8 +226,8 @@ fn answer(
 }
 
 const UNSENT: Failure = Failure::not_sent(Reason::TunnelLost);
-/// How long a suspect peer must send nothing until a request that must not be processed twice is sent elsewhere. Together with
-/// the patience before, this is less than 250 ms for near peers.
+/// How long a suspect peer must send nothing until a request that must not be processed twice is sent
+/// elsewhere. Together with the timeout before, this is less than 250 ms for near peers.
 const SILENCE_MIN: Duration = Duration::from_millis(80);
 /// How long such a request waits for a peer that sends something, but not `accepted`.
 const LATE_FRAME_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! Relayed requests as the serving node takes them.
+//! Serves relayed requests that arrive through tunnels.
 
 use std::future::{Future, poll_fn};
 use std::net::IpAddr;
@@ -20,75 +20,79 @@ use quinn::{Connection, RecvStream, SendStream, WriteError};
 
 use super::TunnelBody;
 use super::limit::within;
-use crate::body::{BodyError, RequestBody, ResponseBody};
-use crate::early::{Early, Heads, Heard, Listener};
+use crate::body::RequestBody;
 use crate::identity::head_form;
-use crate::message::Response;
+use crate::informational::{
+    InformationalChannel, InformationalReceiver, InformationalResponse, InformationalSender,
+};
+use crate::message::{BodyError, Response};
+use crate::response_body::ResponseBody;
 use crate::task;
 use crate::ticker::{Alarm, Ticker, Ticks};
-use crate::tunnel::{Backlog, FrameReader, FrameWriter, Reset, StreamRoom, WatchedBody};
+use crate::tunnel::{Backlog, FrameReader, FrameWriter, Reset, StreamLimit, WatchedBody};
 
-/// Serves relayed requests; the rest of the node, as the tunnel sees it.
-pub trait Server: 'static {
-    /// What [`Server::admit`] found out and [`Server::forward`] needs.
+/// Serves relayed requests. Implemented by the part of the node that routes requests to backends.
+pub trait RelayHandler: 'static {
+    /// The result of [`RelayHandler::admit`], for [`RelayHandler::forward`].
     type Admission;
 
-    /// Decides whether this node accepts a request from the edge node at address `edge`. Called before anything else is
-    /// done with the request.
+    /// Decides whether this node accepts a request from the edge node at address `edge`. Called before
+    /// anything else is done with the request.
     fn admit(self: &Rc<Self>, head: &RequestHead, edge: IpAddr) -> Result<Self::Admission, Reason>;
 
     /// Returns the client that sent the request.
     fn client(&self, admission: &Self::Admission) -> ClientKey;
 
-    /// Whether this node is about to close its tunnels.
+    /// Returns whether this node is about to close its tunnels.
     fn is_leaving(&self) -> bool;
 
-    /// Passes an admitted request on to a backend. Dropped when the edge goes away.
+    /// Sends an admitted request to a backend. The future is dropped if the edge cancels the request.
     fn forward(
         self: Rc<Self>,
         admission: Self::Admission,
         head: RequestHead,
         body: RequestBody,
-        listener: Option<Listener>,
+        listener: Option<InformationalSender>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>>;
 
-    /// Whether what backends say before their answers is passed on.
+    /// Returns whether informational responses of backends are passed on.
     fn passes_on_informational(&self, admission: &Self::Admission) -> bool;
 }
 
-/// One tunnel, as its requests see it.
-struct Edge<S> {
+/// The state that the requests of one tunnel share.
+struct ServedTunnel<S> {
     server: Rc<S>,
     connection: Connection,
     address: IpAddr,
     head_form: HeadForm,
-    /// Has the readers of request bodies.
+    /// Tracks the readers of request bodies.
     backlog: Backlog,
-    /// Tells when a response is slow.
+    /// Detects slow responses.
     ticker: Ticker,
 }
 
-/// Serves every request of one tunnel until its connection ends; `backlog` has the readers of their bodies.
-pub async fn serve_connection<S: Server>(connection: Connection, server: Rc<S>, backlog: Backlog) {
-    let room = StreamRoom::default();
+/// Serves every request of one tunnel until its connection ends. `backlog` tracks the readers of their
+/// bodies.
+pub async fn serve_connection<S: RelayHandler>(connection: Connection, server: Rc<S>, backlog: Backlog) {
+    let room = StreamLimit::default();
     let (address, ticker) = (connection.remote_address().ip(), Ticker::new(RESPONSE_TICK));
     let head_form = head_form(&connection);
-    let edge = Rc::new(Edge { server, connection, address, head_form, backlog, ticker });
+    let edge = Rc::new(ServedTunnel { server, connection, address, head_form, backlog, ticker });
     while let Ok(stream) = edge.connection.accept_bi().await {
         let place = room.take(&edge.connection);
-        // Boxed: the runtime moves what it is given several times, and this is a few thousand bytes.
+        // Boxed, because the runtime moves the future several times, and it has a few thousand bytes.
         let serving = Box::pin(serve(Rc::clone(&edge), stream));
         task::spawn_detached("relayed request", async move {
             if let Err(error) = serving.await {
-                tracing::debug!(%error, "a relayed request was broken off");
+                tracing::debug!(%error, "relayed request ended early");
             }
             drop(place);
         });
     }
 }
 
-async fn serve<S: Server>(
-    edge: Rc<Edge<S>>,
+async fn serve<S: RelayHandler>(
+    edge: Rc<ServedTunnel<S>>,
     (sender, receiver): (SendStream, RecvStream),
 ) -> Result<(), BodyError> {
     let server = &edge.server;
@@ -102,25 +106,26 @@ async fn serve<S: Server>(
     alarm.set(Ticks::ONE);
     let mut slow = Some(alarm);
     let mut stopped = pin!(writer.stopped());
-    let hints = server.passes_on_informational(&admission).then(|| Heard::default().split());
+    let hints = server.passes_on_informational(&admission).then(|| InformationalChannel::default().split());
     let (mut said_early, listener) = hints.unzip();
-    let mut forwarding = pin!(Rc::clone(server).forward(admission, head, body, listener));
+    let mut forwarding = pin!(Rc::clone(server).forward(admission, *head, body, listener));
     let answer = loop {
         tokio::select! {
             biased;
             early = next(&mut said_early) => writer.informational(early.status, &early.headers).await?,
             answer = &mut forwarding => break answer,
-            () = &mut stopped => return Ok(()),
+            // Watched only during slow responses, which is cheaper and soon enough.
+            () = &mut stopped, if slow.is_none() => return Ok(()),
             () = due(slow.as_ref()) => {
-                // The clock runs only for alarms that are needed.
+                // The ticker runs only while there are alarms.
                 slow = None;
                 writer.flush().await?;
             }
         }
     };
     drop(slow);
-    // They may have arrived together with the response.
-    while let Some(early) = said_early.as_mut().and_then(Heads::take_next) {
+    // Informational responses may have arrived together with the response.
+    while let Some(early) = said_early.as_mut().and_then(InformationalReceiver::take_next) {
         writer.informational(early.status, &early.headers).await?;
     }
     match answer {
@@ -132,7 +137,8 @@ async fn serve<S: Server>(
                 sent = pass_on(writer, (status, &headers), &mut body) => sent?,
                 () = &mut stopped => return Ok(()),
             }
-            // With its tunnel an answer is lost that has not arrived: the body, which counts as in flight, lives until then.
+            // Closing the tunnel would lose a response in transit, so the body, which counts as in
+            // flight, is kept.
             if server.is_leaving() {
                 stopped.await;
             }
@@ -141,8 +147,8 @@ async fn serve<S: Server>(
     }
 }
 
-/// The next informational response, if any is waited for.
-async fn next(heads: &mut Option<Heads>) -> Box<Early> {
+/// Returns the next informational response. Never completes without `heads`.
+async fn next(heads: &mut Option<InformationalReceiver>) -> Box<InformationalResponse> {
     match heads {
         Some(heads) => heads.next().await,
         None => std::future::pending().await,
@@ -156,19 +162,20 @@ async fn due(alarm: Option<&Alarm>) {
     }
 }
 
-type Begun<A> = (A, RequestHead, RequestBody);
+/// The head is boxed, because it is moved several times.
+type AdmittedRequest<A> = (A, Box<RequestHead>, RequestBody);
 
-/// Reads a request's head and says `accepted`, or returns why the request is not taken.
+/// Reads a request's head and sends `accepted`, or returns why the request is refused.
 ///
-/// If the edge may repeat the request, `accepted` can leave together with the response. Otherwise it has to leave first: an
-/// edge that has not received it takes the request for one that has reached no backend.
-async fn begin<S: Server>(
-    edge: &Edge<S>,
+/// If the edge may repeat the request, `accepted` can leave together with the response. Otherwise it has
+/// to leave first: an edge that has not received it assumes that the request has reached no backend.
+async fn begin<S: RelayHandler>(
+    edge: &ServedTunnel<S>,
     writer: &mut FrameWriter,
     receiver: RecvStream,
-) -> Result<Result<Begun<S::Admission>, Reason>, BodyError> {
+) -> Result<Result<AdmittedRequest<S::Admission>, Reason>, BodyError> {
     let head = within(HEAD_TIMEOUT, read_head(receiver)).await;
-    let (head, reader) = head.ok_or("a stream was opened, and no head came")??;
+    let (head, reader) = head.ok_or("a stream was opened, but no head arrived in time")??;
     let admission = match edge.server.admit(&head, edge.address) {
         Ok(admission) => admission,
         Err(reason) => return Ok(Err(reason)),
@@ -180,24 +187,29 @@ async fn begin<S: Server>(
         writer.accepted().await?;
     }
     let length = if head.upgrade { BodyLength::Unknown } else { head.body };
+    if length == BodyLength::None {
+        return Ok(Ok((admission, head, RequestBody::default())));
+    }
     let client = edge.server.client(&admission);
     let reader = reader.watched_by(&edge.backlog, length, WatchedBody { client, is_response: false });
-    let body = RequestBody::tunnel(TunnelBody::request(reader, length), is_idempotent);
+    let body = RequestBody::tunnel(Box::pin(TunnelBody::request(reader, length)), is_idempotent);
     Ok(Ok((admission, head, body)))
 }
 
-async fn read_head(receiver: RecvStream) -> Result<(RequestHead, FrameReader<RequestProtocol>), BodyError> {
+async fn read_head(
+    receiver: RecvStream,
+) -> Result<(Box<RequestHead>, FrameReader<RequestProtocol>), BodyError> {
     let (kind, mut reader) = FrameReader::begin(receiver, RequestDecoder::new()).await?;
     if kind != StreamKind::Request {
-        return Err(format!("a stream of kind {kind:?} is not for a worker").into());
+        return Err(format!("a stream of kind {kind:?} cannot be served by a worker").into());
     }
     match reader.next().await? {
-        Some(RequestFrame::Head(head)) => Ok((head, reader)),
+        Some(RequestFrame::Head(head)) => Ok((Box::new(head), reader)),
         _ => Err("the stream ended before its head".into()),
     }
 }
 
-/// Sends an answer; what of its body is there already leaves together with its head.
+/// Sends a response. The part of its body that is already available leaves together with its head.
 async fn pass_on(
     mut writer: FrameWriter,
     (status, headers): (StatusCode, &Headers),
@@ -211,7 +223,7 @@ async fn pass_on(
     };
     let head = ResponseHeadRef { status, headers, body: length };
     if let Err(error) = writer.head(head) {
-        tracing::warn!(%error, "a backend's answer cannot cross a tunnel");
+        tracing::warn!(%error, "backend response cannot be encoded for the tunnel");
         return Ok(writer.refused(Reason::BackendFailed).await?);
     }
     if is_upgrade {
@@ -221,7 +233,7 @@ async fn pass_on(
         let Some(frame) = next_or_flush(&mut writer, body).await? else { break };
         match frame.map(Frame::into_data) {
             Err(error) => {
-                tracing::debug!(%error, "a backend's answer broke off");
+                tracing::debug!(%error, "backend response ended early");
                 writer.reset(Reset::UpstreamFailed);
                 return Ok(());
             }
@@ -234,7 +246,7 @@ async fn pass_on(
 
 type NextFrame = Option<Result<Frame<bytes::Bytes>, BodyError>>;
 
-/// The next frame if it is there; else sends what has been put in front, and waits.
+/// Returns the next frame. If it is not available yet, flushes the writer before waiting for it.
 async fn next_or_flush(writer: &mut FrameWriter, body: &mut ResponseBody) -> Result<NextFrame, WriteError> {
     let ready = poll_fn(|cx| match Pin::new(&mut *body).poll_frame(cx) {
         Poll::Ready(frame) => Poll::Ready(Some(frame)),
@@ -249,6 +261,6 @@ async fn next_or_flush(writer: &mut FrameWriter, body: &mut ResponseBody) -> Res
 
 /// How long a peer may take to send a request's head after it has opened the stream.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
-/// A response that takes longer than this is slow, so `accepted` is sent before it. Edges suspect nodes that say nothing for
-/// 150 ms.
+/// A response that takes longer than this is slow, so `accepted` is sent before it. Edges suspect nodes
+/// that send nothing for 150 ms.
 const RESPONSE_TICK: Duration = Duration::from_millis(5);

@@ -1,4 +1,4 @@
-//! One worker's tunnels to its peers: dialled, kept, and given up.
+//! One worker's tunnels to its peers.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -10,15 +10,16 @@ use graticule_node_core::{Moment, Snapshot};
 use quinn::Connection;
 use tokio::sync::Notify;
 
+use super::limit::SpareTimers;
 use crate::identity::head_form;
-use crate::shared::PeerTarget;
+use crate::node_state::PeerTarget;
 use crate::task::Task;
 use crate::tunnel::Backlog;
 
 /// One worker's tunnel to one peer.
 #[derive(Debug)]
 pub struct Tunnel {
-    /// Who is at the other end.
+    /// The peer at the other end.
     pub target: PeerTarget,
     connection: RefCell<Option<Link>>,
     backlog: Backlog,
@@ -29,13 +30,14 @@ pub struct Tunnel {
     reachable: Cell<bool>,
     turned_reachable: Notify,
     turned_connected: Notify,
+    timers: SpareTimers,
 }
 
-/// A connection to a peer, with the form of the heads that the peer knows.
+/// A connection to a peer, with the form of heads that the peer supports.
 pub(super) type Link = (Connection, HeadForm);
 
 impl Tunnel {
-    /// A tunnel without connection yet; `backlog` has the readers of its answers.
+    /// Creates a tunnel without a connection. `backlog` tracks the readers of its responses.
     pub fn new(target: PeerTarget, backlog: Backlog) -> Self {
         Self {
             lowest_rtt: Cell::new(target.expected_rtt),
@@ -48,21 +50,22 @@ impl Tunnel {
             reachable: Cell::new(false),
             turned_reachable: Notify::new(),
             turned_connected: Notify::new(),
+            timers: SpareTimers::default(),
         }
     }
 
-    /// The connection, while there is one.
+    /// Returns the connection, if there is one.
     pub fn connection(&self) -> Option<Connection> {
         self.link().map(|(connection, _)| connection)
     }
 
-    /// The same with the form of its heads.
+    /// Returns the connection with the form of its heads, if there is one.
     pub(super) fn link(&self) -> Option<Link> {
         self.connection.borrow().clone()
     }
 
-    /// A connection has been made, or has ended.
-    pub fn set_connection(&self, connection: Option<Connection>) {
+    /// Sets a new connection, or removes one that has ended.
+    pub(crate) fn set_connection(&self, connection: Option<Connection>) {
         if let Some(connection) = &connection {
             self.lowest_rtt.set(connection.rtt());
         }
@@ -82,12 +85,13 @@ impl Tunnel {
         }
     }
 
-    /// Ends when the control side has reached the peer again since the last call: it is worth another dial.
-    pub async fn reachable_again(&self) {
+    /// Completes when the control side has reached the peer again since the last call, so another dial
+    /// may succeed.
+    pub(crate) async fn reachable_again(&self) {
         self.turned_reachable.notified().await;
     }
 
-    /// Requests that have been sent and not answered to the end.
+    /// Returns the number of requests whose response has not ended.
     pub fn in_flight(&self) -> u32 {
         self.in_flight.get()
     }
@@ -98,22 +102,28 @@ impl Tunnel {
         TunnelGuard(Rc::clone(self))
     }
 
-    /// Something sent at `sent` was answered at `now`.
+    /// Records that the peer responded at `now` to data sent at `sent`, which updates the lowest
+    /// round-trip time.
     pub fn answered(&self, sent: Moment, now: Moment) {
         self.lowest_rtt.set(self.lowest_rtt.get().min(now.since(sent)).max(RTT_MIN));
     }
 
-    /// How long `accepted` may take before the peer is suspect.
-    pub fn patience(&self) -> Duration {
-        mesh::patience(self.lowest_rtt.get())
+    /// Returns how long `accepted` may take before the peer is suspect.
+    pub fn acceptance_timeout(&self) -> Duration {
+        mesh::acceptance_timeout(self.lowest_rtt.get())
+    }
+
+    /// Returns timers for the requests in this tunnel.
+    pub(super) fn timers(&self) -> &SpareTimers {
+        &self.timers
     }
 
     /// Returns whether the peer is suspect.
-    pub fn is_suspect(&self) -> bool {
+    pub(crate) fn is_suspect(&self) -> bool {
         self.suspect.get()
     }
 
-    /// Ends when the peer is suspect, at once if it is.
+    /// Completes when the peer is suspect, at once if it already is.
     pub async fn suspected(&self) {
         while !self.suspect.get() {
             self.turned_suspect.notified().await;
@@ -138,7 +148,7 @@ impl Tunnel {
 pub struct TunnelGuard(Rc<Tunnel>);
 
 impl TunnelGuard {
-    /// Who watches how its answer is read.
+    /// Returns the backlog that tracks the reader of the response.
     pub(super) fn backlog(&self) -> &Backlog {
         &self.0.backlog
     }
@@ -150,35 +160,35 @@ impl Drop for TunnelGuard {
     }
 }
 
-/// A tunnel, and the task that keeps it.
-type Kept = (Rc<Tunnel>, Task);
+/// A tunnel, and the task that maintains it.
+type MaintainedTunnel = (Rc<Tunnel>, Task);
 
 /// All tunnels of one worker, by [`PeerId`].
 #[derive(Debug)]
 pub struct Tunnels {
-    by_peer: RefCell<Vec<Option<Kept>>>,
+    by_peer: RefCell<Vec<Option<MaintainedTunnel>>>,
     backlog: Backlog,
 }
 
 impl Tunnels {
-    /// None yet; `backlog` has the readers of their answers.
+    /// Creates an empty set. `backlog` tracks the readers of responses.
     pub fn new(backlog: Backlog) -> Self {
         Self { by_peer: RefCell::default(), backlog }
     }
 
-    /// The tunnel to a peer, connected or not.
+    /// Returns the tunnel to a peer, connected or not.
     pub fn get(&self, peer: PeerId) -> Option<Rc<Tunnel>> {
         self.by_peer.borrow().get(peer.0 as usize)?.as_ref().map(|(tunnel, _)| Rc::clone(tunnel))
     }
 
-    /// Requests in flight to a peer.
+    /// Returns the number of requests in flight to a peer.
     pub fn in_flight(&self, peer: PeerId) -> u32 {
         let tunnels = self.by_peer.borrow();
         tunnels.get(peer.0 as usize).and_then(Option::as_ref).map_or(0, |(tunnel, _)| tunnel.in_flight())
     }
 
-    /// Keeps exactly the tunnels to `targets`; `keep` runs a new one until its task is dropped.
-    pub fn retarget(&self, targets: &[PeerTarget], keep: impl Fn(Rc<Tunnel>) -> Task) {
+    /// Keeps exactly the tunnels to `targets`. `keep` starts the task that maintains a new tunnel.
+    pub(crate) fn retarget(&self, targets: &[PeerTarget], keep: impl Fn(Rc<Tunnel>) -> Task) {
         let mut by_peer = self.by_peer.borrow_mut();
         let size = targets.iter().map(|target| target.id.0 as usize + 1).max().unwrap_or(0);
         let mut next: Vec<_> = (0..size).map(|_| None).collect();
@@ -193,7 +203,7 @@ impl Tunnels {
         *by_peer = next;
     }
 
-    /// Takes over who is suspect, and who is reachable.
+    /// Updates which peers are suspect, and which are reachable.
     pub fn refresh(&self, snapshot: &Snapshot) {
         for peer in snapshot.mesh.regions.iter().flat_map(|region| &region.peers) {
             if let Some(tunnel) = self.get(peer.id) {
@@ -203,5 +213,5 @@ impl Tunnels {
     }
 }
 
-/// Below this a round trip says nothing about the network.
+/// Shorter round trips say nothing about the network.
 const RTT_MIN: Duration = Duration::from_micros(50);

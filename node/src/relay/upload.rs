@@ -20,11 +20,11 @@ pub(super) async fn send(mut body: Reader, mut writer: FrameWriter) {
                 Ok(())
             }
         };
-        // A peer that has its response ready reads no further; the response says so.
+        // A peer that has its response ready stops reading, and the response shows why.
         if sent.is_err() {
             return;
         }
     }
-    // As above: a peer that does not want the end has a response.
+    // As above, an error means that the peer has a response.
     let _ = writer.finish().await;
 }

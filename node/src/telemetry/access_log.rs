@@ -1,4 +1,5 @@
-//! Who writes the access log: a thread of its own, because a full disk or a reader that stalls must stop nothing else.
+//! Writes the access log on a separate thread, so that a full disk or a stalled reader blocks nothing
+//! else.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use tokio::sync::mpsc::{self, Sender};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::shared::{AccessLane, LogMessage};
+use crate::node_state::{AccessLogBuffer, LogMessage};
 use crate::task::{self, Task, Threads};
 use crate::world::{Disk, World};
 
@@ -20,11 +21,11 @@ pub struct AccessLog {
     batches: Sender<LogMessage>,
     counts: Arc<LogCounts>,
     ended: oneshot::Receiver<()>,
-    /// The writer, if it has no thread.
+    /// The writer, if it is a task and not a thread.
     _task: Option<Task>,
 }
 
-/// How the access log does, for metrics.
+/// Counts lines of the access log by result, for metrics.
 #[derive(Debug, Default)]
 pub struct LogCounts {
     /// Lines for which there was no room, because the writer was too slow.
@@ -36,7 +37,7 @@ pub struct LogCounts {
 }
 
 impl LogCounts {
-    /// Every result with its count.
+    /// Returns every result with its count.
     pub fn results(&self) -> [(&'static str, u64); 3] {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         [("written", read(&self.written)), ("dropped", read(&self.dropped)), ("failed", read(&self.failed))]
@@ -44,8 +45,9 @@ impl LogCounts {
 }
 
 impl AccessLog {
-    /// Opens the file and starts its writer: on a thread of its own, or on this one where writes never block. A full or
-    /// read-only disk is not an error: the writer opens the file as soon as that is possible.
+    /// Opens the file and starts its writer: on a thread of its own, or on this one where writes never
+    /// block. A full or read-only disk is not an error: the writer opens the file as soon as that is
+    /// possible.
     pub fn start(world: &World, path: PathBuf, threads: Threads) -> io::Result<Self> {
         let (file, failing) = match world.disk.append(&path) {
             Err(error) if is_temporary(&error) => {
@@ -80,31 +82,30 @@ impl AccessLog {
         Ok(Self { batches, counts, ended, _task: task })
     }
 
-    /// Where one worker puts its lines.
-    pub fn lane(&self) -> AccessLane {
-        AccessLane::new(self.batches.clone(), Arc::clone(&self.counts.dropped))
+    /// Returns the queue for the lines of one worker.
+    pub fn lane(&self) -> AccessLogBuffer {
+        AccessLogBuffer::new(self.batches.clone(), Arc::clone(&self.counts.dropped))
     }
 
-    /// How it does.
+    /// Returns the counters.
     pub fn counts(&self) -> Arc<LogCounts> {
         Arc::clone(&self.counts)
     }
 
-    /// Opens the file anew, because somebody has moved it.
+    /// Reopens the file after it was moved.
     pub fn reopen(&self) {
         if self.batches.try_send(LogMessage::Reopen).is_err() {
-            tracing::warn!("the access log is not reopened: its writer is too slow; send SIGHUP again");
+            tracing::warn!("access log not reopened because its writer is too slow; send SIGHUP again");
         }
     }
 
-    /// Waits until what its lanes have handed over is written, if that does not take too long. The lanes are to be gone.
+    /// Waits until all lines from its lanes are written, for a limited time. The lanes must have been
+    /// dropped.
     pub async fn finish(self) {
         let Self { batches, ended, _task, .. } = self;
         drop(batches);
         if timeout(LAST_LINES_TIMEOUT, ended).await.is_err() {
-            tracing::warn!(
-                "the last lines of the access log are not written: whoever takes them is too slow"
-            );
+            tracing::warn!("the last lines of the access log were not written in time");
         }
     }
 }
@@ -115,7 +116,7 @@ struct Writer {
     file: Box<dyn Write + Send>,
     counts: Arc<LogCounts>,
     failing: bool,
-    /// Whether the file ends within a line.
+    /// Whether the last line in the file is incomplete.
     torn: bool,
 }
 
@@ -128,8 +129,8 @@ impl Writer {
     }
 
     fn write(&mut self, text: &[u8], count: u32) {
-        // A failure to open the file is not logged for each batch: the result of the write below is logged when it
-        // changes.
+        // A failure to open the file is not logged for each batch: the result of the write below is
+        // logged when it changes.
         if self.failing
             && let Ok(file) = self.disk.append(&self.path)
         {
@@ -137,7 +138,7 @@ impl Writer {
         }
         let mut rest = text;
         let written = self.put(&mut rest);
-        // Those whose end has not arrived.
+        // Lines that were not written to their end.
         let failed = rest.split(|byte| *byte == b'\n').skip(1).count() as u64;
         self.counts.written.fetch_add(u64::from(count).saturating_sub(failed), Ordering::Relaxed);
         self.counts.failed.fetch_add(failed, Ordering::Relaxed);
@@ -147,14 +148,14 @@ impl Writer {
                 self.failing = true;
             }
             Ok(()) if self.failing => {
-                tracing::info!(path = %self.path.display(), "the access log is written again");
+                tracing::info!(path = %self.path.display(), "access log can be written again");
                 self.failing = false;
             }
             _ => {}
         }
     }
 
-    /// Writes `rest`, and leaves of it what could not be written.
+    /// Writes `rest`, and leaves in it what could not be written.
     fn put(&mut self, rest: &mut &[u8]) -> io::Result<()> {
         self.end_torn_line()?;
         while !rest.is_empty() {
@@ -172,7 +173,7 @@ impl Writer {
         self.file.flush()
     }
 
-    /// Whoever reads loses that line alone.
+    /// Ends an incomplete line, so that readers lose no other.
     fn end_torn_line(&mut self) -> io::Result<()> {
         if self.torn {
             self.file.write_all(b"\n")?;
@@ -182,7 +183,7 @@ impl Writer {
     }
 
     fn reopen(&mut self) {
-        // If that fails, it is ended before the next line.
+        // If this fails, the line is ended before the next one.
         let _ = self.end_torn_line();
         match self.disk.append(&self.path) {
             Ok(file) => {
@@ -190,7 +191,7 @@ impl Writer {
                 tracing::info!(path = %self.path.display(), "access log reopened");
             }
             Err(error) => {
-                tracing::error!(path = %self.path.display(), %error, "cannot reopen the access log; the old file stays");
+                tracing::error!(path = %self.path.display(), %error, "cannot reopen the access log; writing to the old file");
             }
         }
     }
@@ -202,9 +203,9 @@ fn is_temporary(error: &io::Error) -> bool {
     matches!(error.kind(), QuotaExceeded | ReadOnlyFilesystem | StaleNetworkFileHandle | StorageFull)
 }
 
-/// Batches that wait to be written: 8 MiB.
+/// The maximum number of batches that wait to be written: 8 MiB.
 const BATCHES_MAX: usize = 64;
-/// How long a node that ends waits for its last lines.
+/// How long a node that ends waits until its last lines are written.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Who writes log lines to standard error: a thread of its own, because a reader that stalls must stop nothing else.
+//! Writes log lines to standard error on a separate thread, so that a stalled reader blocks nothing
+//! else.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use tracing_subscriber::fmt::MakeWriter;
 
-/// Where log lines are put. Nothing here waits: what finds no room is dropped and counted.
+/// A queue of log lines. Writing to it never blocks: lines that do not fit are dropped and counted.
 #[derive(Debug, Clone)]
 pub(super) struct LogLines {
     messages: SyncSender<Message>,
@@ -16,21 +17,21 @@ pub(super) struct LogLines {
 
 #[derive(Debug)]
 enum Message {
-    /// Write this.
+    /// A line to be written.
     Line(Box<[u8]>),
-    /// All before is written: say so.
+    /// A request for confirmation that all lines before it are written.
     Written(SyncSender<()>),
 }
 
 impl LogLines {
-    /// Starts the thread that writes to `out`; what gets lost is added to `lost`.
+    /// Starts the thread that writes to `out`. The number of lost lines is added to `lost`.
     pub(super) fn start(out: impl Write + Send + 'static, lost: &'static AtomicU64) -> io::Result<Self> {
         let (messages, received) = sync_channel(LINES_MAX);
         std::thread::Builder::new().name("log".to_owned()).spawn(move || write(out, &received, lost))?;
         Ok(Self { messages, lost })
     }
 
-    /// Waits until what has been put here is written, if that does not take too long.
+    /// Waits until all queued lines are written, for a limited time.
     pub(super) fn finish(&self) {
         let (written, is_written) = sync_channel(1);
         for _ in 0..LAST_LINES_LOOKS {
@@ -39,7 +40,7 @@ impl LogLines {
                     let _ = is_written.recv_timeout(LAST_LINES_TIMEOUT);
                     return;
                 }
-                // There may be room in a moment, if anybody reads.
+                // The queue may have room soon, if standard error is read.
                 Err(TrySendError::Full(_)) => {
                     let _ = is_written.recv_timeout(LAST_LINES_TIMEOUT / LAST_LINES_LOOKS);
                 }
@@ -49,7 +50,7 @@ impl LogLines {
     }
 }
 
-/// Writes as long as lines may come.
+/// Writes lines until all senders have been dropped.
 fn write(mut out: impl Write, messages: &Receiver<Message>, lost: &AtomicU64) {
     while let Ok(message) = messages.recv() {
         match message {
@@ -60,14 +61,14 @@ fn write(mut out: impl Write, messages: &Receiver<Message>, lost: &AtomicU64) {
             }
             Message::Written(written) => {
                 let _ = out.flush();
-                // Whoever asked may have waited for long enough.
+                // The receiver may have timed out.
                 let _ = written.try_send(());
             }
         }
     }
 }
 
-/// The library hands each line over whole.
+/// The library writes each line in a single call.
 impl Write for LogLines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if self.messages.try_send(Message::Line(line.into())).is_err() {
@@ -89,11 +90,11 @@ impl MakeWriter<'_> for LogLines {
     }
 }
 
-/// Lines that wait to be written.
+/// The maximum number of lines that wait to be written.
 const LINES_MAX: usize = 4_096;
-/// How long a node that ends waits for room for its last lines, and then for them.
+/// How long a process that ends waits for room for its last lines, and then until they are written.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often it looks for room.
+/// How often it checks for room during that time.
 const LAST_LINES_LOOKS: u32 = 100;
 
 #[cfg(test)]

@@ -1,15 +1,19 @@
 //! Sends traces and metrics to a collector: OTLP over HTTP, in JSON.
 //!
-//! Everything goes through the world, as all else that leaves the node.
+//! All connections are made through [`World`], like all others of the node. OpenTelemetry's SDK exports
+//! on threads and clocks of its own, which simulations cannot control. Its message types alone would add
+//! seven crates and lengthen the encoder.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use graticule_node_core::config::HostAndPort;
+use graticule_node_core::otlp;
+pub use graticule_node_core::otlp::Resource;
 use http::{Request, header};
 use http_body_util::Full;
 use hyper_util::rt::TokioIo;
@@ -18,25 +22,21 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Metrics;
-use crate::body::BodyError;
-use crate::shared::{Span, SpanCounts};
+use crate::message::BodyError;
+use crate::node_state::{Span, SpanCounts};
 use crate::task::{self, Background};
-use crate::world::{Stream, World};
+use crate::world::{Clock, Stream, World};
 
-mod encode;
-
-pub use encode::Resource;
-
-/// What is sent, and where to.
+/// The data to export, and its destination.
 #[derive(Debug)]
 pub struct Export {
-    /// Where the collector is.
+    /// The address of the collector.
     pub endpoint: HostAndPort,
-    /// Who sends.
+    /// The node that the data describes.
     pub resource: Resource,
-    /// Spans that workers hand over.
+    /// Receives the spans of the workers.
     pub spans: mpsc::Receiver<Span>,
-    /// What became of them.
+    /// Counts spans by result.
     pub counts: Arc<SpanCounts>,
     /// The node's metrics.
     pub metrics: Arc<Metrics>,
@@ -44,8 +44,9 @@ pub struct Export {
     pub background: Arc<Background>,
 }
 
-/// Sends until it is dropped. What a collector does not take is lost and counted: it must not pile up here. Metrics do not
-/// wait for traces: a collector that is slow with those would else keep them back when they are needed most.
+/// Exports until the future is dropped. Data that the collector does not accept is dropped and counted,
+/// because it must not accumulate. Metrics do not wait for traces: otherwise, a collector that is slow
+/// with traces would delay them when they are needed most.
 pub async fn export(world: World, export: Export) {
     let Export { endpoint, resource, spans, counts, metrics, background } = export;
     let sender = || Sender {
@@ -77,11 +78,11 @@ async fn export_traces(
             if spans.is_empty() {
                 break;
             }
-            let sent = sender.send("/v1/traces", json(&encode::traces(resource, &spans))).await;
+            let sent = sender.send("/v1/traces", json(&otlp::traces(resource, &spans))).await;
             let counter = if sent { &counts.exported } else { &counts.failed };
             counter.fetch_add(spans.len() as u64, Ordering::Relaxed);
             if !sent {
-                // Others may be taken later.
+                // The collector may accept the remaining spans later.
                 break;
             }
         }
@@ -94,15 +95,15 @@ async fn export_metrics(
     metrics: &Arc<Metrics>,
     background: &Background,
 ) {
-    let begun = sender.world.clock.wall();
+    let begun = since_1970(&*sender.world.clock);
     let mut ticks = interval(METRICS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let (resource, metrics) = (resource.clone(), Arc::clone(metrics));
-        let times = (begun, sender.world.clock.wall());
+        let times = (begun, since_1970(&*sender.world.clock));
         let collected =
-            background.run(move || json(&encode::metrics(&resource, metrics.now().families(), times)));
+            background.run(move || json(&otlp::metrics(&resource, metrics.now().families(), times)));
         // `None` means that the collection panicked, which is already logged.
         if let Some(content) = collected.await {
             sender.send("/v1/metrics", content).await;
@@ -118,7 +119,8 @@ fn json(content: &Value) -> Bytes {
 struct Sender {
     world: World,
     endpoint: String,
-    /// The endpoint's addresses by the last successful lookup, beginning with the one that last accepted a connection.
+    /// The endpoint's addresses by the last successful lookup, beginning with the one that last accepted
+    /// a connection.
     addresses: Vec<SocketAddr>,
     /// The value of the `Host` header.
     authority: String,
@@ -126,16 +128,16 @@ struct Sender {
 }
 
 impl Sender {
-    /// Whether the collector has taken it.
+    /// Returns whether the collector has accepted `content`.
     async fn send(&mut self, path: &str, content: Bytes) -> bool {
         let sent = timeout(SEND_TIMEOUT, self.post(path, content)).await;
         let sent = sent.unwrap_or_else(|_| Err("no answer in time".into()));
         match &sent {
             Err(error) if !self.failing => {
-                tracing::warn!(collector = self.endpoint, %error, "the collector takes no telemetry; it is lost");
+                tracing::warn!(collector = self.endpoint, %error, "collector does not accept telemetry; dropping it");
             }
             Ok(()) if self.failing => {
-                tracing::info!(collector = self.endpoint, "the collector takes telemetry again");
+                tracing::info!(collector = self.endpoint, "collector accepts telemetry again");
             }
             _ => {}
         }
@@ -148,7 +150,7 @@ impl Sender {
         let stream = TokioIo::new(self.connect().await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
         let _connection = task::spawn("collector connection", async move {
-            // Its end is seen by whoever waits for the answer.
+            // A connection error also fails the request below.
             let _ = connection.await;
         });
         let request = Request::post(path).header(header::HOST, self.authority.as_str());
@@ -157,8 +159,8 @@ impl Sender {
         if status.is_success() { Ok(()) } else { Err(format!("it answered with status {status}").into()) }
     }
 
-    /// Looks up the endpoint's addresses. If the lookup fails, keeps the last known ones: telemetry is needed most in
-    /// an outage.
+    /// Looks up the endpoint's addresses. If the lookup fails, keeps the last known ones: telemetry is
+    /// needed most in an outage.
     async fn resolve(&mut self) -> Result<(), BodyError> {
         let resolving = timeout(RESOLVE_TIMEOUT, self.world.names.resolve(&self.endpoint));
         match resolving.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -192,16 +194,16 @@ impl Sender {
     }
 }
 
-fn nanos(time: SystemTime) -> String {
-    time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_nanos().to_string()
+fn since_1970(clock: &dyn Clock) -> Duration {
+    clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// How long spans wait for others.
+/// The time between two exports of spans.
 const TRACES_INTERVAL: Duration = Duration::from_secs(1);
 const METRICS_INTERVAL: Duration = Duration::from_secs(15);
-/// Spans that are sent at once.
+/// The maximum number of spans in one request.
 const BATCH_SPANS_MAX: usize = 512;
-/// Batches sent one after the other.
+/// The maximum number of requests that are sent in succession.
 const BATCHES_PER_TICK_MAX: usize = 8;
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much of [`SEND_TIMEOUT`] the lookup of the endpoint may take.

@@ -1,4 +1,5 @@
-//! Watches the readers of relayed bodies, and evicts the streams that `graticule_node_core::backlog` selects.
+//! Monitors the readers of relayed bodies, and aborts the streams that `graticule_node_core::backlog`
+//! selects.
 
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
@@ -17,37 +18,37 @@ use quinn::{RecvStream, VarInt};
 use super::transport::{CONNECTION_WINDOW_BYTES, REQUEST_STREAMS_MAX, STREAM_WINDOW_BYTES};
 use crate::task;
 
-/// What is taken from a stream at a time. One chunk is most often all that has come; only who asks for a second is told
-/// in the same call that the stream has ended, and need not ask again.
+/// The chunks that are read from a stream at once. Usually the first one contains all received data. A
+/// read with room for a second one also detects the end of the stream, which saves another call.
 pub(super) type Chunks = [Bytes; 2];
 
-/// What reading of a stream gave; `None` at its end.
+/// The result of reading from a stream, `None` at its end.
 pub(super) type Read = Result<Option<Chunks>, quinn::ReadError>;
 
-/// How many readers a node has cut off since its start.
+/// The number of streams that a node has aborted since its start because they were read too slowly.
 #[derive(Debug, Default)]
-pub struct StreamsCut(AtomicU64);
+pub struct AbortedStreamCount(AtomicU64);
 
-impl StreamsCut {
-    /// How many.
+impl AbortedStreamCount {
+    /// Returns the number.
     pub fn count(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// The readers of one worker. Clones are the same; it costs nothing while there are none.
+/// The monitored readers of one worker. Clones share the same state. Without readers, it causes no work.
 #[derive(Debug, Clone)]
 pub struct Backlog(Rc<State>);
 
 #[derive(Debug)]
 struct State {
     limits: Limits,
-    cut: Arc<StreamsCut>,
+    cut: Arc<AbortedStreamCount>,
     readers: RefCell<Vec<Rc<Reader>>>,
     sweeping: Cell<bool>,
 }
 
-/// A stream with a reader that may be behind; it is watched until this is dropped.
+/// A stream that is monitored because it may be read too slowly, until this is dropped.
 #[derive(Debug)]
 pub(super) struct Watched {
     reader: Rc<Reader>,
@@ -58,38 +59,38 @@ pub(super) struct Watched {
 struct Reader {
     stream: RefCell<RecvStream>,
     body: WatchedBody,
-    /// Its place among the others.
+    /// The index in the list of readers.
     at: Cell<usize>,
     /// Whether the reader is waiting for more data.
     asks: Cell<bool>,
-    /// Wakes the task that reads.
+    /// The waker of the reading task.
     waker: RefCell<Option<Waker>>,
-    /// Whether it has had all that had come, at some time since the last sweep.
+    /// Whether the reader has had all received data at some time since the last sweep.
     caught_up: Cell<bool>,
-    /// What a sweep has read for a reader that was waiting for it.
+    /// The data that a sweep has read for a waiting reader.
     early: RefCell<Option<Read>>,
     progress: Cell<Progress>,
     is_cut: Cell<bool>,
 }
 
-/// What a watched stream carries.
+/// A monitored body.
 #[derive(Debug, Clone, Copy)]
 pub struct WatchedBody {
-    /// The client that sends the body, or that it is sent to.
+    /// The client that sends or receives the body.
     pub client: ClientKey,
-    /// Whether it is the body of a response. The task that reads it must do nothing but pass it on to its client,
-    /// because that task ends when the reader is cut off.
+    /// Whether it is the body of a response. The task that reads it must do nothing but pass it on to
+    /// its client, because that task is aborted with the stream.
     pub is_response: bool,
 }
 
 impl Backlog {
-    /// The readers of one worker, none yet; whoever is cut off is counted in `cut`.
-    pub fn new(cut: Arc<StreamsCut>) -> Self {
+    /// Creates the monitor of one worker. Aborted streams are counted in `cut`.
+    pub fn new(cut: Arc<AbortedStreamCount>) -> Self {
         Self::within(u64::from(CONNECTION_WINDOW_BYTES), cut)
     }
 
-    /// The same with room for so much.
-    pub(crate) fn within(bytes_max: u64, cut: Arc<StreamsCut>) -> Self {
+    /// Like [`new`](Self::new), but with a limit of `bytes_max` for the data that waits for all readers.
+    pub(crate) fn within(bytes_max: u64, cut: Arc<AbortedStreamCount>) -> Self {
         let (readers, sweeping) = (RefCell::default(), Cell::new(false));
         let limits = Limits {
             stream_bytes_max: STREAM_WINDOW_BYTES.into(),
@@ -99,13 +100,13 @@ impl Backlog {
         Self(Rc::new(State { limits, cut, readers, sweeping }))
     }
 
-    /// Looks at all readers at once.
+    /// Checks all readers immediately.
     #[cfg(test)]
     pub(crate) fn sweep(&self) {
         self.0.sweep();
     }
 
-    /// Whether a body of this length can do any harm.
+    /// Returns whether a body of this length must be monitored.
     pub(super) fn is_for(length: BodyLength) -> bool {
         match length {
             BodyLength::None => false,
@@ -114,7 +115,7 @@ impl Backlog {
         }
     }
 
-    /// Watches who reads a body of this length from `stream`.
+    /// Monitors the reader of a body of this length in `stream`.
     pub(super) fn watch(&self, stream: RecvStream, length: BodyLength, body: WatchedBody) -> Watched {
         let left = if let BodyLength::Known(bytes) = length { bytes } else { u64::MAX };
         let among = Rc::clone(&self.0);
@@ -140,7 +141,7 @@ impl Backlog {
 }
 
 impl Watched {
-    /// Reads on; `None` once the reader was cut off.
+    /// Reads the next chunks. Returns `None` if the stream was aborted.
     pub(super) fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<Read>> {
         if self.reader.is_cut.get() {
             return Poll::Ready(None);
@@ -159,7 +160,8 @@ impl Drop for Watched {
         let gone = (at < readers.len()).then(|| readers.swap_remove(at));
         readers.get(at).iter().for_each(|moved| moved.at.set(at));
         drop(readers);
-        // Only now: it holds a waker, whose task may hold others.
+        // Dropped after the list is unlocked: the reader holds a waker, whose task may own other
+        // monitored streams.
         drop(gone);
     }
 }
@@ -201,7 +203,8 @@ impl Reader {
         Stream { client: self.body.client, progress: self.progress.get() }
     }
 
-    /// A reader that was told to come again, and something is there, may never do so: it is behind from then on.
+    /// Reads ahead for a waiting reader and wakes it. It may never read that data, so it counts as
+    /// behind from then on.
     fn look(&self) {
         if !self.asks.get() {
             return;
@@ -214,16 +217,17 @@ impl Reader {
         self.waker.replace(Some(waker));
     }
 
-    /// Drops the data that waits for the reader, and tells the peer to stop sending. For the body of a response, the
-    /// reading task ends, too: while its client reads nothing, that task would not notice the cut.
+    /// Drops the data that waits for the reader, and tells the peer to stop sending. For the body of a
+    /// response, the reading task is aborted, too, because it would not notice the end of the stream
+    /// while its client reads nothing.
     fn cut(&self) {
         self.is_cut.set(true);
         self.update(Progress::evict);
         self.early.take();
-        // Fails only if it has ended.
+        // Fails only if the stream has ended.
         let _ = self.stream.borrow_mut().stop(VarInt::from_u32(framing::reset::LIMIT));
         if self.body.is_response {
-            self.waker.borrow().iter().for_each(task::end_by_waker);
+            self.waker.borrow().iter().for_each(task::abort_by_waker);
         }
     }
 }
@@ -251,17 +255,19 @@ impl State {
             tracing::warn!(
                 streams = cut.len(),
                 of = readers.len(),
-                "cut off the slowest readers of relayed bodies: what waits for them would have stopped their tunnel"
+                "aborted the slowest streams of relayed bodies; their unread data would have blocked the tunnel"
             );
         }
     }
 }
 
-/// The amount of data that may wait for one client at one worker if it is more than for all others together.
+/// Maximum amount of data that waits for one client at one worker if it is more than for all other
+/// clients together.
 const CLIENT_BYTES_MAX: u64 = CONNECTION_WINDOW_BYTES as u64 / 8;
-/// Bodies up to here are not watched: all the streams of a tunnel with such bodies fit into the window's last eighth.
+/// Bodies up to this size are not monitored. If all streams of a tunnel have such bodies, they fit into
+/// an eighth of the window.
 const UNWATCHED_BYTES_MAX: u64 = CONNECTION_WINDOW_BYTES as u64 / 8 / REQUEST_STREAMS_MAX as u64;
-/// How often readers are looked at.
+/// The time between two checks of the readers.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
-//! One QUIC endpoint: server and client on one UDP port.
+//! Binds QUIC endpoints, which accept and dial on the same UDP port.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,39 +8,36 @@ use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
 use rand::RngCore;
 
-use super::transport::{Carries, TransportSettings, transport};
+use super::transport::{TransportSettings, TunnelPurpose, transport};
 use crate::identity::TunnelSecret;
 use crate::world::World;
 
-/// Why an endpoint could not be bound.
-#[derive(Debug)]
+/// The error if an endpoint cannot be bound, with advice for the operator.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot bind UDP {address}: {error}; {}", advice(.error))]
 pub struct EndpointError {
     address: SocketAddr,
     error: std::io::Error,
 }
 
-impl fmt::Display for EndpointError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let advice = if self.error.kind() == std::io::ErrorKind::AddrNotAvailable {
-            "assign this address to an interface of this machine first, or choose another in `mesh.listen`"
-        } else {
-            "choose another address in `mesh.listen`, or stop what has this one; each worker takes one port behind it"
-        };
-        write!(f, "cannot bind UDP {}: {}; {advice}", self.address, self.error)
+fn advice(error: &std::io::Error) -> &'static str {
+    if error.kind() == std::io::ErrorKind::AddrNotAvailable {
+        "assign this address to an interface of this machine first, or choose another in `mesh.listen`"
+    } else {
+        "choose another address in `mesh.listen`, or stop what has this one; each worker takes one port behind it"
     }
 }
 
-impl std::error::Error for EndpointError {}
-
-/// Binds an endpoint at `address` which answers with `server`, for tunnels that carry such things.
+/// Binds an endpoint at `address` that accepts tunnels of the given kind with the TLS configuration
+/// `server`.
 ///
-/// Peers that still hold connections to an earlier life of it, with the same `secret`, are told with the next thing they
-/// send that those are gone.
+/// If the node was restarted with the same `secret`, connections from before the restart are reset when
+/// the peer sends the next packet.
 pub fn bind(
     world: &World,
     address: SocketAddr,
     (mut server, secret): (ServerConfig, &TunnelSecret),
-    carries: Carries,
+    carries: TunnelPurpose,
 ) -> Result<Endpoint, EndpointError> {
     server.migration(false);
     let settings = TransportSettings { initial_rtt: UNKNOWN_RTT, carries, dialled: false };
@@ -68,7 +64,8 @@ fn config(world: &World, secret: &TunnelSecret, port: u16) -> EndpointConfig {
     config
 }
 
-/// How often connections of an earlier life are ended: 200 peers with some tunnels each within a second.
+/// The minimum interval between stateless resets. Within a second, the tunnels of 200 peers can be
+/// reset.
 const RESET_INTERVAL: Duration = Duration::from_millis(1);
-/// The side that is dialled does not know from where.
+/// The initial round trip of accepted connections, whose origin is unknown.
 const UNKNOWN_RTT: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! How two nodes meet: one dials, both check who the other is, and both say why if it ends there.
+//! Dials and accepts tunnels. Both ends verify the peer, and report the reason if they refuse it.
 
 use std::fmt;
 use std::future::Future;
@@ -9,65 +9,52 @@ use std::time::{Duration, SystemTime};
 
 use graticule_gossip_core::NodeName;
 use graticule_node_core::policy::Fleet;
-use quinn::{Connection, Endpoint, Incoming, VarInt};
+use quinn::{Connecting, Connection, ConnectionError, Endpoint, TransportErrorCode, VarInt};
 use tokio::time::{Instant, timeout};
 
-use super::door::{Door, Knock};
-use super::transport::{Carries, TransportSettings, close_text, transport};
-use crate::identity::refusal::{self, Refusal};
-use crate::identity::{Expect, Identity, PeerIdentity};
+use super::limiter::{ConnectionLimiter, HandshakeDecision};
+use super::transport::{TransportSettings, TunnelPurpose, close_text, transport};
+use crate::identity::refusal::{self, PeerRefusal};
+use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
 use crate::task;
 
-/// Why there is no tunnel to a peer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The reason why a tunnel to a peer cannot be established.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub enum PeeringError {
-    /// Nothing was heard: the peer is down, or UDP does not reach it.
+    /// The peer did not respond: it is down, or UDP is blocked.
+    #[error("no answer for {} ms: the peer is down, or UDP is blocked on the way", .waited.as_millis())]
     Silent {
-        /// How long was waited.
+        /// The timeout.
         waited: Duration,
     },
-    /// The handshake failed, or the peer closed the connection; with its reason.
+    /// The handshake failed, or the peer closed the connection with this reason.
     Refused(String),
-    /// This node does not want that peer.
+    /// This node refused the peer.
     NotAdmitted(String),
-    /// This node could not even try.
+    /// An error on this node prevented the attempt.
     Local(String),
 }
 
-impl fmt::Display for PeeringError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Silent { waited } => write!(
-                f,
-                "no answer for {} ms: the peer is down, or UDP is blocked on the way",
-                waited.as_millis()
-            ),
-            Self::Refused(reason) | Self::NotAdmitted(reason) | Self::Local(reason) => f.write_str(reason),
-        }
-    }
-}
-
-impl std::error::Error for PeeringError {}
-
-/// Who is to be dialled, and where.
+/// The parameters for dialling a peer.
 #[derive(Debug, Clone)]
 pub struct Dial {
-    /// The address.
+    /// The address to dial.
     pub address: SocketAddr,
-    /// Who must answer there.
-    pub expect: Expect,
+    /// The identity that the peer must have.
+    pub expect: ExpectedPeer,
     /// The round trip expected from the distance of the regions.
     pub expected_rtt: Duration,
-    /// What the tunnel is for.
-    pub carries: Carries,
+    /// The purpose of the tunnel.
+    pub carries: TunnelPurpose,
 }
 
-/// Dials a peer and checks it on this side; the peer checks on its own.
+/// Dials a peer and checks whether it may be admitted. The peer checks this node in turn.
 pub async fn dial(
     endpoint: &Endpoint,
     identity: &Identity,
     dial: Dial,
-    admit: impl Fn(&PeerIdentity) -> Result<(), Refusal>,
+    admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
 ) -> Result<(Connection, PeerIdentity), PeeringError> {
     let local = |error: &dyn fmt::Display| PeeringError::Local(error.to_string());
     let mut config = identity.client_config(dial.expect).map_err(|error| local(&error))?;
@@ -83,9 +70,10 @@ pub async fn dial(
     Ok((connection, peer))
 }
 
-/// Dials by `dial`, and from the beginning whenever `back` says that the peer has come back meanwhile: what was sent to it
-/// before is lost, and would be sent again only after ever longer waits. A handshake under way gets time to end first.
-pub async fn dial_afresh<D: Future, B: Future<Output = ()>>(
+/// Runs `dial`, and restarts it whenever `back` completes because the peer is reachable again. Lost
+/// packets would be retransmitted only after increasing delays. A handshake in progress gets some time
+/// to complete first.
+pub async fn dial_with_restart<D: Future, B: Future<Output = ()>>(
     dial: impl Fn() -> D,
     back: impl Fn() -> B,
     expected_rtt: Duration,
@@ -106,7 +94,7 @@ pub async fn dial_afresh<D: Future, B: Future<Output = ()>>(
 
 fn admitted(
     connection: &Connection,
-    admit: impl Fn(&PeerIdentity) -> Result<(), Refusal>,
+    admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
 ) -> Result<PeerIdentity, PeeringError> {
     let peer = Identity::peer(connection).map_err(|error| {
         connection.close(UNREADABLE, error.to_string().as_bytes());
@@ -124,9 +112,9 @@ fn admitted(
     Ok(peer)
 }
 
-/// Whether the fleet wants a peer at `now`: its certificate has not expired, its region is known, and its name is
-/// neither revoked nor this node's own. Asked when a tunnel begins and for as long as it stands.
-pub fn admit(fleet: &Fleet, own: &NodeName, peer: &PeerIdentity, now: SystemTime) -> Result<(), Refusal> {
+/// Checks whether a peer may have a tunnel at `now`: its certificate has not expired, its region is in
+/// the fleet document, and its name is neither revoked nor this node's own. Repeated for open tunnels.
+pub fn admit(fleet: &Fleet, own: &NodeName, peer: &PeerIdentity, now: SystemTime) -> Result<(), PeerRefusal> {
     if fleet.revoked.contains(&peer.node) {
         Err(refusal::REVOKED)
     } else if fleet.region_by_name(&peer.region).is_none() {
@@ -140,12 +128,12 @@ pub fn admit(fleet: &Fleet, own: &NodeName, peer: &PeerIdentity, now: SystemTime
     }
 }
 
-/// Waits for the end of a tunnel, and ends it when the peer is no longer admitted; why it ended, in the words of the peer,
-/// of this node or of the network.
+/// Waits until a tunnel is closed, and closes it if `admit` begins to refuse the peer. Returns the
+/// reason given by the peer or by this node, or the network error.
 pub async fn until_closed(
     connection: &Connection,
     peer: &PeerIdentity,
-    admit: impl Fn(&PeerIdentity) -> Result<(), Refusal>,
+    admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
 ) -> String {
     loop {
         if let Ok(error) = timeout(STANDING_CHECK_INTERVAL, connection.closed()).await {
@@ -158,24 +146,25 @@ pub async fn until_closed(
     }
 }
 
-/// Accepts tunnels until the endpoint is closed; `serve` runs one for as long as it lasts.
+/// Accepts tunnels until the endpoint is closed. `serve` is called for each one and runs until it is
+/// closed.
 pub async fn accept<F: Future<Output = ()> + 'static>(
     endpoint: Endpoint,
-    admit: impl Fn(&PeerIdentity) -> Result<(), Refusal> + 'static,
+    admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal> + 'static,
     serve: impl Fn(Connection, PeerIdentity) -> F + 'static,
 ) {
-    let door = Rc::new(Door::default());
+    let door = Rc::new(ConnectionLimiter::default());
     let (admit, serve) = (Rc::new(admit), Rc::new(serve));
     while let Some(incoming) = endpoint.accept().await {
         let from = incoming.remote_address();
-        let under_way = match door.knock(from.ip(), incoming.remote_address_validated()) {
-            Knock::Enter(under_way) => under_way,
-            Knock::Prove => {
-                // Whoever has proven its address already is not asked again.
+        let under_way = match door.admit_handshake(from.ip(), incoming.remote_address_validated()) {
+            HandshakeDecision::Enter(under_way) => under_way,
+            HandshakeDecision::Prove => {
+                // Fails only if the address is already validated.
                 let _ = incoming.retry();
                 continue;
             }
-            Knock::Refuse => {
+            HandshakeDecision::Refuse => {
                 refused(&door, from, "too many handshakes and tunnels");
                 incoming.refuse();
                 continue;
@@ -183,44 +172,55 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
         };
         let (door, admit, serve) = (Rc::clone(&door), Rc::clone(&admit), Rc::clone(&serve));
         task::spawn_detached("accepted tunnel", async move {
-            let met = handshake(incoming, &*admit).await;
+            let connecting = match incoming.accept() {
+                Ok(connecting) => connecting,
+                Err(error) if is_stray(&error) => return tracing::debug!(%from, %error, "ignored a packet"),
+                Err(error) => return refused(&door, from, close_text(&error)),
+            };
+            let met = handshake(connecting, &*admit).await;
             drop(under_way);
             match met {
-                Ok((connection, peer)) => stand(&door, (connection, peer), &*admit, &*serve).await,
+                Ok((connection, peer)) => admit_tunnel(&door, (connection, peer), &*admit, &*serve).await,
                 Err(error) => refused(&door, from, error),
             }
         });
     }
 }
 
-/// Serves one tunnel for as long as it lasts.
-async fn stand<F: Future<Output = ()>>(
-    door: &Rc<Door>,
+/// Serves one tunnel until it is closed, unless its peer has too many.
+async fn admit_tunnel<F: Future<Output = ()>>(
+    door: &Rc<ConnectionLimiter>,
     (connection, peer): (Connection, PeerIdentity),
-    admit: impl Fn(&PeerIdentity) -> Result<(), Refusal>,
+    admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
     serve: impl Fn(Connection, PeerIdentity) -> F,
 ) {
     let from = connection.remote_address();
-    let Some(_standing) = door.stand(&peer.node) else {
+    let Some(_standing) = door.admit_tunnel(&peer.node) else {
         refused(door, from, refusal::TOO_MANY.text());
         return refusal::TOO_MANY.close(&connection);
     };
     let serving = serve(connection.clone(), peer.clone());
     let (reason, ()) = tokio::join!(until_closed(&connection, &peer, admit), serving);
-    tracing::debug!(node = %peer.node, %from, reason, "an accepted tunnel ended");
+    tracing::debug!(node = %peer.node, %from, reason, "accepted tunnel closed");
 }
 
-fn refused(door: &Door, from: SocketAddr, reason: impl fmt::Display) {
-    if let Some(left_out) = door.is_worth_a_line(Instant::now()) {
+fn refused(door: &ConnectionLimiter, from: SocketAddr, reason: impl fmt::Display) {
+    if let Some(left_out) = door.log_permit(Instant::now()) {
         tracing::warn!(%from, %reason, left_out, "refused a peer");
     }
 }
 
+/// Whether the first packet does not belong to a handshake, for example because it is a late packet of a
+/// connection that has ended.
+fn is_stray(error: &ConnectionError) -> bool {
+    matches!(error, ConnectionError::TransportError(error) if error.code == TransportErrorCode::PROTOCOL_VIOLATION)
+}
+
 async fn handshake(
-    incoming: Incoming,
-    admit: impl Fn(&PeerIdentity) -> Result<(), Refusal>,
+    connecting: Connecting,
+    admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
 ) -> Result<(Connection, PeerIdentity), PeeringError> {
-    let connection = timeout(CONNECT_DEADLINE, incoming)
+    let connection = timeout(CONNECT_DEADLINE, connecting)
         .await
         .map_err(|_| PeeringError::Silent { waited: CONNECT_DEADLINE })?
         .map_err(|error| PeeringError::Refused(close_text(&error)))?;
@@ -228,15 +228,16 @@ async fn handshake(
     Ok((connection, peer))
 }
 
-/// How long a handshake may take.
+/// Maximum duration of a handshake.
 pub const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
-/// What both ends of a handshake compute, on a busy machine.
+/// The CPU time of a handshake at both ends, on a busy machine.
 const HANDSHAKE_TIME: Duration = Duration::from_millis(50);
-/// Certificates name nodes by URI, so the name that TLS sends says nothing.
+/// The server name for TLS, which is ignored because certificates name nodes by URI.
 const SERVER_NAME: &str = "graticule";
-/// Tells a peer that its certificate passed the handshake and cannot be read all the same; the text says why.
+/// The close code for a certificate that passed the handshake but cannot be parsed. The reason text
+/// contains the error.
 const UNREADABLE: VarInt = VarInt::from_u32(0x100);
-/// How long a peer that is no longer wanted may keep a tunnel.
+/// The interval at which the peers of open tunnels are checked again.
 const STANDING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! One stream of a tunnel: frames in, frames out, and what happens when either side gives up.
+//! Reads and writes the frames of a tunnel's streams, and handles resets from both sides.
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -16,16 +16,17 @@ use quinn::{Connection, RecvStream, SendStream, VarInt, WriteError};
 
 use super::backlog::{Backlog, Chunks, Read, Watched, WatchedBody};
 use super::transport::{SEND_WINDOW_BYTES, URGENT_SEND_WINDOW_BYTES};
-use crate::body::BodyError;
+use crate::buffers;
+use crate::message::BodyError;
 
-/// Why a stream gave no further frame.
+/// The error if the next frame of a stream cannot be read.
 #[derive(Debug)]
 pub enum ReadError {
-    /// The peer broke the framing.
+    /// The peer sent an invalid frame.
     Frame(FramingError),
-    /// The stream or its connection ended.
+    /// The stream was reset or its connection was closed.
     Stream(quinn::ReadError),
-    /// This side read too slowly.
+    /// This node aborted the stream because it was read too slowly.
     CutOff,
 }
 
@@ -34,7 +35,7 @@ impl fmt::Display for ReadError {
         match self {
             Self::Frame(error) => error.fmt(f),
             Self::Stream(error) => error.fmt(f),
-            Self::CutOff => f.write_str("cut off: its reader was among the slowest of a full tunnel"),
+            Self::CutOff => f.write_str("stream aborted: its reader was among the slowest of a full tunnel"),
         }
     }
 }
@@ -42,33 +43,33 @@ impl fmt::Display for ReadError {
 impl std::error::Error for ReadError {}
 
 impl ReadError {
-    /// Whether the peer had accepted the request before it broke off. A reset overtakes what was sent before it, so
-    /// `accepted` itself may never be seen.
-    pub fn is_after_accepted(&self) -> bool {
+    /// Returns whether the peer had accepted the request before the stream was reset. A reset can
+    /// overtake earlier data, so the `accepted` frame may never be received.
+    pub(crate) fn is_after_accepted(&self) -> bool {
         let Self::Stream(quinn::ReadError::Reset(reset)) = self else { return false };
         *reset == code(Reset::UpstreamFailed)
     }
 }
 
-/// The kind of a stream that a peer has opened.
+/// Reads the kind of a stream that a peer has opened.
 pub async fn kind(stream: &mut RecvStream) -> Result<StreamKind, BodyError> {
     let mut preface = [0; PREFACE_BYTES];
     stream.read_exact(&mut preface).await?;
     Ok(StreamKind::from_preface(preface)?)
 }
 
-/// Reads the frames of one stream. Dropped before its end, it tells the peer to stop.
+/// Reads the frames of one stream. Dropping it before the end sends `STOP_SENDING` to the peer.
 #[derive(Debug)]
 pub struct FrameReader<P: Protocol> {
     source: Source,
     decoder: Decoder<P>,
-    /// What was read behind what the decoder has.
+    /// Received data that follows the data in the decoder.
     ahead: Bytes,
 }
 
 #[derive(Debug)]
 enum Source {
-    /// Nobody else's; there is one but for the moment in which it becomes watched.
+    /// A stream that is not monitored. It is `None` only while it is replaced by a monitored one.
     Own(Option<RecvStream>),
     Watched(Watched),
 }
@@ -92,14 +93,14 @@ impl Source {
 }
 
 impl<P: Protocol> FrameReader<P> {
-    /// Reads `stream` from after its preface.
+    /// Creates a reader for `stream`, whose preface has been read.
     pub fn new(stream: RecvStream, decoder: Decoder<P>) -> Self {
         Self { source: Source::Own(Some(stream)), decoder, ahead: Bytes::new() }
     }
 
-    /// From now on `backlog` watches how a body of this length is read.
+    /// Lets `backlog` monitor how fast a body of this length is read.
     #[must_use]
-    pub fn watched_by(mut self, backlog: &Backlog, length: BodyLength, body: WatchedBody) -> Self {
+    pub(crate) fn watched_by(mut self, backlog: &Backlog, length: BodyLength, body: WatchedBody) -> Self {
         if Backlog::is_for(length)
             && let Source::Own(stream) = &mut self.source
             && let Some(stream) = stream.take()
@@ -109,7 +110,7 @@ impl<P: Protocol> FrameReader<P> {
         self
     }
 
-    /// Reads `stream` from its beginning: its kind, and whatever came along with it.
+    /// Reads the preface of `stream`. Returns its kind and a reader for the frames.
     pub async fn begin(
         mut stream: RecvStream,
         mut decoder: Decoder<P>,
@@ -127,13 +128,13 @@ impl<P: Protocol> FrameReader<P> {
         Ok((StreamKind::from_preface(preface)?, Self::new(stream, decoder)))
     }
 
-    /// The next frame; `None` at the stream's orderly end.
+    /// Returns the next frame, or `None` at the regular end of the stream.
     pub async fn next(&mut self) -> Result<Option<P::Frame>, ReadError> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// The next frame; `None` at the stream's orderly end.
-    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<P::Frame>, ReadError>> {
+    /// Polls for the next frame, or `None` at the regular end of the stream.
+    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<P::Frame>, ReadError>> {
         loop {
             if let Some(frame) = self.decoder.next().map_err(ReadError::Frame)? {
                 return Poll::Ready(Ok(Some(frame)));
@@ -155,24 +156,24 @@ impl<P: Protocol> FrameReader<P> {
 
 impl<P: Protocol> Drop for FrameReader<P> {
     fn drop(&mut self) {
-        // The end has most often come with the last frame. Unless it is taken, the peer is told to stop what it has
-        // finished.
+        // The end of the stream has usually arrived with the last frame. Unless it is read, the peer is
+        // asked to stop a stream that it has already finished.
         if self.decoder.is_complete() {
-            let _ = self.poll_next(&mut Context::from_waker(Waker::noop()));
+            let _ = self.source.poll(&mut Context::from_waker(Waker::noop()));
         }
     }
 }
 
-/// Why a stream is reset.
+/// The reason why a stream is reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reset {
-    /// Whoever wanted it does so no longer.
+    /// The request was cancelled.
     Cancelled,
-    /// What was passed on broke off.
+    /// The forwarded message was incomplete because its source failed.
     UpstreamFailed,
 }
 
-/// Writes the frames of one stream; resets it if it is dropped before its end.
+/// Writes the frames of one stream. If it is dropped before the end, the stream is reset.
 #[derive(Debug)]
 pub struct FrameWriter {
     stream: SendStream,
@@ -182,18 +183,20 @@ pub struct FrameWriter {
     head_form: HeadForm,
     accepted: bool,
     informational: usize,
-    /// Bytes of its body that go before those of longer ones.
+    /// The number of body bytes that are still sent with priority over longer bodies.
     urgent: usize,
     ended: bool,
 }
 
 impl FrameWriter {
-    /// An empty buffer with room for most messages.
+    /// Returns an empty buffer with sufficient capacity for most messages. The writer gives it back.
     pub fn buffer() -> BytesMut {
-        BytesMut::with_capacity(MESSAGE_BYTES_EXPECTED)
+        let mut buffer = buffers::take();
+        buffer.reserve(MESSAGE_BYTES_EXPECTED);
+        buffer
     }
 
-    /// Writes to `stream`, which is one of `connection`, first of all what is in `buffer`.
+    /// Creates a writer for `stream` of `connection`. The contents of `buffer` are written first.
     pub fn new(connection: Connection, stream: SendStream, buffer: BytesMut) -> Self {
         Self {
             stream,
@@ -208,60 +211,61 @@ impl FrameWriter {
         }
     }
 
-    /// The reader knows heads in this form.
-    pub fn set_head_form(&mut self, form: HeadForm) {
+    /// Sets the encoding of heads that the peer supports.
+    pub(crate) fn set_head_form(&mut self, form: HeadForm) {
         self.head_form = form;
     }
 
-    /// What follows is a body of this length.
-    pub fn set_length(&mut self, length: BodyLength) {
+    /// Sets the length of the body that follows.
+    pub(crate) fn set_length(&mut self, length: BodyLength) {
         self.length = length;
     }
 
-    /// The serving node takes the request.
+    /// Sends the frame with which the serving node accepts the request.
     pub async fn accepted(&mut self) -> Result<(), WriteError> {
         self.accepted = true;
-        // The first of all frames, so nothing has been put in front of it.
+        // This is the first frame, so the buffer is empty.
         let accepted = Bytes::from_static(&framing::ACCEPTED);
         written(&self.connection, self.urgent, self.stream.write_chunk(accepted)).await
     }
 
-    /// Like [`accepted`](Self::accepted), but leaves with whatever is written next.
-    pub fn accepted_with_next(&mut self) {
+    /// Like [`accepted`](Self::accepted), but sends the frame together with the next write.
+    pub(crate) fn accepted_with_next(&mut self) {
         self.accepted = true;
         self.buffer.extend_from_slice(&framing::ACCEPTED);
     }
 
-    /// The serving node does not take the request; ends the stream.
+    /// Sends the frame with which the serving node refuses the request, and finishes the stream.
     pub async fn refused(mut self, reason: Reason) -> Result<(), WriteError> {
         framing::encode_refused(reason, &mut self.buffer);
         self.finish().await
     }
 
-    /// What a backend says before its answer; what cannot cross a tunnel is left out.
+    /// Sends an informational response. Those that cannot be encoded, or exceed the maximum number, are
+    /// dropped.
     pub async fn informational(&mut self, status: StatusCode, headers: &Headers) -> Result<(), WriteError> {
         if self.informational == framing::INFORMATIONAL_MAX {
             return Ok(());
         }
         self.informational += 1;
         if let Err(error) = framing::encode_informational(status, headers, &mut self.buffer) {
-            tracing::debug!(%error, "an informational response that cannot cross a tunnel");
+            tracing::debug!(%error, "cannot encode an informational response; dropping it");
         }
         self.flush().await
     }
 
-    /// Puts an answer's head before whatever is written next.
+    /// Buffers the head of a response, which is sent together with the next write.
     pub fn head(&mut self, head: ResponseHeadRef<'_>) -> Result<(), FramingError> {
         self.length = head.body;
         head.encode(self.head_form, &mut self.buffer)
     }
 
-    /// A part of the body.
+    /// Sends a part of the body.
     pub async fn data(&mut self, mut chunk: Bytes) -> Result<(), WriteError> {
         while !chunk.is_empty() {
             let part = chunk.split_to(chunk.len().min(framing::DATA_BYTES_MAX));
             self.passes(part.len());
-            // The length is within its limits: the line above sees to it.
+            // Cannot fail, because the parts are within the maximum length.
             let _ = framing::encode_data_header(part.len(), &mut self.buffer);
             if part.len() <= COPY_BYTES_MAX {
                 self.buffer.extend_from_slice(&part);
@@ -275,7 +279,9 @@ impl FrameWriter {
         Ok(())
     }
 
-    /// Heads, short bodies and the beginnings of long ones go first on a narrow way, the rest of long ones after them.
+    /// Counts body bytes, and lowers the priority of the stream after the first ones. If bandwidth is
+    /// limited, heads, short bodies and the beginnings of long ones are sent before the rest of long
+    /// bodies.
     fn passes(&mut self, bytes: usize) {
         if self.urgent > 0 && self.urgent <= bytes {
             // Fails only if the stream has ended already.
@@ -284,26 +290,26 @@ impl FrameWriter {
         self.urgent = self.urgent.saturating_sub(bytes);
     }
 
-    /// The headers after the body; those that cannot cross a tunnel are left out with all others.
+    /// Buffers the trailers. If one of them cannot be encoded, all are dropped.
     pub fn trailers(&mut self, trailers: &HeaderMap) {
         match framing::encode_trailers(&Headers::from(trailers), &mut self.buffer) {
             Ok(()) => self.length = BodyLength::None,
-            Err(error) => tracing::debug!(%error, "trailers that cannot cross a tunnel"),
+            Err(error) => tracing::debug!(%error, "cannot encode trailers; dropping them"),
         }
     }
 
-    /// Sends what has been put in front.
+    /// Sends the buffered frames.
     pub async fn flush(&mut self) -> Result<(), WriteError> {
         if self.buffer.is_empty() {
             return Ok(());
         }
-        // Copied, so that what waits for its acknowledgement holds no more memory than it needs.
+        // Copied, so that unacknowledged data uses no more memory than necessary.
         written(&self.connection, self.urgent, self.stream.write_all(&self.buffer)).await?;
         self.buffer.clear();
         Ok(())
     }
 
-    /// Nothing more follows.
+    /// Sends the buffered frames and finishes the stream.
     pub async fn finish(mut self) -> Result<(), WriteError> {
         if self.length == BodyLength::Unknown {
             framing::encode_end(&mut self.buffer);
@@ -315,17 +321,17 @@ impl FrameWriter {
         Ok(())
     }
 
-    /// What was sent is not whole and never will be.
+    /// Resets the stream because the message remains incomplete.
     pub fn reset(mut self, reset: Reset) {
         self.ended = true;
         let _ = self.stream.reset(code(reset));
     }
 
-    /// Ends when the reader wants no more, or its connection is gone.
+    /// Waits until the peer stops reading or the connection is closed.
     pub fn stopped(&self) -> impl Future<Output = ()> + 'static {
         let stopped = self.stream.stopped();
         async move {
-            // Whatever it says, nobody reads.
+            // The result does not matter: the peer has stopped reading in any case.
             let _ = stopped.await;
         }
     }
@@ -333,16 +339,17 @@ impl FrameWriter {
 
 impl Drop for FrameWriter {
     fn drop(&mut self) {
+        buffers::give_back(std::mem::take(&mut self.buffer));
         if !self.ended {
-            // A reset can overtake what was written before it: one after `accepted` must not look like one without.
+            // A reset can overtake earlier data, so its code must say whether `accepted` was sent.
             let reset = if self.accepted { Reset::UpstreamFailed } else { Reset::Cancelled };
             let _ = self.stream.reset(code(reset));
         }
     }
 }
 
-/// What comes of `write`. While its stream is `urgent` it finds room where long bodies find none: who waits with them for
-/// room may wait for ever, as they take whatever there is.
+/// Completes `write`. If its stream is `urgent`, a larger send window applies, which long bodies cannot
+/// fill. Otherwise, it could wait forever, because long bodies use all of the available window.
 async fn written<W: Future>(connection: &Connection, urgent: usize, write: W) -> W::Output {
     let mut write = pin!(write);
     poll_fn(|cx| {
@@ -365,12 +372,12 @@ fn code(reset: Reset) -> VarInt {
     })
 }
 
-/// A head of the usual headers with a short body: so much is allocated once.
-const MESSAGE_BYTES_EXPECTED: usize = 1024;
-/// Of a body, so much is as urgent as heads are; streams begin with priority 0.
+/// The initial capacity of buffers: the size of a typical head with a short body.
+const MESSAGE_BYTES_EXPECTED: usize = 2 * 1024;
+/// The number of first bytes of a body that are as urgent as heads. Streams begin with priority 0.
 const URGENT_BYTES_MAX: usize = 64 * 1024;
 const BULK: i32 = -1;
-/// Up to here one copy is cheaper than a second chunk.
+/// Parts up to this size are copied, which is cheaper than sending a second chunk.
 const COPY_BYTES_MAX: usize = 2 * 1024;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! How tunnels are tuned: windows, limits, keep-alive and first guesses.
+//! The transport settings of tunnels: flow control windows, stream limits, keep-alive and timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,32 +7,32 @@ use graticule_node_core::framing::PROBE_BYTES;
 use graticule_node_core::mesh::PROBE_INTERVAL_MAX;
 use quinn::{AckFrequencyConfig, ConnectionError, IdleTimeout, TransportConfig, VarInt};
 
-/// What differs from tunnel to tunnel.
+/// The settings that differ between tunnels.
 #[derive(Debug, Clone, Copy)]
 pub struct TransportSettings {
     /// The round trip expected before the first measurement, from the distance of the two regions.
     pub initial_rtt: Duration,
-    /// What the tunnel is for.
-    pub carries: Carries,
+    /// The purpose of the tunnel.
+    pub carries: TunnelPurpose,
     /// Whether this side dialled.
     pub dialled: bool,
 }
 
-/// What a tunnel is for.
+/// The purpose of a tunnel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Carries {
-    /// Requests, from the side that dialled.
+pub enum TunnelPurpose {
+    /// Requests, which only the dialling side sends.
     Requests,
     /// Gossip, probes and admin calls, in both directions.
     Control,
 }
 
-/// The transport of a tunnel.
+/// Returns the transport configuration of a tunnel.
 pub fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
-    let accepts_requests = settings.carries == Carries::Requests && !settings.dialled;
+    let accepts_requests = settings.carries == TunnelPurpose::Requests && !settings.dialled;
     let streams = if accepts_requests { REQUEST_STREAMS_FIRST } else { CONTROL_STREAMS_MAX };
-    let is_control = settings.carries == Carries::Control;
+    let is_control = settings.carries == TunnelPurpose::Control;
     let window = if is_control { CONTROL_WINDOW_BYTES } else { CONNECTION_WINDOW_BYTES };
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(streams))
@@ -41,14 +41,14 @@ pub fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
         .receive_window(VarInt::from_u32(window))
         .send_window(SEND_WINDOW_BYTES)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(IDLE_MS_MAX))))
-        // One side that keeps it alive is enough.
+        // Keep-alive packets from one side are sufficient.
         .keep_alive_interval(settings.dialled.then_some(KEEP_ALIVE_INTERVAL))
         .initial_rtt(settings.initial_rtt.clamp(INITIAL_RTT_MIN, INITIAL_RTT_MAX))
         .datagram_receive_buffer_size(None)
         .datagram_send_buffer_size(PROBES_BYTES_MAX)
         .enable_segmentation_offload(true);
-    // What confirms requests, probes and gossip leaves with the next packet that the other side sends anyway, as far as the
-    // library lets it. A third of all that crosses a control tunnel is saved.
+    // Acknowledgements are delayed so that they are sent with the next packet of data, as far as the
+    // library permits. This saves a third of the traffic on a control tunnel.
     let mut acknowledgements = AckFrequencyConfig::default();
     acknowledgements.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_MAX));
     if is_control {
@@ -60,37 +60,40 @@ pub fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-/// Why a connection ended, for a log line: the peer's own words where it sent some, bounded.
+/// Returns the reason why a connection was closed, for logs. It includes the peer's reason, without
+/// control characters and truncated.
 pub fn close_text(error: &ConnectionError) -> String {
     error.to_string().chars().filter(|c| !c.is_control()).take(CLOSE_TEXT_CHARS_MAX).collect()
 }
 
 /// The number of packets after which an acknowledgement is sent at once.
 const UNACKNOWLEDGED_MAX: u32 = 10;
-/// Probes that wait to be sent, or to be read; the oldest are lost.
+/// Size of the send and receive buffers for probes. If they are full, the oldest probes are dropped.
 const PROBES_BYTES_MAX: usize = 32 * PROBE_BYTES;
-/// Request streams a peer may have open on one worker's tunnel at first.
+/// Initial maximum number of open request streams on a worker's tunnel.
 pub(super) const REQUEST_STREAMS_FIRST: u32 = 512;
-/// Request streams a peer may have open on one worker's tunnel.
+/// Maximum number of open request streams on a worker's tunnel.
 pub(super) const REQUEST_STREAMS_MAX: u32 = 8_192;
-/// Probe and admin streams a peer may have open on a control tunnel.
+/// Maximum number of open bidirectional streams on a control tunnel.
 const CONTROL_STREAMS_MAX: u32 = 256;
-/// Gossip messages a peer may have under way.
+/// Maximum number of gossip messages in flight from a peer.
 const GOSSIP_STREAMS_MAX: u32 = 64;
-/// What one stream may send ahead of its reader: 5 MB/s at 100 ms.
+/// The receive window of a stream, which allows 5 MB/s with a round trip of 100 ms.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
-/// What all streams of a connection that carries requests may send ahead of their readers. Memory that is used only while
-/// readers are behind; once it is in use nothing arrives any more, which is what [`Backlog`](super::Backlog) prevents.
+/// The receive window of a connection for requests. The memory is used only for data that has not been
+/// read. If the window is full, all streams of the connection are blocked, which
+/// [`Backlog`](super::Backlog) prevents.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = STREAMS_BEHIND_MAX * STREAM_WINDOW_BYTES;
-/// Streams of one connection whose readers may be behind by all that they may be.
+/// The number of streams with a full receive window that the window of the connection has room for.
 const STREAMS_BEHIND_MAX: u32 = 512;
-/// What all streams of a control tunnel may send ahead of their readers, which take all at once.
+/// The receive window of a control tunnel, whose streams are read immediately.
 const CONTROL_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// What a connection may hold of sent and not yet acknowledged bytes of long bodies.
+/// Maximum amount of unacknowledged data of long bodies on a connection.
 pub(super) const SEND_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
-/// The same with heads, short bodies and the beginnings of long ones, which long ones must not keep waiting.
+/// Maximum amount of unacknowledged data including heads, short bodies and the beginnings of long ones,
+/// which must not wait for long bodies.
 pub(super) const URGENT_SEND_WINDOW_BYTES: u64 = 2 * SEND_WINDOW_BYTES;
-/// Silence after which a connection is over.
+/// The idle timeout of a connection.
 const IDLE_MS_MAX: u32 = 5_000;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const INITIAL_RTT_MIN: Duration = Duration::from_millis(10);

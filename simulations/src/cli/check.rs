@@ -1,4 +1,4 @@
-//! `graticule-sim check`: every error of scenario files, with line and column.
+//! `graticule-sim check`: reports every error in scenario files with line and column.
 
 use std::path::Path;
 
@@ -13,8 +13,8 @@ use graticule::cli::output::{Failure, print, print_error, print_json};
 /// Check scenario files.
 #[derive(Debug, clap::Args)]
 pub(super) struct CheckOptions {
-    /// Scenarios: files, names of those that come with the program, or directories, of which every *.toml but
-    /// Cargo.toml is read, and no directory within
+    /// Scenario files, names of scenarios that come with the program, or directories. A directory stands
+    /// for its *.toml files except Cargo.toml; subdirectories are not searched
     #[arg(value_name = "FILE|DIR|NAME", required = true)]
     scenarios: Vec<String>,
     /// Print JSON
@@ -65,9 +65,9 @@ fn warnings(count: usize) -> String {
     if count == 0 { String::new() } else { format!(", {}", counted(count as u64, "warning")) }
 }
 
-/// The scenarios of a directory, sorted.
+/// Returns the paths of the scenarios in a directory, sorted.
 fn files(directory: &Path) -> Result<Vec<String>, Failure> {
-    let failed = |error| Failure::doing(format!("cannot list {}", directory.display()), error);
+    let failed = |error| Failure::with_cause(format!("cannot list {}", directory.display()), error);
     let mut paths = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(failed)? {
         paths.push(entry.map_err(failed)?.path());
@@ -77,7 +77,7 @@ fn files(directory: &Path) -> Result<Vec<String>, Failure> {
     paths.sort();
     if paths.is_empty() {
         return Err(Failure::Failed(format!(
-            "there is no scenario in {}: of a directory, every *.toml but Cargo.toml is read, and no directory within",
+            "there is no scenario in {}: *.toml files except Cargo.toml are read, subdirectories are not",
             directory.display()
         )));
     }

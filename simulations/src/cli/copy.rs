@@ -1,12 +1,12 @@
-//! `graticule-sim show` and `graticule-sim schema`: what comes with the program, to copy and to write by.
+//! `graticule-sim show` and `graticule-sim schema`: print a scenario or the JSON schema.
 
 use super::source;
 use graticule::cli::output::{Failure, print};
 
-/// Print a scenario, to copy and change.
+/// Print a scenario, as a template for new ones.
 #[derive(Debug, clap::Args)]
 pub(super) struct CopyOptions {
-    /// The name of one that comes with the program, or a file
+    /// The name of a scenario that comes with the program, or a file
     scenario: String,
 }
 
@@ -17,7 +17,5 @@ pub(super) fn scenario(options: &CopyOptions) -> Result<(), Failure> {
 }
 
 pub(super) fn schema() {
-    print(SCHEMA.trim_end());
+    print(format_args!("{:#}", crate::scenario::schema()));
 }
-
-const SCHEMA: &str = include_str!("../../scenario.schema.json");

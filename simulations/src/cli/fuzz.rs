@@ -1,4 +1,4 @@
-//! `graticule-sim fuzz`: faults that nobody thought of, made up from a seed.
+//! `graticule-sim fuzz`: runs faults generated from a seed.
 
 use clap::value_parser;
 use graticule::cli::output::{Failure, print};
@@ -14,29 +14,39 @@ pub(super) struct FuzzOptions {
     /// One seed
     #[arg(long, default_value_t = 1, conflicts_with = "seeds", value_parser = value_parser!(u64).range(..=SEED_MAX))]
     seed: u64,
-    /// Many seeds over the cores of this machine; 1..201 are the 200 from 1 to 200, without the end
+    /// Many seeds, spread over the cores of this machine; the end is excluded: 1..201 runs seeds 1 to
+    /// 200
     #[arg(long, value_name = "A..B", conflicts_with_all = ["report", "trace", "print"])]
     seeds: Option<Seeds>,
-    /// Print the scenario instead of running it: what becomes a file in simulations/regressions
+    /// Print the scenario instead of running it, for example to add it to simulations/regressions
     #[arg(long, conflicts_with_all = ["report", "trace", "json"])]
     print: bool,
+    /// Change a document of a fleet with a history, and let faults interrupt the rollout
+    #[arg(long)]
+    history: bool,
     #[command(flatten)]
     shown: ShowOptions,
 }
 
 pub(super) fn run(options: &FuzzOptions) -> Result<(), Failure> {
+    let (text, command): (fn(u64) -> String, _) = if options.history {
+        (generated::text_with_history, "graticule-sim fuzz --history")
+    } else {
+        (generated::text, "graticule-sim fuzz")
+    };
+    let scenario = |seed| generated::parse(seed, text(seed));
     if options.print {
-        print(generated::text(options.seed).trim_end());
+        print(text(options.seed).trim_end());
         return Ok(());
     }
     if let Some(seeds) = &options.seeds {
-        let summaries = run_all(seeds, |seed| rehearse(&generated::scenario(seed)?, seed));
-        return options.shown.show_seeds(&summaries, "graticule-sim fuzz");
+        let summaries = run_all(seeds, |seed| rehearse(&scenario(seed)?, seed));
+        return options.shown.show_seeds(&summaries, command);
     }
     let failed =
-        |error| Failure::doing(format!("cannot run generated faults of seed {}", options.seed), error);
-    let outcome = generated::scenario(options.seed).and_then(|scenario| rehearse(&scenario, options.seed));
+        |error| Failure::with_cause(format!("cannot run generated faults of seed {}", options.seed), error);
+    let outcome = scenario(options.seed).and_then(|scenario| rehearse(&scenario, options.seed));
     let mut outcome = outcome.map_err(failed)?;
-    outcome.again = format!("graticule-sim fuzz --seed {}", options.seed);
+    outcome.again = format!("{command} --seed {}", options.seed);
     options.shown.show(&outcome)
 }

@@ -1,4 +1,4 @@
-//! `graticule-sim list`: the scenarios that come with the program.
+//! `graticule-sim list`: lists the scenarios that come with the program.
 
 use graticule_node_core::document::Source;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! `graticule-sim live`: a scenario with real processes on this machine.
+//! `graticule-sim live`: runs a scenario with real processes on this machine.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::seeds::SEED_MAX;
 use super::show::ShowOptions;
 use super::source;
-use crate::live::{self, Phase, Programs, Rehearsed, child, janitor};
+use crate::live::{self, LiveRun, Phase, Programs, child, janitor};
 use crate::outcome::World;
 use crate::scenario::Scenario;
 use crate::words::{counted, quoted};
@@ -25,32 +25,32 @@ use crate::words::{counted, quoted};
 /// Run a scenario with real processes on this machine.
 #[derive(Debug, clap::Args)]
 pub(super) struct LiveOptions {
-    /// A scenario's file, or the name of one that comes with the program
+    /// A scenario file, or the name of a scenario that comes with the program
     scenario: String,
-    /// The seed of arrivals and of the dice of links; the scenario's own without
+    /// The seed for arrivals and for packet loss and jitter; by default the scenario's own
     #[arg(long, value_parser = value_parser!(u64).range(..=SEED_MAX))]
     seed: Option<u64>,
-    /// The node's program; `graticule` beside this one without
+    /// The node's executable; by default `graticule` in the directory of this program
     #[arg(long, value_name = "FILE")]
     graticule: Option<PathBuf>,
     #[command(flatten)]
     shown: ShowOptions,
 }
 
-/// Start a program that ends with this one: how a rehearsal starts its nodes.
+/// Start a program that ends together with this process. Used internally to start nodes.
 #[derive(Debug, clap::Args)]
 pub(super) struct ChildOptions {
-    /// The number of the process that starts it
+    /// The process ID of the parent
     #[arg(long)]
     parent: u32,
     /// The program
     program: OsString,
-    /// What it is started with
+    /// Arguments for the program
     #[arg(last = false, trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<OsString>,
 }
 
-/// Remove a rehearsal's directory when the process that wrote it has ended, which closes standard input.
+/// Remove a run's directory when the process that created it has ended, which closes standard input.
 #[derive(Debug, clap::Args)]
 pub(super) struct TidyOptions {
     /// The directory
@@ -59,37 +59,38 @@ pub(super) struct TidyOptions {
 
 pub(super) fn run(options: &LiveOptions) -> Result<(), Failure> {
     let scenario = source::scenario(&options.scenario)?;
-    let found = live::impossible(&source::file(&options.scenario), &scenario);
+    let found = live::unsupported_in_live(&source::file(&options.scenario), &scenario);
     found.iter().for_each(print_error);
     if found.iter().any(Diagnostic::is_error) {
-        return Err(Failure::Failed(format!("{} was not played", scenario.name)));
+        return Err(Failure::Failed(format!("cannot run {} with real processes", scenario.name)));
     }
     let programs = programs(options)?;
     let seed = options.seed.unwrap_or(scenario.seed);
-    let Rehearsed { mut outcome, late } = rehearse(&scenario, seed, programs)?;
+    let LiveRun { mut outcome, late } = rehearse(&scenario, seed, programs)?;
     outcome.again = again(options, seed);
     if let Some(late) = late {
         let late = late.as_millis();
         print_error(format_args!(
-            "graticule-sim: this machine was up to {late} ms late; what was missed may be its doing"
+            "graticule-sim: timers on this machine were up to {late} ms late, which may be why objectives were missed"
         ));
     }
     options.shown.show(&outcome)
 }
 
-/// Becomes the program. Returns only if that failed.
+/// Replaces this process with the program. Returns only if that failed.
 pub(super) fn become_child(options: &ChildOptions) -> Result<(), Failure> {
     let error = child::become_program(options.parent, &options.program, &options.arguments);
-    Err(Failure::doing(format!("cannot start {}", Path::new(&options.program).display()), error))
+    Err(Failure::with_cause(format!("cannot start {}", Path::new(&options.program).display()), error))
 }
 
-/// Waits for the end of who started this, and removes its directory.
+/// Waits until the parent process has ended, then removes its directory.
 pub(super) fn tidy(options: &TidyOptions) -> Result<(), Failure> {
     let removed = janitor::wait_and_remove(&options.directory);
-    removed.map_err(|error| Failure::doing(format!("cannot remove {}", options.directory.display()), error))
+    removed
+        .map_err(|error| Failure::with_cause(format!("cannot remove {}", options.directory.display()), error))
 }
 
-/// The command that does the same again.
+/// Returns the command that repeats the run.
 fn again(options: &LiveOptions, seed: u64) -> String {
     let command = World::Live.command(&options.scenario, seed);
     match &options.graticule {
@@ -100,21 +101,24 @@ fn again(options: &LiveOptions, seed: u64) -> String {
 
 fn programs(options: &LiveOptions) -> Result<Programs, Failure> {
     let own = std::env::current_exe();
-    let own = own.map_err(|error| Failure::doing("cannot find this program's file", error))?;
+    let own = own.map_err(|error| Failure::with_cause("cannot find this program's file", error))?;
     let node = options.graticule.clone().unwrap_or_else(|| own.with_file_name("graticule"));
     if !node.is_file() {
-        let message = format!("there is no {}: name the node's program with --graticule", node.display());
+        let message =
+            format!("there is no {}: specify the node's executable with --graticule", node.display());
         return Err(Failure::Failed(message));
     }
     Ok(Programs { node, own })
 }
 
-/// Runs it on this thread, which lives as long as the process, until it is over or a signal comes. Either way nothing
-/// that it started is left.
-fn rehearse(scenario: &Scenario, seed: u64, programs: Programs) -> Result<Rehearsed, Failure> {
-    let runtime = task::local_runtime().map_err(|error| Failure::doing("cannot start a runtime", error))?;
+/// Runs the scenario on this thread, which lives as long as the process, until the end or a signal. In
+/// either case, all child processes are stopped.
+fn rehearse(scenario: &Scenario, seed: u64, programs: Programs) -> Result<LiveRun, Failure> {
+    let runtime =
+        task::local_runtime().map_err(|error| Failure::with_cause("cannot start a runtime", error))?;
     runtime.block_on(async {
-        let signals = |kind| signal(kind).map_err(|error| Failure::doing("cannot wait for signals", error));
+        let signals =
+            |kind| signal(kind).map_err(|error| Failure::with_cause("cannot install signal handlers", error));
         let (mut terminate, mut interrupt, mut hang_up) = (
             signals(SignalKind::terminate())?,
             signals(SignalKind::interrupt())?,
@@ -124,11 +128,10 @@ fn rehearse(scenario: &Scenario, seed: u64, programs: Programs) -> Result<Rehear
         let nodes = scenario.fleet.node_names().count() as u64;
         let progress = Progress { nodes, whole: scenario.duration, phase: Rc::clone(&phase) };
         let _progress = io::stderr().is_terminal().then(|| task::spawn("progress", progress.show()));
-        let stopped =
-            || Failure::Failed("stopped by a signal; everything that it started has ended".to_owned());
+        let stopped = || Failure::Failed("stopped by a signal; all child processes have ended".to_owned());
         tokio::select! {
             outcome = live::run(scenario, seed, programs, &phase) => {
-                outcome.map_err(|error| Failure::doing(format!("cannot rehearse {}", scenario.name), error))
+                outcome.map_err(|error| Failure::with_cause(format!("cannot run {}", scenario.name), error))
             }
             _ = terminate.recv() => Err(stopped()),
             _ = interrupt.recv() => Err(stopped()),
@@ -137,16 +140,16 @@ fn rehearse(scenario: &Scenario, seed: u64, programs: Programs) -> Result<Rehear
     })
 }
 
-/// How far a rehearsal is, for who waits in front of a terminal.
+/// The progress of a run, shown on a terminal.
 struct Progress {
     nodes: u64,
-    /// How long load and faults go on.
+    /// How long load and faults last.
     whole: Duration,
     phase: Rc<Cell<Phase>>,
 }
 
 impl Progress {
-    /// Says it on one line of standard error, again and again.
+    /// Shows the progress on one line of standard error, updated periodically.
     async fn show(self) {
         let _blank = BlankLine;
         loop {
@@ -167,7 +170,7 @@ impl Progress {
     }
 }
 
-/// Leaves an empty line to what is printed next.
+/// Clears the progress line on drop, so that later output starts on an empty line.
 struct BlankLine;
 
 impl Drop for BlankLine {
@@ -176,7 +179,7 @@ impl Drop for BlankLine {
     }
 }
 
-/// Back to the beginning of the line, and nothing on it.
+/// Moves the cursor to the start of the line and clears the line.
 const CLEARED: &str = "\r\x1b[K";
 const SHOWN_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -187,7 +190,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn progress_says_what_is_waited_for() {
+    async fn progress_shows_the_current_phase() {
         let phase = Rc::new(Cell::new(Phase::Starting));
         let progress = Progress { nodes: 9, whole: Duration::from_mins(1), phase: Rc::clone(&phase) };
         assert_eq!(progress.text(), "starting 9 nodes");

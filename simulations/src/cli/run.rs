@@ -1,4 +1,4 @@
-//! `graticule-sim run`: one scenario, with one seed or many.
+//! `graticule-sim run`: runs one scenario with one or many seeds.
 
 use clap::value_parser;
 use graticule::cli::output::Failure;
@@ -13,12 +13,13 @@ use crate::words::quoted;
 /// Run a scenario in memory.
 #[derive(Debug, clap::Args)]
 pub(super) struct RunOptions {
-    /// A scenario's file, or the name of one that comes with the program
+    /// A scenario file, or the name of a scenario that comes with the program
     scenario: String,
-    /// The seed; the scenario's own without
+    /// The seed; by default the scenario's own
     #[arg(long, conflicts_with = "seeds", value_parser = value_parser!(u64).range(..=SEED_MAX))]
     seed: Option<u64>,
-    /// Many seeds over the cores of this machine; 1..101 are the 100 from 1 to 100, without the end
+    /// Many seeds, spread over the cores of this machine; the end is excluded: 1..101 runs seeds 1 to
+    /// 100
     #[arg(long, value_name = "A..B", conflicts_with_all = ["report", "trace"])]
     seeds: Option<Seeds>,
     #[command(flatten)]
@@ -34,7 +35,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
     }
     let seed = options.seed.unwrap_or(scenario.seed);
     let mut outcome = rehearse(&scenario, seed).map_err(|error| {
-        Failure::doing(format!("cannot run {} with seed {seed}", options.scenario), error)
+        Failure::with_cause(format!("cannot run {} with seed {seed}", options.scenario), error)
     })?;
     outcome.again = World::Memory.command(&options.scenario, seed);
     options.shown.show(&outcome)

@@ -1,4 +1,4 @@
-//! `graticule-sim scale`: what fleets of several sizes cost, and how fast they agree.
+//! `graticule-sim scale`: measures the cost and the convergence time of fleets of several sizes.
 
 use clap::value_parser;
 use graticule::cli::output::{Failure, print, print_error, print_json};
@@ -9,7 +9,7 @@ use crate::scale::{self, NODES_MAX, Survey};
 /// Measure fleets of several sizes.
 #[derive(Debug, clap::Args)]
 pub(super) struct ScaleOptions {
-    /// How many nodes, one fleet after the other
+    /// Numbers of nodes; one fleet is measured for each
     #[arg(long, value_name = "N,N,..", value_delimiter = ',', default_value = "9,50,200",
           value_parser = value_parser!(u16).range(3..=i64::from(NODES_MAX)))]
     nodes: Vec<u16>,
@@ -27,7 +27,7 @@ pub(super) struct ScaleOptions {
 pub(super) fn run(options: &ScaleOptions) -> Result<(), Failure> {
     if options.print {
         let [nodes] = options.nodes[..] else {
-            let message = "a file has one scenario: say which size to print, as `--nodes 40`";
+            let message = "--print writes one scenario: specify a single size, such as `--nodes 40`";
             return Err(Failure::Failed(message.to_owned()));
         };
         print(scale::text(nodes).trim_end());
@@ -38,8 +38,9 @@ pub(super) fn run(options: &ScaleOptions) -> Result<(), Failure> {
         head();
     }
     for nodes in &options.nodes {
-        let survey = scale::survey(*nodes, options.seed)
-            .map_err(|error| Failure::doing(format!("cannot measure a fleet of {nodes} nodes"), error))?;
+        let survey = scale::survey(*nodes, options.seed).map_err(|error| {
+            Failure::with_cause(format!("cannot measure a fleet of {nodes} nodes"), error)
+        })?;
         if !options.json {
             line(&survey);
         }
@@ -58,10 +59,10 @@ pub(super) fn run(options: &ScaleOptions) -> Result<(), Failure> {
 
 fn head() {
     print(
-        "agreed: ms until gossip told all the same, after the start and after a death; spared: ms until nobody",
+        "agreed: ms until all gossip views were equal, after the start and after a crash; spared: ms until no node",
     );
     print(
-        "would have given the dead a request; gossip, control: kB a second of each node; CPU: ms a second of each node",
+        "would route to the crashed one; gossip, control: kB per second and node; CPU: ms per second and node",
     );
     print("");
     print(" nodes  regions  agreed (start)  spared  agreed (death)  gossip  control    CPU  x real time");

@@ -1,4 +1,4 @@
-//! Many runs that differ in their seed: over the cores of this machine, with progress.
+//! Runs that differ only in their seed: spread over the cores of this machine, with progress output.
 
 use std::io::{self, IsTerminal, Write};
 use std::ops::Range;
@@ -11,7 +11,7 @@ use std::thread;
 use crate::outcome::Outcome;
 use crate::words::counted;
 
-/// Seeds from the first to before the last.
+/// A half-open range of seeds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seeds(pub(super) Range<u64>);
 
@@ -23,20 +23,20 @@ impl FromStr for Seeds {
             text.split_once("..").and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
         let is_range = |seeds: &Range<u64>| !seeds.is_empty() && seeds.end <= SEED_MAX + 1;
         parsed.filter(is_range).map(Self).ok_or_else(|| {
-            format!("expected two numbers, the first below the second, such as `1..101` (a hundred seeds), found `{text}`")
+            format!("expected two numbers, the first below the second, such as `1..101` (100 seeds), found `{text}`")
         })
     }
 }
 
-/// The highest seed: scenario files have no higher whole number.
+/// The highest seed, which is the highest integer that TOML supports.
 pub(super) const SEED_MAX: u64 = i64::MAX as u64;
 
-/// What one seed gave, without what reports are made of.
+/// The result of one seed, without the data for reports.
 #[derive(Debug, Clone, serde::Serialize)]
 pub(super) struct Summary {
     pub(super) seed: u64,
     pub(super) passed: bool,
-    /// Objectives that were missed, violations, or why there was no run.
+    /// Missed objectives, violations, or the error that prevented the run.
     pub(super) findings: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ impl Summary {
     }
 }
 
-/// Runs all seeds. A run that panics has failed.
+/// Runs all seeds and returns their results by seed. A run that panics counts as failed.
 pub(super) fn run_all(seeds: &Seeds, run: impl Fn(u64) -> io::Result<Outcome> + Sync) -> Vec<Summary> {
     let next = AtomicU64::new(seeds.0.start);
     let done = Mutex::new(Vec::new());
@@ -61,8 +61,8 @@ pub(super) fn run_all(seeds: &Seeds, run: impl Fn(u64) -> io::Result<Outcome> + 
                 return;
             }
             let result = catch_unwind(AssertUnwindSafe(|| run(seed)));
-            let result =
-                result.unwrap_or_else(|_| Err(io::Error::other("the run panicked; its message is above")));
+            let result = result
+                .unwrap_or_else(|_| Err(io::Error::other("the run panicked; see the panic message above")));
             let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
             done.push(Summary::of(seed, result));
             progress.show(&done);
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_of_seeds_is_two_numbers() {
+    fn seed_range_is_parsed_from_two_numbers() {
         assert_eq!("3..7".parse(), Ok(Seeds(3..7)));
         assert_eq!("9223372036854775807..9223372036854775808".parse(), Ok(Seeds(SEED_MAX..SEED_MAX + 1)));
         for wrong in ["7..3", "3..3", "3", "a..b", "-1..3", "", "1..9223372036854775809"] {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn every_seed_is_run_once_and_a_panic_is_a_failure() {
+    fn every_seed_runs_once_and_a_panic_is_a_failure() {
         let summaries = run_all(&Seeds(10..20), |seed| {
             assert!(seed != 13, "unlucky");
             Err(io::Error::other("nothing was run"))

@@ -1,4 +1,4 @@
-//! An outcome as somebody wants to see it: as lines, as JSON, as a page.
+//! Output of an outcome as text, JSON or an HTML report.
 
 use std::path::PathBuf;
 
@@ -9,25 +9,27 @@ use crate::outcome::{Misses, Outcome, TRACE_LEGEND, TraceLine, Violation};
 use crate::report;
 use crate::words::{counted, to_the_microsecond};
 
-/// How one run is shown.
+/// Output options of a run.
 #[derive(Debug, clap::Args)]
 pub(super) struct ShowOptions {
-    /// Print one line for each event, and the verdict to standard error
+    /// Print one line per event, and the verdict to standard error
     #[arg(long)]
     trace: bool,
-    /// Print what report.json says
+    /// Print the contents of report.json
     #[arg(long, conflicts_with = "trace")]
     pub(super) json: bool,
-    /// Write a page to look at (index.html) and report.json into this directory
+    /// Write an HTML page (index.html) and report.json to this directory
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
 }
 
 impl ShowOptions {
-    /// Shows what a run gave; its result is the command's. A report that cannot be written costs nobody the verdict.
+    /// Shows the outcome of a run and returns the command's result. The verdict is shown even if writing
+    /// the report fails.
     pub(super) fn show(&self, shown: &Outcome) -> Result<(), Failure> {
         if self.json {
-            let text = report::json(shown).map_err(|error| Failure::doing("cannot write JSON", error))?;
+            let text =
+                report::json(shown).map_err(|error| Failure::with_cause("cannot write JSON", error))?;
             print(text.trim_end());
         } else if self.trace {
             trace(shown);
@@ -36,13 +38,14 @@ impl ShowOptions {
             verdict(shown).iter().for_each(print);
         }
         if let Some(directory) = &self.report {
-            report::write(shown, directory).map_err(|error| Failure::doing("no report", error))?;
+            report::write(shown, directory).map_err(|error| Failure::with_cause("no report", error))?;
             print_error(format_args!("the report is {}", directory.join(report::PAGE).display()));
         }
         found_nothing(shown.passed && shown.findings().is_empty())
     }
 
-    /// Shows what many seeds gave; `replay` is the command that runs one of them again, without its seed.
+    /// Shows the results of many seeds; `replay` is the command that repeats one of them, without its
+    /// seed.
     pub(super) fn show_seeds(&self, seeds: &[Summary], replay: &str) -> Result<(), Failure> {
         if self.json {
             print_json(&seeds)?;
@@ -57,7 +60,7 @@ fn found_nothing(passed: bool) -> Result<(), Failure> {
     if passed { Ok(()) } else { Err(Failure::Found) }
 }
 
-/// The verdict in lines: what there was to be judged, every objective, every violation.
+/// Returns the verdict as lines: the amount of data checked, every objective, every violation.
 fn verdict(outcome: &Outcome) -> Vec<String> {
     let word = if outcome.passed { "passed" } else { "FAILED" };
     let mut lines = vec![
@@ -82,7 +85,7 @@ fn verdict(outcome: &Outcome) -> Vec<String> {
     lines
 }
 
-/// How much there was to be judged: nothing is easily met.
+/// Returns how much there was to check: a run without load or objectives passes easily.
 fn judged(outcome: &Outcome) -> String {
     let requests: u64 = outcome.requests.iter().map(|bucket| bucket.count).sum();
     let requests =
@@ -93,7 +96,7 @@ fn judged(outcome: &Outcome) -> String {
     format!("{requests}, {faults}, {objectives}, {checks} of invariants")
 }
 
-/// The first and the last of those that kept an objective from being met.
+/// Returns the first and the last requests that missed an objective.
 fn misses(misses: &Misses) -> Vec<String> {
     let mut lines: Vec<_> = misses.first.iter().map(|miss| format!("            {}", miss.text())).collect();
     let told = misses.told().count() as u64;
@@ -104,12 +107,12 @@ fn misses(misses: &Misses) -> Vec<String> {
     lines
 }
 
-/// One line for each event, after the legend.
+/// Prints the legend, then one line per event.
 fn trace(outcome: &Outcome) {
     for (kind, meaning) in TRACE_LEGEND {
         print(format_args!("# {kind:<9} {meaning}"));
     }
-    print("# seconds since load began, kind, who, what");
+    print("# seconds since load began, kind, subject, event");
     for line in &outcome.trace {
         print(trace_line(line));
     }
@@ -131,7 +134,7 @@ fn summaries(summaries: &[Summary], replay: &str) {
     }
 }
 
-/// Violations of one run that are printed.
+/// Maximum number of printed violations per run.
 const SHOWN_MAX: usize = 20;
-/// Findings of one seed of many that are printed.
+/// Maximum number of printed findings per seed when many seeds are run.
 const FINDINGS_SHOWN_MAX: usize = 3;

@@ -1,4 +1,4 @@
-//! Which scenario is meant: a file, or one that comes with the program.
+//! Resolves the scenario argument: a file, or the name of a scenario that comes with the program.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::scenario::Scenario;
 use crate::shipped::SHIPPED;
 use graticule::cli::output::print_error;
 
-/// The scenario that `written` names. What is wrong with it is printed.
+/// Loads the scenario that `written` refers to and prints its diagnostics.
 pub(super) fn scenario(written: &str) -> Result<Scenario, Failure> {
     let (name, source) = find(written)?;
     let (scenario, found) = Scenario::parse(&name, &source);
@@ -19,7 +19,7 @@ pub(super) fn scenario(written: &str) -> Result<Scenario, Failure> {
     scenario.ok_or(Failure::Found)
 }
 
-/// Name and text of the scenario that `written` names.
+/// Returns name and text of the scenario that `written` refers to.
 pub(super) fn find(written: &str) -> Result<(String, Source), Failure> {
     let path = Path::new(written);
     if path.is_file() {
@@ -32,7 +32,7 @@ pub(super) fn find(written: &str) -> Result<(String, Source), Failure> {
     let text = shipped(written).ok_or_else(|| {
         let near = nearest(written, SHIPPED.iter().map(|(name, _)| *name));
         let help = near.map_or_else(
-            || "`graticule-sim list` shows those that come with it".to_owned(),
+            || "`graticule-sim list` shows the scenarios that come with the program".to_owned(),
             |near| format!("did you mean `{near}`?"),
         );
         Failure::Failed(format!("there is no file and no scenario `{written}`; {help}"))
@@ -40,23 +40,23 @@ pub(super) fn find(written: &str) -> Result<(String, Source), Failure> {
     Ok((written.to_owned(), Source::new(format!("{written}.toml"), text)))
 }
 
-/// The text of a scenario that comes with the program.
+/// Returns the text of a scenario that comes with the program.
 fn shipped(name: &str) -> Option<&'static str> {
     SHIPPED.iter().find(|(shipped, _)| *shipped == name).map(|(_, text)| *text)
 }
 
-/// What the file of a scenario is called in messages.
+/// Returns the file name that diagnostics show for a scenario.
 pub(super) fn file(written: &str) -> String {
     if Path::new(written).is_file() { written.to_owned() } else { format!("{written}.toml") }
 }
 
-/// A file's name without its ending.
+/// Returns a file's name without its extension.
 fn stem(path: &Path) -> String {
     path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 fn read(path: &Path) -> Result<Source, Failure> {
     let text = fs::read(path);
-    let text = text.map_err(|error| Failure::doing(format!("cannot read {}", path.display()), error))?;
+    let text = text.map_err(|error| Failure::with_cause(format!("cannot read {}", path.display()), error))?;
     Ok(Source::new(path.display().to_string(), text))
 }

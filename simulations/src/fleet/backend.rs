@@ -1,4 +1,5 @@
-//! What a tenant's servers do here: note what they receive, and answer with their region.
+//! Simulated backends: they record the requests that they receive, and respond with the name of their
+//! region.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,67 +24,67 @@ use rand::rngs::SmallRng;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::plan::{CHECK_PATH, RegionPlan};
 use crate::Process;
+use crate::plan::{CHECK_PATH, RegionPlan};
 use crate::scenario::{BackendFault, Checks};
 
-/// One request as a backend received it, health checks not among them.
+/// A request as received by a backend. Health checks are not recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Receipt {
-    /// When its head arrived, since the fleet's world began.
+pub struct ReceivedRequest {
+    /// When its head arrived, since the start of the simulation.
     pub at: Duration,
     /// The backend's region.
     pub region: String,
-    /// The host it asked for.
+    /// The `Host` header.
     pub host: String,
-    /// How.
+    /// The method.
     pub method: Method,
     /// Path and query.
     pub target: String,
-    /// The nodes it came through.
+    /// The `Via` entries: the nodes that forwarded the request.
     pub via: Vec<String>,
-    /// Its `X-Request-Id`, which the edge drew by chance.
+    /// The `X-Request-Id`, which the edge generates.
     pub request_id: String,
-    /// How long its body was.
+    /// The length of the body.
     pub body_bytes: usize,
 }
 
-/// What all backends received, in order, and what they do wrong at the moment.
+/// The requests that all backends have received, in order, and the active backend faults.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Journal(Rc<Pages>);
+pub(crate) struct Journal(Rc<BackendState>);
 
 #[derive(Debug, Default)]
-struct Pages {
-    receipts: RefCell<Vec<Receipt>>,
-    faults: RefCell<BTreeMap<u64, Wrong>>,
+struct BackendState {
+    receipts: RefCell<Vec<ReceivedRequest>>,
+    faults: RefCell<BTreeMap<u64, ActiveBackendFault>>,
     changed: Notify,
 }
 
-/// What goes wrong with the backends of some regions.
+/// An active fault of the backends in some regions.
 #[derive(Debug, Clone)]
-struct Wrong {
+struct ActiveBackendFault {
     regions: Vec<String>,
     host: Option<String>,
     how: BackendFault,
 }
 
 impl Journal {
-    pub(crate) fn receipts(&self) -> Vec<Receipt> {
+    pub(crate) fn receipts(&self) -> Vec<ReceivedRequest> {
         self.0.receipts.borrow().clone()
     }
 
-    /// Those from the one at this position on.
-    pub(crate) fn receipts_from(&self, position: usize) -> Vec<Receipt> {
+    /// Returns the requests from `position` on.
+    pub(crate) fn receipts_from(&self, position: usize) -> Vec<ReceivedRequest> {
         self.0.receipts.borrow().get(position..).unwrap_or_default().to_vec()
     }
 
-    /// From now on the backends of these regions do this wrong, for requests to `host` or for all of them.
+    /// Starts a fault of the backends in these regions, for requests to `host` or for all requests.
     pub(crate) fn begin(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault) {
-        self.0.faults.borrow_mut().insert(id, Wrong { regions: regions.to_vec(), host, how });
+        self.0.faults.borrow_mut().insert(id, ActiveBackendFault { regions: regions.to_vec(), host, how });
         self.0.changed.notify_waiters();
     }
 
-    /// That is over.
+    /// Ends a fault.
     pub(crate) fn end(&self, id: u64) {
         self.0.faults.borrow_mut().remove(&id);
         self.0.changed.notify_waiters();
@@ -94,7 +95,7 @@ impl Journal {
         faults.values().any(|wrong| wrong.how.down && wrong.regions.iter().any(|name| name == region))
     }
 
-    /// Ends when the backends of a region are down, or up.
+    /// Waits until the backends of a region are down, or up.
     async fn until(&self, region: &str, down: bool) {
         loop {
             let changed = self.0.changed.notified();
@@ -105,10 +106,10 @@ impl Journal {
         }
     }
 
-    /// How much longer a request to `host` takes, and the share of those that fail.
+    /// Returns the additional latency of a request to `host`, and the share of such requests that fail.
     fn trouble(&self, region: &str, host: &str, is_check: bool) -> (Duration, f64) {
         let faults = self.0.faults.borrow();
-        let meets = |wrong: &&Wrong| {
+        let meets = |wrong: &&ActiveBackendFault| {
             wrong.regions.iter().any(|name| name == region)
                 && wrong.host.as_ref().is_none_or(|of| of == host)
                 && !(is_check && wrong.how.checks == Checks::Healthy)
@@ -120,17 +121,17 @@ impl Journal {
     }
 }
 
-/// Where a backend is, and what it lives by; in whatever world.
+/// The address and environment of a backend, simulated or real.
 pub(crate) struct Site {
     pub(crate) name: String,
     pub(crate) world: World,
     pub(crate) address: SocketAddr,
-    /// What its receipts count from.
+    /// The start of the times in its records.
     pub(crate) origin: Instant,
     pub(crate) chance: SmallRng,
 }
 
-/// Starts a backend of a region.
+/// Starts a backend in a region.
 pub(crate) fn start(site: Site, region: &RegionPlan, journal: &Journal) -> io::Result<Process> {
     let Site { name, world, address, origin, chance } = site;
     let listener = world.net.listen(address, false)?;
@@ -145,7 +146,7 @@ pub(crate) fn start(site: Site, region: &RegionPlan, journal: &Journal) -> io::R
         let mut listening = Some(listener);
         loop {
             let Some(listener) = listening.take().or_else(|| world.net.listen(address, false).ok()) else {
-                return tracing::error!("a backend cannot listen again");
+                return tracing::error!("backend cannot reopen its listener");
             };
             backend.accept(&*listener).await;
             drop(listener);
@@ -163,7 +164,7 @@ struct Backend {
 }
 
 impl Backend {
-    /// Accepts connections until it is down.
+    /// Accepts connections until the backend goes down.
     async fn accept(self: &Rc<Self>, listener: &dyn Listener) {
         loop {
             tokio::select! {
@@ -177,7 +178,7 @@ impl Backend {
         }
     }
 
-    /// Serves a connection until it ends, or this is down.
+    /// Serves a connection until it ends or the backend goes down.
     async fn serve(self: Rc<Self>, stream: Stream) {
         let service = service_fn(|request| self.answer(request));
         let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
@@ -185,7 +186,7 @@ impl Backend {
             biased;
             () = self.journal.until(&self.region, true) => {}
             served = serving => if let Err(error) = served {
-                tracing::debug!(%error, "a backend's connection ended");
+                tracing::debug!(%error, "backend connection failed");
             }
         }
     }
@@ -205,7 +206,7 @@ impl Backend {
         let body_bytes = body.collect().await?.to_bytes().len();
         if !is_check {
             let (region, method) = (self.region.clone(), parts.method);
-            let receipt = Receipt { at, region, host, method, target, via, request_id, body_bytes };
+            let receipt = ReceivedRequest { at, region, host, method, target, via, request_id, body_bytes };
             self.journal.0.receipts.borrow_mut().push(receipt);
         }
         let latency = trouble + if is_check { Duration::ZERO } else { self.latency };

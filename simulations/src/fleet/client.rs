@@ -1,4 +1,4 @@
-//! How does a client fare: one request over a connection of its own, and the whole answer.
+//! A simulated client: sends one request over a new connection and reads the complete response.
 
 use std::error::Error;
 use std::io;
@@ -14,7 +14,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout};
 
-/// An answer as its client got it.
+/// A response as received by the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// The status.
@@ -34,7 +34,7 @@ impl Answer {
     }
 }
 
-/// Connects, asks once and reads the whole answer. Errors: no connection, no whole answer, or none within 30 s.
+/// Connects, sends a request and reads the complete response. Fails if this is impossible within 30 s.
 pub(super) async fn ask(world: &World, to: SocketAddr, request: Request<Full<Bytes>>) -> io::Result<Answer> {
     let began = Instant::now();
     let asking = async { exchange(world.net.connect(to).await?, request).await };
@@ -42,7 +42,8 @@ pub(super) async fn ask(world: &World, to: SocketAddr, request: Request<Full<Byt
     Ok(Answer { status, headers, body, took: began.elapsed() })
 }
 
-/// Asks once over a connection and reads the whole answer, however long it takes. Errors: no whole answer.
+/// Sends a request over a connection and reads the response, without a time limit. Fails if it is
+/// incomplete.
 pub(crate) async fn ask_over(stream: Stream, request: Request<Full<Bytes>>) -> io::Result<Answer> {
     let began = Instant::now();
     let (status, headers, body) = exchange(stream, request).await?;
@@ -54,7 +55,7 @@ async fn exchange(
     request: Request<Full<Bytes>>,
 ) -> io::Result<(StatusCode, HeaderMap, Bytes)> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-    // A connection that breaks is the request's error, too.
+    // A connection error also fails the request, so it is ignored here.
     let _connection = task::spawn("client connection", async move { drop(connection.await) });
     let (parts, body) = sender.send_request(request).await.map_err(broken)?.into_parts();
     let body = body.collect().await.map_err(broken)?.to_bytes();
@@ -65,5 +66,5 @@ fn broken(error: impl Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, error)
 }
 
-/// How long a client waits for an answer.
+/// Maximum time for connection and response.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);

@@ -1,32 +1,35 @@
-//! Where is a client: addresses for every country, and the database that knows them.
+//! Simulated geolocation: client addresses for every country, and the matching database.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use graticule_geo::Country;
-use ipnet::Ipv4Net;
+use mmdb_writer::ipnet::Ipv4Net;
 use mmdb_writer::{Value, Writer};
 
 use crate::scenario::GeoFault;
 
-/// An address of a client of the region with this number, which is in `country`, or in none.
+/// Returns a client address for the region with this number, located in `country`, or in no known
+/// country.
 ///
-/// Country `n` has the network 20.n.0.0/16 or, from 256 on, those after it: none of them is special.
+/// Country `n` has the network 20.n.0.0/16 or, from 256 on, those after it; none is a special-purpose
+/// network.
 pub(crate) fn address(country: Option<Country>, region: u8) -> IpAddr {
     let [_, _, high, low] = country.map_or(COUNTRIES, |country| country.index() as u32).to_be_bytes();
     Ipv4Addr::new(NETWORKS + high, low, region, 1).into()
 }
 
-/// The database of every node: every network above with its country.
+/// Returns the database of every node, which maps each of these networks to its country.
 pub(crate) fn database() -> Vec<u8> {
     database_of(Country::assigned())
 }
 
-/// A database that knows none of the clients: one of penguins. (One without any country is no database for a node.)
+/// Returns a database that contains none of the clients, only Antarctica. Nodes reject a database
+/// without any country.
 pub(crate) fn blank_database() -> Vec<u8> {
     database_of(Country::assigned().filter(|country| country.as_str() == "AQ"))
 }
 
-/// What a node finds where its database was; no file without.
+/// Returns the database file with the given fault, or `None` if the file is missing.
 pub(crate) fn found(how: Option<GeoFault>) -> Option<Vec<u8>> {
     match how {
         None => Some(database()),
@@ -46,7 +49,7 @@ fn database_of(countries: impl Iterator<Item = Country>) -> Vec<u8> {
     for country in countries {
         let IpAddr::V4(first) = address(Some(country), 0) else { continue };
         let record = Value::map([("country_code", Value::from(country.as_str()))]);
-        // No network is written twice, and the record is small: neither can fail.
+        // No network is written twice and the record is small, so neither call can fail.
         if let Ok(network) = Ipv4Net::new(first, 16) {
             let _ = writer.insert_value(network.trunc(), record);
         }
@@ -54,9 +57,9 @@ fn database_of(countries: impl Iterator<Item = Country>) -> Vec<u8> {
     writer.to_bytes().unwrap_or_default()
 }
 
-/// The first byte of the first network.
+/// The first byte of the first country's network.
 const NETWORKS: u8 = 20;
-/// As many as there are codes; the network after theirs is nobody's.
+/// The number of country codes; the network after theirs belongs to no country.
 const COUNTRIES: u32 = 676;
 
 #[cfg(test)]
@@ -74,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_where_the_database_finds_them() {
+    fn clients_are_located_in_their_country() {
         for code in ["AD", "DE", "US", "ZW"] {
             let country = code.parse().unwrap();
             assert_eq!(locate(database(), address(Some(country), 7)), Some(country), "{code}");

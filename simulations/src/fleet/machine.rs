@@ -1,4 +1,4 @@
-//! One node of a fleet: its host, and the process that runs there.
+//! A node of a simulated fleet: its host, and the process that runs on it.
 
 use std::cell::RefCell;
 use std::io;
@@ -6,16 +6,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use graticule::node::{GossipCodec, Node, Threads};
-use graticule::shared::{Departure, Shared};
-use graticule_gossip::Handover;
+use graticule::node_state::{DrainControl, NodeState};
+use graticule_gossip::EnvelopeStore;
 use graticule_gossip_core::View;
 use graticule_node_core::Snapshot;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Source;
-use graticule_node_core::leaving::LeavingInput;
+use graticule_node_core::shutdown::ShutdownInput;
 use tokio::sync::{oneshot, watch};
 
-use super::plan::{ACCESS_LOG, HOME};
+use crate::plan::{ACCESS_LOG, HOME};
 use crate::{Host, Process};
 
 /// A machine with a node, which may be down.
@@ -23,31 +23,41 @@ use crate::{Host, Process};
 pub struct Machine {
     host: Host,
     region: String,
-    handover: Handover,
-    /// What an operator put on its disk.
+    handover: EnvelopeStore,
+    /// The files that an operator created.
     image: Vec<(String, Vec<u8>)>,
+    /// The process that is starting. A node without documents waits until it gets them.
+    starting: RefCell<Option<Process>>,
     running: RefCell<Option<Running>>,
 }
 
 #[derive(Debug)]
 struct Running {
-    shared: Arc<Shared>,
-    departure: Arc<Departure>,
+    shared: Arc<NodeState>,
+    departure: Arc<DrainControl>,
     view: watch::Receiver<Arc<View>>,
-    /// Closed when the node has ended, whether it left or crashed.
+    /// Closed when the node has ended, after a drain or a crash.
     gone: watch::Receiver<()>,
     process: Process,
 }
 
 impl Machine {
-    pub(super) fn new(host: Host, region: &str, image: Vec<(String, Vec<u8>)>, handover: &Handover) -> Self {
+    pub(super) fn new(
+        host: Host,
+        region: &str,
+        image: Vec<(String, Vec<u8>)>,
+        handover: &EnvelopeStore,
+    ) -> Self {
         let (region, handover) = (region.to_owned(), handover.clone());
-        let machine = Self { host, region, handover, image, running: RefCell::default() };
+        let machine = {
+            let (starting, running) = Default::default();
+            Self { host, region, handover, image, starting, running }
+        };
         machine.lay_out_disk();
         machine
     }
 
-    /// Puts everything on the disk that an operator had put there.
+    /// Creates the files that an operator would create.
     fn lay_out_disk(&self) {
         for (path, contents) in &self.image {
             self.host.disk().put(path, contents.clone());
@@ -64,39 +74,39 @@ impl Machine {
         &self.region
     }
 
-    /// The machine.
+    /// The simulated host.
     pub fn host(&self) -> &Host {
         &self.host
     }
 
-    /// What its node has written into its access log since this was asked last.
-    pub fn take_access_log(&self) -> Vec<u8> {
+    /// Returns what the node has written to its access log since the last call.
+    pub(crate) fn take_access_log(&self) -> Vec<u8> {
         self.host.disk().take(ACCESS_LOG)
     }
 
-    /// Whether its node runs.
+    /// Returns whether the node is running.
     pub fn is_running(&self) -> bool {
         self.running.borrow().is_some()
     }
 
-    /// What the parts of its node share; an error if none runs.
-    pub fn shared(&self) -> io::Result<Arc<Shared>> {
+    /// Returns the state that the node's components share, or an error if the node is down.
+    pub fn shared(&self) -> io::Result<Arc<NodeState>> {
         let running = self.running.borrow();
         let running = running.as_ref().ok_or_else(|| io::Error::other(format!("{} is down", self.name())))?;
         Ok(Arc::clone(&running.shared))
     }
 
-    /// What its node decides by at the moment; an error if none runs.
+    /// Returns the node's current routing snapshot, or an error if the node is down.
     pub fn snapshot(&self) -> io::Result<Arc<Snapshot>> {
         Ok(self.shared()?.snapshot())
     }
 
-    /// What its node believes of the mesh by gossip; nothing if none runs.
+    /// Returns the node's gossip view, or `None` if the node is down.
     pub fn view(&self) -> Option<Arc<View>> {
         self.running.borrow().as_ref().map(|running| Arc::clone(&running.view.borrow()))
     }
 
-    /// Whether its node wants requests: what a load balancer would be told.
+    /// Returns whether the node is ready for requests, as a load balancer's health check would see it.
     pub fn is_ready(&self) -> bool {
         let running = self.running.borrow();
         running
@@ -104,74 +114,81 @@ impl Machine {
             .is_some_and(|Running { shared, .. }| !shared.drain.is_draining() && !*shared.joining.borrow())
     }
 
-    /// Starts the machine, if it is down, and its node as its disk describes it. Returns when the node listens; an
-    /// error says why it does not.
+    /// Starts the machine if it is down, then the node with the configuration on its disk. Returns when
+    /// the node listens, or the error that prevented it from starting.
     pub async fn start(&self) -> io::Result<()> {
         self.host.start();
         let ((ready, is_ready), (living, gone)) = (oneshot::channel(), watch::channel(()));
         let process = run(self.host.clone(), self.handover.clone(), ready, living);
-        let process = Process::spawn(self.name(), process);
-        let (shared, departure, view) = is_ready.await.map_err(io::Error::other)??;
+        self.starting.replace(Some(Process::spawn(self.name(), process)));
+        // Without an answer, the machine has crashed, and another process may be starting.
+        let crashed = || io::Error::other("the machine has crashed");
+        let started = is_ready.await.map_err(|_| crashed())?;
+        let process = self.starting.take().ok_or_else(crashed)?;
+        let (shared, departure, view) = started?;
         self.running.replace(Some(Running { shared, departure, view, gone, process }));
         Ok(())
     }
 
-    /// Tells its node to leave, as `graticule drain` does; an error if none runs.
+    /// Drains the node, as `graticule drain` does. Fails if the node is down.
     pub fn drain(&self) -> io::Result<()> {
-        self.tell(LeavingInput::Drain)
+        self.tell(ShutdownInput::Drain)
     }
 
-    /// Tells its node to stay after all; an error if none runs, or it is too late.
+    /// Cancels a drain. Fails if the node is down, or the drain has completed.
     pub fn undrain(&self) -> io::Result<()> {
-        self.tell(LeavingInput::Undrain)
+        self.tell(ShutdownInput::Undrain)
     }
 
-    /// Waits until the node has ended, and takes the machine down.
+    /// Waits until the node has ended, then takes the machine down.
     pub async fn left(&self) {
         let gone = self.running.borrow().as_ref().map(|running| running.gone.clone());
         let Some(mut gone) = gone else { return };
-        // Nothing is ever sent: an error is the end.
+        // No value is ever sent: an error means that the node has ended.
         while gone.changed().await.is_ok() {}
-        // It may have been started again meanwhile, by somebody else.
+        // Another task may have restarted the node in the meantime.
         let ended = self.running.borrow_mut().take_if(|running| running.gone.has_changed().is_err());
         if ended.is_some() {
             self.host.crash();
         }
     }
 
-    /// Drains the node, waits until it has left, and starts it again: a graceful upgrade. Returns when it listens.
+    /// Drains the node, waits until it has ended, and restarts it: a graceful upgrade. Returns when the
+    /// node listens.
     pub async fn upgrade(&self) -> io::Result<()> {
         self.drain()?;
         self.left().await;
         self.start().await
     }
 
-    /// Takes the machine down at once and without a word. Its disk stays.
+    /// Takes the machine down immediately, without closing connections. Its disk is kept.
     pub fn crash(&self) {
         self.host.crash();
+        self.starting.take();
         self.running.take();
     }
 
-    /// Ends the node as its process ends by itself, with a farewell, and takes the machine down.
+    /// Ends the node as when its process exits, which closes its connections, then takes the machine
+    /// down.
     pub fn stop(&self) {
         self.running.take();
         self.host.crash();
     }
 
-    /// Lets the node's process stand still, or go on.
+    /// Stalls the node's process, or resumes it.
     pub fn stall(&self, stalled: bool) {
         if let Some(running) = &*self.running.borrow() {
             running.process.stall(stalled);
         }
     }
 
-    /// Forgets everything that the node wrote; what an operator had put there is there again.
-    pub fn lose_disk(&self) {
+    /// Removes all files that the node wrote and restores those that an operator created.
+    pub(crate) fn lose_disk(&self) {
         self.host.disk().remove_directory("/");
         self.lay_out_disk();
     }
 
-    fn tell(&self, input: LeavingInput) -> io::Result<()> {
+    fn tell(&self, input: ShutdownInput) -> io::Result<()> {
         let running = self.running.borrow();
         let running = running.as_ref().ok_or_else(|| io::Error::other(format!("{} is down", self.name())))?;
         running.departure.tell(input).map_err(io::Error::other)?;
@@ -179,28 +196,29 @@ impl Machine {
     }
 }
 
-/// What [`Machine`] needs of its node.
-type Handles = (Arc<Shared>, Arc<Departure>, watch::Receiver<Arc<View>>);
+/// The parts of a node that [`Machine`] uses.
+type Handles = (Arc<NodeState>, Arc<DrainControl>, watch::Receiver<Arc<View>>);
 
-/// Runs a node until it has left, for as long as its process lives. `_living` ends with it.
+/// Runs a node until it has drained or its process is killed. `_living` is dropped when it ends.
 async fn run(
     host: Host,
-    handover: Handover,
+    handover: EnvelopeStore,
     ready: oneshot::Sender<io::Result<Handles>>,
     _living: watch::Sender<()>,
 ) {
     match start(&host, &handover).await {
         Ok(node) => {
-            // Nobody waits if the machine crashed meanwhile.
-            let _ = ready.send(Ok((Arc::clone(node.shared()), Arc::clone(node.departure()), node.view())));
-            let farewell = node.left().await;
-            node.stop(farewell).await;
+            // The receiver is gone if the machine has crashed in the meantime.
+            let _ =
+                ready.send(Ok((Arc::clone(node.shared()), Arc::clone(node.drain_control()), node.view())));
+            let shutdown_reason = node.left().await;
+            node.stop(shutdown_reason).await;
         }
         Err(error) => drop(ready.send(Err(error))),
     }
 }
 
-async fn start(host: &Host, handover: &Handover) -> io::Result<Node> {
+async fn start(host: &Host, handover: &EnvelopeStore) -> io::Result<Node> {
     let world = host.world();
     let name = format!("{HOME}/node.toml");
     let text = world.disk.read(Path::new(&name), Source::BYTES_MAX)?;

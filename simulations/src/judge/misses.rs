@@ -1,4 +1,4 @@
-//! Which requests kept an objective from being met, and which of them are told?
+//! Selects the requests that caused an objective to be missed.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use crate::outcome::{Miss, Misses};
 use crate::scenario::{Demand, Objective, Scenario};
 use crate::words::milliseconds;
 
-/// The requests that speak against an objective that was missed: how many, the first and the last. In the order of time,
-/// as `samples` are.
+/// Returns the requests that caused an objective to be missed: their number, the first and the last
+/// ones. `samples` must be in chronological order, as is the result.
 pub(super) fn misses(scenario: &Scenario, objective: &Objective, samples: &[&Sample]) -> Misses {
     let against = against(objective, samples);
     let told = |samples: &[&Sample]| samples.iter().map(|sample| told(scenario, sample)).collect();
@@ -59,7 +59,7 @@ fn against<'s>(objective: &Objective, samples: &[&'s Sample]) -> Vec<&'s Sample>
     }
 }
 
-/// How long after the beginning of an objective's time a request was sent.
+/// Returns how long after the start of an objective's period a request was sent.
 pub(super) fn after(objective: &Objective, sample: &Sample) -> Duration {
     sample.sent.saturating_sub(objective.from)
 }
@@ -68,5 +68,5 @@ fn or<T>(some: Vec<T>, others: impl FnOnce() -> Vec<T>) -> Vec<T> {
     if some.is_empty() { others() } else { some }
 }
 
-/// Of the first and of the last.
+/// Number of requests reported from the start and from the end.
 const TOLD_MAX: usize = 3;

@@ -1,4 +1,4 @@
-//! Are objectives judged as they are meant: ten requests, and what became of each.
+//! Tests of every kind of objective, with ten requests each.
 
 use graticule_node_core::document::Source;
 
@@ -37,7 +37,7 @@ fn scenario(objective: &str) -> Scenario {
     scenario.unwrap_or_else(|| panic!("{found:?}"))
 }
 
-/// A request sent when its number is, in seconds.
+/// Returns a request that was sent `number` seconds after the start.
 fn sample(number: u64, fate: Fate) -> Sample {
     Sample {
         load: 0,
@@ -51,8 +51,8 @@ fn sample(number: u64, fate: Fate) -> Sample {
     }
 }
 
-/// Ten requests, one a second: what became of each is told by `fate`.
-fn judged(objective: &str, fate: impl Fn(u64) -> Fate) -> Verdict {
+/// Evaluates an objective over ten requests, one per second, with the results that `fate` returns.
+fn judged(objective: &str, fate: impl Fn(u64) -> Fate) -> ObjectiveResult {
     let samples: Vec<_> = (0..10).map(|number| sample(number, fate(number))).collect();
     verdicts(&scenario(objective), &samples).remove(0)
 }
@@ -71,7 +71,7 @@ fn failing(number: u64) -> Fate {
 }
 
 #[test]
-fn availability_is_the_share_that_a_backend_answered_well() {
+fn availability_is_the_share_of_successful_responses() {
     let verdict = judged("kind = \"availability\"\nleast = 0.8", failing);
     assert_eq!((verdict.met, verdict.value, verdict.requests), (true, Some(0.8), 10));
     assert!(!judged("kind = \"availability\"\nleast = 0.81", failing).met);
@@ -81,7 +81,7 @@ fn availability_is_the_share_that_a_backend_answered_well() {
 }
 
 #[test]
-fn recovery_is_the_time_to_the_last_that_failed() {
+fn recovery_is_the_time_to_the_last_failure() {
     let verdict = judged("kind = \"recovery\"\nfrom = \"3s\"\nwithin = \"2s\"", failing);
     assert_eq!((verdict.met, verdict.value), (true, Some(2_000.0)));
     assert!(!judged("kind = \"recovery\"\nfrom = \"3s\"\nwithin = \"1999ms\"", failing).met);
@@ -89,11 +89,11 @@ fn recovery_is_the_time_to_the_last_that_failed() {
 }
 
 #[test]
-fn an_answer_may_be_too_slow_to_be_recovered() {
+fn slow_response_counts_as_a_failure_for_recovery() {
     let slow = |ms| format!("kind = \"recovery\"\nfrom = \"1s\"\nwithin = \"5s\"\nslower_than = \"{ms}ms\"");
     // Number 7, sent at 7 s, took 80 ms.
     let until = |second: u32| format!("\nuntil = \"{second}s\"");
-    // So did those after it, longer and longer.
+    // The following requests took even longer.
     let late = judged(&(slow(79) + &until(8)), |_| served("one"));
     assert_eq!((late.met, &*late.measured), (false, "not recovered by the end"));
     let verdict = judged(&(slow(80) + &until(8)), |_| served("one"));
@@ -101,20 +101,20 @@ fn an_answer_may_be_too_slow_to_be_recovered() {
 }
 
 #[test]
-fn who_fails_to_the_end_has_not_recovered_however_long_it_may_take() {
+fn failures_until_the_end_are_never_a_recovery() {
     let fails_from_4 = |number| if number < 4 { served("one") } else { Fate::NoAnswer };
     let verdict = judged("kind = \"recovery\"\nfrom = \"3s\"\nwithin = \"1h\"", fails_from_4);
     assert_eq!((verdict.met, verdict.value, &*verdict.measured), (false, None, "not recovered by the end"));
     assert_eq!(requests(&verdict.misses), ["all/4", "all/5", "all/6", "all/7", "all/8", "all/9"]);
 }
 
-/// The requests that are told, in order.
+/// Returns the names of the reported requests, in order.
 fn requests(misses: &Misses) -> Vec<&str> {
     misses.told().map(|miss| &*miss.request).collect()
 }
 
 #[test]
-fn a_missed_objective_names_the_first_and_the_last_requests_that_missed_it() {
+fn missed_objective_lists_the_first_and_last_failed_requests() {
     let verdict = judged("kind = \"availability\"\nleast = 1", |_| refused("overloaded"));
     assert_eq!(verdict.misses.count, 10);
     assert_eq!(requests(&verdict.misses), ["all/0", "all/1", "all/2", "all/7", "all/8", "all/9"]);
@@ -128,7 +128,7 @@ fn a_missed_objective_names_the_first_and_the_last_requests_that_missed_it() {
 }
 
 #[test]
-fn only_what_speaks_against_an_objective_is_told() {
+fn only_requests_that_violate_the_objective_are_listed() {
     let told = |objective: &str, fate: fn(u64) -> Fate| {
         let verdict = judged(objective, fate);
         assert!(!verdict.met, "{objective}");
@@ -149,7 +149,7 @@ fn only_what_speaks_against_an_objective_is_told() {
 }
 
 #[test]
-fn of_nothing_served_there_is_no_latency_and_none_that_is_met() {
+fn latency_and_served_objectives_are_missed_if_nothing_was_served() {
     let verdict = judged("kind = \"latency\"\nmost = \"1h\"", |_| refused("overloaded"));
     assert_eq!((verdict.met, verdict.value, &*verdict.measured), (false, None, "none served"));
     let verdict = judged("kind = \"served\"\nby = [\"region:one\"]\nleast = 0", |_| Fate::NoAnswer);
@@ -157,14 +157,14 @@ fn of_nothing_served_there_is_no_latency_and_none_that_is_met() {
 }
 
 #[test]
-fn lengths_have_the_same_decimals_whatever_they_are() {
+fn durations_have_a_fixed_number_of_decimals() {
     let verdict = judged("kind = \"latency\"\nquantile = 0.9\nmost = \"90ms\"", |_| served("one"));
     assert_eq!(verdict.measured, "90.000 ms");
     assert_eq!(judged("kind = \"recovery\"\nwithin = \"9s\"", failing).measured, "5000.000 ms");
 }
 
 #[test]
-fn refusals_are_counted_and_their_reasons_known() {
+fn refusals_are_limited_by_share_and_reason() {
     assert!(judged("kind = \"refusals\"\nonly = [\"no-compliant-region\"]\nmost = 0.2", failing).met);
     assert!(!judged("kind = \"refusals\"\nonly = [\"no-compliant-region\"]\nmost = 0.1", failing).met);
     assert!(!judged("kind = \"refusals\"\nonly = [\"overloaded\"]", failing).met);
@@ -173,7 +173,7 @@ fn refusals_are_counted_and_their_reasons_known() {
 }
 
 #[test]
-fn latency_is_that_of_the_nth_of_those_served() {
+fn latency_is_the_nearest_rank_quantile_of_served_requests() {
     // 10 to 100 ms.
     let verdict = judged("kind = \"latency\"\nquantile = 0.9\nmost = \"90ms\"", |_| served("one"));
     assert_eq!((verdict.met, verdict.value), (true, Some(90.0)));
@@ -181,27 +181,27 @@ fn latency_is_that_of_the_nth_of_those_served() {
 }
 
 #[test]
-fn who_served_is_counted_among_those_answered() {
+fn served_share_is_relative_to_answered_requests() {
     let by = |number| if number < 3 { served("other") } else { failing(number) };
     let verdict = judged("kind = \"served\"\nby = [\"region:other\"]\nleast = 0.37", by);
     assert_eq!((verdict.met, verdict.value), (true, Some(3.0 / 8.0)));
 }
 
 #[test]
-fn an_objective_about_nobody_is_missed() {
+fn an_objective_without_requests_is_missed() {
     let verdict = judged("kind = \"availability\"\nleast = 0\nfrom = \"9500ms\"", failing);
     assert_eq!((verdict.met, verdict.requests), (false, 0));
 }
 
 #[test]
-fn the_last_request_is_judged_even_if_a_timer_puts_it_at_the_end() {
+fn a_request_sent_exactly_at_the_end_is_counted() {
     let scenario = scenario("kind = \"availability\"\nleast = 1");
     let late = Sample { sent: scenario.duration, ..sample(0, Fate::NoAnswer) };
     assert_eq!(verdicts(&scenario, &[late]).remove(0).requests, 1);
 }
 
 #[test]
-fn buckets_add_up_to_all_requests_by_the_edges_they_came_to_first() {
+fn buckets_count_all_requests_by_their_first_edge() {
     let came_to_the_other = |number: u64| Sample {
         edge: "other-1".to_owned(),
         sent: Duration::from_millis(100 * number),

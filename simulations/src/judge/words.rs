@@ -1,10 +1,11 @@
-//! How do people read an objective: its kind, of whose requests, its limit, and of which time, always in this order.
+//! Formats objectives for people: kind, tenant or load, limit, and period, always in this order.
 
 use std::time::Duration;
 
 use crate::scenario::{Demand, Objective};
 
-/// An objective of a scenario of this length, such as `availability of tenant berlin: at least 99.9 %; from 20s`.
+/// Formats an objective of a scenario that lasts `whole`: `availability of tenant berlin: at least 99.9
+/// %; from 20s`.
 pub(super) fn words(objective: &Objective, whole: Duration) -> String {
     let (kind, limit) = (objective.demand.kind(), limit(&objective.demand));
     let of = match (&objective.load, &objective.tenant) {
@@ -54,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_is_said_in_one_form() {
+    fn every_kind_of_objective_has_the_same_format() {
         let (within, half) = (SECOND / 2, Some(SECOND / 4));
         let only = vec!["overloaded".to_owned(), "no-answer".to_owned()];
         let berlin = (Some("berlin"), None);

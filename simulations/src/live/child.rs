@@ -1,20 +1,22 @@
-//! How does a process end with the one that started it, even if that is killed: the kernel is told before it begins.
+//! Ties the lifetime of a child process to its parent's, even if the parent is killed.
 
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Becomes `program`, which the kernel kills when the process of number `parent` ends. Returns only if that failed.
+/// Replaces this process with `program`, which the kernel kills when the process with the ID `parent`
+/// ends. Returns only if that failed.
 ///
-/// It is the parent's thread that counts, so children are started from one that lives as long as the process.
-pub fn become_program(parent: u32, program: &OsString, arguments: &[OsString]) -> io::Error {
+/// The signal is sent when the parent's thread ends, so children must be started from a thread that
+/// lives until then.
+pub(crate) fn become_program(parent: u32, program: &OsString, arguments: &[OsString]) -> io::Error {
     if let Err(error) = end_with_parent() {
         return error;
     }
-    // It may have ended before the kernel was told.
+    // The parent may have ended before the signal was set up.
     if std::os::unix::process::parent_id() != parent {
-        return io::Error::other("whoever started this has ended");
+        return io::Error::other("the parent process has ended");
     }
     Command::new(program).args(arguments).exec()
 }
@@ -25,7 +27,7 @@ fn end_with_parent() -> io::Result<()> {
     Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
 }
 
-/// Elsewhere a node ends when its standard input does.
+/// On other systems, a node ends when its standard input is closed.
 #[cfg(not(target_os = "linux"))]
 fn end_with_parent() -> io::Result<()> {
     Ok(())

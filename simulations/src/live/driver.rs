@@ -1,4 +1,4 @@
-//! Real processes as rehearsals ask them.
+//! Controls and observes a fleet of real processes.
 
 use std::io;
 use std::rc::Rc;
@@ -9,29 +9,29 @@ use async_trait::async_trait;
 use graticule::world::World;
 use graticule_geo::Country;
 use graticule_gossip_core::View;
-use graticule_node_api::{self as api, client};
-use http::Method;
+use graticule_node_api::{self as api, DrainQuery, client};
+use rustix::process::Signal;
 use tokio::time::sleep;
 
-use super::fleet::{DRAIN, LiveFleet, UNDRAIN};
-use super::observer::{ask, send};
-use crate::fleet::{Receipt, geo};
-use crate::run::chronicle::Chronicle;
-use crate::run::driver::{Client, Driver, Opinions};
+use super::files;
+use super::fleet::LiveFleet;
+use crate::fleet::{ReceivedRequest, geo};
+use crate::run::chronicle::EventRecorder;
+use crate::run::driver::{Client, Driver, PeerConditions};
 use crate::scenario::{BackendFault, GeoFault};
 use crate::{Link, outcome};
 
-/// A fleet of processes.
+/// A fleet of processes as a [`Driver`].
 pub(super) struct Live {
     fleet: Rc<LiveFleet>,
-    chronicle: Chronicle,
+    chronicle: EventRecorder,
 }
 
 impl Live {
-    /// Of a fleet that is whole.
-    pub(super) fn new(fleet: Rc<LiveFleet>, chronicle: Chronicle) -> Self {
+    /// Wraps a fleet whose nodes are connected, and records their initial memory use.
+    pub(super) fn new(fleet: Rc<LiveFleet>, chronicle: EventRecorder) -> Self {
         for node in &fleet.nodes {
-            node.resident_at_first.set(node.resident_bytes().unwrap_or_default());
+            node.resident_at_first.set(node.resident_bytes());
         }
         Self { fleet, chronicle }
     }
@@ -48,45 +48,45 @@ impl Driver for Live {
     }
 
     fn client(&self, edge: &str, country: Option<Country>) -> io::Result<Client> {
-        let place = &self.fleet.node(edge)?.place;
-        let region = self.fleet.plan.regions.iter().position(|region| region.name == place.region.name);
+        let node = &self.fleet.node(edge)?.local;
+        let region = self.fleet.plan.regions.iter().position(|region| region.name == node.region);
         let told = geo::address(country, region.map_or(0, |region| region as u8 + 1));
-        Ok(Client { world: World::system(), to: place.http, told: Some(told) })
+        Ok(Client { world: World::system(), to: node.http, told: Some(told) })
     }
 
     fn is_unready(&self, node: &str) -> bool {
         self.fleet.node(node).is_ok_and(|live| live.is_unready.get())
     }
 
-    fn received_from(&self, position: usize) -> Vec<Receipt> {
+    fn received_from(&self, position: usize) -> Vec<ReceivedRequest> {
         self.fleet.journal.receipts_from(position)
     }
 
     fn take_access_log(&self, node: &str) -> Vec<u8> {
         let Ok(live) = self.fleet.node(node) else { return Vec::new() };
-        // What cannot be read now is read later, from where it was.
-        live.access_log.borrow_mut().read(&self.fleet.files.access_log(node)).unwrap_or_default()
+        // If reading fails, the next call continues from the same position.
+        live.access_log.borrow_mut().read(&live.local.home.join(files::ACCESS_LOG)).unwrap_or_default()
     }
 
-    fn opinions(&self, node: &str) -> Option<Rc<Opinions>> {
+    fn opinions(&self, node: &str) -> Option<Rc<PeerConditions>> {
         self.fleet.node(node).ok()?.opinions.borrow().clone()
     }
 
-    fn hearsay(&self, _node: &str) -> Option<Arc<View>> {
+    fn gossip_view(&self, _node: &str) -> Option<Arc<View>> {
         None
     }
 
     async fn view(&self, node: &str) -> io::Result<Vec<api::Node>> {
-        ask(self.fleet.node(node)?.place.admin, &client::nodes()).await
+        self.fleet.node(node)?.local.call(&client::nodes()).await
     }
 
     fn growth(&self) -> Vec<(String, String)> {
         let mut grown = Vec::new();
         for node in &self.fleet.nodes {
-            let (before, now) = (node.resident_at_first.get(), node.resident_bytes().unwrap_or_default());
+            let (before, now) = (node.resident_at_first.get(), node.resident_bytes());
             if now > before + GROWTH_BYTES_MAX {
-                let what = format!("it kept {before} bytes in memory when load began, and {now} in the end");
-                grown.push((node.place.name.clone(), what));
+                let what = format!("resident memory grew from {before} to {now} bytes under load");
+                grown.push((node.local.name.clone(), what));
             }
         }
         grown
@@ -94,16 +94,16 @@ impl Driver for Live {
 
     fn crash(&self, node: &str) -> io::Result<()> {
         let node = self.fleet.node(node)?;
-        drop(node.process.take());
+        node.local.kill();
         node.opinions.take();
         Ok(())
     }
 
     fn lose_disk(&self, node: &str) -> io::Result<()> {
-        self.fleet.files.lose_data(node)?;
-        self.fleet.files.put_geo(node, None)?;
-        let mut tenants = self.fleet.plan.tenants.iter();
-        tenants.try_for_each(|tenant| self.fleet.put_document(node, &tenant.id, 1, &tenant.residency))
+        let node = self.fleet.node(node)?;
+        files::lose_data(&node.local.home)?;
+        files::replace_geo(&node.local.home, None)?;
+        self.fleet.restore_documents(node)
     }
 
     async fn start(&self, node: &str) -> io::Result<()> {
@@ -112,47 +112,37 @@ impl Driver for Live {
 
     async fn stop(&self, node: &str) -> io::Result<()> {
         let live = self.fleet.node(node)?;
-        let process = live.process.take();
         live.opinions.take();
-        if let Some(process) = process
-            && !process.stop().await?
-        {
-            self.chronicle.note("node", node, "did not end in time, and was killed");
+        if !live.local.stop(STOP_TIME_MAX).await? {
+            self.chronicle.note("node", node, "did not exit in time and was killed");
         }
         Ok(())
     }
 
     fn stall(&self, node: &str, stalled: bool) -> io::Result<()> {
-        self.fleet.node(node)?.process.borrow().as_ref().map_or(Ok(()), |process| process.stall(stalled))
+        self.fleet.node(node)?.local.signal(if stalled { Signal::STOP } else { Signal::CONT })
     }
 
     async fn drain(&self, node: &str) -> io::Result<()> {
         let live = self.fleet.node(node)?;
-        if live.process.borrow().is_none() {
-            return Ok(());
+        if live.local.is_running() {
+            live.leaves.set(true);
+            live.local.call(&client::drain(&DrainQuery::default())).await?;
         }
-        live.leaves.set(true);
-        match send(live.place.admin, Method::POST, DRAIN).await? {
-            (status, _) if status < 300 => Ok(()),
-            (status, body) => {
-                let body = String::from_utf8_lossy(&body).into_owned();
-                Err(io::Error::other(format!("{node} answered {DRAIN} with {status}: {body}")))
-            }
-        }
+        Ok(())
     }
 
     async fn undrain(&self, node: &str) -> io::Result<bool> {
         let live = self.fleet.node(node)?;
-        // Neither a node that is gone nor one that is about to go answers that it stays.
-        let stays =
-            matches!(send(live.place.admin, Method::POST, UNDRAIN).await, Ok((status, _)) if status < 300);
+        // A node that has ended, or is about to, does not confirm that it stays.
+        let stays = live.local.call(&client::undrain(&DrainQuery::default())).await.is_ok();
         live.leaves.set(!stays);
         Ok(stays)
     }
 
     async fn left(&self, node: &str) {
         let Ok(live) = self.fleet.node(node) else { return };
-        while live.process.borrow().is_some() && live.ended_by_itself().is_ok_and(|ended| ended.is_none()) {
+        while live.local.is_running() && live.local.ended().is_ok_and(|ended| ended.is_none()) {
             sleep(LOOK_INTERVAL).await;
         }
     }
@@ -166,18 +156,18 @@ impl Driver for Live {
     }
 
     fn put_geo(&self, node: &str, how: Option<GeoFault>) -> io::Result<()> {
-        self.fleet.files.put_geo(node, how)
+        files::replace_geo(&self.fleet.node(node)?.local.home, how)
     }
 
     fn put_document(&self, node: &str, tenant: &str, version: u64, residency: &str) -> io::Result<()> {
-        self.fleet.put_document(node, tenant, version, residency)
+        self.fleet.put_document(self.fleet.node(node)?, tenant, version, residency)
     }
 
-    fn hurt_backends(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault) {
+    fn start_backend_fault(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault) {
         self.fleet.journal.begin(id, regions, host, how);
     }
 
-    fn mend_backends(&self, id: u64) {
+    fn end_backend_fault(&self, id: u64) {
         self.fleet.journal.end(id);
     }
 
@@ -185,14 +175,16 @@ impl Driver for Live {
         self.fleet.plan.base_link(from, to)
     }
 
-    fn shape(&self, from: &str, to: &str, link: Link) -> io::Result<()> {
-        self.fleet.network.shape(self.fleet.position(from)?, self.fleet.position(to)?, link);
+    fn change_link(&self, from: &str, to: &str, link: Link) -> io::Result<()> {
+        self.fleet.network.change_link(self.fleet.position(from)?, self.fleet.position(to)?, link);
         Ok(())
     }
 }
 
-/// All processes of a fleet share the cores of one machine, with whatever else runs there.
+/// All processes of a fleet share the cores of one machine with other programs.
 const DELAY_MAX: Duration = Duration::from_millis(250);
+/// Longer than a node's default deadline for draining.
+const STOP_TIME_MAX: Duration = Duration::from_secs(40);
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
-/// Of a node with a load that a rehearsal can bring about, beyond what it has when it starts.
+/// How much the memory of a node may grow under load, in bytes.
 const GROWTH_BYTES_MAX: u64 = 64 << 20;

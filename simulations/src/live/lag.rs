@@ -1,4 +1,5 @@
-//! Is the machine up to it: how late its timers are, while processes share its cores with whatever else runs there.
+//! Measures how late timers are on this machine, because the processes share its cores with other
+//! programs.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -6,24 +7,24 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::run::chronicle::Chronicle;
+use crate::run::chronicle::EventRecorder;
 
-/// The longest that anything has been late.
+/// The maximum delay so far.
 pub(super) type Latest = Rc<Cell<Duration>>;
 
-/// Watches for as long as the task lives, and notes when nodes may have been taken for dead because of it.
-pub(super) async fn watch(latest: Latest, chronicle: Chronicle) {
+/// Measures until the task is dropped, and records delays long enough for nodes to suspect each other.
+pub(super) async fn watch(latest: Latest, chronicle: EventRecorder) {
     loop {
         let began = Instant::now();
         sleep(INTERVAL).await;
         let late = began.elapsed().saturating_sub(INTERVAL);
         latest.set(late.max(latest.get()));
         if late >= TOLD_FROM {
-            chronicle.note("log", "-", format!("this machine was {} ms late", late.as_millis()));
+            chronicle.note("log", "-", format!("timers on this machine were {} ms late", late.as_millis()));
         }
     }
 }
 
 const INTERVAL: Duration = Duration::from_millis(20);
-/// Less than the least patience of nodes with each other.
+/// Shorter than the shortest time after which nodes suspect each other.
 pub(super) const TOLD_FROM: Duration = Duration::from_millis(100);

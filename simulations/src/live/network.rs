@@ -1,73 +1,49 @@
-//! The network between the nodes of a live fleet: a relay for every way to dial, which fares as the way does.
+//! The network between the nodes of a live fleet, with the same link properties as in memory.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use graticule::demo::wan::{Relays, Road, Way, Weather};
+use graticule::local_fleet::wan::{Direction, LinkConditions};
 use graticule::world::{Clock, World};
 
-use super::files::{MESH_PORTS, Place, Roads};
 use crate::Link;
 use crate::fleet::FleetPlan;
-use crate::link::Path;
+use crate::network::link::Path;
 
-/// All relays. They end with this.
+/// The links between all nodes, by their positions in the fleet. Cheap to clone.
+#[derive(Clone)]
 pub(super) struct LiveNetwork {
-    ways: Arc<Ways>,
-    _relays: Relays,
-}
-
-/// Every direction between two nodes, by their positions in the fleet.
-struct Ways {
     clock: Arc<dyn Clock>,
-    paths: Mutex<BTreeMap<(usize, usize), Path>>,
+    paths: Arc<Mutex<BTreeMap<(usize, usize), Path>>>,
 }
 
 impl LiveNetwork {
-    /// Relays between all of these nodes; how each dials the others.
-    pub(super) async fn start(
-        places: &[Place],
-        plan: &FleetPlan,
-        seed: u64,
-    ) -> io::Result<(Self, Vec<Roads>)> {
-        let pairs = || (0..places.len()).flat_map(|from| (0..places.len()).map(move |to| (from, to)));
-        let pairs: Vec<_> = pairs().filter(|(from, to)| from != to).collect();
+    /// Creates the links of a plan. Their random numbers depend on `seed`.
+    pub(super) fn new(plan: &FleetPlan, seed: u64) -> Self {
+        let names: Vec<_> = plan.node_names().collect();
+        let pairs = (0..names.len()).flat_map(|from| (0..names.len()).map(move |to| (from, to)));
         let path = |(from, to): (usize, usize)| {
-            let link = plan.base_link(&places[from].name, &places[to].name)?;
+            let link = plan.base_link(&names[from], &names[to])?;
             Some(((from, to), Path::new(link, seed, [from as u64, to as u64])))
         };
-        let paths = Mutex::new(pairs.iter().copied().filter_map(path).collect());
-        let ways = Arc::new(Ways { clock: World::system().clock, paths });
-        let roads = pairs.iter().map(|(from, to)| Road {
-            target: places[*to].mesh,
-            ports: MESH_PORTS,
-            weather: ways.weather(*from, *to),
-        });
-        let (relays, bases) = Relays::start(roads.collect()).await?;
-        let mut dialled = vec![Roads::new(); places.len()];
-        for ((from, to), base) in pairs.into_iter().zip(bases) {
-            dialled[from].push((places[to].name.clone(), base));
-        }
-        Ok((Self { ways, _relays: relays }, dialled))
+        let paths = Arc::new(Mutex::new(pairs.filter_map(path).collect()));
+        Self { clock: World::system().clock, paths }
     }
 
-    /// Changes one direction between two nodes.
-    pub(super) fn shape(&self, from: usize, to: usize, link: Link) {
-        if let Some(path) = self.ways.paths().get_mut(&(from, to)) {
+    /// Changes the link in one direction between two nodes.
+    pub(super) fn change_link(&self, from: usize, to: usize, link: Link) {
+        if let Some(path) = self.paths().get_mut(&(from, to)) {
             path.link = link;
         }
     }
-}
 
-impl Ways {
-    /// How datagrams fare that one node sends through its relay to another, and the answers.
-    fn weather(self: &Arc<Self>, from: usize, to: usize) -> Weather {
-        let ways = Arc::clone(self);
+    /// Returns how datagrams are delivered from a node to one that it dials, and the responses.
+    pub(super) fn conditions(&self, from: usize, to: usize) -> LinkConditions {
+        let network = self.clone();
         Arc::new(move |way, bytes| match way {
-            Way::There => ways.cross((from, to), bytes),
-            Way::Back => ways.cross((to, from), bytes),
+            Direction::There => network.cross((from, to), bytes),
+            Direction::Back => network.cross((to, from), bytes),
         })
     }
 
@@ -78,7 +54,7 @@ impl Ways {
         [late, passage.filter(|passage| passage.twice).map(|passage| passage.late)]
     }
 
-    /// Held for one throw of dice, never over a wait.
+    /// Locks the links. The lock is held only to calculate one delivery, never across an await.
     fn paths(&self) -> MutexGuard<'_, BTreeMap<(usize, usize), Path>> {
         self.paths.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -86,7 +62,7 @@ impl Ways {
 
 #[cfg(test)]
 mod tests {
-    use graticule::demo::ports;
+    use graticule::local_fleet::wan::{Relays, Route};
     use graticule::task;
     use graticule_geo::Coordinates;
     use tokio::net::UdpSocket;
@@ -103,29 +79,26 @@ mod tests {
     }
 
     #[test]
-    fn a_way_is_cut_in_one_direction_and_both_dials_follow_it() {
+    fn a_cut_affects_one_direction_of_both_relays() {
         task::local_runtime().unwrap().block_on(async {
             let here = Coordinates::new(50.0, 8.0).unwrap();
             let region = RegionPlan { nodes: 2, ..RegionPlan::new("r", "DE".parse().unwrap(), here) };
-            let (regions, tenants) = (vec![region.clone()], Vec::new());
+            let (regions, tenants) = (vec![region], Vec::new());
             let jitter = Duration::ZERO;
-            let plan = FleetPlan { regions, tenants, requests_in_flight_max: 1, jitter };
-            let mut places = Vec::new();
-            for name in region.node_names() {
-                let mesh = ([127, 0, 0, 1], ports::lasting(MESH_PORTS).unwrap()).into();
-                places.push(Place { name, region: region.clone(), http: mesh, admin: mesh, mesh });
-            }
-            let (network, roads) = LiveNetwork::start(&places, &plan, 1).await.unwrap();
-            let (one, other) = (
-                UdpSocket::bind(places[0].mesh).await.unwrap(),
-                UdpSocket::bind(places[1].mesh).await.unwrap(),
-            );
-            let (there, back) = (roads[0][0].1, roads[1][0].1);
+            let plan = FleetPlan { regions, tenants, requests_in_flight_max: 1, jitter, history_voters: 0 };
+            let network = LiveNetwork::new(&plan, 1);
+            let one = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+            let other = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+            let route =
+                |to: &UdpSocket, weather| Route { target: to.local_addr().unwrap(), ports: 1, weather };
+            let routes = vec![route(&other, network.conditions(0, 1)), route(&one, network.conditions(1, 0))];
+            let (_relays, addresses) = Relays::start(routes).await.unwrap();
+            let (there, back) = (addresses[0], addresses[1]);
             one.send_to(b"dial", there).await.unwrap();
             let flow = arrives(&other).await.unwrap();
             let cut = Link { cut: true, ..plan.base_link("r-1", "r-2").unwrap() };
 
-            network.shape(1, 0, cut);
+            network.change_link(1, 0, cut);
             other.send_to(b"answer", flow).await.unwrap();
             other.send_to(b"dial", back).await.unwrap();
             assert_eq!(
@@ -136,7 +109,7 @@ mod tests {
             one.send_to(b"again", there).await.unwrap();
             assert_eq!(arrives(&other).await, Some(flow), "the other direction is not touched");
 
-            network.shape(1, 0, Link { cut: false, ..cut });
+            network.change_link(1, 0, Link { cut: false, ..cut });
             other.send_to(b"answer", flow).await.unwrap();
             assert_eq!(arrives(&one).await, Some(there));
         });

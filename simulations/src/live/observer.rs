@@ -1,40 +1,32 @@
-//! What do the nodes of a live fleet think of each other: asked again and again of their admin API.
+//! Polls the admin APIs of a live fleet for the conditions that nodes assign to their peers.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use graticule::task::{self, Task};
-use graticule::world::World;
-use graticule_node_api::{Call, Tunnel, client};
+use graticule_node_api::{Tunnel, client};
 use graticule_node_core::mesh::Condition;
-use http::{Method, Request, StatusCode, header};
-use http_body_util::Full;
-use serde::de::DeserializeOwned;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::fleet::LiveFleet;
-use crate::fleet::client::ask_over;
-use crate::run::driver::Opinions;
+use crate::run::driver::PeerConditions;
 
-/// Asks one node for as long as the task lives.
-pub(super) fn spawn(fleet: &Rc<LiveFleet>, name: String) -> Task {
+/// Polls the node at this position until the task is dropped.
+pub(super) fn spawn(fleet: &Rc<LiveFleet>, position: usize) -> Task {
     let fleet = Rc::clone(fleet);
     task::spawn("observer", async move {
-        let Ok(node) = fleet.node(&name) else { return };
+        let node = &fleet.nodes[position];
         loop {
-            if node.process.borrow().is_some() {
-                if let Ok((status, _)) = send(node.place.admin, Method::GET, client::ready().path()).await {
-                    node.is_unready.set(status == StatusCode::SERVICE_UNAVAILABLE.as_u16());
+            if node.local.is_running() {
+                if let Ok(answer) = node.local.call(&client::ready()).await {
+                    node.is_unready.set(!answer.ready);
                 }
-                // One that stands still answers nothing, and thinks what it thought.
-                if let Ok(tunnels) = ask(node.place.admin, &client::tunnels()).await {
-                    let now: Opinions = tunnels.iter().filter_map(opinion).collect();
+                // A stalled node does not respond, and its last known state remains valid.
+                if let Ok(tunnels) = node.local.call(&client::tunnels()).await {
+                    let now: PeerConditions = tunnels.iter().filter_map(opinion).collect();
                     let mut known = node.opinions.borrow_mut();
-                    if node.process.borrow().is_some() && known.as_deref() != Some(&now) {
+                    if node.local.is_running() && known.as_deref() != Some(&now) {
                         *known = Some(Rc::new(now));
                     }
                 }
@@ -57,20 +49,4 @@ fn opinion(tunnel: &Tunnel) -> Option<(String, Condition)> {
     Some((tunnel.node.to_string(), *condition.get(&*tunnel.condition)?))
 }
 
-/// Makes one call of a node's admin API.
-pub(super) async fn ask<T: DeserializeOwned>(admin: SocketAddr, call: &Call<T>) -> io::Result<T> {
-    let (status, body) = send(admin, Method::GET, call.path()).await?;
-    call.read(status, &body).map_err(io::Error::other)
-}
-
-/// Asks a node's admin API for anything. Errors: no whole answer in time.
-pub(super) async fn send(admin: SocketAddr, method: Method, path: &str) -> io::Result<(u16, Bytes)> {
-    let request = Request::builder().method(method).uri(path).header(header::HOST, "localhost");
-    let request = request.body(Full::default()).map_err(io::Error::other)?;
-    let asked = async { ask_over(World::system().net.connect(admin).await?, request).await };
-    let answer = timeout(CALL_TIME_MAX, asked).await??;
-    Ok((answer.status.as_u16(), answer.body))
-}
-
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-const CALL_TIME_MAX: Duration = Duration::from_secs(2);

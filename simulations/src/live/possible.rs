@@ -1,29 +1,29 @@
-//! What can real processes on one machine not do: asked before anything is started.
+//! Rejects scenarios that real processes on one machine cannot run, before anything is started.
 
 use graticule_node_core::document::Diagnostic;
-use graticule_node_core::document::reading::Page;
+use graticule_node_core::document::reading::Diagnostics;
 
 use crate::scenario::Scenario;
 
-/// Everything in a scenario's file that only the world in memory can do, with its place and the reason.
-pub fn impossible(file: &str, scenario: &Scenario) -> Vec<Diagnostic> {
-    let page = Page::new(file);
+/// Returns diagnostics for everything in a scenario that only works in memory, with location and reason.
+pub fn unsupported_in_live(file: &str, scenario: &Scenario) -> Vec<Diagnostic> {
+    let page = Diagnostics::new(file);
     for timed in &scenario.faults {
         if let Some(reason) = timed.fault.needs_memory() {
             let message = format!("`{}` cannot happen to real processes: {reason}", timed.fault.kind());
-            page.error_with(timed.spot, message, HELP);
+            page.error_with(timed.location, message, HELP);
         }
     }
     let nodes = scenario.fleet.node_names().count();
     if nodes > NODES_MAX {
         let message = format!("{nodes} nodes are too many for one machine: there can be {NODES_MAX}");
-        page.error_with(scenario.regions_spot, message, HELP);
+        page.error_with(scenario.regions_location, message, HELP);
     }
     page.into_diagnostics()
 }
 
 const HELP: &str = "rehearse it in memory: graticule-sim run";
-/// Relays, and the probes that cross them, grow with the square of it.
+/// The number of relays, and of probes through them, grows quadratically with the number of nodes.
 const NODES_MAX: usize = 24;
 
 #[cfg(test)]
@@ -39,11 +39,11 @@ mod tests {
         );
         let (scenario, found) = Scenario::parse("s", &Source::new("s.toml", text));
         let scenario = scenario.unwrap_or_else(|| panic!("{found:?}"));
-        impossible("s.toml", &scenario).iter().map(ToString::to_string).collect()
+        unsupported_in_live("s.toml", &scenario).iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn what_only_memory_can_do_is_told_with_place_and_reason() {
+    fn unsupported_faults_are_reported_with_location_and_reason() {
         assert_eq!(
             found(2, "kind = \"clock\"\nnodes = [\"any\"]\ndrift_ppm = 5"),
             [
@@ -55,14 +55,14 @@ mod tests {
     }
 
     #[test]
-    fn what_processes_can_do_is_possible() {
+    fn supported_faults_are_accepted() {
         for fault in ["kind = \"crash\"", "kind = \"stall\"", "kind = \"crash\"\ndisk = \"lost\""] {
             assert_eq!(found(2, &format!("{fault}\nnodes = [\"any\"]")), [""; 0], "{fault}");
         }
     }
 
     #[test]
-    fn a_machine_has_room_for_some_nodes_only() {
+    fn too_many_nodes_are_rejected() {
         let found = found(25, "kind = \"stall\"\nnodes = [\"any\"]");
         let expected = "s.toml:3:2: error: 25 nodes are too many for one machine: there can be 24";
         assert!(found[0].starts_with(expected), "{found:?}");

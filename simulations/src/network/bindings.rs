@@ -1,4 +1,4 @@
-//! Which socket has which address: the rules of bind, for UDP sockets and TCP listeners alike.
+//! Address bindings of UDP sockets and TCP listeners, with the rules of bind(2).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::hosts::{HostId, Hosts, PORTS_DRAWN, bound_for};
 
-/// What is bound, by host and address.
+/// Bound sockets, by host and address.
 #[derive(Debug)]
 pub(crate) struct Bindings<T>(BTreeMap<(HostId, SocketAddr), T>);
 
@@ -17,7 +17,7 @@ impl<T> Default for Bindings<T> {
 }
 
 impl<T> Bindings<T> {
-    /// Binds `socket` and returns its address, with a port if none was asked for.
+    /// Binds `socket` and returns its address, with an assigned port if the requested port is 0.
     pub(crate) fn bind(
         &mut self,
         hosts: &mut Hosts,
@@ -34,22 +34,23 @@ impl<T> Bindings<T> {
         Ok(address)
     }
 
-    /// What is bound to exactly this address.
+    /// Returns the socket that is bound to exactly this address.
     pub(crate) fn get(&mut self, host: HostId, address: SocketAddr) -> Option<&mut T> {
         self.0.get_mut(&(host, address))
     }
 
-    /// What receives that which is sent to `to`, and the address it is bound to.
-    pub(crate) fn receiver(&mut self, host: HostId, to: SocketAddr) -> Option<(SocketAddr, &mut T)> {
+    /// Returns the socket that receives packets for `to`.
+    pub(crate) fn receiver(&mut self, host: HostId, to: SocketAddr) -> Option<&mut T> {
         let address = bound_for(to).into_iter().find(|address| self.0.contains_key(&(host, *address)))?;
-        self.0.get_mut(&(host, address)).map(|socket| (address, socket))
+        self.0.get_mut(&(host, address))
     }
 
-    pub(crate) fn unbind(&mut self, host: HostId, address: SocketAddr) {
-        self.0.remove(&(host, address));
+    /// Removes and returns the socket that is bound to exactly this address.
+    pub(crate) fn unbind(&mut self, host: HostId, address: SocketAddr) -> Option<T> {
+        self.0.remove(&(host, address))
     }
 
-    /// Unbinds everything of a host.
+    /// Unbinds all sockets of a host.
     pub(crate) fn clear(&mut self, host: HostId) {
         self.0.retain(|(bound, _), _| *bound != host);
     }
@@ -71,7 +72,7 @@ impl<T> Bindings<T> {
     }
 }
 
-/// Whether two bindings would compete for packets. `[::]` takes both families, as on Linux.
+/// Returns whether two bindings conflict. `[::]` includes both address families, as on Linux.
 fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let covers = |wide: IpAddr, narrow: IpAddr| match wide {
         IpAddr::V4(v4) => v4.is_unspecified() && narrow.is_ipv4(),
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_bound_once() {
+    fn conflicting_bindings_are_refused() {
         let taken = [
             ("10.0.0.1:80", "10.0.0.1:80", true),
             ("10.0.0.1:80", "0.0.0.0:80", true),
@@ -119,24 +120,24 @@ mod tests {
     }
 
     #[test]
-    fn only_own_addresses_are_bound() {
+    fn only_the_hosts_addresses_can_be_bound() {
         let (mut bindings, mut hosts, host) = bound("10.0.0.1:80");
         let error = bindings.bind(&mut hosts, host, at("10.0.0.2:80"), 2).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrNotAvailable);
     }
 
     #[test]
-    fn port_zero_draws_a_free_port() {
+    fn port_zero_selects_a_free_port() {
         let (mut bindings, mut hosts, host) = bound("10.0.0.1:49152");
         let drawn = bindings.bind(&mut hosts, host, at("10.0.0.1:0"), 2).unwrap();
         assert_eq!(drawn, at("10.0.0.1:49153"));
     }
 
     #[test]
-    fn the_closest_binding_receives() {
+    fn the_most_specific_binding_receives() {
         let (mut bindings, mut hosts, host) = bound("[::]:80");
         bindings.bind(&mut hosts, host, at("10.0.0.1:81"), 2).unwrap();
-        let mut receiver = |to| bindings.receiver(host, at(to)).map(|(_, socket)| *socket);
+        let mut receiver = |to| bindings.receiver(host, at(to)).copied();
         assert_eq!(receiver("10.0.0.1:80"), Some(1));
         assert_eq!(receiver("[fd00::1]:80"), Some(1));
         assert_eq!(receiver("10.0.0.1:81"), Some(2));

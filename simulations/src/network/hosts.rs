@@ -1,4 +1,4 @@
-//! Who is there: hosts, their addresses and places, and whether they run.
+//! The simulated hosts: their addresses, their locations, and whether they are up.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use graticule_geo::Coordinates;
 
-/// Every host of a simulation; none is ever removed.
+/// All hosts of a simulation; none is ever removed.
 #[derive(Debug, Default)]
 pub(crate) struct Hosts {
     hosts: Vec<Entry>,
@@ -27,22 +27,24 @@ struct Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HostId(usize);
 
-/// A host between a start and its next crash. What was opened in one life does nothing in another.
+/// One boot of a host, from its start to its next crash. Sockets opened in one boot do nothing in a
+/// later one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Life {
+pub(crate) struct HostBoot {
     pub(crate) host: HostId,
     number: u64,
 }
 
 impl HostId {
-    /// The same number in every run.
+    /// Returns the host's number, which is the same in every run.
     pub(crate) fn number(self) -> u64 {
         self.0 as u64
     }
 }
 
 impl Hosts {
-    /// Adds a host that runs. Its addresses must be new and its own: not loopback, multicast or unspecified.
+    /// Adds a host that is up. Its addresses must be unique and not be loopback, multicast or
+    /// unspecified ones.
     pub(crate) fn add(
         &mut self,
         name: &str,
@@ -73,12 +75,12 @@ impl Hosts {
         self.hosts[host.0].up
     }
 
-    /// The life a host is in, or was in before it crashed.
-    pub(crate) fn life(&self, host: HostId) -> Life {
-        Life { host, number: self.hosts[host.0].life }
+    /// Returns the host's current boot, or the last one if it is down.
+    pub(crate) fn life(&self, host: HostId) -> HostBoot {
+        HostBoot { host, number: self.hosts[host.0].life }
     }
 
-    pub(crate) fn is_alive(&self, life: Life) -> bool {
+    pub(crate) fn is_alive(&self, life: HostBoot) -> bool {
         self.is_up(life.host) && self.life(life.host) == life
     }
 
@@ -86,7 +88,7 @@ impl Hosts {
         self.hosts[host.0].up = false;
     }
 
-    /// Begins a new life, unless the host runs.
+    /// Starts a host, which begins a new boot, unless it is up.
     pub(crate) fn start(&mut self, host: HostId) {
         let entry = &mut self.hosts[host.0];
         if !entry.up {
@@ -95,17 +97,18 @@ impl Hosts {
         }
     }
 
-    /// The host that packets of `from` to this address reach.
+    /// Returns the host that packets from `from` to this address reach.
     pub(crate) fn destination(&self, from: HostId, to: IpAddr) -> Option<HostId> {
         if to.is_loopback() { Some(from) } else { self.by_address.get(&to).copied() }
     }
 
-    /// Whether a socket of the host may be bound to this address.
+    /// Returns whether a socket of the host may be bound to this address.
     pub(crate) fn owns(&self, host: HostId, address: IpAddr) -> bool {
         address.is_unspecified() || self.destination(host, address) == Some(host)
     }
 
-    /// The address that packets to `to` are sent from by a socket bound to `local`; nothing if they cannot be.
+    /// Returns the source address of packets to `to` from a socket bound to `local`, or `None` if they
+    /// cannot be sent.
     pub(crate) fn source(&self, host: HostId, local: IpAddr, to: IpAddr) -> Option<IpAddr> {
         let same_family = |address: &IpAddr| address.is_ipv4() == to.is_ipv4();
         let local = local.to_canonical();
@@ -118,7 +121,7 @@ impl Hosts {
         }
     }
 
-    /// The next port for a socket that asked for any.
+    /// Returns the next ephemeral port.
     pub(crate) fn draw_port(&mut self, host: HostId) -> u16 {
         let drawn = &mut self.hosts[host.0].ports_drawn;
         let port = PORT_DRAWN_FIRST + *drawn;
@@ -126,7 +129,7 @@ impl Hosts {
         port
     }
 
-    /// Counts a datagram that leaves; false if the host has too many bytes on their way already.
+    /// Counts a datagram that is sent. Returns false if the host has too many bytes in flight already.
     pub(crate) fn depart(&mut self, host: HostId, bytes: usize) -> bool {
         let in_flight = &mut self.hosts[host.0].bytes_in_flight;
         let admitted = *in_flight + bytes <= IN_FLIGHT_BYTES_MAX;
@@ -136,20 +139,21 @@ impl Hosts {
         admitted
     }
 
-    /// Counts a datagram that was on its way and is no more.
+    /// Counts a datagram that is no longer in flight.
     pub(crate) fn arrive(&mut self, host: HostId, bytes: usize) {
         self.hosts[host.0].bytes_in_flight -= bytes;
     }
 }
 
-/// The addresses a socket may be bound to if it is to receive what is sent to `to`, the closest match first.
+/// Returns the addresses whose sockets can receive packets for `to`, the most specific first.
 pub(crate) fn bound_for(to: SocketAddr) -> [SocketAddr; 3] {
     let any_v6 = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), to.port());
     let any = if to.is_ipv4() { SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), to.port()) } else { any_v6 };
     [to, any, any_v6]
 }
 
-/// How a socket bound to `local` sees an address: one that takes both families sees IPv4 mapped into IPv6.
+/// Returns an address as a socket bound to `local` sees it: dual-stack sockets see IPv4 addresses mapped
+/// to IPv6.
 pub(crate) fn seen_by(local: SocketAddr, address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(v4) if local.is_ipv6() => v4.to_ipv6_mapped().into(),
@@ -161,11 +165,11 @@ fn invalid(message: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, message)
 }
 
-/// The range of ports for sockets that ask for any (RFC 6335).
+/// The first port of the ephemeral range (RFC 6335).
 const PORT_DRAWN_FIRST: u16 = 49_152;
-/// How many ports that range has.
+/// The number of ephemeral ports.
 pub(crate) const PORTS_DRAWN: u16 = 16_384;
-/// Datagrams of one host that are on their way; the routers drop what comes on top.
+/// Maximum number of bytes in datagrams of one host in flight; the excess is dropped.
 const IN_FLIGHT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[cfg(test)]
@@ -199,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn the_source_follows_the_binding_and_the_family() {
+    fn the_source_address_matches_binding_and_family() {
         let (hosts, first, second) = hosts();
         let source = |host, local, to| hosts.source(host, ip(local), ip(to)).map(|ip| ip.to_string());
         assert_eq!(source(first, "::", "10.0.0.2").as_deref(), Some("10.0.0.1"));
@@ -212,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_life_ends_with_a_crash() {
+    fn a_boot_ends_with_a_crash() {
         let (mut hosts, first, _) = hosts();
         let before = hosts.life(first);
         hosts.start(first);
@@ -224,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_on_its_way_is_bounded() {
+    fn datagrams_in_flight_are_bounded() {
         let (mut hosts, first, _) = hosts();
         assert!(hosts.depart(first, IN_FLIGHT_BYTES_MAX));
         assert!(!hosts.depart(first, 1));
@@ -233,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn drawn_ports_stay_in_their_range() {
+    fn ephemeral_ports_stay_in_their_range() {
         let (mut hosts, first, _) = hosts();
         let drawn: Vec<_> = (0..=PORTS_DRAWN).map(|_| hosts.draw_port(first)).collect();
         assert_eq!((drawn[0], drawn[16_383], drawn[16_384]), (49_152, 65_535, 49_152));

@@ -1,45 +1,45 @@
-//! Which datagrams crossed the network: how many of each port, and a bounded record for comparing runs.
+//! Recording of datagrams: traffic counters by port, and a bounded list for comparing runs.
 
 use std::net::SocketAddr;
 
 use graticule_node_core::Moment;
 
-/// One datagram on the wire.
+/// A recorded datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Crossing {
-    /// When it left, since the simulation began.
+pub struct RecordedDatagram {
+    /// When it was sent, since the simulation began.
     pub left: Moment,
-    /// When it gets to its host; nothing if it is lost on the way.
+    /// When it reaches its host, or `None` if it is lost.
     pub arrives: Option<Moment>,
-    /// Its sender.
+    /// The source address.
     pub from: SocketAddr,
-    /// Its receiver.
+    /// The destination address.
     pub to: SocketAddr,
-    /// Its length without IP and UDP headers.
+    /// The length without IP and UDP headers.
     pub bytes: usize,
 }
 
-/// How much has left.
+/// The amount of sent traffic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Departed {
-    /// Datagrams.
+pub struct SentTraffic {
+    /// The number of datagrams.
     pub datagrams: u64,
-    /// Their bytes without IP and UDP headers.
+    /// Their length in bytes, without IP and UDP headers.
     pub bytes: u64,
 }
 
-/// The datagrams of a simulation from the moment it was asked to record, in the order they were sent.
+/// The datagrams of a simulation since the recording started, in the order of sending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Recording {
-    /// The first ones, at most a million.
-    pub crossings: Vec<Crossing>,
-    /// How many were sent after the limit was reached.
+    /// The first datagrams, at most a million.
+    pub crossings: Vec<RecordedDatagram>,
+    /// The number of datagrams sent after that limit was reached.
     pub missed: u64,
 }
 
 impl Recording {
     /// Adds one datagram.
-    pub(crate) fn add(&mut self, crossing: Crossing) {
+    pub(crate) fn add(&mut self, crossing: RecordedDatagram) {
         if self.crossings.len() < CROSSINGS_MAX {
             self.crossings.push(crossing);
         } else {
@@ -48,5 +48,5 @@ impl Recording {
     }
 }
 
-/// Datagrams one recording holds.
+/// Maximum number of datagrams in a recording.
 const CROSSINGS_MAX: usize = 1_000_000;

@@ -1,10 +1,10 @@
-//! What happens next: events in the order of their time, and of their making where times are equal.
+//! A queue of events, ordered by due time and then by insertion.
 
 use std::collections::BTreeMap;
 
 use graticule_node_core::Moment;
 
-/// Events that wait for their time.
+/// Pending events.
 #[derive(Debug)]
 pub(crate) struct Schedule<E> {
     events: BTreeMap<(Moment, u64), E>,
@@ -18,23 +18,23 @@ impl<E> Default for Schedule<E> {
 }
 
 impl<E> Schedule<E> {
-    /// Lets `event` happen at `due`.
+    /// Schedules `event` for `due`.
     pub(crate) fn push(&mut self, due: Moment, event: E) {
         self.made += 1;
         self.events.insert((due, self.made), event);
     }
 
-    /// How many events wait.
+    /// Returns the number of pending events.
     pub(crate) fn len(&self) -> usize {
         self.events.len()
     }
 
-    /// When the next event is due.
+    /// Returns when the next event is due.
     pub(crate) fn next_due(&self) -> Option<Moment> {
         self.events.keys().next().map(|(due, _)| *due)
     }
 
-    /// Takes the next event if its time has come.
+    /// Removes and returns the next event if it is due.
     pub(crate) fn pop_due(&mut self, now: Moment) -> Option<E> {
         let next = self.events.first_entry()?;
         (next.key().0 <= now).then(|| next.remove())
@@ -49,7 +49,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn events_come_by_time_and_then_by_making(dues in prop::collection::vec(0u64..8, 0..64), now in 0u64..8) {
+        fn events_are_ordered_by_time_then_insertion(dues in prop::collection::vec(0u64..8, 0..64), now in 0u64..8) {
             let mut schedule = Schedule::default();
             for (made, due) in dues.iter().enumerate() {
                 schedule.push(Moment::from_micros(*due), (*due, made));

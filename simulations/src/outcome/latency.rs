@@ -1,4 +1,4 @@
-//! How long did answered requests take: over all, over time, and how were these times spread?
+//! Latency statistics of answered requests: in total, over time, and as a histogram.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,78 +7,80 @@ use serde::{Deserialize, Serialize};
 
 use crate::words::milliseconds;
 
-/// How long answered requests of a load took.
+/// Latency of a load's answered requests.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Latency {
-    /// The load.
+    /// The name of the load.
     pub load: String,
-    /// Whose.
+    /// The tenant.
     pub tenant: String,
-    /// How many requests were sent.
+    /// The number of requests sent.
     pub requests: u64,
-    /// How many were answered by a backend with a status below 500.
+    /// The number of requests that a backend answered with a status below 500.
     pub answered: u64,
-    /// Half of these took at most so long; none if there are none, here and below.
+    /// The median of these; `None` if there are none, as for the following fields.
     pub p50_ms: Option<f64>,
-    /// Nine of ten.
+    /// The 90th percentile.
     pub p90_ms: Option<f64>,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99_ms: Option<f64>,
-    /// The slowest.
+    /// The maximum.
     pub max_ms: Option<f64>,
-    /// The same for each piece of time in which requests were sent that were answered.
+    /// The same for each interval in which answered requests were sent.
     pub over_time: Vec<LatencyPiece>,
-    /// How many took about equally long; only lengths that some took.
+    /// A histogram of the durations, without empty bins.
     pub histogram: Vec<LatencyBin>,
 }
 
-/// How long those took that were sent in one piece of time, which is as long as those of the requests.
+/// Latency of the answered requests that were sent in one interval, which is as long as those of
+/// [`super::Bucket`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LatencyPiece {
-    /// When the piece begins.
+    /// The start of the interval.
     pub at_ms: i64,
-    /// How many were answered by a backend with a status below 500.
+    /// The number of requests that a backend answered with a status below 500.
     pub answered: u64,
-    /// Half of these took at most so long.
+    /// The median.
     pub p50_ms: f64,
-    /// Nine of ten.
+    /// The 90th percentile.
     pub p90_ms: f64,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99_ms: f64,
-    /// The slowest.
+    /// The maximum.
     pub max_ms: f64,
 }
 
-/// How many requests took about equally long.
+/// One bin of a histogram.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct LatencyBin {
-    /// They took longer than this.
+    /// The lower bound, exclusive.
     pub over_ms: f64,
-    /// And at most so long; the last bin has no end, and none here.
+    /// The upper bound, inclusive; `None` for the last bin.
     pub upto_ms: Option<f64>,
-    /// How many.
+    /// The number of requests.
     pub count: u64,
 }
 
-/// One answer of a backend with a status below 500.
+/// A response of a backend with a status below 500.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Answer {
-    /// When the request was sent, since load began.
+    /// When the request was sent, since the start of load.
     pub sent: Duration,
-    /// How long it took.
+    /// The duration of the request.
     pub took: Duration,
 }
 
 impl Latency {
-    /// Where bins begin: ten for every factor of ten, from one millisecond to a minute, and one below.
-    pub const BOUNDS_MS: [f64; 50] = [
+    /// The lower bounds of the bins: ten per decade from 1 ms to 60 s, and one bin below.
+    pub(crate) const BOUNDS_MS: [f64; 50] = [
         0.0, 1.0, 1.25, 1.6, 2.0, 2.5, 3.2, 4.0, 5.0, 6.3, 8.0, 10.0, 12.5, 16.0, 20.0, 25.0, 32.0, 40.0,
         50.0, 63.0, 80.0, 100.0, 125.0, 160.0, 200.0, 250.0, 320.0, 400.0, 500.0, 630.0, 800.0, 1_000.0,
         1_250.0, 1_600.0, 2_000.0, 2_500.0, 3_200.0, 4_000.0, 5_000.0, 6_300.0, 8_000.0, 10_000.0, 12_500.0,
         16_000.0, 20_000.0, 25_000.0, 32_000.0, 40_000.0, 50_000.0, 60_000.0,
     ];
 
-    /// Measures a load of `requests` requests by its `answers`, in pieces of this length.
+    /// Computes the statistics of a load with `requests` requests from its `answers`, in intervals of
+    /// length `bucket`.
     pub fn measure(load: &str, tenant: &str, requests: u64, bucket: Duration, answers: &[Answer]) -> Self {
         let percentiles = percentiles(answers.iter().map(|answer| answer.took).collect());
         let [p50_ms, p90_ms, p99_ms, max_ms] = percentiles.map_or([None; 4], |all| all.map(Some));
@@ -127,7 +129,8 @@ fn histogram(answers: &[Answer]) -> Vec<LatencyBin> {
     counts.into_iter().map(bin).collect()
 }
 
-/// What half, nine of ten, 99 of 100, and all took at most, by the nearest rank; none of nothing.
+/// Returns the 50th, 90th and 99th percentile and the maximum by the nearest-rank method, or `None`
+/// without values.
 fn percentiles(mut took: Vec<Duration>) -> Option<[f64; 4]> {
     if took.is_empty() {
         return None;
@@ -152,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_times_that_were_measured() {
+    fn percentiles_are_measured_values() {
         let hundred: Vec<_> = (1..=100).rev().map(|took| (0, took)).collect();
         let latency = Latency::measure("reads", "berlin", 120, SECOND, &answers(&hundred));
         assert_eq!((latency.requests, latency.answered), (120, 100));
@@ -161,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_by_the_time_of_sending() {
+    fn intervals_are_based_on_the_time_of_sending() {
         let latency =
             Latency::measure("l", "t", 4, SECOND, &answers(&[(999, 8), (1_000, 1), (1_999, 3), (5_000, 2)]));
         let pieces: Vec<_> =
@@ -170,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_is_in_the_bin_of_its_length() {
+    fn every_answer_is_counted_in_its_bin() {
         let latency =
             Latency::measure("l", "t", 4, SECOND, &answers(&[(0, 0), (0, 10), (0, 11), (0, 90_000)]));
         let bins: Vec<_> =
@@ -181,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn of_nothing_answered_there_is_no_length() {
+    fn without_answers_there_are_no_percentiles() {
         let latency = Latency::measure("l", "t", 3, Duration::ZERO, &[]);
         assert_eq!((latency.answered, latency.p50_ms, latency.max_ms), (0, None, None));
         assert!(latency.over_time.is_empty() && latency.histogram.is_empty());

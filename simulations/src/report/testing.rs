@@ -1,13 +1,15 @@
-//! Outcomes as tests of the report need them: one in which nothing happened, and one in which much did.
+//! Sample outcomes for tests of the report: a run without events, and one with faults and violations.
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::outcome::{
-    Answer, Bucket, FaultFacts, Latency, Miss, Misses, NodeFacts, Outcome, TraceLine, TunnelChange, Verdict,
-    Violation, World,
+    Answer, Bucket, FaultFacts, Latency, Miss, Misses, NodeFacts, ObjectiveResult, Outcome, TraceLine,
+    TunnelChange, Violation, World,
 };
 
-/// Two regions with two nodes each, served for ten seconds.
+/// Returns the outcome of two regions with two nodes each that serve requests for ten seconds.
 pub(super) fn calm() -> Outcome {
     let place = |name: &str, region: &str, country: &str, latitude: f64, longitude: f64| NodeFacts {
         name: name.to_owned(),
@@ -48,7 +50,7 @@ pub(super) fn calm() -> Outcome {
     }
 }
 
-/// The same with a region that dies, requests with every fate, and two violations.
+/// Returns the same outcome with a crashed region, requests with every result, and two violations.
 pub(super) fn broken() -> Outcome {
     let calm = calm();
     let violation = |at_ms: i64, node: Option<&str>, what: &str| Violation {
@@ -67,7 +69,7 @@ pub(super) fn broken() -> Outcome {
         (0..200).map(|step| line(step * 50_000, "ask", "reads", &format!("request {step}"))).collect();
     trace.insert(60, line(3_000_000, "fault", "-", "begins: crash of eu-1, eu-2"));
     trace.insert(91, line(4_500_000, "violation", "us-1", "residency: served outside of set:EU"));
-    trace.insert(182, line(9_000_000, "violation", "-", "residency: told of by nobody"));
+    trace.insert(182, line(9_000_000, "violation", "-", "residency: reported without a node"));
     trace.extend([
         line(5_000_000, "ask", "writes/9", "eu-1"),
         line(6_000_000, "retry", "writes/9", "eu-1 gave no connection within 1s; eu-2 is next"),
@@ -81,7 +83,7 @@ pub(super) fn broken() -> Outcome {
         objectives: vec![objective(true), objective(false)],
         violations: vec![
             violation(4_500, Some("us-1"), "served outside of set:EU"),
-            violation(9_000, None, "told of by nobody"),
+            violation(9_000, None, "reported without a node"),
         ],
         faults: vec![FaultFacts {
             at_ms: 3_000,
@@ -103,7 +105,29 @@ pub(super) fn broken() -> Outcome {
     }
 }
 
-fn objective(met: bool) -> Verdict {
+/// Returns the broken outcome with [`HOSTILE`] text in all fields that can contain external text.
+pub(super) fn hostile() -> Outcome {
+    let mut written = serde_json::to_value(broken()).unwrap();
+    replace(&mut written);
+    written["world"] = "memory".into();
+    serde_json::from_value(written).unwrap()
+}
+
+/// Text that would become markup in a page that does not treat it as text.
+pub(super) const HOSTILE: &str = "\"'></script></style><img src=x onerror=alert(1)>{outcome}<!--\u{202e}";
+
+/// Replaces all text except the names on which the page depends.
+fn replace(value: &mut Value) {
+    const KEPT: [&str; 6] = ["served", "suspect", "usable", "unreachable", "violation", "fault"];
+    match value {
+        Value::String(text) if !KEPT.contains(&text.as_str()) => HOSTILE.clone_into(text),
+        Value::Array(values) => values.iter_mut().for_each(replace),
+        Value::Object(fields) => fields.values_mut().for_each(replace),
+        _ => {}
+    }
+}
+
+fn objective(met: bool) -> ObjectiveResult {
     let miss = |at_us: i64, request: &str| Miss {
         at_us,
         request: request.to_owned(),
@@ -117,7 +141,7 @@ fn objective(met: bool) -> Verdict {
         first: vec![miss(5_000_000, "writes/9")],
         last: vec![miss(7_000_000, "writes/22")],
     };
-    Verdict {
+    ObjectiveResult {
         objective: "availability of tenant berlin: at least 99.9 %".to_owned(),
         kind: "availability".to_owned(),
         tenant: Some("berlin".to_owned()),

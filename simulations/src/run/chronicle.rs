@@ -1,5 +1,6 @@
-//! What happened in a run, in order: the trace, violations, faults and what nodes thought of each other.
+//! Records the events of a run in order: trace, violations, faults and conditions of peers.
 
+use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -8,22 +9,22 @@ use tokio::time::Instant;
 use crate::outcome::{FaultFacts, Outcome, TraceLine, TunnelChange, ViewChange, Violation};
 use crate::words::one_line;
 
-/// The record of a run. Cheap to clone; clones are the same record.
+/// The record of a run. Clones share the same record.
 ///
-/// The log of the node writes to it too, from wherever it is, hence the lock; everything is on one thread.
+/// It needs a lock because the node's log also writes to it, although everything runs on one thread.
 #[derive(Debug, Clone)]
-pub(crate) struct Chronicle {
+pub(crate) struct EventRecorder {
     origin: Instant,
-    pages: Arc<Mutex<Pages>>,
+    pages: Arc<Mutex<RecordedEvents>>,
 }
 
 #[derive(Debug, Default)]
-struct Pages {
+struct RecordedEvents {
     /// When load began.
     zero: Duration,
     lines: Vec<(Duration, Line)>,
     missed: u64,
-    violations: Vec<(Duration, Finding)>,
+    violations: Vec<(Duration, InvariantViolation)>,
     tunnels: Vec<(Duration, TunnelChange)>,
     views: Vec<(Duration, ViewChange)>,
     faults: Vec<FaultFacts>,
@@ -36,37 +37,37 @@ struct Line {
     what: String,
 }
 
-/// What never may happen and did.
+/// A violation of an invariant.
 #[derive(Debug, Clone)]
-pub(crate) struct Finding {
+pub(crate) struct InvariantViolation {
     pub(crate) invariant: &'static str,
     pub(crate) node: Option<String>,
     pub(crate) what: String,
 }
 
-impl Chronicle {
-    /// Of a world that began at `origin`.
+impl EventRecorder {
+    /// Creates a record for a run that began at `origin`.
     pub(crate) fn new(origin: Instant) -> Self {
         Self { origin, pages: Arc::default() }
     }
 
-    /// Load begins: times count from now on.
+    /// Sets the start of load, from which all times are counted.
     pub(super) fn begin(&self) {
         let now = self.now();
         self.pages().zero = now;
     }
 
-    /// When load had gone on for how long, at a moment since the simulation began.
+    /// Converts a time since the simulation began to one since load began.
     pub(super) fn since_beginning(&self, at: Duration) -> Duration {
         at.saturating_sub(self.pages().zero)
     }
 
-    /// Notes an event that happens now.
+    /// Records an event that happens now.
     pub(crate) fn note(&self, kind: &'static str, who: &str, what: impl Into<String>) {
         self.note_at(self.now(), kind, who, what);
     }
 
-    /// Notes an event that happened at a moment since the simulation began.
+    /// Records an event that happened at the given time since the simulation began.
     pub(super) fn note_at(&self, at: Duration, kind: &'static str, who: &str, what: impl Into<String>) {
         let mut pages = self.pages();
         if pages.lines.len() >= LINES_MAX {
@@ -77,9 +78,9 @@ impl Chronicle {
         pages.lines.push((at, Line { kind, who: who.to_owned(), what }));
     }
 
-    /// Notes a violation that is found now.
-    pub(crate) fn violation(&self, finding: Finding) {
-        let finding = Finding { what: one_line(&finding.what).into_owned(), ..finding };
+    /// Records a violation that is detected now.
+    pub(crate) fn violation(&self, finding: InvariantViolation) {
+        let finding = InvariantViolation { what: one_line(&finding.what).into_owned(), ..finding };
         let text = format!("{}: {}", finding.invariant, finding.what);
         self.note("violation", finding.node.as_deref().unwrap_or("-"), text);
         let now = self.now();
@@ -89,7 +90,7 @@ impl Chronicle {
         }
     }
 
-    /// Notes that a node has changed its mind about another.
+    /// Records that a node has assigned another condition to a peer.
     pub(super) fn tunnel(&self, from: &str, to: &str, condition: &str) {
         self.note("tunnel", from, format!("holds {to} for {condition}"));
         let now = self.now();
@@ -97,22 +98,23 @@ impl Chronicle {
         self.pages().tunnels.push((now, TunnelChange { at_ms: 0, from, to, condition }));
     }
 
-    /// Notes that a node which has an opinion of another no longer runs, and so has none. That it died is a line already.
+    /// Records that a node is down and assigns no condition to a peer. The trace contains the end of the
+    /// node already.
     pub(super) fn tunnel_gone(&self, from: &str, to: &str) {
         let now = self.now();
         let (from, to, condition) = (from.to_owned(), to.to_owned(), TunnelChange::NONE.to_owned());
         self.pages().tunnels.push((now, TunnelChange { at_ms: 0, from, to, condition }));
     }
 
-    /// Notes that gossip tells a node something else of another.
+    /// Records a change in the gossip view of a node.
     pub(super) fn view(&self, from: &str, about: &str, alive: bool) {
-        self.note("view", from, format!("hears that {about} is {}", if alive { "alive" } else { "dead" }));
+        self.note("view", from, format!("sees that {about} is {}", if alive { "alive" } else { "dead" }));
         let now = self.now();
         let (from, about) = (from.to_owned(), about.to_owned());
         self.pages().views.push((now, ViewChange { at_ms: 0, from, about, alive }));
     }
 
-    /// Notes that a fault begins, and returns its number.
+    /// Records the start of a fault and returns its number.
     pub(super) fn fault(&self, kind: &str, text: String, nodes: Vec<String>) -> usize {
         self.note("fault", "-", format!("begins: {text}"));
         let now = self.now();
@@ -122,7 +124,7 @@ impl Chronicle {
         pages.faults.len() - 1
     }
 
-    /// Notes that the fault of this number is over.
+    /// Records the end of the fault with this number.
     pub(super) fn fault_over(&self, number: usize) {
         let now = self.now();
         let mut pages = self.pages();
@@ -134,10 +136,12 @@ impl Chronicle {
         self.note("fault", "-", text);
     }
 
-    /// Puts everything into an outcome, in the order of time.
+    /// Moves all records to an outcome, in chronological order.
     pub(super) fn tell(&self, outcome: &mut Outcome) {
         let mut pages = self.pages();
-        let mut lines = std::mem::take(&mut pages.lines);
+        let (mut lines, violations) = (take(&mut pages.lines), take(&mut pages.violations));
+        let (tunnels, views) = (take(&mut pages.tunnels), take(&mut pages.views));
+        outcome.faults = take(&mut pages.faults);
         lines.sort_by_key(|(at, _)| *at);
         let line = |(at, Line { kind, who, what })| {
             let at_us = signed(at, pages.zero, Duration::as_micros);
@@ -145,7 +149,7 @@ impl Chronicle {
         };
         outcome.trace = lines.into_iter().map(line).collect();
         if pages.missed > 0 {
-            let what = format!("{} more events, which nobody wrote down", pages.missed);
+            let what = format!("{} more events were not recorded", pages.missed);
             outcome.trace.push(TraceLine {
                 at_us: i64::MAX,
                 kind: "log".to_owned(),
@@ -153,49 +157,44 @@ impl Chronicle {
                 what,
             });
         }
-        let violation = |(at, Finding { invariant, node, what }): &(Duration, Finding)| Violation {
-            at_ms: pages.millis(*at),
-            invariant: (*invariant).to_owned(),
-            node: node.clone(),
-            what: what.clone(),
+        let violation = |(at, InvariantViolation { invariant, node, what })| Violation {
+            at_ms: pages.millis(at),
+            invariant: invariant.to_owned(),
+            node,
+            what,
         };
-        outcome.violations = pages.violations.iter().map(violation).collect();
-        let tunnel = |(at, change): &(Duration, TunnelChange)| TunnelChange {
-            at_ms: pages.millis(*at),
-            ..change.clone()
-        };
-        outcome.tunnels = pages.tunnels.iter().map(tunnel).collect();
-        let view =
-            |(at, change): &(Duration, ViewChange)| ViewChange { at_ms: pages.millis(*at), ..change.clone() };
-        outcome.views = pages.views.iter().map(view).collect();
-        outcome.faults.clone_from(&pages.faults);
+        outcome.violations = violations.into_iter().map(violation).collect();
+        let tunnel = |(at, change)| TunnelChange { at_ms: pages.millis(at), ..change };
+        outcome.tunnels = tunnels.into_iter().map(tunnel).collect();
+        let view = |(at, change)| ViewChange { at_ms: pages.millis(at), ..change };
+        outcome.views = views.into_iter().map(view).collect();
     }
 
     fn now(&self) -> Duration {
         self.origin.elapsed()
     }
 
-    fn pages(&self) -> MutexGuard<'_, Pages> {
+    fn pages(&self) -> MutexGuard<'_, RecordedEvents> {
         self.pages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Pages {
-    /// Since load began.
+impl RecordedEvents {
+    /// Converts a time since the simulation began to milliseconds since load began.
     fn millis(&self, at: Duration) -> i64 {
         signed(at, self.zero, Duration::as_millis)
     }
 }
 
-/// The time from `zero` to `at`, which may lie before it.
+/// Returns the time from `zero` to `at`, which is negative if `at` is earlier.
 fn signed(at: Duration, zero: Duration, unit: fn(&Duration) -> u128) -> i64 {
     let number = |time| i64::try_from(unit(&time)).unwrap_or(i64::MAX);
     if at >= zero { number(at.saturating_sub(zero)) } else { -number(zero.saturating_sub(at)) }
 }
 
-/// Lines of one trace.
+/// Maximum number of lines in a trace.
 const LINES_MAX: usize = 2_000_000;
-/// Violations that are told; what comes later is most likely their consequence.
+/// Maximum number of violations. Later ones are most likely caused by earlier ones.
 const VIOLATIONS_MAX: usize = 1_000;
 
 #[cfg(test)]
@@ -203,15 +202,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_several_lines_is_one_line_of_the_trace() {
-        let chronicle = Chronicle::new(Instant::now());
-        chronicle.note("log", "eu-1", "WARN a broken document\n  help: mend it");
-        let what = "said in\ntwo lines".to_owned();
-        chronicle.violation(Finding { invariant: "no-task-died", node: None, what });
+    fn text_with_several_lines_becomes_one_trace_line() {
+        let chronicle = EventRecorder::new(Instant::now());
+        chronicle.note("log", "eu-1", "WARN invalid document\n  help: fix it");
+        let what = "text in\ntwo lines".to_owned();
+        chronicle.violation(InvariantViolation { invariant: "no-task-died", node: None, what });
         let pages = chronicle.pages();
         let lines: Vec<_> = pages.lines.iter().map(|(_, line)| &*line.what).collect();
-        assert_eq!(lines, ["WARN a broken document; help: mend it", "no-task-died: said in; two lines"]);
-        // The page looks for the line of a violation by what that says.
-        assert_eq!(pages.violations[0].1.what, "said in; two lines");
+        assert_eq!(lines, ["WARN invalid document; help: fix it", "no-task-died: text in; two lines"]);
+        // The report finds the trace line of a violation by this text.
+        assert_eq!(pages.violations[0].1.what, "text in; two lines");
     }
 }

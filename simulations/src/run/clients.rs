@@ -1,4 +1,4 @@
-//! What do clients do: ask when their time has come, and note what they got.
+//! Simulated clients: send requests at their arrival times and record the results.
 
 use std::cell::Cell;
 use std::io;
@@ -12,7 +12,7 @@ use http::{Request, header};
 use http_body_util::Full;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Stage;
+use super::RunContext;
 use super::driver::Client;
 use super::invariants;
 use crate::chance::{Purpose, generator};
@@ -22,10 +22,10 @@ use crate::judge::{Fate, Sample};
 use crate::scenario::{Load, MARK};
 use crate::words::millis;
 
-/// Sends all requests of one load.
-pub(super) async fn play(stage: Rc<Stage>, position: usize) {
+/// Sends all requests of a load.
+pub(super) async fn play(stage: Rc<RunContext>, position: usize) {
     let mut chance = generator(stage.seed, Purpose::Load, &[position as u64]);
-    let load = stage.scenario.loads[position].clone();
+    let load = &stage.scenario.loads[position];
     for (number, at) in (0u64..).zip(load.moments(&mut chance)) {
         sleep_until(stage.zero + at).await;
         let stage = Rc::clone(&stage);
@@ -38,13 +38,13 @@ pub(super) async fn play(stage: Rc<Stage>, position: usize) {
     }
 }
 
-async fn ask(stage: &Stage, position: usize, number: u64) {
+async fn ask(stage: &RunContext, position: usize, number: u64) {
     let load = &stage.scenario.loads[position];
     let who = format!("{}/{number}", load.name);
     let edges = edges(stage, load, number, &who);
     let (sent, began) = (stage.now(), Instant::now());
     let (trying, since) = (Cell::new(0), Cell::new(began));
-    let visit = Visit { stage, load: position, number, who, edges, trying, since };
+    let visit = SimulatedRequest { stage, load: position, number, who, edges, trying, since };
     let answered = visit.answer().await;
     let took = began.elapsed();
     let (at_edge, fate, why) = match answered {
@@ -67,47 +67,50 @@ fn shown(sample: &Sample) -> String {
     }
 }
 
-/// The edges that a client goes to until one gives it a connection. That it sends now is noted.
-fn edges<'s>(stage: &'s Stage, load: &'s Load, number: u64, who: &str) -> Vec<&'s str> {
+/// Returns the edges that a client tries until a connection succeeds, and records that the request is
+/// sent.
+fn edges<'s>(stage: &'s RunContext, load: &'s Load, number: u64, who: &str) -> Vec<&'s str> {
     let first = number as usize % load.edges.len();
     let edges = load.edges.iter().map(String::as_str).cycle().skip(first).take(load.edges.len());
     let mut edges: Vec<_> = edges.collect();
     let own = edges[0];
     if load.tries_others {
-        // Those that want none come last: who has nowhere else to go asks them all the same.
+        // Nodes that are not ready come last; they are still tried if no other edge accepts a
+        // connection.
         edges.sort_by_key(|edge| stage.driver.is_unready(edge));
     } else {
         edges.truncate(1);
     }
-    let instead = if edges[0] == own { String::new() } else { format!(", as {own} wants none") };
+    let instead = if edges[0] == own { String::new() } else { format!(", because {own} is not ready") };
     stage.chronicle.note("ask", who, format!("{}{instead}", edges[0]));
     edges
 }
 
-/// A client on its way with one request, from edge to edge.
-struct Visit<'s> {
-    stage: &'s Stage,
+/// A client's request and the edges that it tries.
+struct SimulatedRequest<'s> {
+    stage: &'s RunContext,
     /// The load's position.
     load: usize,
     number: u64,
     who: String,
     edges: Vec<&'s str>,
-    /// The position of the edge that it is at.
+    /// The position of the current edge.
     trying: Cell<usize>,
-    /// When it came there.
+    /// When the client started to connect to the current edge.
     since: Cell<Instant>,
 }
 
-impl Visit<'_> {
+impl SimulatedRequest<'_> {
     fn edge(&self) -> &str {
         self.edges[self.trying.get()]
     }
 
-    /// The answer, or why there is none, once the client gives up at the latest.
+    /// Returns the response, or the reason why there is none. The client gives up after the load's
+    /// timeout.
     async fn answer(&self) -> Result<Answer, String> {
-        let patience = self.stage.scenario.loads[self.load].timeout;
+        let limit = self.stage.scenario.loads[self.load].timeout;
         let given_up = |_| format!("the client gave up waiting for {}", self.edge());
-        timeout(patience, self.go()).await.map_err(given_up)?
+        timeout(limit, self.go()).await.map_err(given_up)?
     }
 
     async fn go(&self) -> Result<Answer, String> {
@@ -139,13 +142,18 @@ impl Visit<'_> {
     }
 }
 
-/// A connection. Who can go elsewhere waits less long for it than for the answer.
+/// Opens a connection. Clients that can try another edge have a shorter timeout for it.
 async fn connect(client: &Client, load: &Load) -> io::Result<Stream> {
     let connecting = client.world.net.connect(client.to);
     if load.tries_others { timeout(CONNECT_PATIENCE, connecting).await? } else { connecting.await }
 }
 
-fn request(stage: &Stage, position: usize, number: u64, client: &Client) -> io::Result<Request<Full<Bytes>>> {
+fn request(
+    stage: &RunContext,
+    position: usize,
+    number: u64,
+    client: &Client,
+) -> io::Result<Request<Full<Bytes>>> {
     let load = &stage.scenario.loads[position];
     let host = stage.scenario.fleet.tenant(&load.tenant).map(TenantPlan::host).unwrap_or_default();
     let joint = if load.path.contains('?') { '&' } else { '?' };
@@ -159,7 +167,7 @@ fn request(stage: &Stage, position: usize, number: u64, client: &Client) -> io::
     request.body(Full::new(body)).map_err(io::Error::other)
 }
 
-/// What an answer says of itself.
+/// Determines the result of a request from the response headers.
 pub(crate) fn fate(answer: &Answer) -> Fate {
     let header =
         |name: &str| answer.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -172,27 +180,21 @@ pub(crate) fn fate(answer: &Answer) -> Fate {
     }
 }
 
-/// The load and number of a request, from its path.
-pub(super) fn marked(target: &str) -> Option<(&str, u64)> {
-    let (_, mark) = target.split_once(MARK)?;
-    let (load, number) = mark.split_once('/')?;
-    Some((load, number.parse().ok()?))
-}
-
-/// The trace that a request says it is part of: by it, lines of access logs are known again. Its id is the load's
-/// position and the request's number, both from 1, because an id of nothing but zeros is none.
+/// Returns the `traceparent` header of a request, which identifies its access log lines. The trace ID
+/// contains the load's position and the request's number, both counted from 1, because an ID of only
+/// zeros is invalid.
 fn trace_of(load: usize, number: u64) -> String {
     format!("00-{:016x}{:016x}-{:016x}-00", load + 1, number + 1, number + 1)
 }
 
-/// The load and number of a request, from the id of its trace.
+/// Returns load and number of a request, from its trace ID.
 pub(super) fn traced(trace_id: &str) -> Option<(usize, u64)> {
     let part = |digits: Option<&str>| u64::from_str_radix(digits?, 16).ok()?.checked_sub(1);
     Some((usize::try_from(part(trace_id.get(..16))?).ok()?, part(trace_id.get(16..))?))
 }
 
 const TRACEPARENT: &str = "traceparent";
-/// What the nodes of a live fleet are configured to read clients' addresses from.
+/// The header from which live nodes are configured to read client addresses.
 const X_FORWARDED_FOR: &str = "x-forwarded-for";
-/// How long a client that can go elsewhere waits for a connection.
+/// Connection timeout of clients that can try another edge.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);

@@ -1,65 +1,67 @@
-//! Do all nodes agree again, a stated time after the last fault: on who there is, and on who can be given requests.
+//! Checks that all nodes agree within the required time after the last fault, both on the members of the
+//! fleet and on the peers that are usable.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use tokio::time::sleep_until;
 
-use super::Stage;
-use super::chronicle::Finding;
-use super::truth::Part;
+use super::RunContext;
+use super::chronicle::InvariantViolation;
+use super::truth::Component;
 use super::watch::word;
 
-/// Checks it once, when it is time; never if the scenario ends before.
-pub(super) async fn check(stage: Rc<Stage>) {
+/// Performs the check once at the required time, or never if the scenario ends earlier.
+pub(super) async fn check(stage: Rc<RunContext>) {
     let last = stage.scenario.last_change();
     sleep_until(stage.zero + last + stage.scenario.convergence).await;
     let names: Vec<_> = stage.scenario.fleet.node_names().collect();
     let (alive, all_heard) = {
         let truth = stage.truth.borrow();
-        let alive: BTreeSet<_> = names.iter().filter(|node| truth.speaks(node)).cloned().collect();
-        (alive, !truth.any_way_is_hurt())
+        let alive: BTreeSet<_> = names.iter().filter(|node| truth.can_respond(node)).cloned().collect();
+        (alive, !truth.is_any_link_affected())
     };
     for node in names.iter().filter(|node| is_well(&stage, node)) {
         stage.count_check();
         conditions(&stage, node, &names);
-        // Over hurt ways, who is alive is a matter of opinion.
+        // Over degraded links, gossip views may legitimately differ.
         if all_heard {
             view(&stage, node, &alive).await;
         }
     }
 }
 
-fn is_well(stage: &Stage, node: &str) -> bool {
-    stage.truth.borrow().is_unhurt(&Part::Node(node.to_owned()))
+fn is_well(stage: &RunContext, node: &str) -> bool {
+    stage.truth.borrow().is_node_healthy(node)
 }
 
-/// Peers are usable exactly if they are well.
-fn conditions(stage: &Stage, node: &str, names: &[String]) {
+/// Checks that peers are usable exactly if they are healthy.
+fn conditions(stage: &RunContext, node: &str, names: &[String]) {
     let opinions = stage.driver.opinions(node).unwrap_or_default();
     for peer in names.iter().filter(|peer| *peer != node) {
-        let ways =
-            [(node, &**peer), (&**peer, node)].map(|(from, to)| Part::Way(from.to_owned(), to.to_owned()));
-        if ways.iter().any(|way| !stage.truth.borrow().is_unhurt(way)) {
+        let ways = [(node, &**peer), (&**peer, node)]
+            .map(|(from, to)| Component::Way(from.to_owned(), to.to_owned()));
+        if ways.iter().any(|way| !stage.truth.borrow().is_healthy(way)) {
             continue;
         }
         let condition = opinions.get(peer).copied().map(word);
         let (usable, well) = (condition == Some("usable"), is_well(stage, peer));
-        // Of a large region a node keeps tunnels to some nodes only, and may have forgotten one that is gone.
+        // In a large region, a node keeps tunnels to some nodes only, and may have forgotten one that is
+        // down.
         let chosen = condition.is_some() || (well && names.len() <= ALL_KNOWN_NODES_MAX);
+        let is = if well { "healthy" } else { "not healthy" };
         if usable != well && chosen {
             let condition = condition.unwrap_or("unknown");
-            let is = if well { "well" } else { "not" };
-            tell(stage, node, format!("{node} holds {peer} for {condition}, and it is {is}"));
+            tell(stage, node, format!("{node} considers {peer} {condition}, but it is {is}"));
         }
     }
 }
 
-/// The view has those who can be heard, and no others.
-async fn view(stage: &Stage, node: &str, alive: &BTreeSet<String>) {
+/// Checks that the gossip view contains exactly the nodes that can be heard.
+async fn view(stage: &RunContext, node: &str, alive: &BTreeSet<String>) {
     let seen = match stage.driver.view(node).await {
         Ok(view) => view,
-        Err(error) => return tell(stage, node, format!("{node} does not say whom it sees: {error}")),
+        Err(error) => return tell(stage, node, format!("cannot get the gossip view of {node}: {error}")),
     };
     let seen: BTreeSet<_> =
         seen.into_iter().filter(|node| node.alive).map(|node| node.name.to_string()).collect();
@@ -67,7 +69,7 @@ async fn view(stage: &Stage, node: &str, alive: &BTreeSet<String>) {
     let surplus: Vec<_> = seen.difference(alive).cloned().collect();
     if !missing.is_empty() || !surplus.is_empty() {
         let what = format!(
-            "{node} does not see [{}], and sees [{}] who are gone",
+            "{node} does not see the running nodes [{}], and still sees the stopped nodes [{}]",
             missing.join(", "),
             surplus.join(", ")
         );
@@ -75,9 +77,13 @@ async fn view(stage: &Stage, node: &str, alive: &BTreeSet<String>) {
     }
 }
 
-fn tell(stage: &Stage, node: &str, what: String) {
-    stage.chronicle.violation(Finding { invariant: "views-converge", node: Some(node.to_owned()), what });
+fn tell(stage: &RunContext, node: &str, what: String) {
+    stage.chronicle.violation(InvariantViolation {
+        invariant: "views-converge",
+        node: Some(node.to_owned()),
+        what,
+    });
 }
 
-/// In a fleet of so many nodes, everybody keeps tunnels to everybody.
+/// Maximum size of a fleet in which every node keeps tunnels to all others.
 const ALL_KNOWN_NODES_MAX: usize = 9;

@@ -1,4 +1,5 @@
-//! What a rehearsal asks of the world that it is played in: to do things to a fleet, and to say how the fleet is.
+//! The interface between a run and the fleet that it controls and observes, in memory or with real
+//! processes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,110 +9,128 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use graticule::world::World;
 use graticule_geo::Country;
 use graticule_gossip_core::View;
 use graticule_node_api as api;
+use graticule_node_core::Policy;
 use graticule_node_core::mesh::Condition;
+use http::Request;
+use http_body_util::Full;
 
 use crate::Link;
-use crate::fleet::Receipt;
+use crate::fleet::{Answer, ReceivedRequest};
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
 
-/// A fleet in some world. Nodes are called by their names; one that the fleet does not have is an error.
+/// A fleet in some environment. Nodes are identified by name; unknown names result in errors.
 #[async_trait(?Send)]
 pub(crate) trait Driver {
-    /// Which world it is.
+    /// Returns the kind of environment.
     fn world(&self) -> outcome::World;
 
-    /// How much longer anything may take here because the machine has something else to do.
+    /// Returns how much longer operations may take here because the machine is busy.
     fn delay_max(&self) -> Duration;
 
-    /// How a client in a country, or in none, comes to a node from nearby.
+    /// Returns how a nearby client, located in `country` or in no known country, connects to a node.
     fn client(&self, edge: &str, country: Option<Country>) -> io::Result<Client>;
 
-    /// Whether a node says that it wants no requests: what a load balancer in front of it would hear.
+    /// Returns whether a node's readiness check fails, as a load balancer in front of it would see.
     fn is_unready(&self, node: &str) -> bool;
 
-    /// What all backends have received so far from the one at this position on, in order.
-    fn received_from(&self, position: usize) -> Vec<Receipt>;
+    /// Returns the requests that all backends have received, in order, starting at `position`.
+    fn received_from(&self, position: usize) -> Vec<ReceivedRequest>;
 
-    /// What a node has written into its access log since this was asked last: whole lines.
+    /// Returns the complete lines that a node has written to its access log since the last call.
     fn take_access_log(&self, node: &str) -> Vec<u8>;
 
-    /// What a node thinks of others: another [`Rc`] when it may have changed. Nothing of a node that does not run.
-    fn opinions(&self, node: &str) -> Option<Rc<Opinions>>;
+    /// Returns the conditions that a node assigns to its peers, or `None` if it is down. The result is
+    /// another [`Rc`] if they may have changed.
+    fn opinions(&self, node: &str) -> Option<Rc<PeerConditions>>;
 
-    /// Whom a node holds for alive by gossip: another [`Arc`] when it may have changed. Nothing of a node that does not
-    /// run, or in a world where it is not known at every moment.
-    fn hearsay(&self, node: &str) -> Option<Arc<View>>;
+    /// Returns a node's gossip view, as another [`Arc`] if it may have changed. Returns `None` if the
+    /// node is down, or if the environment cannot observe the view continuously.
+    fn gossip_view(&self, node: &str) -> Option<Arc<View>>;
 
-    /// The nodes that a node knows of.
+    /// Requests the list of nodes that a node knows.
     async fn view(&self, node: &str) -> io::Result<Vec<api::Node>>;
 
-    /// Everything that has grown and should not have, by node: asked when every client has its answer.
+    /// Returns excessive resource usage as pairs of node and description. Called when no client is
+    /// waiting any more.
     fn growth(&self) -> Vec<(String, String)>;
 
-    /// Kills a node without a word. Its disk stays.
+    /// Kills a node without closing its connections. Its disk is kept.
     fn crash(&self, node: &str) -> io::Result<()>;
 
-    /// Forgets everything that a node that is down wrote; what an operator had put there is there again.
+    /// Removes all files that a stopped node wrote and restores those that an operator created.
     fn lose_disk(&self, node: &str) -> io::Result<()>;
 
     /// Starts a node that is down, and returns when it listens.
     async fn start(&self, node: &str) -> io::Result<()>;
 
-    /// Ends a node as whoever upgrades it does.
+    /// Stops a node as an operator does for an upgrade.
     async fn stop(&self, node: &str) -> io::Result<()>;
 
-    /// Lets a node's process stand still, or go on.
+    /// Stalls a node's process, or resumes it.
     fn stall(&self, node: &str, stalled: bool) -> io::Result<()>;
 
-    /// Tells a node to leave. One that is down has nothing to leave.
+    /// Drains a node. Does nothing if it is down.
     async fn drain(&self, node: &str) -> io::Result<()>;
 
-    /// Tells a node that leaves to stay after all; whether it does. It is too late for one that takes nothing new.
+    /// Cancels the drain of a node. Returns false if it is too late because the node accepts no new
+    /// requests.
     async fn undrain(&self, node: &str) -> io::Result<bool>;
 
-    /// Waits until a node that was told to leave has ended, however it does.
+    /// Waits until a draining node has ended, for whatever reason.
     async fn left(&self, node: &str);
 
-    /// Lets a node's clock run wrong by so many millionths.
+    /// Sets the drift of a node's clock in parts per million.
     fn drift(&self, node: &str, ppm: i32) -> io::Result<()>;
 
-    /// Gives a node's name the addresses of other nodes, or none.
+    /// Makes a node's DNS name resolve to the addresses of other nodes, or to none.
     fn rename(&self, node: &str, to: &[String]) -> io::Result<()>;
 
-    /// Replaces a node's geo database; with nothing, puts the right one there again.
+    /// Replaces a node's geo database with a faulty one, or restores the valid one if `how` is `None`.
     fn put_geo(&self, node: &str, how: Option<GeoFault>) -> io::Result<()>;
 
-    /// Replaces a tenant's document on a node's disk.
+    /// Replaces a tenant document on a node's disk.
     fn put_document(&self, node: &str, tenant: &str, version: u64, residency: &str) -> io::Result<()>;
 
-    /// Lets the backends of some regions do something wrong until [`Driver::mend_backends`] with the same number: for
-    /// requests to `host`, or for all.
-    fn hurt_backends(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault);
+    /// Returns the documents that a node uses, or `None` if it is down or the environment cannot observe
+    /// them.
+    fn documents(&self, _node: &str) -> Option<Arc<Policy>> {
+        None
+    }
 
-    /// Ends what [`Driver::hurt_backends`] began.
-    fn mend_backends(&self, id: u64);
+    /// Sends a request to the admin API of a node.
+    async fn ask_admin(&self, _node: &str, _request: Request<Full<Bytes>>) -> io::Result<Answer> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
-    /// The way from one node to another without any fault.
+    /// Starts a fault of the backends in some regions, for requests to `host` or for all requests. It
+    /// lasts until [`Driver::end_backend_fault`] is called with the same `id`.
+    fn start_backend_fault(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault);
+
+    /// Ends a fault that [`Driver::start_backend_fault`] started.
+    fn end_backend_fault(&self, id: u64);
+
+    /// Returns the properties of the link from one node to another without faults.
     fn base_link(&self, from: &str, to: &str) -> Option<Link>;
 
-    /// Changes the way from one node to another, in this direction only.
-    fn shape(&self, from: &str, to: &str, link: Link) -> io::Result<()>;
+    /// Changes the link from one node to another, in this direction only.
+    fn change_link(&self, from: &str, to: &str, link: Link) -> io::Result<()>;
 }
 
-/// How a client comes to a node.
+/// How a client connects to a node.
 pub(crate) struct Client {
-    /// Its own outside.
+    /// The client's environment.
     pub(crate) world: World,
-    /// Where the node listens.
+    /// The node's listener address.
     pub(crate) to: SocketAddr,
-    /// What a load balancer says of its address, where connections do not show it.
+    /// The client address to send in a header, where connections do not have it as their source.
     pub(crate) told: Option<IpAddr>,
 }
 
-/// What a node thinks of others, by their names.
-pub(crate) type Opinions = BTreeMap<String, Condition>;
+/// The conditions that a node assigns to its peers, by name.
+pub(crate) type PeerConditions = BTreeMap<String, Condition>;

@@ -1,4 +1,4 @@
-//! How faults are brought about: each when its time comes, and undone when it is over.
+//! Applies the faults of a scenario when they are due, and reverts them when they end.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,45 +11,51 @@ use std::time::Duration;
 use graticule::task::{self, Task};
 use tokio::time::{sleep, sleep_until};
 
-use super::Stage;
-use super::truth::life::Life;
-use super::truth::{Part, parts_of};
+use super::truth::life::ProcessState;
+use super::truth::{Component, parts_of};
+use super::{RunContext, documents, publications};
 use crate::fleet::TenantPlan;
-use crate::scenario::{DiskFate, Fault, GeoFault, Occurrence, Rules, Weather};
+use crate::scenario::{DiskFate, Fault, GeoFault, LinkImpairment, Occurrence, Rules};
 
 mod layers;
 mod ways;
+mod words;
 
 use layers::{Replaced, Uncovered};
-use ways::Ways;
+use ways::LinkFaults;
+use words::words;
 
-/// Brings about every fault of the scenario.
-pub(super) async fn play(stage: Rc<Stage>) {
-    let (ways, replaced) = (Rc::new(Ways::new(&stage)), Rc::new(Replaced::default()));
+/// Applies every fault of the scenario.
+pub(super) async fn play(stage: Rc<RunContext>) {
+    let (ways, replaced) = (Rc::new(LinkFaults::new(&stage)), Rc::new(Replaced::default()));
     for (number, occurrence) in (0u64..).zip(stage.scenario.occurrences()) {
         sleep_until(stage.zero + occurrence.at).await;
         let (stage, ways, replaced) = (Rc::clone(&stage), Rc::clone(&ways), Rc::clone(&replaced));
-        let act = Act { stage, ways, replaced, number, leaving: RefCell::default() };
+        let act = ActiveFault { stage, ways, replaced, number, leaving: RefCell::default() };
         task::spawn_detached("fault", act.play(occurrence));
     }
 }
 
-/// One fault while it happens.
-struct Act {
-    stage: Rc<Stage>,
-    ways: Rc<Ways>,
+/// An active fault.
+struct ActiveFault {
+    stage: Rc<RunContext>,
+    ways: Rc<LinkFaults>,
     replaced: Rc<Replaced>,
     number: u64,
-    /// Who waits for the end of those whom this fault told to leave.
+    /// The tasks that wait for the end of nodes drained by this fault.
     leaving: RefCell<BTreeMap<String, Task>>,
 }
 
-impl Act {
+impl ActiveFault {
     async fn play(self, occurrence: Occurrence) {
         let fault = self.stage.scenario.faults[occurrence.fault].fault.clone();
         let told = self.stage.chronicle.fault(fault.kind(), words(&fault), fault.nodes());
+        if let Fault::Publish { .. } = fault {
+            self.report(publications::publish(&self.stage, self.number, &fault).await);
+            return self.stage.chronicle.fault_over(told);
+        }
         let parts = parts_of(&fault);
-        self.stage.truth.borrow_mut().hurt(&parts, self.number, self.stage.now());
+        self.stage.truth.borrow_mut().fault_started(&parts, self.number, self.stage.now());
         self.report(self.begin(&fault).await);
         if let Fault::Upgrade { .. } = fault {
             return self.stage.chronicle.fault_over(told);
@@ -57,14 +63,14 @@ impl Act {
         let Some(ends) = occurrence.ends else { return };
         sleep_until(self.stage.zero + ends).await;
         self.report(self.end(&fault).await);
-        self.stage.truth.borrow_mut().heal(&parts, self.number, self.stage.now());
+        self.stage.truth.borrow_mut().fault_ended(&parts, self.number, self.stage.now());
         self.stage.chronicle.fault_over(told);
     }
 
-    /// A fault that cannot be brought about is a mistake of the scenario.
+    /// Records an error. A fault that cannot be applied is a mistake in the scenario.
     fn report(&self, result: io::Result<()>) {
         if let Err(error) = result {
-            self.stage.chronicle.note("log", "-", format!("a fault cannot be brought about: {error}"));
+            self.stage.chronicle.note("log", "-", format!("cannot apply a fault: {error}"));
         }
     }
 
@@ -75,8 +81,10 @@ impl Act {
             Fault::Stall { nodes } => self.stall(nodes, true),
             Fault::Drain { nodes } => self.leave(nodes).await,
             Fault::Upgrade { .. } => self.upgrade(fault).await,
+            // `play` has published it.
+            Fault::Publish { .. } => Ok(()),
             Fault::Cut { .. } | Fault::Partition { .. } => {
-                self.ways.begin(self.number, &ways_of(fault), Weather::default(), true);
+                self.ways.begin(self.number, &ways_of(fault), LinkImpairment::default(), true);
                 Ok(())
             }
             Fault::Link { weather, .. } => {
@@ -84,24 +92,24 @@ impl Act {
                 Ok(())
             }
             Fault::Clock { nodes, drift_ppm } => nodes.iter().try_for_each(|node| {
-                self.replaced.clocks.cover(node.clone(), self.number, *drift_ppm);
+                self.replaced.clocks.cover(node, self.number, *drift_ppm);
                 self.drift(node, *drift_ppm)
             }),
             Fault::Backends { regions, tenant, how } => {
                 let tenant = tenant.as_ref().and_then(|tenant| self.stage.scenario.fleet.tenant(tenant));
-                driver.hurt_backends(self.number, regions, tenant.map(TenantPlan::host), *how);
+                driver.start_backend_fault(self.number, regions, tenant.map(TenantPlan::host), *how);
                 Ok(())
             }
             Fault::Names { nodes, to } => nodes.iter().try_for_each(|node| {
-                self.replaced.names.cover(node.clone(), self.number, to.clone());
+                self.replaced.names.cover(node, self.number, to.clone());
                 driver.rename(node, to)
             }),
             Fault::Geo { nodes, how } => nodes.iter().try_for_each(|node| {
-                self.replaced.geo.cover(node.clone(), self.number, *how);
+                self.replaced.geo.cover(node, self.number, *how);
                 driver.put_geo(node, Some(*how))
             }),
             Fault::Document { nodes, tenant, rules } => nodes.iter().try_for_each(|node| {
-                self.replaced.documents.cover((node.clone(), tenant.clone()), self.number, rules.clone());
+                self.replaced.documents.cover(&(node.clone(), tenant.clone()), self.number, rules.clone());
                 self.publish(node, tenant, rules)
             }),
         }
@@ -113,14 +121,14 @@ impl Act {
             Fault::Crash { nodes, .. } => side_by_side(nodes.iter().map(|node| self.start(node))).await,
             Fault::Stall { nodes } => self.stall(nodes, false),
             Fault::Drain { nodes } => side_by_side(nodes.iter().map(|node| self.stay(node))).await,
-            Fault::Upgrade { .. } => Ok(()),
+            Fault::Upgrade { .. } | Fault::Publish { .. } => Ok(()),
             Fault::Cut { .. } | Fault::Partition { .. } | Fault::Link { .. } => {
                 self.ways.end(self.number);
                 Ok(())
             }
             Fault::Clock { nodes, .. } => nodes.iter().try_for_each(|node| self.right_clock(node)),
             Fault::Backends { .. } => {
-                driver.mend_backends(self.number);
+                driver.end_backend_fault(self.number);
                 Ok(())
             }
             Fault::Names { nodes, .. } => nodes.iter().try_for_each(|node| self.right_name(node)),
@@ -131,46 +139,50 @@ impl Act {
         }
     }
 
-    /// Something becomes of a node's process.
-    fn befalls<R>(&self, node: &str, what: impl FnOnce(&mut Life, Duration) -> R) -> R {
+    /// Updates the expected state of a node's process.
+    fn update_process<R>(&self, node: &str, what: impl FnOnce(&mut ProcessState, Duration) -> R) -> R {
         let now = self.stage.now();
-        self.stage.truth.borrow_mut().befalls(node, now, |life| what(life, now))
+        self.stage.truth.borrow_mut().update_process(node, now, |life| what(life, now))
     }
 
-    /// Asks something of a node's process, as it really is.
-    fn really(&self, node: &str, what: impl FnOnce(&Life) -> bool) -> bool {
+    /// Queries the expected state of a node's process.
+    fn really(&self, node: &str, what: impl FnOnce(&ProcessState) -> bool) -> bool {
         self.stage.truth.borrow().life(node).is_some_and(what)
     }
 
     fn crash(&self, node: &str, disk: DiskFate) -> io::Result<()> {
-        if self.befalls(node, |life, now| life.hold(self.number, now)) {
+        if self.update_process(node, |life, now| life.hold(self.number, now)) {
             self.stage.driver.crash(node)?;
             self.stage.chronicle.note("node", node, "dies");
         }
         if disk == DiskFate::Lost { self.lose_disk(node) } else { Ok(()) }
     }
 
-    /// What an operator had put on a node's disk is there again, and nothing that faults had put there.
+    /// Resets a node's disk to the files that an operator created, without those that faults have
+    /// replaced.
     fn lose_disk(&self, node: &str) -> io::Result<()> {
         self.stage.driver.lose_disk(node)?;
         let (mut truth, now) = (self.stage.truth.borrow_mut(), self.stage.now());
+        documents::forget(&self.stage, node);
         self.replaced.geo.clear(&node.to_owned());
-        truth.cure(&Part::Geo(node.to_owned()), now);
+        truth.mark_repaired(&Component::Geo(node.to_owned()), now);
         for (tenant, rules) in &self.stage.scenario.rules {
             self.replaced.documents.clear(&(node.to_owned(), tenant.clone()));
-            truth.cure(&Part::Document(node.to_owned(), tenant.clone()), now);
+            truth.mark_repaired(&Component::Document(node.to_owned(), tenant.clone()), now);
             truth.set_rules(node, tenant, rules.clone(), now);
         }
         Ok(())
     }
 
-    /// Starts a node unless another fault holds it down; again and again until it starts, as a supervisor does.
+    /// Starts a node unless another fault keeps it down. Retries until it starts, as a supervisor does.
     async fn start(&self, node: &str) -> io::Result<()> {
-        let Some(number) = self.befalls(node, |life, _| life.release(self.number)) else { return Ok(()) };
+        let Some(number) = self.update_process(node, |life, _| life.release(self.number)) else {
+            return Ok(());
+        };
         let mut said = None;
         while self.really(node, |life| life.is_wanted(number)) {
             let Err(error) = self.stage.driver.start(node).await else {
-                self.befalls(node, |life, _| life.start());
+                self.update_process(node, |life, _| life.start());
                 self.stage.chronicle.note("node", node, "starts");
                 return Ok(());
             };
@@ -187,32 +199,32 @@ impl Act {
     fn stall(&self, nodes: &[String], stalled: bool) -> io::Result<()> {
         nodes.iter().try_for_each(|node| {
             let turns = if stalled {
-                self.befalls(node, |life, now| life.stall(self.number, now))
+                self.update_process(node, |life, now| life.stall(self.number, now))
             } else {
-                Some(self.befalls(node, |life, now| life.unstall(self.number, now)))
+                Some(self.update_process(node, |life, now| life.unstall(self.number, now)))
             };
             let what = match turns {
-                Some(true) if stalled => "stands still",
+                Some(true) if stalled => "stalls",
                 Some(true) => "goes on",
                 Some(false) => return Ok(()),
-                None => "is down, and cannot stand still",
+                None => "is down and cannot stall",
             };
             self.stage.chronicle.note("node", node, what);
             if turns.is_some() { self.stage.driver.stall(node, stalled) } else { Ok(()) }
         })
     }
 
-    /// Tells a node to leave; whether there is one to hear it. One that is down stays when it is started again.
+    /// Drains a node. Returns false if it is down; it is not draining when it is started again.
     async fn drain(&self, node: &str) -> io::Result<bool> {
-        if !self.befalls(node, |life, now| life.leave(self.number, now)) {
-            self.stage.chronicle.note("node", node, "is down, and does not hear that it is to leave");
+        if !self.update_process(node, |life, now| life.leave(self.number, now)) {
+            self.stage.chronicle.note("node", node, "is down and cannot drain");
             return Ok(false);
         }
-        self.stage.chronicle.note("node", node, "is leaving");
+        self.stage.chronicle.note("node", node, "drains");
         self.stage.driver.drain(node).await.map(|()| true)
     }
 
-    /// Lets nodes leave that run. Who has left is down until the fault is over.
+    /// Drains the nodes that are running. Those that complete their drain are down until the fault ends.
     async fn leave(&self, nodes: &[String]) -> io::Result<()> {
         for node in nodes {
             if self.drain(node).await? {
@@ -223,17 +235,18 @@ impl Act {
         Ok(())
     }
 
-    /// Lets a node stay after all, or starts it again if it is too late for that; unless another fault wants it to leave.
+    /// Cancels the drain of a node, or restarts it if it is too late for that, unless another fault
+    /// drains it too.
     async fn stay(&self, node: &str) -> io::Result<()> {
         let Some(waiting) = self.leaving.borrow_mut().remove(node) else { return Ok(()) };
         if self.really(node, |life| life.leaves_for_others(self.number)) {
-            self.befalls(node, |life, _| life.keep(self.number));
+            self.update_process(node, |life, _| life.keep(self.number));
             return Ok(());
         }
         if self.really(node, |life| life.leaves_for(self.number)) {
             if self.stage.driver.undrain(node).await? {
-                self.befalls(node, |life, _| life.keep(self.number));
-                self.stage.chronicle.note("node", node, "stays");
+                self.update_process(node, |life, _| life.keep(self.number));
+                self.stage.chronicle.note("node", node, "cancels its drain");
                 return Ok(());
             }
             while !waiting.has_ended() {
@@ -248,7 +261,7 @@ impl Act {
         for node in nodes {
             self.drain(node).await?;
             sleep(*drained).await;
-            if self.befalls(node, |life, now| life.hold(self.number, now)) {
+            if self.update_process(node, |life, now| life.hold(self.number, now)) {
                 self.stage.driver.stop(node).await?;
                 self.stage.chronicle.note("node", node, "stops");
             }
@@ -261,7 +274,7 @@ impl Act {
 
     fn drift(&self, node: &str, ppm: i32) -> io::Result<()> {
         self.stage.driver.drift(node, ppm)?;
-        self.befalls(node, |life, now| life.drift(ppm, now));
+        self.update_process(node, |life, now| life.drift(ppm, now));
         Ok(())
     }
 
@@ -300,7 +313,7 @@ impl Act {
         rules.map_or(Ok(()), |rules| self.publish(node, tenant, &rules))
     }
 
-    /// Puts rules on a node's disk, under a version that is newer than all before.
+    /// Writes a tenant document to a node's disk, with a higher version than all earlier ones.
     fn publish(&self, node: &str, tenant: &str, rules: &Rules) -> io::Result<()> {
         let version = self.replaced.next_version();
         self.stage.driver.put_document(node, tenant, version, &rules.document())?;
@@ -309,22 +322,23 @@ impl Act {
     }
 }
 
-/// Waits for the end of a node that was told to leave: from then on whoever told it so holds it down. Unless it was
-/// killed, or another fault has seen it leave.
-async fn until_left(stage: Rc<Stage>, node: String, fault: u64) {
+/// Waits until a draining node has ended. From then on, the fault that drained it keeps it down, unless
+/// the node was killed or another fault has observed its end.
+async fn until_left(stage: Rc<RunContext>, node: String, fault: u64) {
     stage.driver.left(&node).await;
     let now = stage.now();
-    if !stage.truth.borrow_mut().befalls(&node, now, |life| life.leave_for_good(fault, now)) {
+    if !stage.truth.borrow_mut().update_process(&node, now, |life| life.leave_for_good(fault, now)) {
         return;
     }
-    stage.chronicle.note("node", &node, "has left");
-    // What is left of it: nobody may find it, as if it still ran.
+    stage.chronicle.note("node", &node, "has drained and stopped");
+    // Clean up the rest of the process, so that it does not appear to be running.
     if let Err(error) = stage.driver.crash(&node) {
-        stage.chronicle.note("log", "-", format!("{node} cannot be cleared away: {error}"));
+        stage.chronicle.note("log", "-", format!("cannot clean up {node}: {error}"));
     }
 }
 
-/// Does things to nodes side by side: none waits for one that cannot be done. The first error is told.
+/// Runs operations on several nodes concurrently, so that none waits for another that hangs. Returns the
+/// first error after all have completed.
 async fn side_by_side<F: Future<Output = io::Result<()>>>(doing: impl Iterator<Item = F>) -> io::Result<()> {
     let mut doing: Vec<_> = doing.map(Box::pin).collect();
     let mut result = Ok(());
@@ -342,68 +356,15 @@ async fn side_by_side<F: Future<Output = io::Result<()>>>(doing: impl Iterator<I
     result
 }
 
-/// Before a node that could not start is started again.
+/// Delay before a node that failed to start is started again.
 const SUPERVISOR_PAUSE: Duration = Duration::from_secs(1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The pairs of nodes between which a fault of links happens.
+/// Returns the pairs of nodes whose links a fault affects.
 fn ways_of(fault: &Fault) -> BTreeSet<(String, String)> {
     let pair = |part| match part {
-        Part::Way(from, to) => Some((from, to)),
+        Component::Way(from, to) => Some((from, to)),
         _ => None,
     };
     parts_of(fault).into_iter().filter_map(pair).collect()
-}
-
-/// A fault as people read it.
-pub(crate) fn words(fault: &Fault) -> String {
-    let list = |names: &[String]| names.join(", ");
-    match fault {
-        Fault::Crash { nodes, disk: DiskFate::Kept } => format!("crash of {}", list(nodes)),
-        Fault::Crash { nodes, disk: DiskFate::Lost } => format!("crash of {}, with the disk", list(nodes)),
-        Fault::Stall { nodes } => format!("{} stand still", list(nodes)),
-        Fault::Drain { nodes } => format!("drain of {}", list(nodes)),
-        Fault::Upgrade { nodes, .. } => format!("upgrade of {}, one by one", list(nodes)),
-        Fault::Cut { from, to } => format!("{} no longer heard by {}", list(from), list(to)),
-        Fault::Partition { groups } => {
-            let groups: Vec<_> = groups.iter().map(|group| list(group)).collect();
-            format!("partition: {}", groups.join(" | "))
-        }
-        Fault::Link { from, to, weather } => {
-            format!("from {} to {}: {}", list(from), list(to), weather_words(weather))
-        }
-        Fault::Clock { nodes, drift_ppm } => format!("clocks of {} {drift_ppm} ppm too fast", list(nodes)),
-        Fault::Backends { regions, tenant, how } => {
-            let whose = tenant.as_ref().map(|tenant| format!(" of {tenant}")).unwrap_or_default();
-            let mut what = Vec::new();
-            what.extend((!how.latency.is_zero()).then(|| format!("{:?} slower", how.latency)));
-            what.extend((how.errors > 0.0).then(|| format!("{} % errors", how.errors * 100.0)));
-            what.extend(how.down.then(|| "down".to_owned()));
-            format!("backends{whose} in {}: {}", list(regions), what.join(", "))
-        }
-        Fault::Names { nodes, to } if to.is_empty() => format!("names of {} resolve to nothing", list(nodes)),
-        Fault::Names { nodes, to } => format!("names of {} resolve to {}", list(nodes), list(to)),
-        Fault::Geo { nodes, how } => format!("geo database of {} {how:?}", list(nodes)).to_lowercase(),
-        Fault::Document { nodes, tenant, .. } => format!("another document of {tenant} on {}", list(nodes)),
-    }
-}
-
-fn weather_words(weather: &Weather) -> String {
-    let mut words = Vec::new();
-    let mut time = |what: &str, time: Duration| {
-        if !time.is_zero() {
-            words.push(format!("{time:?} {what}"));
-        }
-    };
-    time("longer", weather.latency);
-    time("jitter", weather.jitter);
-    for (what, share) in
-        [("lost", weather.loss), ("twice", weather.duplicates), ("out of order", weather.reordered)]
-    {
-        if share > 0.0 {
-            words.push(format!("{} % {what}", share * 100.0));
-        }
-    }
-    words.extend(weather.bytes_per_second.map(|rate| format!("{rate} bytes/s")));
-    words.join(", ")
 }

@@ -1,13 +1,13 @@
-//! Has anything grown that should not: asked at the end, when every client has its answer.
+//! Checks for excessive resource usage at the end, when no client is waiting any more.
 
-use super::Stage;
-use super::chronicle::Finding;
+use super::RunContext;
+use super::chronicle::InvariantViolation;
 
-/// Checks all that the world can count.
-pub(super) fn check(stage: &Stage) {
-    // Who stands still can end nothing.
-    let speaks = |node: &str| stage.truth.borrow().speaks(node);
-    for (node, what) in stage.driver.growth().into_iter().filter(|(node, _)| speaks(node)) {
-        stage.chronicle.violation(Finding { invariant: "nothing-grows", node: Some(node), what });
+/// Checks everything that the environment can measure.
+pub(super) fn check(stage: &RunContext) {
+    // A stalled node cannot release anything.
+    let can_respond = |node: &str| stage.truth.borrow().can_respond(node);
+    for (node, what) in stage.driver.growth().into_iter().filter(|(node, _)| can_respond(node)) {
+        stage.chronicle.violation(InvariantViolation { invariant: "nothing-grows", node: Some(node), what });
     }
 }

@@ -1,4 +1,5 @@
-//! What do nodes log: warnings go into the trace, and everything is searched for what must not be recorded.
+//! Evaluates the logs of nodes: adds warnings to the trace and searches everything for data that must
+//! not be logged.
 
 use std::fmt::{self, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,26 +10,27 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::{DefaultGuard, Interest};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::chronicle::{Chronicle, Finding};
+use super::chronicle::{EventRecorder, InvariantViolation};
 use crate::scenario::MARK;
 
-/// Listens to all that is logged on this thread until the guard is dropped.
-pub(super) fn listen(chronicle: &Chronicle) -> DefaultGuard {
-    tracing::subscriber::set_default(Ear { chronicle: chronicle.clone(), spans: Mutex::default() })
+/// Records everything that is logged on this thread until the guard is dropped.
+pub(super) fn listen(chronicle: &EventRecorder) -> DefaultGuard {
+    tracing::subscriber::set_default(LogSubscriber { chronicle: chronicle.clone(), spans: Mutex::default() })
 }
 
-/// The only thing about spans that it knows is which process they are of. Every poll of every task enters one, so that
+/// A subscriber that knows only the process of each span. Every poll of every task enters a span, so
 /// this must cost next to nothing.
-struct Ear {
-    chronicle: Chronicle,
+struct LogSubscriber {
+    chronicle: EventRecorder,
     spans: Mutex<Spans>,
 }
 
 #[derive(Default)]
 struct Spans {
-    /// The names of processes; a span's id is its name's position, from 2. Spans without a name are all 1.
+    /// The names of processes. The ID of a span is the position of its name, counted from 2; all spans
+    /// without a name have the ID 1.
     processes: Vec<String>,
-    /// The spans that this thread is in.
+    /// The spans that this thread has entered.
     entered: Vec<u64>,
 }
 
@@ -45,20 +47,20 @@ impl Spans {
         Id::from_u64(NAMELESS + 1 + at as u64)
     }
 
-    /// The process that the thread is in.
+    /// Returns the process that the thread is running.
     fn process(&self) -> Option<&str> {
         let named = self.entered.iter().rev().find_map(|id| id.checked_sub(NAMELESS + 1))?;
         self.processes.get(usize::try_from(named).ok()?).map(String::as_str)
     }
 }
 
-impl Ear {
+impl LogSubscriber {
     fn spans(&self) -> MutexGuard<'_, Spans> {
         self.spans.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Subscriber for Ear {
+impl Subscriber for LogSubscriber {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         if self.enabled(metadata) { Interest::always() } else { Interest::never() }
     }
@@ -85,8 +87,9 @@ impl Subscriber for Ear {
         let mut text = Text::default();
         event.record(&mut text);
         let process = self.spans().process().unwrap_or("-").to_owned();
-        let heard = Heard { level: *event.metadata().level(), message: &text.message, fields: &text.fields };
-        hear(&self.chronicle, &process, &heard);
+        let heard =
+            LogEvent { level: *event.metadata().level(), message: &text.message, fields: &text.fields };
+        process_log_event(&self.chronicle, &process, &heard);
     }
 
     fn enter(&self, span: &Id) {
@@ -100,33 +103,33 @@ impl Subscriber for Ear {
 
 const NAMELESS: u64 = 1;
 
-/// Something that a node logged.
-pub(crate) struct Heard<'t> {
+/// A log event of a node.
+pub(crate) struct LogEvent<'t> {
     pub(crate) level: Level,
     pub(crate) message: &'t str,
-    /// Its other fields, each after a space.
+    /// The other fields, each preceded by a space.
     pub(crate) fields: &'t str,
 }
 
-/// Notes what `node` logged, if it must be known or must not be.
-pub(crate) fn hear(chronicle: &Chronicle, node: &str, heard: &Heard<'_>) {
-    let Heard { level, message, fields } = heard;
+/// Processes a log event of `node`: detects violations and adds warnings to the trace.
+pub(crate) fn process_log_event(chronicle: &EventRecorder, node: &str, heard: &LogEvent<'_>) {
+    let LogEvent { level, message, fields } = heard;
     let says = |what: &str| message.contains(what) || fields.contains(what);
     let violation = |invariant, what| {
-        chronicle.violation(Finding { invariant, node: Some(node.to_owned()), what });
+        chronicle.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
     };
     if says("panicked") {
         violation("no-task-died", format!("{message}{fields}"));
     }
     if says(MARK) {
-        violation("recorded-in-place", format!("a request is in the log: {message}{fields}"));
+        violation("recorded-in-place", format!("the log contains a request: {message}{fields}"));
     }
     if *level <= Level::WARN {
         chronicle.note("log", node, format!("{level} {message}{fields}"));
     }
 }
 
-/// An event's message, and its other fields behind it.
+/// The message of an event, and its other fields.
 #[derive(Default)]
 struct Text {
     message: String,

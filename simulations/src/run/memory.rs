@@ -1,4 +1,4 @@
-//! The world in memory as rehearsals ask it.
+//! Controls and observes a fleet in memory.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,27 +9,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use graticule_geo::Country;
 use graticule_gossip_core::View;
 use graticule_node_api as api;
+use graticule_node_core::Policy;
 use graticule_node_core::mesh::{MeshState, PeerState};
+use http::Request;
+use http_body_util::Full;
 
-use super::driver::{Client, Driver, Opinions};
-use crate::fleet::{Fleet, HTTP_PORT, Machine, Receipt};
+use super::driver::{Client, Driver, PeerConditions};
+use crate::fleet::{Answer, Fleet, HTTP_PORT, Machine, ReceivedRequest};
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
 use crate::{Link, Simulation};
 
-/// A fleet in memory.
+/// A simulated fleet as a [`Driver`].
 pub(super) struct Memory {
     simulation: Simulation,
     fleet: Fleet,
-    /// What nodes thought when they were asked last, by their names.
+    /// The conditions at the last query, by node.
     opinions: RefCell<BTreeMap<String, Read>>,
 }
 
-/// What a node thinks, and what that was read from.
-type Read = (Arc<MeshState>, Rc<Opinions>);
+/// The conditions that a node assigns to its peers, and the state that they were derived from.
+type Read = (Arc<MeshState>, Rc<PeerConditions>);
 
 impl Memory {
     pub(super) fn new(simulation: Simulation, fleet: Fleet) -> Self {
@@ -49,7 +53,7 @@ impl Driver for Memory {
 
     fn client(&self, edge: &str, country: Option<Country>) -> io::Result<Client> {
         let machine = self.fleet.machine(edge)?;
-        let client = self.fleet.traveller(machine.region(), country)?;
+        let client = self.fleet.client_in_country(machine.region(), country)?;
         let address = machine.host().addresses().first().copied();
         let address = address.ok_or_else(|| io::Error::other("a node without an address"))?;
         Ok(Client { world: client.world(), to: SocketAddr::new(address, HTTP_PORT), told: None })
@@ -59,7 +63,7 @@ impl Driver for Memory {
         self.fleet.machine(node).is_ok_and(|machine| machine.is_running() && !machine.is_ready())
     }
 
-    fn received_from(&self, position: usize) -> Vec<Receipt> {
+    fn received_from(&self, position: usize) -> Vec<ReceivedRequest> {
         self.fleet.received_from(position)
     }
 
@@ -67,23 +71,24 @@ impl Driver for Memory {
         self.fleet.machine(node).map(Machine::take_access_log).unwrap_or_default()
     }
 
-    fn opinions(&self, node: &str) -> Option<Rc<Opinions>> {
+    fn opinions(&self, node: &str) -> Option<Rc<PeerConditions>> {
         let mesh = Arc::clone(&self.fleet.machine(node).ok()?.snapshot().ok()?.mesh);
         let mut known = self.opinions.borrow_mut();
         if let Some((read, opinions)) = known.get_mut(node) {
-            // Loads and costs change all the time, and opinions seldom.
+            // Loads and costs change continuously, but conditions rarely do.
             if Arc::ptr_eq(read, &mesh) || are_those_of(opinions, &mesh) {
                 *read = mesh;
                 return Some(Rc::clone(opinions));
             }
         }
-        let opinions: Opinions = peers(&mesh).map(|peer| (peer.node.to_string(), peer.condition)).collect();
+        let opinions: PeerConditions =
+            peers(&mesh).map(|peer| (peer.node.to_string(), peer.condition)).collect();
         let opinions = Rc::new(opinions);
         known.insert(node.to_owned(), (mesh, Rc::clone(&opinions)));
         Some(opinions)
     }
 
-    fn hearsay(&self, node: &str) -> Option<Arc<View>> {
+    fn gossip_view(&self, node: &str) -> Option<Arc<View>> {
         self.fleet.machine(node).ok()?.view()
     }
 
@@ -96,7 +101,7 @@ impl Driver for Memory {
         for machine in self.fleet.machines() {
             let in_flight = machine.shared().map_or(0, |shared| shared.in_flight.total());
             if in_flight > 0 {
-                let what = format!("{in_flight} requests are in flight, and nobody waits for them");
+                let what = format!("{in_flight} requests are in flight without a client");
                 grown.push((machine.name().to_owned(), what));
             }
         }
@@ -107,7 +112,7 @@ impl Driver for Memory {
         }
         let events = self.simulation.events_waiting();
         if events > nodes * EVENTS_PER_NODE_MAX {
-            grown.push(("-".to_owned(), format!("{events} packets and timers are under way")));
+            grown.push(("-".to_owned(), format!("{events} packets and timers are pending")));
         }
         grown
     }
@@ -168,21 +173,29 @@ impl Driver for Memory {
         self.fleet.put_document(node, tenant, version, residency)
     }
 
-    fn hurt_backends(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault) {
-        self.fleet.hurt_backends(id, regions, host, how);
+    fn documents(&self, node: &str) -> Option<Arc<Policy>> {
+        Some(Arc::clone(&self.fleet.machine(node).ok()?.snapshot().ok()?.policy))
     }
 
-    fn mend_backends(&self, id: u64) {
-        self.fleet.mend_backends(id);
+    async fn ask_admin(&self, node: &str, request: Request<Full<Bytes>>) -> io::Result<Answer> {
+        self.fleet.ask_admin(node, request).await
+    }
+
+    fn start_backend_fault(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault) {
+        self.fleet.start_backend_fault(id, regions, host, how);
+    }
+
+    fn end_backend_fault(&self, id: u64) {
+        self.fleet.end_backend_fault(id);
     }
 
     fn base_link(&self, from: &str, to: &str) -> Option<Link> {
         self.fleet.base_link(from, to)
     }
 
-    fn shape(&self, from: &str, to: &str, link: Link) -> io::Result<()> {
+    fn change_link(&self, from: &str, to: &str, link: Link) -> io::Result<()> {
         let (from, to) = (self.fleet.machine(from)?, self.fleet.machine(to)?);
-        self.simulation.shape(from.host(), to.host(), |shaped| *shaped = link);
+        self.simulation.change_link(from.host(), to.host(), |shaped| *shaped = link);
         Ok(())
     }
 }
@@ -191,11 +204,11 @@ fn peers(mesh: &MeshState) -> impl Iterator<Item = &PeerState> {
     mesh.regions.iter().flat_map(|region| &region.peers)
 }
 
-fn are_those_of(opinions: &Opinions, mesh: &MeshState) -> bool {
+fn are_those_of(opinions: &PeerConditions, mesh: &MeshState) -> bool {
     opinions.len() == peers(mesh).count()
         && peers(mesh).all(|peer| opinions.get(peer.node.as_str()) == Some(&peer.condition))
 }
 
-/// Kept to backends, by a node that serves some tenants.
+/// Maximum number of open TCP connections, which nodes keep to the backends of several tenants.
 const TCP_CONNECTIONS_PER_NODE_MAX: usize = 500;
 const EVENTS_PER_NODE_MAX: usize = 1_000;

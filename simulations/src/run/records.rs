@@ -1,4 +1,5 @@
-//! What do access logs keep: every line is read as it is written, and must be where its request's tenant allows that.
+//! Checks access logs: each line is read when it is written, and must be in a region where the tenant
+//! allows it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -6,28 +7,28 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::chronicle::Finding;
-use super::{Stage, clients, invariants};
+use super::chronicle::InvariantViolation;
+use super::{RunContext, clients, invariants};
 use crate::fleet::TenantPlan;
 use crate::scenario::Load;
 
-/// What of a line says whose request it was.
+/// The fields of a line that identify its request.
 #[derive(Debug, Default, Deserialize)]
 struct Line {
     tenant: Option<String>,
     trace_id: Option<String>,
 }
 
-/// Reads all access logs for as long as the run goes on.
-pub(super) async fn watch(stage: Rc<Stage>) {
+/// Checks all access logs until the task is dropped.
+pub(super) async fn watch(stage: Rc<RunContext>) {
     loop {
         sleep(LOOK_INTERVAL).await;
         read(&stage);
     }
 }
 
-/// Reads what is new in all access logs.
-pub(super) fn read(stage: &Stage) {
+/// Checks the new lines of all access logs.
+pub(super) fn read(stage: &RunContext) {
     for node in stage.scenario.fleet.node_names() {
         let written = stage.driver.take_access_log(&node);
         for line in String::from_utf8_lossy(&written).lines() {
@@ -36,13 +37,13 @@ pub(super) fn read(stage: &Stage) {
     }
 }
 
-fn judge(stage: &Stage, node: &str, text: &str) {
+fn judge(stage: &RunContext, node: &str, text: &str) {
     stage.count_check();
     let violation = |invariant, what| {
-        stage.chronicle.violation(Finding { invariant, node: Some(node.to_owned()), what });
+        stage.chronicle.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
     };
     let Ok(line) = serde_json::from_str::<Line>(text) else {
-        return violation("logs-are-readable", format!("a line of the access log is no JSON object: {text}"));
+        return violation("logs-are-readable", format!("access log line is not a JSON object: {text}"));
     };
     let Some(region) = stage.scenario.fleet.region_of(node) else { return };
     let mut loads =
@@ -53,7 +54,7 @@ fn judge(stage: &Stage, node: &str, text: &str) {
     if let (Some((of, _)), Some(tenant)) = (traced, &line.tenant)
         && stage.scenario.loads[of].tenant != *tenant
     {
-        violation("recorded-in-place", format!("its access log names another's tenant: {text}"));
+        violation("recorded-in-place", format!("access log line has the wrong tenant: {text}"));
     }
     let allowed = loads.any(|(at, _)| {
         of_somebody = true;
@@ -62,19 +63,20 @@ fn judge(stage: &Stage, node: &str, text: &str) {
     });
     if of_somebody && !allowed {
         let what =
-            format!("its access log says what no document that it had allows in {}: {text}", region.name);
+            format!("access log line is not allowed in {} by any document of the node: {text}", region.name);
         violation("recorded-in-place", what);
     }
 }
 
-/// The load and number of the request that a line is of, if it is in the trace of one.
-fn traced(stage: &Stage, line: &Line) -> Option<(usize, u64)> {
+/// Returns load and number of the request that a line belongs to, if its trace ID identifies one.
+fn traced(stage: &RunContext, line: &Line) -> Option<(usize, u64)> {
     let traced = line.trace_id.as_deref().and_then(clients::traced);
     traced.filter(|(load, number)| stage.sent(*load, *number).is_some())
 }
 
-/// Whether a line can be of a load's request: by its trace, or by anything in it that tells of the tenant.
-fn is_of(stage: &Stage, (position, load): (usize, &Load), (line, text): (&Line, &str)) -> bool {
+/// Returns whether a line can belong to a load's request, by its trace ID or else by any mention of the
+/// tenant.
+fn is_of(stage: &RunContext, (position, load): (usize, &Load), (line, text): (&Line, &str)) -> bool {
     if let Some((of, _)) = traced(stage, line) {
         return of == position;
     }

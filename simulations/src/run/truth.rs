@@ -1,4 +1,5 @@
-//! What is really wrong with the fleet at any moment, and where each tenant may really be: known to nobody in it.
+//! The ground truth of a run: which components are affected by faults, and where each tenant may be
+//! served. The nodes cannot access it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,57 +8,55 @@ use graticule_geo::Country;
 
 use crate::fleet::{FleetPlan, RegionPlan};
 use crate::places;
-use crate::scenario::{Fault, Permission, Reach, Rules, Scenario, Unknown};
+use crate::scenario::{Fault, Permission, PlaceSet, Rules, Scenario, Unknown};
 
 pub(super) mod life;
 
-use life::{Life, Turn};
+use life::{HealthChange, ProcessState};
 
-/// What is wrong, and since when it is not.
+/// The state of all components and its history.
 #[derive(Debug, Default)]
-pub(super) struct Truth {
-    parts: BTreeMap<Part, Wounds>,
-    /// When the last fault began.
+pub(super) struct GroundTruth {
+    parts: BTreeMap<Component, ComponentFaults>,
+    /// When the last fault started.
     last_begun: Option<Duration>,
     /// When the last fault ended.
     last_ended: Option<Duration>,
-    /// Every node's process.
-    lives: BTreeMap<String, Life>,
-    /// Every document that a node found on its disk, with the moment.
+    /// The process of every node.
+    lives: BTreeMap<String, ProcessState>,
+    /// Every document version that a node had on its disk, with the time of the change.
     documents: BTreeMap<(String, String), Vec<(Duration, Rules)>>,
 }
 
-/// What a fault can meet.
+/// A component that a fault can affect.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Part {
-    /// A node's process or machine. It is hurt by what becomes of it, whatever faults go on.
-    Node(String),
-    /// The way from one node to another.
+pub(super) enum Component {
+    /// The link from one node to another.
     Way(String, String),
-    /// A region's backends, for one tenant or for all.
+    /// The backends of a region, for one tenant or for all.
     Backends(String, Option<String>),
-    /// What a node knows about where addresses are.
+    /// A node's geo database.
     Geo(String),
-    /// What a node knows about a tenant.
+    /// A node's document of a tenant.
     Document(String, String),
 }
 
 #[derive(Debug, Default)]
-struct Wounds {
-    /// The faults that hurt it, by their numbers.
+struct ComponentFaults {
+    /// The active faults that affect the component, by number.
     open: BTreeSet<u64>,
-    /// When one was opened or closed last.
+    /// When one of them last started or ended.
     last: Duration,
 }
 
-/// Where a client is.
+/// The location of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Whereabouts {
+pub(super) enum ClientLocation {
     In(Country),
     Nowhere,
 }
 
-impl Truth {
+impl GroundTruth {
     pub(super) fn new(scenario: &Scenario) -> Self {
         let nodes = scenario.fleet.node_names();
         let documents = nodes.flat_map(|node| {
@@ -69,8 +68,8 @@ impl Truth {
         Self { documents: documents.collect(), ..Self::default() }
     }
 
-    /// A fault begins to hurt these.
-    pub(super) fn hurt(&mut self, parts: &[Part], fault: u64, now: Duration) {
+    /// Marks components as affected by a fault.
+    pub(super) fn fault_started(&mut self, parts: &[Component], fault: u64, now: Duration) {
         self.last_begun = Some(now);
         for part in parts {
             let wounds = self.parts.entry(part.clone()).or_default();
@@ -79,8 +78,8 @@ impl Truth {
         }
     }
 
-    /// It hurts them no longer.
-    pub(super) fn heal(&mut self, parts: &[Part], fault: u64, now: Duration) {
+    /// Marks components as not affected by a fault any more.
+    pub(super) fn fault_ended(&mut self, parts: &[Component], fault: u64, now: Duration) {
         self.last_ended = Some(now);
         for part in parts {
             if let Some(wounds) = self.parts.get_mut(part).filter(|wounds| wounds.open.contains(&fault)) {
@@ -90,81 +89,108 @@ impl Truth {
         }
     }
 
-    /// Whatever hurt it is undone, though faults go on.
-    pub(super) fn cure(&mut self, part: &Part, now: Duration) {
+    /// Marks a component as repaired although its faults are still active.
+    pub(super) fn mark_repaired(&mut self, part: &Component, now: Duration) {
         if let Some(wounds) = self.parts.get_mut(part).filter(|wounds| !wounds.open.is_empty()) {
             wounds.open.clear();
             wounds.last = now;
         }
     }
 
-    /// Whether nothing has been wrong with it since a moment, nor is now.
-    pub(super) fn is_sound(&self, part: &Part, since: Option<Duration>) -> bool {
-        if let Part::Node(node) = part {
-            return self.life(node).is_none_or(|life| life.is_sound(since));
-        }
+    /// Returns whether a component has been healthy since the given time.
+    pub(super) fn is_sound(&self, part: &Component, since: Option<Duration>) -> bool {
         self.parts
             .get(part)
             .is_none_or(|wounds| wounds.open.is_empty() && since.is_some_and(|since| wounds.last < since))
     }
 
-    /// Whether nothing is wrong with it at the moment.
-    pub(super) fn is_unhurt(&self, part: &Part) -> bool {
-        if let Part::Node(node) = part {
-            return self.life(node).is_none_or(Life::is_well);
-        }
+    /// Returns whether a component is healthy at the moment.
+    pub(super) fn is_healthy(&self, part: &Component) -> bool {
         self.parts.get(part).is_none_or(|wounds| wounds.open.is_empty())
     }
 
-    /// Whether any way is hurt at the moment.
-    pub(super) fn any_way_is_hurt(&self) -> bool {
-        self.parts.iter().any(|(part, wounds)| matches!(part, Part::Way(..)) && !wounds.open.is_empty())
+    /// Returns whether a node's process has been healthy since the given time.
+    pub(super) fn is_node_sound(&self, node: &str, since: Option<Duration>) -> bool {
+        self.life(node).is_none_or(|life| life.is_sound(since))
     }
 
-    /// When the last fault began and the last one ended.
+    /// Returns whether a node's process is healthy at the moment.
+    pub(super) fn is_node_healthy(&self, node: &str) -> bool {
+        self.life(node).is_none_or(ProcessState::is_well)
+    }
+
+    /// Returns whether any link is affected by a fault at the moment.
+    pub(super) fn is_any_link_affected(&self) -> bool {
+        self.parts.iter().any(|(part, wounds)| matches!(part, Component::Way(..)) && !wounds.open.is_empty())
+    }
+
+    /// Returns when the last fault started and when the last one ended.
     pub(super) fn last_changes(&self) -> (Option<Duration>, Option<Duration>) {
         (self.last_begun, self.last_ended)
     }
 
-    /// Something becomes of a node's process.
-    pub(super) fn befalls<R>(&mut self, node: &str, now: Duration, what: impl FnOnce(&mut Life) -> R) -> R {
+    /// Applies a change to a node's process.
+    pub(super) fn update_process<R>(
+        &mut self,
+        node: &str,
+        now: Duration,
+        what: impl FnOnce(&mut ProcessState) -> R,
+    ) -> R {
         let life = self.lives.entry(node.to_owned()).or_default();
         let was_well = life.is_well();
         let became = what(life);
         match life.turn(was_well, now) {
-            Some(Turn::Ill) => self.last_begun = Some(now),
-            Some(Turn::Well) => self.last_ended = Some(now),
+            Some(HealthChange::Ill) => self.last_begun = Some(now),
+            Some(HealthChange::Well) => self.last_ended = Some(now),
             None => {}
         }
         became
     }
 
-    /// What has become of a node's process; nothing if nothing has.
-    pub(super) fn life(&self, node: &str) -> Option<&Life> {
+    /// Returns the state of a node's process, or `None` if it has never changed.
+    pub(super) fn life(&self, node: &str) -> Option<&ProcessState> {
         self.lives.get(node)
     }
 
-    /// Whether a node can be heard: it runs, and does not stand still.
-    pub(super) fn speaks(&self, node: &str) -> bool {
+    /// Returns whether a node can respond: it is running and not stalled.
+    pub(super) fn can_respond(&self, node: &str) -> bool {
         self.life(node).is_none_or(|life| life.runs() && !life.stands_still())
     }
 
-    /// Since when a node is leaving.
+    /// Returns since when a node has been draining.
     pub(super) fn draining_since(&self, node: &str) -> Option<Duration> {
         self.life(node)?.draining_since()
     }
 
-    /// The moment since which a node has had so much time until `at`.
+    /// Returns the latest time from which a node has been running for `time` until `at`.
     pub(super) fn had(&self, node: &str, time: Duration, at: Duration) -> Duration {
         self.life(node).map_or(at.saturating_sub(time), |life| life.had(time, at))
     }
 
-    /// A node finds other rules for a tenant on its disk.
+    /// Records that a node has another document of a tenant on its disk.
     pub(super) fn set_rules(&mut self, node: &str, tenant: &str, rules: Rules, now: Duration) {
         self.documents.entry((node.to_owned(), tenant.to_owned())).or_default().push((now, rules));
     }
 
-    /// Every document of a tenant that a node may have acted by since a moment.
+    /// Records that a node uses another version of a tenant's document, which may not work.
+    pub(super) fn document_changed(
+        &mut self,
+        (node, tenant): (&str, &str),
+        (rules, works): (Rules, bool),
+        now: Duration,
+    ) {
+        let part = Component::Document(node.to_owned(), tenant.to_owned());
+        let faults = self.parts.entry(part).or_default();
+        faults.last = now;
+        if works {
+            faults.open.remove(&BROKEN_DOCUMENT);
+        } else {
+            faults.open.insert(BROKEN_DOCUMENT);
+        }
+        self.set_rules(node, tenant, rules, now);
+    }
+
+    /// Returns every document of a tenant that a node may have applied since the given time.
     pub(super) fn rules_since(&self, node: &str, tenant: &str, since: Duration) -> Vec<&Rules> {
         let Some(known) = self.documents.get(&(node.to_owned(), tenant.to_owned())) else {
             return Vec::new();
@@ -174,11 +200,14 @@ impl Truth {
     }
 }
 
-/// What a fault hurts while it lasts.
-pub(super) fn parts_of(fault: &Fault) -> Vec<Part> {
+/// The number of the fault that lasts while a node uses a document that does not work.
+const BROKEN_DOCUMENT: u64 = u64::MAX;
+
+/// Returns the components that a fault affects while it is active.
+pub(super) fn parts_of(fault: &Fault) -> Vec<Component> {
     let ways = |from: &[String], to: &[String]| {
         let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (from.clone(), to.clone())));
-        pairs.filter(|(from, to)| from != to).map(|(from, to)| Part::Way(from, to)).collect::<Vec<_>>()
+        pairs.filter(|(from, to)| from != to).map(|(from, to)| Component::Way(from, to)).collect::<Vec<_>>()
     };
     match fault {
         Fault::Cut { from, to } | Fault::Link { from, to, .. } => ways(from, to),
@@ -187,32 +216,35 @@ pub(super) fn parts_of(fault: &Fault) -> Vec<Part> {
             pairs.filter(|(one, other)| one != other).flat_map(|(one, other)| ways(one, other)).collect()
         }
         Fault::Backends { regions, tenant, .. } => {
-            regions.iter().map(|region| Part::Backends(region.clone(), tenant.clone())).collect()
+            regions.iter().map(|region| Component::Backends(region.clone(), tenant.clone())).collect()
         }
-        Fault::Geo { nodes, .. } => nodes.iter().cloned().map(Part::Geo).collect(),
+        Fault::Geo { nodes, .. } => nodes.iter().cloned().map(Component::Geo).collect(),
         Fault::Document { nodes, tenant, .. } => {
-            nodes.iter().map(|node| Part::Document(node.clone(), tenant.clone())).collect()
+            nodes.iter().map(|node| Component::Document(node.clone(), tenant.clone())).collect()
         }
-        // Whether a node is hurt is told by what becomes of its process. Wrong clocks and names may hurt nobody: clocks
-        // are not compared, and names are needed only by who knows nobody.
+        // The state of a node's process determines whether the node is affected. Drifting clocks and
+        // wrong names may have no effect: clocks are never compared, and only a node that knows no peers
+        // needs names.
         Fault::Crash { .. }
         | Fault::Stall { .. }
         | Fault::Drain { .. }
         | Fault::Upgrade { .. }
         | Fault::Clock { .. }
-        | Fault::Names { .. } => Vec::new(),
+        | Fault::Names { .. }
+        // Each node is affected when it uses the new document.
+        | Fault::Publish { .. } => Vec::new(),
     }
 }
 
-/// The regions that rules permit for a client.
-pub(super) fn permitted(rules: &Rules, fleet: &FleetPlan, client: Whereabouts) -> BTreeSet<String> {
+/// Returns the regions that rules permit for a client.
+pub(super) fn permitted(rules: &Rules, fleet: &FleetPlan, client: ClientLocation) -> BTreeSet<String> {
     let permission = match client {
         _ if rules.by_client.is_empty() => &rules.everybody,
-        Whereabouts::In(country) => {
+        ClientLocation::In(country) => {
             let rule = rules.by_client.iter().find(|(when, _)| speaks_of(when, country));
             rule.map_or(&rules.everybody, |(_, permission)| permission)
         }
-        Whereabouts::Nowhere => {
+        ClientLocation::Nowhere => {
             let home = rules.home.iter().filter(|_| rules.unknown == Unknown::Home);
             return home.cloned().collect();
         }
@@ -220,7 +252,7 @@ pub(super) fn permitted(rules: &Rules, fleet: &FleetPlan, client: Whereabouts) -
     in_reach(permission, fleet)
 }
 
-/// The regions that rules permit for any client.
+/// Returns the regions that rules permit for at least one client location.
 pub(super) fn permitted_to_anybody(rules: &Rules, fleet: &FleetPlan) -> BTreeSet<String> {
     let permissions = rules.by_client.iter().map(|(_, permission)| permission).chain([&rules.everybody]);
     let home = rules.home.iter().filter(|_| rules.unknown == Unknown::Home && !rules.by_client.is_empty());
@@ -229,7 +261,7 @@ pub(super) fn permitted_to_anybody(rules: &Rules, fleet: &FleetPlan) -> BTreeSet
 
 fn in_reach(permission: &Permission, fleet: &FleetPlan) -> BTreeSet<String> {
     let reaches =
-        |reach: &Reach, region: &RegionPlan| reach.0.iter().any(|place| places::includes(place, region));
+        |reach: &PlaceSet, region: &RegionPlan| reach.0.iter().any(|place| places::includes(place, region));
     let allowed = fleet.regions.iter().filter(|region| {
         !reaches(&permission.deny, region)
             && (reaches(&permission.allow, region)
@@ -238,7 +270,7 @@ fn in_reach(permission: &Permission, fleet: &FleetPlan) -> BTreeSet<String> {
     allowed.map(|region| region.name.clone()).collect()
 }
 
-fn speaks_of(reach: &Reach, country: Country) -> bool {
+fn speaks_of(reach: &PlaceSet, country: Country) -> bool {
     reach.0.iter().any(|place| places::includes_country(place, country))
 }
 

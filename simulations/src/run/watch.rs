@@ -1,4 +1,5 @@
-//! What is seen from outside while a run goes on: what backends receive, and what nodes think of each other.
+//! Observes a run: the requests that backends receive, the conditions that nodes assign to peers, and
+//! gossip views.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -9,26 +10,30 @@ use graticule_gossip_core::{NodeName, View};
 use graticule_node_core::mesh::Condition;
 use tokio::time::sleep;
 
-use super::driver::Opinions;
-use super::{Stage, invariants};
+use super::driver::PeerConditions;
+use super::{RunContext, documents, invariants};
 
-/// Looks for as long as the run goes on.
-pub(super) async fn watch(stage: Rc<Stage>) {
+/// Observes the fleet until the task is dropped.
+pub(super) async fn watch(stage: Rc<RunContext>) {
     let mut seen = 0;
     let nodes = stage.scenario.fleet.node_names();
-    let mut nodes: Vec<_> = nodes.map(|node| (node, Mind::default(), Ear::default())).collect();
+    let mut nodes: Vec<_> =
+        nodes.map(|node| (node, ConditionObserver::default(), GossipObserver::default())).collect();
     loop {
+        documents::observe(&stage);
+        documents::check_withdrawal(&stage);
         seen += receive(&stage, seen);
         for (node, mind, ear) in &mut nodes {
             mind.note(&stage, node, stage.driver.opinions(node));
-            ear.note(&stage, node, stage.driver.hearsay(node));
+            ear.note(&stage, node, stage.driver.gossip_view(node));
         }
         sleep(LOOK_INTERVAL).await;
     }
 }
 
-/// Notes and checks what backends have received since the last look.
-fn receive(stage: &Stage, seen: usize) -> usize {
+/// Records and checks the requests that backends have received since the last call. Returns their
+/// number.
+fn receive(stage: &RunContext, seen: usize) -> usize {
     let new = stage.driver.received_from(seen);
     for receipt in &new {
         let what = format!(
@@ -44,12 +49,12 @@ fn receive(stage: &Stage, seen: usize) -> usize {
     new.len()
 }
 
-/// What one node thought of the others when it was looked at last.
+/// The last known conditions that a node assigned to its peers.
 #[derive(Default)]
-struct Mind(Option<Rc<Opinions>>);
+struct ConditionObserver(Option<Rc<PeerConditions>>);
 
-impl Mind {
-    fn note(&mut self, stage: &Stage, node: &str, opinions: Option<Rc<Opinions>>) {
+impl ConditionObserver {
+    fn note(&mut self, stage: &RunContext, node: &str, opinions: Option<Rc<PeerConditions>>) {
         let same = match (&self.0, &opinions) {
             (Some(known), Some(opinions)) => Rc::ptr_eq(known, opinions),
             (None, None) => true,
@@ -76,23 +81,23 @@ impl Mind {
     }
 }
 
-/// Whom gossip told one node to be alive when it was looked at last.
+/// The last known gossip view of a node.
 #[derive(Default)]
-struct Ear(Option<Heard>);
+struct GossipObserver(Option<ObservedView>);
 
-struct Heard {
+struct ObservedView {
     view: Arc<View>,
     alive: BTreeSet<NodeName>,
 }
 
-impl Ear {
-    fn note(&mut self, stage: &Stage, node: &str, view: Option<Arc<View>>) {
+impl GossipObserver {
+    fn note(&mut self, stage: &RunContext, node: &str, view: Option<Arc<View>>) {
         let Some(view) = view else { return self.0 = None };
         if self.0.as_ref().is_some_and(|heard| Arc::ptr_eq(&heard.view, &view)) {
             return;
         }
         let alive: BTreeSet<_> = view.live().map(|member| member.node.clone()).collect();
-        // What a node hears first is no news.
+        // The first view after a start contains no changes.
         if let Some(before) = &self.0 {
             for dead in before.alive.difference(&alive) {
                 stage.chronicle.view(node, dead.as_str(), false);
@@ -102,7 +107,7 @@ impl Ear {
                 stage.chronicle.view(node, back.as_str(), true);
             }
         }
-        self.0 = Some(Heard { view, alive });
+        self.0 = Some(ObservedView { view, alive });
     }
 }
 

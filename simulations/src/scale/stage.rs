@@ -1,4 +1,5 @@
-//! A fleet of any size, as a scenario: nodes in regions all over the Earth, a hundred requests a second, and a death.
+//! Scenarios for fleets of any size: regions on five continents, a hundred requests per second, and one
+//! crash.
 
 use std::fmt::Write;
 use std::io;
@@ -8,10 +9,11 @@ use graticule_node_core::document::Source;
 use crate::fleet::RegionPlan;
 use crate::scenario::Scenario;
 
-/// How many nodes such a fleet can have.
+/// Maximum number of nodes in such a fleet.
 pub const NODES_MAX: u16 = PLACES.len() as u16 * RegionPlan::NODES_MAX as u16;
 
-/// The scenario of a fleet of so many nodes; an error if it has more than [`NODES_MAX`], or fewer than regions.
+/// Returns the scenario of a fleet with this many nodes. Fails below one per region and above
+/// [`NODES_MAX`].
 pub fn scenario(nodes: u16) -> io::Result<Scenario> {
     let name = format!("scale-{nodes}");
     let (scenario, found) = Scenario::parse(&name, &Source::new(format!("{name}.toml"), text(nodes)));
@@ -21,13 +23,13 @@ pub fn scenario(nodes: u16) -> io::Result<Scenario> {
     })
 }
 
-/// The same as text.
+/// Returns the text of that scenario.
 pub fn text(nodes: u16) -> String {
     let places = &PLACES[..if nodes <= SMALL_NODES_MAX { SMALL_PLACES } else { PLACES.len() }];
-    // A fleet that gossips less often waits longer before it believes in a death.
+    // A fleet that gossips less often takes longer to detect a crash.
     let (convergence, duration) = if nodes <= QUICK_NODES_MAX { ("3s", "26s") } else { ("16s", "30s") };
     let mut text = format!(
-        "title = \"{nodes} nodes in {} regions, of which one dies\"\nduration = \"{duration}\"\nconvergence = \"{convergence}\"\n",
+        "title = \"{nodes} nodes in {} regions, one of which crashes\"\nduration = \"{duration}\"\nconvergence = \"{convergence}\"\n",
         places.len()
     );
     let (each, more) = (nodes / places.len() as u16, usize::from(nodes) % places.len());
@@ -73,7 +75,7 @@ kind = "availability"
 least = 1
 "#;
 
-/// The first of them are those of the generated faults.
+/// Regions in order of use. The first ones are the same as in generated scenarios.
 const PLACES: [(&str, &str, f64, f64); 10] = [
     ("eu-central", "DE", 50.11, 8.68),
     ("eu-west", "IE", 53.35, -6.26),
@@ -89,5 +91,5 @@ const PLACES: [(&str, &str, f64, f64); 10] = [
 /// Fleets up to this size have [`SMALL_PLACES`] regions.
 const SMALL_NODES_MAX: u16 = 9;
 const SMALL_PLACES: usize = 3;
-/// Up to here gossip speaks every quarter of a second; beyond, up to four times less often.
+/// Up to this size, nodes gossip every 250 ms; in larger fleets, up to four times less often.
 const QUICK_NODES_MAX: u16 = 50;

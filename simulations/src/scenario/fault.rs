@@ -1,200 +1,197 @@
-//! What goes wrong: every kind of fault, whom it meets, when it begins and when it ends.
+//! The kinds of faults, with their keys and effects.
 
 use std::time::Duration;
 
-use graticule_node_core::document::reading::Spot;
+use graticule_node_core::document::reading::{Located, Node};
 
-use super::Rules;
+use super::context::{Context, entry};
+use super::form::{Flat, Form, table};
+use super::table::{Table, Written, written};
+use super::values::{boolean, integer, list, name_in, one_of, share, span};
+use super::{Rules, documents, select};
 
-/// A fault with its time.
-#[derive(Debug, Clone, PartialEq)]
-pub struct TimedFault {
-    /// Where its kind is written.
-    pub spot: Spot,
-    /// When it begins.
-    pub at: Duration,
-    /// How long it lasts; to the end without.
-    pub lasts: Option<Duration>,
-    /// It begins again so long after it began, until this moment.
-    pub again: Option<(Duration, Duration)>,
-    /// What goes wrong.
-    pub fault: Fault,
+written! {
+    /// A fault. Selectors are resolved to single nodes.
+    #[derive(Debug, Clone, PartialEq)]
+    pub enum Fault {
+        /// Nodes crash without closing connections, and restart when the fault ends.
+        Crash as "crash" {
+            /// The affected nodes.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// What happens to their disks.
+            disk: DiskFate = one_of(DISKS).or("kept"),
+        },
+        /// The nodes' processes stall while their machines keep running, and resume when the fault ends.
+        Stall as "stall" {
+            /// The affected nodes.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+        },
+        /// Nodes drain. When the fault ends, the drain is cancelled if possible; otherwise the nodes are
+        /// restarted.
+        Drain as "drain" {
+            /// The affected nodes.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+        },
+        /// Nodes drain, stop and restart, one after the other.
+        Upgrade as "upgrade" {
+            /// The affected nodes, in this order.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// How long each node drains before it is stopped.
+            drained: Duration = span().or("8s"),
+            /// How long each node is down.
+            stopped: Duration = span().or("1s"),
+            /// How long a restarted node runs before the next one drains.
+            pause: Duration = span().or("5s"),
+        },
+        /// All packets from the first nodes to the others are dropped. The other direction is not
+        /// affected.
+        Cut as "cut" {
+            /// The sending nodes.
+            from: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// The receiving nodes.
+            to: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+        },
+        /// All packets between nodes of different groups are dropped.
+        Partition as "partition" {
+            /// The disjoint groups. A node in none of them can reach all others.
+            groups: Vec<Vec<String>> = groups().required("[[\"label:europe\"], [\"label:america\"]]"),
+        },
+        /// Packets in one direction are delayed, lost, duplicated or reordered.
+        Link as "link" {
+            /// The sending nodes.
+            from: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// The receiving nodes.
+            to: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// The effects on packets.
+            weather: LinkImpairment = Flat(impairment),
+        },
+        /// The nodes' clocks drift. When the fault ends, the drift stops and the offset remains.
+        Clock as "clock" {
+            /// The affected nodes.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// The drift in parts per million; negative if slow.
+            drift_ppm: i32 = integer(-500_000..=1_000_000).required("500"),
+        },
+        /// Backends are slow, respond with 500, or refuse connections.
+        Backends as "backends" {
+            /// The regions of the backends.
+            regions: Vec<String> = select::regions().required("[\"region:eu-central\"]"),
+            /// Affects only requests of this tenant; all requests if absent.
+            tenant: Option<String> = name_in("tenants", "tenant").optional(),
+            /// The effects on requests.
+            how: BackendFault = Flat(backend_fault),
+        },
+        /// The DNS names of nodes resolve to the addresses of other nodes, or do not resolve if there
+        /// are none.
+        Names as "names" {
+            /// The nodes whose names are affected.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// The nodes whose addresses they resolve to.
+            to: Vec<String> = select::nodes().optional(),
+        },
+        /// The geo databases of nodes are replaced.
+        Geo as "geo" {
+            /// The affected nodes.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// The replacement.
+            how: GeoFault = one_of(GEO).required("\"garbage\""),
+        },
+        /// A tenant document is replaced on some nodes. When the fault ends, a newer version restores
+        /// the old rules.
+        Document as "document" {
+            /// The affected nodes.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+            /// The tenant whose document is replaced.
+            tenant: String = name_in("tenants", "tenant").required("\"berlin\""),
+            /// The rules of the new document.
+            rules: Rules = table::<Rules>()
+                .required("{ allow = [\"set:EU\"] }")
+                .named("residency")
+                .check(check_document),
+        },
+        /// A changed document of a tenant is published through the fleet's history, as by `graticule
+        /// apply`.
+        Publish as "publish" {
+            /// The tenant whose document changes.
+            tenant: String = name_in("tenants", "tenant").required("\"berlin\"").check(check_history),
+            /// The rules of the new document; those of the tenant if absent.
+            rules: Option<Rules> = table::<Rules>().optional().named("residency").check(check_published),
+            /// Whether the backends in the new document exist.
+            backends: bool = one_of(BACKENDS).or("reachable"),
+            /// Whether it takes effect on all nodes at once, which is only possible if it permits nothing
+            /// new.
+            now: bool = boolean().optional(),
+        },
+    }
 }
 
-/// What goes wrong. Nodes are named one by one.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Fault {
-    /// Nodes die without a word; when it ends, they are started again.
-    Crash {
-        /// Which.
-        nodes: Vec<String>,
-        /// What becomes of what they remembered.
-        disk: DiskFate,
-    },
-    /// The nodes' processes stand still while their machines go on; when it ends, they go on too.
-    Stall {
-        /// Which.
-        nodes: Vec<String>,
-    },
-    /// Nodes leave; when it ends, they stay if they still can, and are started again otherwise.
-    Drain {
-        /// Which.
-        nodes: Vec<String>,
-    },
-    /// One node after the other leaves, is down, and is started again.
-    Upgrade {
-        /// Which, in this order.
-        nodes: Vec<String>,
-        /// How long each has to leave, before it is stopped.
-        drained: Duration,
-        /// How long each is down.
-        stopped: Duration,
-        /// How long it has run again before the next one begins.
-        pause: Duration,
-    },
-    /// No packet gets from any of the first to any of the others; the other direction is not touched.
-    Cut {
-        /// Who is not heard.
-        from: Vec<String>,
-        /// Who does not hear.
-        to: Vec<String>,
-    },
-    /// No packet gets from a node of one group to a node of another.
-    Partition {
-        /// The groups, disjoint. A node in none of them is cut off from nobody.
-        groups: Vec<Vec<String>>,
-    },
-    /// Packets fare worse, in one direction.
-    Link {
-        /// From these nodes.
-        from: Vec<String>,
-        /// To these.
-        to: Vec<String>,
-        /// How.
-        weather: Weather,
-    },
-    /// The nodes' clocks run wrong; when it ends, they run right again and stay where they are.
-    Clock {
-        /// Which.
-        nodes: Vec<String>,
-        /// How much too fast, in millionths; negative if too slow.
-        drift_ppm: i32,
-    },
-    /// Backends fare worse.
-    Backends {
-        /// Those of these regions.
-        regions: Vec<String>,
-        /// Only for this tenant's requests; everybody's without.
-        tenant: Option<String>,
-        /// How.
-        how: BackendFault,
-    },
-    /// The names of nodes resolve to the addresses of others; to nothing if there are none.
-    Names {
-        /// Whose names.
-        nodes: Vec<String>,
-        /// Whose addresses they get.
-        to: Vec<String>,
-    },
-    /// The geo databases of nodes are replaced.
-    Geo {
-        /// Whose.
-        nodes: Vec<String>,
-        /// By what.
-        how: GeoFault,
-    },
-    /// A tenant's document is replaced on some nodes; when it ends, the old rules come back under a newer version.
-    Document {
-        /// On which.
-        nodes: Vec<String>,
-        /// Whose.
-        tenant: String,
-        /// What the new one says.
-        rules: Rules,
-    },
-}
-
-/// What becomes of a machine's disk in a crash.
+/// What happens to a machine's disk in a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskFate {
-    /// All that was written is there again.
+    /// All files are kept.
     Kept,
-    /// What the node wrote is gone; configuration, certificates and documents are put there anew.
+    /// The files that the node wrote are lost; configuration, certificates and documents are restored.
     Lost,
 }
 
-/// What a link does to packets.
-#[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Weather {
-    /// How much longer every packet takes.
-    pub latency: Duration,
-    /// How much longer a packet may take besides, evenly spread.
-    pub jitter: Duration,
-    /// The share of packets that get lost.
-    pub loss: f64,
-    /// The share of datagrams that arrive twice.
-    pub duplicates: f64,
-    /// The share of datagrams that wait until others have overtaken them.
-    pub reordered: f64,
-    /// Bytes that get through in a second; any number without.
-    pub bytes_per_second: Option<u64>,
+written! {
+    /// The effects of a fault on the packets of a link.
+    #[derive(Debug, Clone, Copy, PartialEq, Default)]
+    pub struct LinkImpairment {
+        /// Additional latency of every packet.
+        pub latency: Duration = span().optional(),
+        /// Maximum random latency in addition, uniformly distributed.
+        pub jitter: Duration = span().optional(),
+        /// The share of packets that are lost.
+        pub loss: f64 = share().optional(),
+        /// The share of datagrams that arrive twice.
+        pub duplicates: f64 = share().optional(),
+        /// The share of datagrams that are held back until later ones have overtaken them.
+        pub reordered: f64 = share().optional(),
+        /// Bandwidth in bytes per second; unlimited if absent.
+        pub bytes_per_second: Option<u64> = integer::<u64>(1_000..=1_000_000_000_000).optional(),
+    }
 }
 
-/// What backends do wrong.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct BackendFault {
-    /// How much longer they take.
-    pub latency: Duration,
-    /// The share of requests they answer with 500.
-    pub errors: f64,
-    /// Whether they refuse every connection.
-    pub down: bool,
-    /// What health checks see of this.
-    pub checks: Checks,
+written! {
+    /// The effects of a fault on backends.
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    pub struct BackendFault {
+        /// Additional response time.
+        pub latency: Duration = span().optional(),
+        /// The share of requests that fail with status 500.
+        pub errors: f64 = share().optional(),
+        /// Whether the backends refuse every connection.
+        pub down: bool = boolean().optional(),
+        /// Whether health checks are affected like requests or always succeed.
+        pub checks: Checks = one_of(CHECKS).or("as-requests"),
+    }
 }
 
-/// What health checks see of a fault.
+/// The effect of a backend fault on health checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Checks {
-    /// Nothing: they are answered at once.
+    /// Health checks succeed immediately.
     Healthy,
-    /// The same as requests.
+    /// Health checks are affected like requests.
     AsRequests,
 }
 
-/// What a node finds instead of its geo database.
+/// The replacement of a node's geo database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GeoFault {
-    /// Bytes that are no database.
+    /// A file that is not a database.
     Garbage,
-    /// The first half of it.
+    /// The first half of the database.
     Truncated,
-    /// A database that knows no client's address.
+    /// A database that contains no client address.
     Blank,
     /// No file.
     Missing,
 }
 
-impl TimedFault {
-    /// How often it begins before `end`.
-    pub fn count(&self, end: Duration) -> u64 {
-        let Some((every, until)) = self.again else { return 1 };
-        let span = until.min(end).saturating_sub(self.at).as_nanos();
-        // Once at `at`, and after every further pause that ends before the end.
-        span.div_ceil(every.as_nanos().max(1)).max(1).try_into().unwrap_or(u64::MAX)
-    }
-
-    /// When it begins and ends, every time.
-    pub fn times(&self) -> impl Iterator<Item = (Duration, Option<Duration>)> {
-        let (every, until) = self.again.unwrap_or((Duration::MAX, Duration::ZERO));
-        let next = move |at: &Duration| at.checked_add(every).filter(|next| *next < until);
-        let lasts = self.lasts;
-        std::iter::successors(Some(self.at), next).map(move |at| (at, lasts.map(|lasts| at + lasts)))
-    }
-}
-
 impl Fault {
-    /// The nodes that it meets; of backends, none.
+    /// Returns the affected nodes; none for backend faults and publications.
     pub fn nodes(&self) -> Vec<String> {
         match self {
             Self::Crash { nodes, .. }
@@ -207,11 +204,11 @@ impl Fault {
             | Self::Document { nodes, .. } => nodes.clone(),
             Self::Cut { from, to } | Self::Link { from, to, .. } => from.iter().chain(to).cloned().collect(),
             Self::Partition { groups } => groups.concat(),
-            Self::Backends { .. } => Vec::new(),
+            Self::Backends { .. } | Self::Publish { .. } => Vec::new(),
         }
     }
 
-    /// How long it goes on by itself, whatever is said about its end.
+    /// Returns the minimum duration of the fault's effects, regardless of its configured end.
     pub fn takes(&self) -> Duration {
         match self {
             Self::Upgrade { nodes, drained, stopped, pause } => {
@@ -222,33 +219,100 @@ impl Fault {
         }
     }
 
-    /// Its name in scenario files.
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Crash { .. } => "crash",
-            Self::Stall { .. } => "stall",
-            Self::Drain { .. } => "drain",
-            Self::Upgrade { .. } => "upgrade",
-            Self::Cut { .. } => "cut",
-            Self::Partition { .. } => "partition",
-            Self::Link { .. } => "link",
-            Self::Clock { .. } => "clock",
-            Self::Backends { .. } => "backends",
-            Self::Names { .. } => "names",
-            Self::Geo { .. } => "geo",
-            Self::Document { .. } => "document",
-        }
-    }
-
-    /// Why only the world in memory can do this, if so.
-    pub fn needs_memory(&self) -> Option<&'static str> {
+    /// Returns the reason why the fault is only possible in memory, if it is.
+    pub(crate) fn needs_memory(&self) -> Option<&'static str> {
         match self {
             Self::Clock { .. } => Some("processes of one machine share its clock"),
             Self::Names { .. } => Some("processes of one machine share its resolver"),
+            Self::Publish { .. } => Some("they read their documents from files"),
             _ => None,
         }
     }
 }
 
-/// How long a node takes to leave that has nothing long under way: the default of `drain.delay`, and a moment.
+/// How long an idle node takes to drain: the default of `drain.delay`, and some tolerance.
 const LEAVING: Duration = Duration::from_secs(6);
+
+fn groups() -> Form<Vec<Vec<String>>> {
+    list(GROUPS_MAX, select::nodes()).with("minItems", 2).then(|context, node, groups| {
+        let mut seen = Vec::new();
+        for group in &groups {
+            if let Some(twice) = group.value.iter().find(|name| seen.contains(name)) {
+                context.diagnostics.error(group.location, format!("`{twice}` is in two groups"));
+            }
+            seen.extend(&group.value);
+        }
+        // Count the groups in the file, because invalid ones have been reported and omitted.
+        if node.as_list().is_some_and(|written| written.len() < 2) {
+            context.diagnostics.error(node.location, "a partition has at least two groups");
+        }
+        Some(groups.into_iter().map(|at| at.value).collect())
+    })
+}
+
+fn impairment(table: &mut Table<'_>) -> Option<LinkImpairment> {
+    let impairment = LinkImpairment::visit(table)?;
+    if impairment == LinkImpairment::default() {
+        let help = "add `loss = 0.2`, or another of its keys";
+        table.source?.0.diagnostics.error_with(table.location(), "a link without a fault", help);
+    }
+    Some(impairment)
+}
+
+fn backend_fault(table: &mut Table<'_>) -> Option<BackendFault> {
+    let fault = BackendFault::visit(table)?;
+    let (Context { diagnostics, .. }, node) = table.source?;
+    if fault.down && fault.checks == Checks::Healthy {
+        diagnostics.error(node.location, "backends that refuse every connection refuse those of checks too");
+    }
+    if let Some(tenant) = entry(node, "tenant").filter(|_| fault.down) {
+        diagnostics.error_with(
+            tenant.node.location,
+            "a backend refuses connections before it knows the tenant of a request",
+            "leave out `tenant`, or use `errors` or `latency` in place of `down`",
+        );
+    }
+    Some(fault)
+}
+
+/// Reports a changed file of nodes that get their documents from a history, and errors that nodes would
+/// find in it.
+fn check_document(context: &Context<'_>, fault: &Node, rules: &Located<Rules>) {
+    if context.fleet.history_voters > 0 {
+        let message = "nodes of a fleet with a history have no files of documents";
+        context.diagnostics.error_with(fault.location, message, "use the kind `publish`");
+    }
+    check_rules(context, fault, &rules.value);
+}
+
+fn check_published(context: &Context<'_>, fault: &Node, rules: &Located<Option<Rules>>) {
+    if let Some(rules) = &rules.value {
+        check_rules(context, fault, rules);
+    }
+}
+
+fn check_history(context: &Context<'_>, fault: &Node, _tenant: &Located<String>) {
+    if context.fleet.history_voters == 0 {
+        let help = "add `history = { voters = 1 }` to `[fleet]`, or use the kind `document`";
+        context.diagnostics.error_with(fault.location, "the fleet has no history of documents", help);
+    }
+}
+
+/// Reports errors that nodes would find in a document of the tenant with these rules.
+fn check_rules(context: &Context<'_>, fault: &Node, rules: &Rules) {
+    let tenant = entry(fault, "tenant").and_then(|entry| context.fleet.tenant(entry.node.as_text()?));
+    if let Some(tenant) = tenant {
+        documents::tenant(context, fault, tenant, &rules.document());
+    }
+}
+
+const DISKS: &[(&str, DiskFate)] = &[("kept", DiskFate::Kept), ("lost", DiskFate::Lost)];
+const BACKENDS: &[(&str, bool)] = &[("reachable", true), ("unreachable", false)];
+const CHECKS: &[(&str, Checks)] = &[("healthy", Checks::Healthy), ("as-requests", Checks::AsRequests)];
+const GEO: &[(&str, GeoFault)] = &[
+    ("garbage", GeoFault::Garbage),
+    ("truncated", GeoFault::Truncated),
+    ("blank", GeoFault::Blank),
+    ("missing", GeoFault::Missing),
+];
+const GROUPS_MAX: usize = 16;

@@ -1,69 +1,110 @@
-//! What must hold: a demand on the requests of some time, which clients' own experience decides.
+//! Objectives: requirements for the results of requests, as observed by clients.
 
 use std::time::Duration;
 
-/// A demand, and on whose requests of which time it is made.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Objective {
-    /// Only this tenant's requests.
-    pub tenant: Option<String>,
-    /// Only this load's requests.
-    pub load: Option<String>,
-    /// Only requests sent from then on.
-    pub from: Duration,
-    /// Only requests sent before.
-    pub until: Duration,
-    /// What must hold of them.
-    pub demand: Demand,
-}
+use graticule_node_core::Reason;
+use graticule_node_core::document::reading::{Located, Node, nearest, shortened};
+use serde_json::json;
 
-/// What must hold of some requests.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Demand {
-    /// At least this share is answered by a backend with a status below 500.
-    Availability {
-        /// The share, 0 to 1.
-        least: f64,
-    },
-    /// The last one that failed, or was slow, was sent no later than so long after the beginning of the time.
-    Recovery {
-        /// How long.
-        within: Duration,
-        /// An answer that took longer is slow; none is without.
-        slower_than: Option<Duration>,
-    },
-    /// Of all, at most this share is refused, and for none but these reasons.
-    Refusals {
-        /// The reasons, as in docs/refusals.md; `no-answer` if the client got none.
-        only: Vec<String>,
-        /// The share, 0 to 1.
-        most: f64,
-    },
-    /// This share of the served ones took at most so long.
-    Latency {
-        /// The share, as 0.99.
-        quantile: f64,
-        /// How long.
-        most: Duration,
-    },
-    /// At least this share of the answered ones was answered by these regions.
-    Served {
-        /// The regions.
-        by: Vec<String>,
-        /// The share, 0 to 1.
-        least: f64,
-    },
-}
+use super::context::{Context, entry};
+use super::form::{Form, Kind};
+use super::period::{begin, end};
+use super::table::written;
+use super::values::{list, name_in, share, span, text};
+use super::{Load, select};
 
-impl Demand {
-    /// Its name in scenario files.
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Availability { .. } => "availability",
-            Self::Recovery { .. } => "recovery",
-            Self::Refusals { .. } => "refusals",
-            Self::Latency { .. } => "latency",
-            Self::Served { .. } => "served",
-        }
+written! {
+    /// A requirement for the requests of a tenant or load in a period.
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct Objective {
+        /// Only this tenant's requests.
+        pub tenant: Option<String> = name_in("tenants", "tenant").optional(),
+        /// Only this load's requests.
+        pub load: Option<String> = name_in("load", "load").optional().check(check_load),
+        /// Only requests sent from this time on.
+        pub from: Duration = begin(),
+        /// Only requests sent before this time, which is after `from`.
+        pub until: Duration = end(),
+        /// The requirement.
+        pub demand: Demand = Kind("objective"),
     }
 }
+
+written! {
+    /// A requirement for a set of requests.
+    #[derive(Debug, Clone, PartialEq)]
+    pub enum Demand {
+        /// At least this share of requests is answered by a backend with a status below 500.
+        Availability as "availability" {
+            /// The share.
+            least: f64 = share().required("0.999"),
+        },
+        /// No request sent later than `within` after the start of the period fails or is slow.
+        Recovery as "recovery" {
+            /// The maximum time to recovery.
+            within: Duration = span().required("\"1s\""),
+            /// The duration above which a request counts as slow; no limit if absent.
+            slower_than: Option<Duration> = span().optional(),
+        },
+        /// At most this share of requests is refused, and only for these reasons.
+        Refusals as "refusals" {
+            /// Reasons from docs/refusals.md, or no-answer for requests without a response.
+            only: Vec<String> = reasons().required("[\"no-compliant-region\"]"),
+            /// The share.
+            most: f64 = share().or("1"),
+        },
+        /// This share of the served requests takes at most `most`.
+        Latency as "latency" {
+            /// The share.
+            quantile: f64 = share().or("0.99"),
+            /// The maximum duration.
+            most: Duration = span().required("\"200ms\""),
+        },
+        /// At least this share of the answered requests is served by these regions.
+        Served as "served" {
+            /// The regions.
+            by: Vec<String> = select::regions().required("[\"region:eu-central\"]"),
+            /// The share.
+            least: f64 = share().or("1"),
+        },
+    }
+}
+
+/// Reports an objective that applies to no request, because its load belongs to another tenant.
+fn check_load(context: &Context<'_>, objective: &Node, name: &Located<Option<String>>) {
+    let tenant = entry(objective, "tenant").and_then(|entry| entry.node.as_text());
+    let tenant = tenant.filter(|tenant| context.names("tenants").any(|name| name == *tenant));
+    let load = context.loads.iter().find(|load| Some(&load.name) == name.value.as_ref());
+    if let (Some(tenant), Some(Load { name: load, tenant: owner, .. })) = (tenant, load)
+        && owner != tenant
+    {
+        let message = format!("the load `{load}` is of the tenant `{owner}`, not of `{tenant}`");
+        context.diagnostics.error_with(name.location, message, "leave `tenant` out");
+    }
+}
+
+/// Reasons from docs/refusals.md, or `no-answer`.
+fn reasons() -> Form<Vec<String>> {
+    let known = || Reason::ALL.iter().map(|reason| reason.row().label).chain([NO_ANSWER]);
+    let reason = text().then(move |context, node, written| {
+        if known().any(|known| known == written) {
+            return Some(written);
+        }
+        let help = match nearest(&written, known()) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!("docs/refusals.md lists them; besides, there is `{NO_ANSWER}`"),
+        };
+        context.diagnostics.error_with(
+            node.location,
+            format!("unknown reason `{}`", shortened(&written)),
+            help,
+        );
+        None
+    });
+    let reason = Form::new(move || json!({ "enum": known().collect::<Vec<_>>() }), reason.read);
+    list(REASONS_MAX, reason).then(|_, _, reasons| Some(reasons.into_iter().map(|at| at.value).collect()))
+}
+
+/// The result of requests without a response.
+const NO_ANSWER: &str = "no-answer";
+const REASONS_MAX: usize = 32;

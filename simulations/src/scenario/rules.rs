@@ -1,58 +1,83 @@
-//! Where a tenant's requests may be, as the judge reads it: by itself, from the scenario, not from the node.
+//! A tenant's residency rules, modelled independently of the node in order to verify it. The node's own
+//! parser finds the errors that are not reported here.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// A tenant's residency.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rules {
-    /// For every client that no rule of `by_client` is about.
-    pub everybody: Permission,
-    /// By the client's country, first match wins.
-    pub by_client: Vec<(Reach, Permission)>,
-    /// What becomes of clients in no country, if there are rules by country.
-    pub unknown: Unknown,
-    /// The home region.
-    pub home: Option<String>,
-    /// Which nodes may receive its requests.
-    pub receive: Receive,
+use graticule_geo::Place;
+use graticule_node_core::document::reading::{Node, shortened};
+
+use super::context::Context;
+use super::form::{Flat, Form, tables};
+use super::select;
+use super::table::written;
+use super::values::{self, all, one_of, text, whole};
+use crate::places;
+
+written! {
+    /// A tenant's residency rules.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Rules {
+        /// The permission for clients that match no rule in `by_client`.
+        pub everybody: Permission = Flat(Permission::visit),
+        /// Rules by the client's country; the first match applies.
+        pub by_client: Vec<(PlaceSet, Permission)> = clients().optional().named("client"),
+        /// How to handle clients whose country is unknown, if there are rules by country.
+        pub unknown: Unknown = one_of(UNKNOWN).or("refuse"),
+        /// The name of the home region.
+        pub home: Option<String> = home().optional(),
+        /// Which nodes may receive requests.
+        pub receive: Receive = one_of(RECEIVE).or("any"),
+    }
 }
 
-/// Where something may be done.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Permission {
-    /// First choice.
-    pub allow: Reach,
-    /// Never here.
-    pub deny: Reach,
-    /// Further choices.
-    pub fallback: Vec<Reach>,
+written! {
+    /// The regions where requests may be served.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Permission {
+        /// Where requests may be served; `["any"]` allows all regions.
+        pub allow: PlaceSet = places().required("[\"set:EU\"]"),
+        /// Where requests must not be served.
+        pub deny: PlaceSet = places().optional(),
+        /// Further choices, each used when no region of the previous ones is available.
+        pub fallback: Vec<PlaceSet> = all(TIERS_MAX, places()).optional(),
+    }
 }
 
-/// Places, as `country:DE`, `set:EU`, `label:x`; `any` is everywhere.
+written! {
+    /// A rule for clients from some countries.
+    struct ClientRule {
+        /// The client countries that the rule applies to.
+        when: PlaceSet = places().required("[\"country:US\"]"),
+        /// The permission for these clients.
+        permission: Permission = Flat(Permission::visit),
+    }
+}
+
+/// A set of places such as `country:DE`, `set:EU` or `label:x`; `any` includes all regions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Reach(pub BTreeSet<String>);
+pub struct PlaceSet(pub BTreeSet<String>);
 
-/// What becomes of clients whose country is unknown.
+/// How to handle clients whose country is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unknown {
-    /// They are refused.
+    /// Requests are refused.
     Refuse,
-    /// They are served at home.
+    /// Requests are served in the home region.
     Home,
 }
 
 /// Which nodes may receive requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Receive {
-    /// All.
+    /// All nodes.
     Any,
-    /// Those of allowed regions.
+    /// Only nodes in allowed regions.
     Allowed,
 }
 
 impl Rules {
-    /// The keys of `[residency]` in the tenant's document.
+    /// Returns the keys of the `[residency]` table in the tenant document.
     pub fn document(&self) -> String {
         let mut text = self.everybody.document();
         // Writing to a string cannot fail.
@@ -76,7 +101,7 @@ impl Rules {
 
 impl Permission {
     fn document(&self) -> String {
-        let fallback: Vec<_> = self.fallback.iter().map(Reach::document).collect();
+        let fallback: Vec<_> = self.fallback.iter().map(PlaceSet::document).collect();
         let mut text = format!("allow = {}\n", self.allow.document());
         if !self.deny.0.is_empty() {
             let _ = writeln!(text, "deny = {}", self.deny.document());
@@ -88,9 +113,73 @@ impl Permission {
     }
 }
 
-impl Reach {
+impl PlaceSet {
     fn document(&self) -> String {
         let places: Vec<_> = self.0.iter().map(|place| format!("\"{place}\"")).collect();
         format!("[{}]", places.join(", "))
     }
 }
+
+fn clients() -> Form<Vec<(PlaceSet, Permission)>> {
+    whole(tables::<ClientRule>("client", CLIENT_RULES_MAX))
+        .then(|_, _, rules| Some(rules.into_iter().map(|rule| (rule.when, rule.permission)).collect()))
+}
+
+/// The name of a region. Selectors, which are valid elsewhere, are rejected with a suggestion.
+fn home() -> Form<String> {
+    text().then(|context, node, written| {
+        let (fleet, diagnostics) = (&context.fleet, context.diagnostics);
+        let known = |name: &str| fleet.region(name).is_some() || context.broken.contains(name);
+        if known(&written) || fleet.regions.is_empty() {
+            return Some(written);
+        }
+        let meant = written.strip_prefix("region:").filter(|name| known(name));
+        let meant = meant.or_else(|| fleet.region_of(&written).map(|region| &*region.name));
+        if let Some(name) = meant {
+            let message = format!("expected the name of a region, found `{written}`");
+            diagnostics.error_with(node.location, message, format!("write `{name}`"));
+        } else {
+            diagnostics.unknown(
+                node.location,
+                "region",
+                &written,
+                fleet.regions.iter().map(|region| &*region.name),
+            );
+        }
+        None
+    })
+}
+
+fn places() -> Form<PlaceSet> {
+    let places =
+        all(PLACES_MAX, text().then(place)).with("description", "country:CC, set:NAME, label:NAME, or any.");
+    places.then(|_, _, places| Some(PlaceSet(places.into_iter().collect())))
+}
+
+fn place(context: &Context<'_>, node: &Node, written: String) -> Option<String> {
+    if written == places::ANY {
+        return Some(written);
+    }
+    if !["country:", "set:", "label:"].iter().any(|kind| written.starts_with(kind)) {
+        let message =
+            format!("`{}` is no place: rules speak of countries, sets and labels", shortened(&written));
+        let help = "write `country:DE`, `set:EU`, or `label:x` after a label that you give to regions";
+        context.diagnostics.error_with(node.location, message, help);
+        return None;
+    }
+    match values::place(context.diagnostics, node)? {
+        Place::Set(name) if !places::is_defined(&written) => {
+            context.diagnostics.unknown(node.location, "set", name.as_str(), places::sets());
+            None
+        }
+        Place::Label(label) => select::known_label(context, node, label.as_str()).then_some(written),
+        _ => Some(written),
+    }
+}
+
+const UNKNOWN: &[(&str, Unknown)] = &[("refuse", Unknown::Refuse), ("home", Unknown::Home)];
+const RECEIVE: &[(&str, Receive)] = &[("any", Receive::Any), ("allowed", Receive::Allowed)];
+
+const CLIENT_RULES_MAX: usize = 64;
+const TIERS_MAX: usize = 8;
+const PLACES_MAX: usize = 256;

@@ -1,4 +1,4 @@
-//! Is a scenario read as it was meant, and is everything that is wrong with it said at its place.
+//! Tests of the scenario parser: valid scenarios, and errors with their locations.
 
 use super::*;
 
@@ -46,7 +46,7 @@ fn parse_text(text: &str) -> (Option<Scenario>, Vec<String>) {
     (scenario, found.iter().map(ToString::to_string).collect())
 }
 
-/// What is reported when `from` is replaced by `to`.
+/// Returns the diagnostics when `from` is replaced by `to` in the sample scenario.
 #[track_caller]
 fn broken(from: &str, to: &str) -> Vec<String> {
     assert!(SMALL.contains(from), "{from}");
@@ -56,7 +56,7 @@ fn broken(from: &str, to: &str) -> Vec<String> {
 }
 
 #[test]
-fn selectors_become_nodes_and_repetitions_moments() {
+fn selectors_and_repetitions_are_resolved() {
     let (scenario, found) = parse_text(SMALL);
     assert_eq!(found, [""; 0]);
     let scenario = scenario.unwrap();
@@ -74,11 +74,11 @@ fn selectors_become_nodes_and_repetitions_moments() {
     assert_eq!(scenario.last_change(), Duration::from_secs(21));
     assert_eq!(scenario.loads[0].edges.len(), 3);
     assert_eq!(scenario.objectives[0].demand, Demand::Availability { least: 0.9 });
-    assert_eq!(scenario.loads[0].timeout, Duration::from_secs(10), "unless another is written");
+    assert_eq!(scenario.loads[0].timeout, Duration::from_secs(10), "the default timeout");
 }
 
 #[test]
-fn what_is_wrong_is_said_with_line_and_column() {
+fn errors_have_line_and_column() {
     assert_eq!(
         broken("kind = \"crash\"", "kind = \"crush\""),
         ["small.toml:27:8: error: unknown kind of fault `crush`\n  help: did you mean `crash`?",]
@@ -108,7 +108,7 @@ fn what_is_wrong_is_said_with_line_and_column() {
 }
 
 #[test]
-fn what_requests_cannot_be_made_of_is_an_error() {
+fn names_and_paths_that_are_invalid_in_requests_are_errors() {
     for name in ["two words", "<b>", "a/b", "a#b", "ü"] {
         let found = broken("[load.steady]", &format!("[load.\"{name}\"]"));
         assert!(found[0].starts_with("small.toml:21:"), "{found:?}");
@@ -132,13 +132,21 @@ fn backends_cannot_be_down_for_one_tenant() {
 }
 
 #[test]
-fn nobody_can_agree_within_no_time() {
+fn convergence_must_not_be_zero() {
     let found = broken("duration = \"60s\"", "duration = \"60s\"\nconvergence = \"0s\"");
     assert!(found[0].starts_with("small.toml:4:15: error: "), "{found:?}");
 }
 
 #[test]
-fn a_last_fault_without_time_to_settle_is_warned_of() {
+fn an_invalid_duration_is_the_only_error_about_the_length() {
+    let text = SMALL.replace("per_second = 10", "per_second = 1000");
+    let (_, found) = parse_text(&text.replace("duration = \"60s\"", "duration = \"60\""));
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert!(found[0].starts_with("small.toml:3:12: error: "), "{found:?}");
+}
+
+#[test]
+fn a_late_fault_results_in_a_warning() {
     let (scenario, found) = parse_text(&SMALL.replace("60s", "30s"));
     assert!(scenario.is_some());
     assert_eq!(found.len(), 1, "{found:?}");
@@ -146,7 +154,7 @@ fn a_last_fault_without_time_to_settle_is_warned_of() {
 }
 
 #[test]
-fn what_would_never_happen_is_an_error() {
+fn events_after_the_end_are_errors() {
     let ended =
         "it never begins: the scenario ends at 60s\n  help: let it begin earlier, or lengthen `duration`";
     assert_eq!(
@@ -179,7 +187,7 @@ fn what_would_never_happen_is_an_error() {
 }
 
 #[test]
-fn what_fits_into_no_machine_is_an_error_and_is_never_counted_out() {
+fn scenarios_that_exceed_the_limits_are_errors() {
     let often = ("every = \"5s\"\nuntil = \"22s\"", "every = \"1ms\"\nuntil = \"24h\"");
     let found = broken(often.0, often.1);
     assert!(found[0].contains("begin more than 10000 times"), "{found:?}");
@@ -198,7 +206,7 @@ fn what_fits_into_no_machine_is_an_error_and_is_never_counted_out() {
 }
 
 #[test]
-fn a_surge_comes_however_rare_requests_are_before_it() {
+fn a_surge_is_not_skipped_after_a_low_rate() {
     let surge = "per_second = 0.05\nsurge = { at = \"10s\", per_second = 500, hold = \"10s\" }";
     let (scenario, found) = parse_text(&SMALL.replace("per_second = 10", surge));
     let scenario = scenario.unwrap_or_else(|| panic!("{found:?}"));
@@ -212,7 +220,7 @@ fn a_surge_comes_however_rare_requests_are_before_it() {
 }
 
 #[test]
-fn objectives_about_no_request_are_errors() {
+fn objectives_that_apply_to_no_request_are_errors() {
     let other = "[tenants.other]\npools = [\"any\"]\nresidency = { allow = [\"any\"] }\n\n[load.steady]";
     let text = SMALL.replace("[load.steady]", other);
     let text = text.replace("tenant = \"berlin\"\nleast", "load = \"steady\"\ntenant = \"other\"\nleast");
@@ -234,7 +242,7 @@ fn objectives_about_no_request_are_errors() {
 }
 
 #[test]
-fn what_nodes_would_refuse_is_told_where_it_is_written() {
+fn errors_in_generated_documents_are_reported_at_their_source() {
     let nowhere = "nodes refuse this tenant: these rules permit no region of the fleet\n  \
                    help: permit a country, set or label that a region is in, and do not deny all of them";
     assert_eq!(
@@ -261,7 +269,7 @@ fn what_nodes_would_refuse_is_told_where_it_is_written() {
 }
 
 #[test]
-fn what_is_wrong_with_one_entry_is_not_said_again_of_those_who_name_it() {
+fn an_invalid_entry_causes_no_errors_where_it_is_referenced() {
     let region = "country = \"DE\"\nlatitude = 50.1";
     assert_eq!(
         broken(region, "country = \"DE\"\nlatitude = 150.1"),
@@ -300,7 +308,7 @@ fn what_is_wrong_with_one_entry_is_not_said_again_of_those_who_name_it() {
 }
 
 #[test]
-fn selectors_that_fit_nothing_are_told_what_would() {
+fn selectors_without_a_match_result_in_suggestions() {
     let nodes = |selector: &str| {
         let found = broken("nodes = [\"label:europe\"]", &format!("nodes = [\"{selector}\"]"));
         assert_eq!(found.len(), 1, "{found:?}");
@@ -324,7 +332,9 @@ fn selectors_that_fit_nothing_are_told_what_would() {
     );
     assert_eq!(
         broken("edges = [\"any\"]", "edges = []"),
-        ["small.toml:23:9: error: nobody is meant\n  help: write `[\"region:eu-central\"]`, or `[\"any\"]`"]
+        [
+            "small.toml:23:9: error: nothing is selected\n  help: write `[\"region:eu-central\"]`, or `[\"any\"]`"
+        ]
     );
     assert_eq!(
         broken("pools = [\"region:eu-central\"]", "pools = [\"eu-central\"]"),
@@ -335,7 +345,7 @@ fn selectors_that_fit_nothing_are_told_what_would() {
 }
 
 #[test]
-fn rules_speak_of_places_and_home_of_a_region() {
+fn rules_accept_places_and_home_accepts_a_region() {
     let rules = |written: &str| {
         let found = broken("allow = [\"set:EU\"]", written);
         assert_eq!(found.len(), 1, "{found:?}");
@@ -365,7 +375,7 @@ fn rules_speak_of_places_and_home_of_a_region() {
 }
 
 #[test]
-fn what_the_scenario_does_not_have_is_asked_for_in_its_own_file() {
+fn references_to_missing_tables_suggest_adding_them() {
     let text = SMALL.replace("tenant = \"berlin\"\nleast", "load = \"steady\"\nleast");
     let load = &text[text.find("[load.steady]").unwrap()..text.find("[[fault]]").unwrap()];
     let found = parse_text(&text.replace(load, "")).1;

@@ -1,7 +1,9 @@
-//! Runs, their time, and what a host gives its node.
+//! Tests of the simulation, its virtual time, and the environment of hosts.
 
+use std::path::Path;
 use std::time::Duration;
 
+use graticule::world::Disk;
 use graticule_geo::Coordinates;
 use tokio::time::{Instant, sleep};
 
@@ -19,15 +21,14 @@ fn time_is_virtual_and_starts_at_zero() {
 }
 
 #[test]
-fn a_panic_of_the_scenario_goes_on_in_the_caller() {
-    let caught =
-        std::panic::catch_unwind(|| Simulation::run(1, |_| async { panic!("the scenario's own words") }));
+fn a_panic_in_the_scenario_is_propagated() {
+    let caught = std::panic::catch_unwind(|| Simulation::run(1, |_| async { panic!("panic message") }));
     let panic = caught.map(|result: io::Result<()>| result.is_ok()).unwrap_err();
-    assert_eq!(*panic.downcast::<&str>().unwrap(), "the scenario's own words");
+    assert_eq!(*panic.downcast::<&str>().unwrap(), "panic message");
 }
 
 #[test]
-fn a_scenario_that_waits_for_ever_is_an_error_at_once() {
+fn a_scenario_that_waits_forever_results_in_an_error() {
     let result = Simulation::run(1, |simulation| async move {
         let socket = udp(&host(&simulation, 1), "10.0.0.1:1");
         receive(&*socket).await;
@@ -36,7 +37,7 @@ fn a_scenario_that_waits_for_ever_is_an_error_at_once() {
 }
 
 #[test]
-fn latency_is_the_geographys_to_a_millisecond() {
+fn latency_matches_the_distance_to_a_millisecond() {
     // Great-circle distances by Vincenty's formula (WGS 84), at 199,861.6 km/s.
     let cases = [
         ("Frankfurt to Ashburn", (50.11, 8.68), (39.04, -77.49), 6_566.4),
@@ -54,7 +55,7 @@ fn latency_is_the_geographys_to_a_millisecond() {
             receive(&*receiver).await;
             sent.elapsed()
         });
-        // The sphere of the geography is within 0.6 % of the ellipsoid.
+        // Great-circle distances on a sphere differ from those on the ellipsoid by up to 0.6 %.
         let expected = kilometers / 199_861.6;
         let difference = (taken.unwrap().as_secs_f64() - expected).abs();
         assert!(difference <= 0.001 + expected * 0.006, "{name}: off by {difference} s");
@@ -62,7 +63,7 @@ fn latency_is_the_geographys_to_a_millisecond() {
 }
 
 #[test]
-fn clocks_and_chance_differ_by_host_and_repeat_by_seed() {
+fn clocks_and_random_numbers_differ_by_host_and_repeat_by_seed() {
     let read = |seed| {
         Simulation::run(seed, |simulation| async move {
             let (one, other) = pair(&simulation, 1);
@@ -80,7 +81,7 @@ fn clocks_and_chance_differ_by_host_and_repeat_by_seed() {
 }
 
 #[test]
-fn a_restart_does_not_repeat_the_chance_of_the_first_life() {
+fn a_restart_does_not_repeat_random_numbers() {
     Simulation::run(1, |simulation| async move {
         let host = host(&simulation, 1);
         let before = host.world().chance.generator().next_u64();
@@ -94,7 +95,7 @@ fn a_restart_does_not_repeat_the_chance_of_the_first_life() {
 }
 
 #[test]
-fn names_and_disks_reach_the_node() {
+fn nodes_can_access_names_and_files() {
     Simulation::run(1, |simulation| async move {
         let host = host(&simulation, 1);
         simulation.name("backend.test", &["10.0.0.9".parse().unwrap()]);
@@ -118,4 +119,26 @@ fn addresses_belong_to_one_host() {
         assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
     })
     .unwrap();
+}
+
+#[test]
+fn the_seed_determines_what_a_crash_leaves_of_unsynced_changes() {
+    let left = |seed| {
+        let contents = Simulation::run(seed, |simulation| async move {
+            let (host, path) = (host(&simulation, 1), Path::new("file"));
+            let file = host.disk().open(path).unwrap();
+            file.set_length(100).unwrap();
+            file.sync().unwrap();
+            for position in 0..100 {
+                file.write_all_at(b"1", position).unwrap();
+            }
+            host.crash();
+            host.disk().read(path, 100).unwrap()
+        });
+        contents.unwrap()
+    };
+    let written: usize = left(1).iter().map(|byte| usize::from(*byte == b'1')).sum();
+    assert!((20..80).contains(&written), "{written} of 100 writes");
+    assert_eq!(left(1), left(1));
+    assert_ne!(left(1), left(2));
 }

@@ -1,18 +1,20 @@
-//! Writes the seeds that are made of frames; to be run again when the wire changes:
+//! Generates the seeds of the targets `framing` and `history`. Run it again when the wire format changes:
 //! `cargo run --example seeds` in this directory.
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::BytesMut;
-use graticule_node_core::Reason;
 use graticule_node_core::decide::ClientCountry;
 use graticule_node_core::framing::{
     AdminAnswer, AdminCall, BodyLength, HeadForm, Probe, RequestHead, ResponseHead, encode_accepted, encode_data,
     encode_end, encode_exceptions, encode_informational, encode_refused, encode_trailers,
 };
 use graticule_node_core::headers::Headers;
+use graticule_node_core::history::replica::{Replica, SavedLog, VoterId, VoterMessage};
 use graticule_node_core::mesh::{Exceptions, ExceptionsDigest, Report};
+use graticule_node_core::{Moment, Reason};
 use http::{Method, StatusCode};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -74,10 +76,43 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     })?;
     write("admin-call", 5, |out| Ok(AdminCall { path: "/v1/nodes?x=1".into(), token: None }.encode(out)?))?;
     write("admin-answer", 6, |out| Ok(AdminAnswer { status: 200, body: "{}".into() }.encode(out)?))?;
-    Ok(())
+    history()
 }
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
+
+/// Writes what the founder of a history sends to a second voter, and what this voter replies.
+fn history() -> Outcome {
+    let mut now = Moment::from_millis(1_000_000);
+    let mut founder = Replica::new(VoterId(0), &SavedLog::default(), 0, now)?;
+    let mut second = Replica::new(VoterId(1), &SavedLog::default(), 1, now)?;
+    let (mut sent, mut replied) = (BytesMut::from(&[0][..]), BytesMut::from(&[1][..]));
+    founder.found(now)?;
+    founder.add_voter(VoterId(1))?;
+    for _ in 0..10 {
+        founder.propose("document".into(), now)?;
+        for (_, message) in founder.output().send {
+            put_message(0, &message, &mut sent);
+            second.receive(VoterId(0), message, now);
+        }
+        for (_, message) in second.output().send {
+            put_message(1, &message, &mut replied);
+            founder.receive(VoterId(1), message, now);
+        }
+        now = now + Duration::from_millis(10);
+    }
+    store("history", "calls", &sent)?;
+    Ok(store("history", "replies", &replied)?)
+}
+
+/// Appends a message, preceded by its sender, the time that passes before it, and its length.
+fn put_message(sender: u8, message: &VoterMessage, out: &mut BytesMut) {
+    let mut encoded = BytesMut::new();
+    message.encode(&mut encoded);
+    out.extend_from_slice(&[sender, 1]);
+    out.extend_from_slice(&(encoded.len() as u16).to_be_bytes());
+    out.extend_from_slice(&encoded);
+}
 
 fn request(
     name: &str,
@@ -118,15 +153,15 @@ fn request_as(
     })
 }
 
-/// One seed: which decoder, pieces of seven bytes, and the stream.
+/// Writes a seed: the number of the decoder, the chunk size of seven bytes, and the stream.
 fn write(name: &str, decoder: u8, stream: impl FnOnce(&mut BytesMut) -> Outcome) -> Outcome {
     let mut out = BytesMut::from(&[decoder, 7][..]);
     stream(&mut out)?;
-    Ok(store(name, &out)?)
+    Ok(store("framing", name, &out)?)
 }
 
-fn store(name: &str, seed: &[u8]) -> io::Result<()> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds/framing");
+fn store(target: &str, name: &str, seed: &[u8]) -> io::Result<()> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds").join(target);
     std::fs::create_dir_all(&directory)?;
     std::fs::write(directory.join(name), seed)
 }

@@ -1,10 +1,10 @@
-//! Do any bytes make the loading of documents panic, or accept without a word what it cannot read?
+//! Loading arbitrary bytes as documents never panics, and errors have diagnostics.
 #![no_main]
 
 use graticule_node_core::document::{Source, load};
 use libfuzzer_sys::fuzz_target;
 
-// A fleet document, then tenants' documents, separated by a line of `---`.
+// The input is a fleet document, then tenant documents, separated by lines of `---`.
 fuzz_target!(|input: &[u8]| {
     let mut sources = split(input)
         .into_iter()

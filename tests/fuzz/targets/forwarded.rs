@@ -1,4 +1,4 @@
-//! Can anybody who is not trusted say where a client is, or make a later reader believe more than this node knew?
+//! Untrusted peers cannot forge the client address, neither for this node nor for the next hop.
 #![no_main]
 
 use std::net::IpAddr;
@@ -9,7 +9,8 @@ use graticule_node_core::headers::{
 use http::HeaderName;
 use libfuzzer_sys::fuzz_target;
 
-// The first byte says rule and peer; then lines, each one byte for the header and its value.
+// The first byte selects the rule and the peer. Lines follow, each with one byte for the header name,
+// and the value.
 fuzz_target!(|input: &[u8]| {
     let Some((first, lines)) = input.split_first() else { return };
     let rule = rule(*first);
@@ -70,5 +71,5 @@ const NAMES: [&str; 10] = [
     "connection",
     "x-forwarded-host",
 ];
-/// How many of them say where a client is.
+/// The number of names above that contain client addresses.
 const ADDRESS_NAMES: usize = 8;

@@ -1,4 +1,4 @@
-//! Do any bytes make a decoder of tunnel streams panic, or give something else when they arrive in other pieces?
+//! Decoders of tunnel streams never panic, and their results do not depend on how the stream is split.
 #![no_main]
 
 use std::fmt::Debug;
@@ -10,7 +10,7 @@ use graticule_node_core::framing::{
 };
 use libfuzzer_sys::fuzz_target;
 
-// One byte says which decoder, one how large the pieces are; the rest is what arrives.
+// The first byte selects the decoder, and the second one the chunk size. The rest is the stream.
 fuzz_target!(|input: &[u8]| {
     let [which, piece, stream @ ..] = input else { return };
     let stream = Bytes::copy_from_slice(stream);
@@ -27,7 +27,7 @@ fuzz_target!(|input: &[u8]| {
     }
 });
 
-/// A function from pieces to every frame that comes out and how it ended.
+/// Returns a function that decodes a split stream to all its frames and the result of its end.
 macro_rules! drain {
     ($decoder:expr) => {
         |pieces: &mut dyn Iterator<Item = Bytes>| {
@@ -53,7 +53,7 @@ use drain;
 
 type Drained<F> = (Vec<F>, Result<(), FramingError>);
 
-/// Whole and in pieces the same comes out. What came out of the whole is given back.
+/// Asserts that the decoded frames do not depend on how the stream is split, and returns them.
 fn same_joined<F: Debug + PartialEq>(
     stream: &Bytes,
     piece: usize,
@@ -128,7 +128,7 @@ fn exceptions(stream: &Bytes, piece: usize) {
     }
 }
 
-/// Pieces of data next to each other as one.
+/// Joins adjacent data frames.
 fn join<F>(frames: Vec<F>, split: impl Fn(&F) -> Option<Bytes>, data: impl Fn(Bytes) -> F) -> Vec<F> {
     let mut joined = Vec::new();
     let mut pending = Vec::new();

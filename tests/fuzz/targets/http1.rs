@@ -1,4 +1,4 @@
-//! Does a backend's response mean the same however it is split, and can its body be sent on?
+//! Parsing a backend's response does not depend on how it is split, and its body can be forwarded.
 #![no_main]
 
 use bytes::BytesMut;

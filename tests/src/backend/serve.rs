@@ -1,4 +1,4 @@
-//! The backend's side of HTTP.
+//! The HTTP server of the recording backend.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -42,7 +42,7 @@ pub(super) async fn run(address: SocketAddr, region: String, log: Log, ready: im
 async fn connection(stream: TcpStream, region: String, log: Log) {
     let _ = stream.set_nodelay(true);
     let service = service_fn(|request| answer(&region, &log, request));
-    // How a connection ends is seen in the entries of its requests.
+    // The records of its requests show how the connection ended.
     let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
 }
 
@@ -74,7 +74,8 @@ async fn answer(
         tokio::time::sleep(Duration::from_millis(wait)).await;
     }
     if asked(&parts.uri, "early").is_some() {
-        // Taken all the same: a connection that is closed with bytes unread is reset, and its answer may be lost.
+        // The body is read anyway: closing a connection with unread data resets it, and the response may
+        // be lost.
         tokio::task::spawn_local(read(body));
     } else {
         let Some((seen, trailers)) = read(body).await else {
@@ -99,13 +100,13 @@ async fn answer(
     Ok(response)
 }
 
-/// A number of the query.
+/// Returns a number from the query.
 fn asked(uri: &http::Uri, name: &str) -> Option<u64> {
     let pairs = uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
     pairs.filter(|(key, _)| *key == name).find_map(|(_, value)| value.parse().ok())
 }
 
-/// `None` if it broke off.
+/// Reads a body and its trailers. Returns `None` if the body is incomplete.
 async fn read(mut body: Incoming) -> Option<(BodySeen, Option<HeaderMap>)> {
     let (mut bytes, mut hash, mut trailers) = (0, Sha256::new(), None);
     while let Some(frame) = body.frame().await {
@@ -120,7 +121,7 @@ async fn read(mut body: Incoming) -> Option<(BodySeen, Option<HeaderMap>)> {
     Some((BodySeen { bytes, fingerprint: hash.finalize().into() }, trailers))
 }
 
-/// Notes when a request is over, and whether it was answered.
+/// Records when a request ends, and whether the whole response was sent.
 struct Attended {
     log: Log,
     entry: usize,
@@ -142,7 +143,7 @@ impl Drop for Attended {
     }
 }
 
-/// An answer's body.
+/// The body of a response.
 struct Outgoing {
     kind: Kind,
     trailers: Option<HeaderMap>,

@@ -1,4 +1,4 @@
-//! A connection of HTTP/2 that several share, and what its server says of requests that it will not do.
+//! An HTTP/2 connection for several clients, which detects requests that the server has not processed.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -8,44 +8,49 @@ use hyper_util::rt::TokioIo;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::{ANSWER_LIMIT, Answer, Ask, Beside, Broken, Outgoing, connect, with_authority};
+use super::{
+    ANSWER_LIMIT, BackgroundExecutor, Outgoing, RequestError, TestRequest, TestResponse, connect,
+    with_authority,
+};
 
-/// An open connection; it closes when this is dropped.
+/// An open connection, which is closed on drop.
 #[derive(Debug)]
 pub struct Multiplexed {
     sender: http2::SendRequest<Outgoing>,
     driver: JoinHandle<()>,
 }
 
-/// Why there was no answer.
+/// The error of a request without a response.
 #[derive(Debug)]
-pub struct Unanswered {
-    /// In words.
-    pub broken: Broken,
-    /// Whether it is certain that the server has done nothing with the request (RFC 9113, 8.7): it never left, or the server
-    /// has refused its stream, or has said goodbye before it.
+pub struct UnansweredRequest {
+    /// The cause.
+    pub broken: RequestError,
+    /// Whether the server has certainly not processed the request (RFC 9113, section 8.7): it was never
+    /// sent, the server refused its stream, or a `GOAWAY` frame excludes its stream.
     pub is_unprocessed: bool,
 }
 
 impl Multiplexed {
-    /// Connects with HTTP/2, which it expects to be understood.
-    pub async fn open(edge: SocketAddr) -> Result<Self, Broken> {
+    /// Connects with HTTP/2 by prior knowledge.
+    pub async fn open(edge: SocketAddr) -> Result<Self, RequestError> {
         let stream = TokioIo::new(connect(edge).await?);
-        let (sender, connection) = http2::handshake(Beside, stream).await.map_err(Broken::of)?;
+        let (sender, connection) =
+            http2::handshake(BackgroundExecutor, stream).await.map_err(RequestError::of)?;
         let driver = tokio::task::spawn_local(async move {
-            // Its end is seen by whoever waits for an answer.
+            // Pending requests return the error of the connection.
             let _ = connection.await;
         });
         Ok(Self { sender, driver })
     }
 
-    /// Whether another request may be sent: the server has not said goodbye, nor gone.
+    /// Returns whether another request can be sent: the server has neither sent `GOAWAY` nor closed the
+    /// connection.
     pub fn is_open(&self) -> bool {
         !self.sender.is_closed()
     }
 
-    /// Sends a request and waits for its whole answer.
-    pub async fn ask(&self, ask: &Ask) -> Result<Answer, Unanswered> {
+    /// Sends a request and waits for the complete response.
+    pub async fn ask(&self, ask: &TestRequest) -> Result<TestResponse, UnansweredRequest> {
         let mut sender = self.sender.clone();
         let answered = async {
             let sent = sender.try_send_request(with_authority(ask.request())).await;
@@ -53,11 +58,13 @@ impl Multiplexed {
                 let never_left = error.take_message().is_some();
                 let error = error.into_error();
                 let is_unprocessed = never_left || is_unprocessed(&error);
-                Unanswered { broken: Broken::of(error), is_unprocessed }
+                UnansweredRequest { broken: RequestError::of(error), is_unprocessed }
             })?;
-            Answer::read(response).await.map_err(|broken| Unanswered { broken, is_unprocessed: false })
+            TestResponse::read(response)
+                .await
+                .map_err(|broken| UnansweredRequest { broken, is_unprocessed: false })
         };
-        let late = |late| Unanswered { broken: Broken::of(late), is_unprocessed: false };
+        let late = |late| UnansweredRequest { broken: RequestError::of(late), is_unprocessed: false };
         timeout(ANSWER_LIMIT, answered).await.map_err(late)?
     }
 }
@@ -68,7 +75,8 @@ impl Drop for Multiplexed {
     }
 }
 
-/// The library gives this error of `GOAWAY` to streams behind the last one that the server names, and to no others.
+/// Returns whether the server has certainly not processed a request. The library returns the `GOAWAY`
+/// error only for streams after the last one that the frame names.
 fn is_unprocessed(error: &hyper::Error) -> bool {
     let Some(error) = error.source().and_then(|source| source.downcast_ref::<h2::Error>()) else {
         return false;

@@ -1,4 +1,4 @@
-//! A client's TLS: what it asks for and whom it believes.
+//! TLS connections of the client.
 
 use std::fs;
 use std::path::Path;
@@ -12,28 +12,29 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::Broken;
+use super::RequestError;
 
-/// How a client wants its TLS.
+/// The TLS settings of a client.
 #[derive(Debug, Clone)]
 pub struct Tls<'a> {
-    /// The host that it asks for.
+    /// The server name that it requests.
     pub host: &'static str,
-    /// The one certificate that it believes.
+    /// The only certificate that it trusts.
     pub believes: &'a Path,
     /// The protocols that it offers.
     pub alpn: &'a [&'static str],
-    /// The one version that it speaks.
+    /// The only TLS version that it supports.
     pub version: &'static SupportedProtocolVersion,
 }
 
 impl<'a> Tls<'a> {
-    /// A client that asks for `host` and believes the certificate in `believes`: TLS 1.3, HTTP/2 or HTTP/1.1.
+    /// Returns settings for `host` that trust the certificate in `believes`, with TLS 1.3, and HTTP/2 or
+    /// HTTP/1.1.
     pub fn to(host: &'static str, believes: &'a Path) -> Self {
         Self { host, believes, alpn: &["h2", "http/1.1"], version: &rustls::version::TLS13 }
     }
 
-    pub(super) async fn shake_hands(&self, stream: TcpStream) -> Result<TlsStream<TcpStream>, Broken> {
+    pub(super) async fn shake_hands(&self, stream: TcpStream) -> Result<TlsStream<TcpStream>, RequestError> {
         let mut roots = RootCertStore::empty();
         let pem = fs::read(self.believes).expect("a certificate");
         roots.add(CertificateDer::from_pem_slice(&pem).expect("a certificate")).expect("a certificate");
@@ -43,6 +44,6 @@ impl<'a> Tls<'a> {
         let mut config = builder.with_no_client_auth();
         config.alpn_protocols = self.alpn.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
         let host = ServerName::try_from(self.host).expect("a host");
-        TlsConnector::from(Arc::new(config)).connect(host, stream).await.map_err(Broken::of)
+        TlsConnector::from(Arc::new(config)).connect(host, stream).await.map_err(RequestError::of)
     }
 }

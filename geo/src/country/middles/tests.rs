@@ -1,11 +1,12 @@
-//! The table against well-known places: a middle has to be in its own country, or at least near its capital.
+//! Tests the table against well-known places: a representative point has to be in its country, or at
+//! least near its capital.
 
 use super::MIDDLES;
 use crate::testing::{country, point};
 use crate::{Country, Location};
 
 #[test]
-fn the_table_is_sorted_and_every_row_is_a_point() {
+fn table_is_sorted_and_every_row_is_a_point() {
     assert!(MIDDLES.windows(2).all(|rows| rows[0].0 < rows[1].0));
     for (code, north, east) in MIDDLES {
         let middle = country(str::from_utf8(&code).unwrap()).middle().unwrap();
@@ -13,9 +14,9 @@ fn the_table_is_sorted_and_every_row_is_a_point() {
     }
 }
 
-/// 249 codes assigned by ISO 3166-1, and Kosovo.
+/// There are 249 codes assigned by ISO 3166-1, and Kosovo.
 #[test]
-fn every_assigned_code_is_there_and_no_other() {
+fn table_contains_exactly_the_assigned_codes() {
     assert_eq!(Country::assigned().count(), 250);
     for code in ["ZZ", "AA", "EU", "UK", "AP", "AN", "SU", "YU", "XX", "QM"] {
         assert!(!country(code).is_assigned(), "{code}");
@@ -25,7 +26,7 @@ fn every_assigned_code_is_there_and_no_other() {
 }
 
 #[test]
-fn well_known_middles_are_where_they_are_known_to_be() {
+fn middles_match_published_ones() {
     for (code, north, east) in [
         ("DE", 51.0, 10.0),
         ("US", 39.8, -98.6),
@@ -48,8 +49,8 @@ fn well_known_middles_are_where_they_are_known_to_be() {
     }
 }
 
-/// Capitals of countries small enough that their middle is within 300 km: a row under a wrong code, a swapped sign or
-/// swapped columns would be thousands of kilometres away.
+/// Uses the capitals of countries that are so small that every point is within 300 km. A row under a
+/// wrong code, a swapped sign or swapped columns would be thousands of kilometres away.
 #[test]
 fn middles_of_small_countries_are_near_their_capitals() {
     for (code, north, east) in [
@@ -94,9 +95,9 @@ fn middles_of_small_countries_are_near_their_capitals() {
     }
 }
 
-/// Who is nearer decides where a request goes before anything was measured.
+/// Before round trips are measured, distances determine where a request goes.
 #[test]
-fn middles_order_countries_as_the_map_does() {
+fn distances_between_middles_are_plausible() {
     let between = |a: &str, b: &str| country(a).middle().unwrap().distance(country(b).middle().unwrap()).0;
     assert!(between("DE", "FR") < between("DE", "US"));
     assert!(between("CH", "AT") < between("CH", "GB"));

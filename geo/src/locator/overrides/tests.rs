@@ -1,4 +1,5 @@
-//! Flattened overrides against the definition: of the prefixes that contain an address, the longest.
+//! Tests flattened overrides against their definition: the longest prefix that contains an address
+//! applies.
 
 use std::net::IpAddr;
 
@@ -17,7 +18,7 @@ fn known(code: &str) -> Location {
 }
 
 #[test]
-fn the_longest_prefix_wins_in_any_order() {
+fn longest_prefix_takes_precedence_in_any_order() {
     let mut written = vec![
         ("10.0.0.0/8", known("DE")),
         ("10.1.0.0/16", known("CH")),
@@ -44,7 +45,7 @@ fn the_longest_prefix_wins_in_any_order() {
 }
 
 #[test]
-fn the_whole_space_of_one_family_is_not_the_other() {
+fn prefix_of_one_family_does_not_match_the_other() {
     let overrides = overrides(&[("::/0", known("DE"))]);
     assert_eq!(overrides.find(ip("::")), Some(known("DE")));
     assert_eq!(overrides.find(ip("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff")), Some(known("DE")));
@@ -52,20 +53,20 @@ fn the_whole_space_of_one_family_is_not_the_other() {
 }
 
 #[test]
-fn an_ipv4_prefix_may_be_written_as_ipv6() {
+fn ipv4_mapped_prefix_matches_ipv4_addresses() {
     let overrides = overrides(&[("::ffff:10.0.0.0/104", known("DE")), ("::ffff:0:0/96", known("US"))]);
     assert_eq!(overrides.find(ip("10.9.9.9")), Some(known("DE")));
     assert_eq!(overrides.find(ip("11.9.9.9")), Some(known("US")));
 }
 
 #[test]
-fn bits_behind_the_prefix_do_not_matter() {
+fn bits_after_the_prefix_are_ignored() {
     let overrides = overrides(&[("10.1.2.3/8", known("DE"))]);
     assert_eq!(overrides.find(ip("10.200.0.0")), Some(known("DE")));
 }
 
 #[test]
-fn missing_coordinates_are_the_middle_and_given_ones_stay() {
+fn missing_coordinates_are_replaced_by_the_middle_of_the_country() {
     let berlin = at("DE", 52.5, 13.4);
     let bare = Location::Known { country: country("DE"), coordinates: None };
     let overrides = overrides(&[("10.0.0.0/8", bare), ("11.0.0.0/8", berlin)]);
@@ -74,14 +75,14 @@ fn missing_coordinates_are_the_middle_and_given_ones_stay() {
 }
 
 #[test]
-fn saying_a_thing_twice_is_no_contradiction() {
+fn duplicates_are_allowed_and_contradictions_rejected() {
     assert_eq!(overrides(&[("10.0.0.0/8", known("DE")), ("10.0.0.0/8", known("DE"))]).prefixes(), 1);
     let written = vec![(net("10.0.0.0/8"), known("DE")), (net("10.9.0.0/8"), known("CH"))];
     assert_eq!(Overrides::new(written).unwrap_err(), LocatorError::Contradiction(net("10.0.0.0/8")));
 }
 
 #[test]
-fn there_is_a_limit() {
+fn number_of_overrides_is_limited() {
     let prefix = |number: u32| IpNet::new(IpAddr::V4(number.into()), 32).unwrap();
     let most = LocatorBuilder::OVERRIDES_MAX as u32;
     let written = |count: u32| (0..count).map(|number| (prefix(number), known("DE"))).collect();
@@ -92,7 +93,7 @@ fn there_is_a_limit() {
     );
 }
 
-/// Few bits vary, so that prefixes nest and touch.
+/// Generates prefixes that differ in few bits, so that they are nested and adjacent.
 fn prefixes() -> impl Strategy<Value = IpNet> {
     let v4 =
         (0..=255_u32, 0..=32_u8).prop_map(|(low, bits)| IpNet::new(IpAddr::V4(spread_v4(low).into()), bits));
@@ -108,7 +109,7 @@ fn addresses() -> impl Strategy<Value = IpAddr> {
     ]
 }
 
-/// Four bits at each end.
+/// Distributes eight bits over both ends of an address.
 fn spread_v4(low: u32) -> u32 {
     (low >> 4) << 28 | (low & 15)
 }

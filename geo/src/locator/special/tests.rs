@@ -1,4 +1,4 @@
-//! The borders of what is nobody's.
+//! Tests the boundaries of special-purpose prefixes.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -8,7 +8,7 @@ use super::is_special;
 use crate::testing::ip;
 
 #[test]
-fn what_is_nobodys() {
+fn special_purpose_addresses_are_special() {
     for text in [
         "0.0.0.0",
         "0.255.255.255",
@@ -60,7 +60,7 @@ fn what_is_nobodys() {
 }
 
 #[test]
-fn the_neighbours_are_somebodys() {
+fn adjacent_addresses_are_public() {
     for text in [
         "1.0.0.0",
         "9.255.255.255",
@@ -103,7 +103,7 @@ fn the_neighbours_are_somebodys() {
 }
 
 proptest! {
-    /// The standard library knows some of them too: what it calls special is special here.
+    /// The standard library knows some of the special-purpose prefixes. They must be special here too.
     #[test]
     fn agrees_with_the_standard_library(v4 in any::<u32>(), v6 in any::<u128>()) {
         let (v4, v6) = (Ipv4Addr::from(v4), Ipv6Addr::from(v6));

@@ -1,10 +1,10 @@
-//! Regions in places, and the starter sets against what is known of them.
+//! Tests which regions are in a place, and the starter sets against published facts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::{PlaceSets, STARTER_SETS, UndefinedSet};
+use super::{CountrySets, STARTER_SETS, UndefinedSet};
 use crate::testing::country;
 use crate::{CountrySet, Label, Place, SetName};
 
@@ -20,7 +20,7 @@ fn labels(names: &[&str]) -> BTreeSet<Label> {
     names.iter().map(|label| label.parse().unwrap()).collect()
 }
 
-/// The `[sets]` of the starter file, read by as much TOML as it uses.
+/// Parses the `[sets]` of the starter file, with only as much TOML syntax as it uses.
 fn starter() -> BTreeMap<String, Vec<String>> {
     let without_comments: Vec<&str> = STARTER_SETS.lines().filter(|line| !line.starts_with('#')).collect();
     let body = without_comments.join("\n").trim().strip_prefix("[sets]").unwrap().to_owned();
@@ -34,17 +34,17 @@ fn starter() -> BTreeMap<String, Vec<String>> {
     .collect()
 }
 
-fn starter_sets() -> PlaceSets {
+fn starter_sets() -> CountrySets {
     let set = |codes: Vec<String>| codes.iter().map(|code| country(code)).collect();
     starter().into_iter().map(|(key, codes)| (name(&key), set(codes))).collect()
 }
 
-fn members(sets: &PlaceSets, key: &str) -> BTreeSet<String> {
+fn members(sets: &CountrySets, key: &str) -> BTreeSet<String> {
     sets.get(&name(key)).unwrap().iter().map(|country| country.to_string()).collect()
 }
 
 #[test]
-fn a_country_is_in_itself_in_its_sets_and_under_its_labels() {
+fn region_is_in_its_country_sets_and_labels() {
     let sets = starter_sets();
     let sovereign = labels(&["sovereign"]);
     let includes = |text: &str, code: &str| sets.includes(&place(text), country(code), &sovereign).unwrap();
@@ -57,14 +57,14 @@ fn a_country_is_in_itself_in_its_sets_and_under_its_labels() {
 }
 
 #[test]
-fn an_undefined_set_is_an_error_and_not_a_no() {
+fn undefined_set_is_an_error() {
     let error = starter_sets().includes(&place("set:UE"), country("DE"), &labels(&[])).unwrap_err();
     assert_eq!(error.name, name("UE"));
     assert_eq!(
         error.to_string(),
         "`set:UE` is not defined in the fleet document: it has ADEQUATE, EEA, EFTA, EU, SCHENGEN"
     );
-    let nothing = PlaceSets::default().get(&name("EU")).unwrap_err();
+    let nothing = CountrySets::default().get(&name("EU")).unwrap_err();
     assert_eq!(nothing.to_string(), "`set:EU` is not defined in the fleet document, which defines no sets");
 }
 
@@ -77,16 +77,16 @@ fn all_undefined_sets_are_listed_once() {
 }
 
 #[test]
-fn an_error_lists_only_the_first_names() {
+fn error_lists_only_the_first_names() {
     let many = (0..1_000).map(|number| (name(&format!("set-{number:04}")), CountrySet::default()));
-    let sets: PlaceSets = many.collect();
+    let sets: CountrySets = many.collect();
     assert_eq!(sets.get(&name("x")).unwrap_err().defined.len(), 16);
     assert_eq!(sets.iter().count(), 1_000);
 }
 
-/// Sizes as the institutions state them.
+/// The sizes are those that the institutions publish.
 #[test]
-fn starter_sets_have_the_stated_sizes() {
+fn starter_sets_have_the_published_sizes() {
     let sizes: Vec<(String, usize)> = starter().into_iter().map(|(key, codes)| (key, codes.len())).collect();
     let expected = [("ADEQUATE", 14), ("EEA", 30), ("EFTA", 4), ("EU", 27), ("SCHENGEN", 29)];
     assert_eq!(sizes, expected.map(|(key, size)| (key.to_owned(), size)));
@@ -101,7 +101,7 @@ fn starter_sets_name_assigned_countries_in_order() {
 }
 
 #[test]
-fn starter_sets_are_related_as_the_treaties_say() {
+fn starter_sets_overlap_as_the_treaties_define() {
     let sets = starter_sets();
     let [eu, eea, efta] = ["EU", "EEA", "EFTA"].map(|key| members(&sets, key));
     let codes = |list: &[&str]| list.iter().map(|code| (*code).to_owned()).collect::<BTreeSet<_>>();
@@ -114,9 +114,9 @@ fn starter_sets_are_related_as_the_treaties_say() {
 
 proptest! {
     #[test]
-    fn a_set_includes_exactly_its_members(codes in prop::collection::btree_set("[A-Z]{2}", 0..40), probe in "[A-Z]{2}") {
+    fn set_includes_exactly_its_members(codes in prop::collection::btree_set("[A-Z]{2}", 0..40), probe in "[A-Z]{2}") {
         let set: CountrySet = codes.iter().map(|code| country(code)).collect();
-        let sets: PlaceSets = [(name("S"), set)].into_iter().collect();
+        let sets: CountrySets = [(name("S"), set)].into_iter().collect();
         let included = sets.includes(&place("set:S"), country(&probe), &labels(&["S"]));
         prop_assert_eq!(included, Ok(codes.contains(&probe)));
     }

@@ -1,4 +1,5 @@
-//! The documents that a node refuses to apply, encoded as one gossip value: `2 fleet.toml tenants/acme.toml`.
+//! The documents that a node refuses to apply, encoded as one gossip value: `2 fleet.toml
+//! tenants/acme.toml`.
 
 /// Documents on a node's disk that the node refuses to apply.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -8,8 +9,8 @@ pub struct RefusedDocuments {
 }
 
 impl RefusedDocuments {
-    /// Counts `files` and keeps the names of the first 16. Names are truncated to 100 characters, and every character
-    /// that is not visible ASCII becomes `?`.
+    /// Counts `files` and keeps the names of the first 16. Names are truncated to 100 characters, and
+    /// every character that is not visible ASCII becomes `?`.
     pub fn new(files: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let mut refused = Self::default();
         for file in files {
@@ -40,8 +41,8 @@ impl RefusedDocuments {
             .join(" ")
     }
 
-    /// Decodes a gossip value leniently: an unreadable count is 0. The result is only displayed, so errors do not
-    /// matter.
+    /// Decodes a gossip value leniently: an unreadable count is 0. The result is only displayed, so
+    /// errors do not matter.
     pub(super) fn from_value(value: &str) -> Self {
         let mut words = value.split(' ').filter(|word| !word.is_empty());
         let count = words.next().and_then(|count| count.parse().ok()).unwrap_or_default();

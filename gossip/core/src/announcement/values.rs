@@ -1,11 +1,11 @@
 //! Encodes announcements as gossip values, and decodes them from untrusted values.
 //!
-//! Facts that change independently have separate values, so that a change resends little. Nothing that changes every
-//! second is announced, so that an idle node sends nothing.
+//! Facts that change independently have separate values, so that a change resends little. Nothing that
+//! changes every second is announced, so that an idle node sends nothing.
 //!
-//! A value consists of words separated by spaces. Nodes of different releases share a mesh, so a reader ignores unknown
-//! keys, and additional words at the end of a known value. Later releases may add keys and trailing words, but must not
-//! change the existing ones.
+//! A value consists of words separated by spaces. Nodes of different releases share a mesh, so a reader
+//! ignores unknown keys, and additional words at the end of a known value. Later releases may add keys
+//! and trailing words, but must not change the existing ones.
 
 use std::net::SocketAddr;
 
@@ -13,11 +13,11 @@ use super::{Announcement, AnnouncementError, Generation, MeshAddress, RefusedDoc
 use crate::NodeName;
 
 impl Announcement {
-    /// The values that say this: at most [`VALUES_MAX`], each at most [`VALUE_BYTES_MAX`] bytes. The name and the
-    /// generation are not among them: they are whose values these are.
+    /// Encodes the announcement as at most [`VALUES_MAX`] values of at most [`VALUE_BYTES_MAX`] bytes
+    /// each. Name and generation are not included, because they identify the owner of the values.
     ///
-    /// Software and digest are clipped to their limits and to the characters they may have, so that whatever a node
-    /// says of itself can be read by others.
+    /// Invalid characters are removed from software and digest, and the rest is truncated to the limits,
+    /// so that other nodes can always decode the values.
     pub fn to_values(&self) -> Vec<(&'static str, String)> {
         let digest = clipped(&self.policy_digest, POLICY_DIGEST_BYTES_MAX, in_digest);
         let documents = if digest.is_empty() {
@@ -37,9 +37,10 @@ impl Announcement {
 
     /// Decodes the announcement of `node` in `generation`; `lookup` returns its values by key.
     ///
-    /// The words of a value must be exactly as [`Announcement::to_values`] writes them; further words may follow. In
-    /// the software version, characters other than visible ASCII are removed and the rest is truncated.
-    pub fn from_values<'a>(
+    /// The words of a value must be exactly as [`Announcement::to_values`] writes them; further words
+    /// may follow. In the software version, characters other than visible ASCII are removed and the rest
+    /// is truncated.
+    pub(crate) fn from_values<'a>(
         node: NodeName,
         generation: Generation,
         lookup: impl Fn(&str) -> Option<&'a str>,
@@ -66,13 +67,13 @@ impl Announcement {
     }
 }
 
-/// `203.0.113.7:4400 2`
+/// Parses an address with its number of workers: `203.0.113.7:4400 2`.
 fn mesh(text: &str) -> Option<MeshAddress> {
     let mut words = text.split(' ');
     MeshAddress::dialable(canonical::<SocketAddr>(words.next()?)?, canonical(words.next()?)?)
 }
 
-/// `17 9f86d081`, or `17` as long as no other document is active.
+/// Parses a version and a digest: `17 9f86d081`, or `17` if only the fleet document is active.
 fn documents(text: &str) -> Option<(u64, String)> {
     let mut words = text.split(' ');
     let version = canonical(words.next()?)?;
@@ -83,7 +84,8 @@ fn documents(text: &str) -> Option<(u64, String)> {
     }
 }
 
-/// The value that is written exactly as `text`: no sign, no leading zeros, no other spelling of an address.
+/// Parses a value whose canonical form is `text`: without a sign, leading zeros, or another notation of
+/// an address.
 fn canonical<T: std::str::FromStr + ToString>(text: &str) -> Option<T> {
     text.parse().ok().filter(|value: &T| value.to_string() == text)
 }
@@ -104,9 +106,9 @@ fn in_digest(c: char) -> bool {
     c.is_ascii_digit() || ('a'..='f').contains(&c)
 }
 
-/// No value of an announcement is longer.
+/// The maximum length of a value.
 pub const VALUE_BYTES_MAX: usize = 8 * 1024;
-/// No announcement has more values.
+/// The maximum number of values of an announcement.
 pub const VALUES_MAX: usize = 8;
 
 const SOFTWARE_BYTES_MAX: usize = 32;

@@ -1,13 +1,13 @@
-//! A view is the same whatever the order in which its parts were heard.
+//! Views do not depend on the order of announcements, and are bounded.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::*;
 
-/// What one start of a node was heard to say.
+/// The announcement of one generation of a node.
 #[derive(Debug, Clone)]
-struct Heard {
+struct ReceivedAnnouncement {
     node: String,
     generation: u64,
     port: u16,
@@ -16,7 +16,7 @@ struct Heard {
     readable: bool,
 }
 
-impl Heard {
+impl ReceivedAnnouncement {
     fn of(node: &str, generation: u64, alive: bool) -> Self {
         Self { node: node.to_owned(), generation, port: 4400, software: "0.1.0", alive, readable: true }
     }
@@ -36,9 +36,9 @@ impl Heard {
     }
 }
 
-fn heard() -> impl Strategy<Value = Heard> {
+fn heard() -> impl Strategy<Value = ReceivedAnnouncement> {
     (0u8..6, 1u64..4, 4400u16..4403, any::<bool>(), any::<bool>(), prop::bool::weighted(0.9)).prop_map(
-        |(node, generation, port, new, alive, readable)| Heard {
+        |(node, generation, port, new, alive, readable)| ReceivedAnnouncement {
             node: format!("n{node}"),
             generation,
             port,
@@ -49,7 +49,7 @@ fn heard() -> impl Strategy<Value = Heard> {
     )
 }
 
-fn view_of(nodes_max: usize, heard: &[Heard]) -> (View, bool) {
+fn view_of(nodes_max: usize, heard: &[ReceivedAnnouncement]) -> (View, bool) {
     let mut builder = ViewBuilder { nodes_max, ..ViewBuilder::default() };
     for one in heard {
         assert_eq!(one.add_to(&mut builder).is_ok(), one.readable);
@@ -58,7 +58,7 @@ fn view_of(nodes_max: usize, heard: &[Heard]) -> (View, bool) {
     (builder.build(), over_limit)
 }
 
-fn view(heard: &[Heard]) -> View {
+fn view(heard: &[ReceivedAnnouncement]) -> View {
     view_of(NODES_MAX, heard).0
 }
 
@@ -68,7 +68,7 @@ fn name(text: &str) -> NodeName {
 
 proptest! {
     #[test]
-    fn order_does_not_matter(
+    fn view_does_not_depend_on_the_order(
         heard in prop::collection::vec(heard(), 0..24),
         swaps in prop::collection::vec((any::<Index>(), any::<Index>()), 0..24),
         nodes_max in 1usize..8,
@@ -81,13 +81,13 @@ proptest! {
     }
 
     #[test]
-    fn hearing_it_again_changes_nothing(heard in prop::collection::vec(heard(), 0..24)) {
+    fn repeated_announcements_change_nothing(heard in prop::collection::vec(heard(), 0..24)) {
         let twice: Vec<_> = heard.iter().chain(&heard).cloned().collect();
         prop_assert_eq!(view(&heard), view(&twice));
     }
 
     #[test]
-    fn a_member_is_the_highest_live_generation(heard in prop::collection::vec(heard(), 0..24)) {
+    fn member_is_the_highest_live_generation(heard in prop::collection::vec(heard(), 0..24)) {
         let view = view(&heard);
         for member in view.members.values() {
             let name = member.announcement.node.as_str();
@@ -100,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn a_view_is_bounded_and_keeps_the_living(heard in prop::collection::vec(heard(), 0..24), max in 1usize..8) {
+    fn bounded_view_keeps_live_nodes(heard in prop::collection::vec(heard(), 0..24), max in 1usize..8) {
         let (all, (view, over_limit)) = (view(&heard), view_of(max, &heard));
         prop_assert_eq!(view.members.len(), all.members.len().min(max));
         prop_assert_eq!(view.live().count(), all.live().count().min(max));
@@ -109,33 +109,34 @@ proptest! {
 }
 
 #[test]
-fn a_dead_start_with_a_higher_generation_does_not_hide_a_live_one() {
-    let view = view(&[Heard::of("n1", u64::MAX, false), Heard::of("n1", 3, true)]);
+fn dead_generation_does_not_hide_a_live_one() {
+    let view =
+        view(&[ReceivedAnnouncement::of("n1", u64::MAX, false), ReceivedAnnouncement::of("n1", 3, true)]);
     let member = view.member(&name("n1")).unwrap();
     assert_eq!((member.announcement.generation, member.alive), (Generation(3), true));
 }
 
 #[test]
-fn a_restarted_node_is_seen_once_and_new() {
-    let view = view(&[Heard::of("n1", 2, true), Heard::of("n1", 1, true)]);
+fn restarted_node_appears_once_with_its_new_generation() {
+    let view = view(&[ReceivedAnnouncement::of("n1", 2, true), ReceivedAnnouncement::of("n1", 1, true)]);
     assert_eq!(view.members.len(), 1);
     assert_eq!(view.live().next().unwrap().generation, Generation(2));
 }
 
 #[test]
-fn what_cannot_be_read_is_said_and_left_out() {
+fn malformed_announcement_is_an_error_and_not_added() {
     let mut builder = ViewBuilder::default();
-    let unreadable = Heard { readable: false, ..Heard::of("n1", 2, true) };
+    let unreadable = ReceivedAnnouncement { readable: false, ..ReceivedAnnouncement::of("n1", 2, true) };
     assert_eq!(unreadable.add_to(&mut builder), Err(AnnouncementError::Malformed("region")));
-    let nameless = Heard::of("../n1", 1, true);
+    let nameless = ReceivedAnnouncement::of("../n1", 1, true);
     assert_eq!(nameless.add_to(&mut builder), Err(AnnouncementError::Malformed("node")));
-    Heard::of("n1", 1, false).add_to(&mut builder).unwrap();
+    ReceivedAnnouncement::of("n1", 1, false).add_to(&mut builder).unwrap();
     assert_eq!(builder.build().member(&name("n1")).unwrap().announcement.generation, Generation(1));
 }
 
 #[test]
-fn views_are_asked_by_region_and_by_name() {
-    let heard = ["n1", "n2", "n4"].map(|node| Heard::of(node, 1, node != "n2"));
+fn members_are_found_by_region_and_by_name() {
+    let heard = ["n1", "n2", "n4"].map(|node| ReceivedAnnouncement::of(node, 1, node != "n2"));
     let view = view(&heard);
     let names = |region: &str| -> Vec<String> {
         view.live_in(&region.parse().unwrap()).map(|one| one.node.to_string()).collect()
@@ -149,21 +150,23 @@ fn views_are_asked_by_region_and_by_name() {
 }
 
 #[test]
-fn no_flood_of_names_grows_a_view_over_its_limit() {
-    let flood: Vec<_> = (0..NODES_MAX + 500).map(|i| Heard::of(&format!("f{i}"), 1, false)).collect();
+fn flood_of_names_does_not_exceed_the_limit() {
+    let flood: Vec<_> =
+        (0..NODES_MAX + 500).map(|i| ReceivedAnnouncement::of(&format!("f{i}"), 1, false)).collect();
     let mut builder = ViewBuilder::default();
     for one in &flood {
         one.add_to(&mut builder).unwrap();
     }
-    Heard::of("zzz", 1, true).add_to(&mut builder).unwrap();
+    ReceivedAnnouncement::of("zzz", 1, true).add_to(&mut builder).unwrap();
     let view = builder.build();
     assert_eq!(view.members.len(), NODES_MAX);
     assert!(view.member(&name("zzz")).is_some());
 }
 
 #[test]
-fn a_node_that_had_said_it_was_leaving_has_left_and_is_not_dead() {
-    let announcement = view(&[Heard::of("n1", 1, true)]).member(&name("n1")).unwrap().announcement.clone();
+fn draining_node_without_heartbeats_has_left() {
+    let announcement =
+        view(&[ReceivedAnnouncement::of("n1", 1, true)]).member(&name("n1")).unwrap().announcement.clone();
     let state = |alive, draining| {
         Member { announcement: Announcement { draining, ..announcement.clone() }, alive }.state().label()
     };

@@ -1,24 +1,35 @@
-//! Writes one flat JSON object without an allocation of its own.
+//! Writes a flat JSON object directly into the output buffer.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::text::Ipv4Text;
+use crate::text::{HIGH_BITS, Ipv4Text, ONES};
 
-/// A key with what stands before and behind it, as one text: it is copied at once, and its length is known.
+/// A key with the punctuation around it, as literals: each is copied in one operation of known length.
+#[derive(Clone, Copy)]
+pub(super) struct Key {
+    /// What precedes a number, a list or a constant.
+    pub(super) plain: &'static str,
+    /// What precedes the contents of a string.
+    pub(super) quoted: &'static str,
+}
+
 macro_rules! key {
     ($name:literal) => {
-        concat!(",\"", $name, "\":")
+        crate::access_log::json::Key {
+            plain: concat!(",\"", $name, "\":"),
+            quoted: concat!(",\"", $name, "\":\""),
+        }
     };
 }
 
 pub(super) use key;
 
-/// An object that is being written; keys are written by [`key!`].
+/// A JSON object under construction. Its keys are created with [`key!`].
 pub(super) struct Object<'o>(&'o mut Vec<u8>);
 
 impl<'o> Object<'o> {
-    /// Begins an object. Its first key must include the brace before it.
+    /// Begins an object. The literal of the first key must include the opening brace.
     pub(super) fn new(out: &'o mut Vec<u8>) -> Self {
         Self(out)
     }
@@ -27,34 +38,33 @@ impl<'o> Object<'o> {
         self.0.push(b'}');
     }
 
-    /// Writes a key. The caller writes the value.
+    /// Writes a text of known length. The caller writes what follows.
     #[inline]
-    pub(super) fn raw(&mut self, key: &'static str) -> &mut Vec<u8> {
-        self.0.extend_from_slice(key.as_bytes());
+    pub(super) fn raw(&mut self, text: &'static str) -> &mut Vec<u8> {
+        self.0.extend_from_slice(text.as_bytes());
         self.0
     }
 
-    /// Writes any text.
-    pub(super) fn text(&mut self, key: &'static str, value: impl AsRef<[u8]>) {
+    /// Writes a string, with escapes if it needs any.
+    pub(super) fn text(&mut self, key: Key, value: impl AsRef<[u8]>) {
         let value = value.as_ref();
         if needs_escapes(value) {
-            escape(value, self.raw(key));
+            escape(value, self.raw(key.plain));
         } else {
             self.word(key, value);
         }
     }
 
-    /// Writes a text in which nothing is to be escaped: a name, an id, a word of our own.
+    /// Writes a string that needs no escapes: a name, an id or a label.
     #[inline]
-    pub(super) fn word(&mut self, key: &'static str, value: impl AsRef<[u8]>) {
-        let out = self.raw(key);
-        out.push(b'"');
+    pub(super) fn word(&mut self, key: Key, value: impl AsRef<[u8]>) {
+        let out = self.raw(key.quoted);
         out.extend_from_slice(value.as_ref());
         out.push(b'"');
     }
 
     #[inline]
-    pub(super) fn optional(&mut self, key: &'static str, value: Option<impl AsRef<[u8]>>) {
+    pub(super) fn optional(&mut self, key: Key, value: Option<impl AsRef<[u8]>>) {
         match value {
             Some(value) => self.word(key, value),
             None => self.null(key),
@@ -62,19 +72,18 @@ impl<'o> Object<'o> {
     }
 
     #[inline]
-    pub(super) fn null(&mut self, key: &'static str) {
-        self.raw(key).extend_from_slice(b"null");
+    pub(super) fn null(&mut self, key: Key) {
+        self.raw(key.plain).extend_from_slice(b"null");
     }
 
     #[inline]
-    pub(super) fn number(&mut self, key: &'static str, value: u64) {
-        push_number(value, self.raw(key));
+    pub(super) fn number(&mut self, key: Key, value: u64) {
+        push_number(value, self.raw(key.plain));
     }
 
     /// Writes the address of a socket.
-    pub(super) fn address(&mut self, key: &'static str, value: SocketAddr) {
-        let out = self.raw(key);
-        out.push(b'"');
+    pub(super) fn address(&mut self, key: Key, value: SocketAddr) {
+        let out = self.raw(key.quoted);
         match value {
             SocketAddr::V4(value) => {
                 out.extend_from_slice(Ipv4Text::new(*value.ip()).as_bytes());
@@ -87,22 +96,23 @@ impl<'o> Object<'o> {
     }
 
     #[inline]
-    pub(super) fn boolean(&mut self, key: &'static str, value: bool) {
-        self.raw(key).extend_from_slice(if value { b"true" } else { b"false" });
+    pub(super) fn boolean(&mut self, key: Key, value: bool) {
+        self.raw(key.plain).extend_from_slice(if value { b"true" } else { b"false" });
     }
 
-    /// Writes a number of milliseconds with three digits behind the point, or null.
-    pub(super) fn milliseconds(&mut self, key: &'static str, value: Option<Duration>) {
-        let out = self.raw(key);
+    /// Writes a duration in milliseconds with three decimal places, or `null`.
+    #[inline]
+    pub(super) fn milliseconds(&mut self, key: Key, value: Option<Duration>) {
+        let out = self.raw(key.plain);
         let Some(value) = value else { return out.extend_from_slice(b"null") };
-        let micros = value.subsec_micros();
-        push_number(value.as_secs().saturating_mul(1_000).saturating_add(u64::from(micros / 1_000)), out);
-        out.push(b'.');
-        out.extend_from_slice(&three_digits(u64::from(micros % 1_000)));
+        let micros = value.as_micros() as u64;
+        push_number(micros / 1_000, out);
+        let [hundreds, tens, ones] = three_digits(micros % 1_000);
+        out.extend_from_slice(&[b'.', hundreds, tens, ones]);
     }
 
-    pub(super) fn words<'v>(&mut self, key: &'static str, values: impl Iterator<Item = &'v str>) {
-        let out = self.raw(key);
+    pub(super) fn words<'v>(&mut self, key: Key, values: impl Iterator<Item = &'v str>) {
+        let out = self.raw(key.plain);
         out.push(b'[');
         for (at, value) in values.enumerate() {
             if at > 0 {
@@ -120,20 +130,23 @@ const fn must_be_escaped(byte: u8) -> bool {
     byte < b' ' || byte == b'"' || byte == b'\\'
 }
 
-/// Returns whether a text may contain something to be escaped. Looks at eight bytes at a time.
+/// Returns whether a text may contain characters that must be escaped. Checks eight bytes at a time.
 fn needs_escapes(text: &[u8]) -> bool {
-    let (words, rest) = text.as_chunks::<8>();
-    // For each byte, the highest bit of the result is set if the byte is less than `limit`, or greater than 0x7f.
+    let Some(last) = text.last_chunk::<8>() else {
+        return text.iter().any(|byte| must_be_escaped(*byte));
+    };
+    // For each byte, the highest bit of the result is set if the byte is less than `limit`, or greater
+    // than 0x7f.
     let is_less = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) | word;
-    let is_dirty = |word: u64| {
+    let is_dirty = |word: &[u8; 8]| {
+        let word = u64::from_ne_bytes(*word);
         let [quote, backslash] = [b'"', b'\\'].map(|byte| word ^ (ONES * u64::from(byte)));
         (is_less(word, b' ') | is_less(quote, 1) | is_less(backslash, 1)) & HIGH_BITS != 0
     };
-    words.iter().any(|word| is_dirty(u64::from_ne_bytes(*word)))
-        || rest.iter().any(|byte| must_be_escaped(*byte))
+    text.as_chunks().0.iter().any(is_dirty) || is_dirty(last)
 }
 
-/// Writes a string with escapes.
+/// Writes a quoted string with escapes.
 fn escape(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     for byte in text.iter().copied() {
@@ -159,11 +172,11 @@ pub(super) fn push_number(value: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
-/// Returns the last three decimal digits of a number.
+/// Returns the three decimal digits of a number below 1000.
+#[inline]
 pub(super) fn three_digits(value: u64) -> [u8; 3] {
-    [value / 100, value / 10, value].map(|value| b'0' + (value % 10) as u8)
+    let value = value as u32;
+    [value / 100, value / 10 % 10, value % 10].map(|digit| b'0' + digit as u8)
 }
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
-const ONES: u64 = u64::from_ne_bytes([1; 8]);
-const HIGH_BITS: u64 = 0x80 * ONES;

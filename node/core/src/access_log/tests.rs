@@ -1,4 +1,4 @@
-//! Lines of the access log, as whoever reads them does.
+//! Tests of access log lines, as a log consumer parses them.
 
 use proptest::prelude::*;
 use serde::Deserialize;
@@ -15,11 +15,12 @@ const OUTCOME: Outcome = Outcome {
     bytes_up: 10,
     bytes_down: 1_234_567,
     complete: false,
+    served_here: false,
     total: Duration::from_micros(1_234_567),
 };
 
-fn personal(path: &str) -> Personal<'_> {
-    Personal {
+fn personal(path: &str) -> PersonalData<'_> {
+    PersonalData {
         client: Some("203.0.113.77".parse().unwrap()),
         addresses: AddressMask::Network,
         method: "GET",
@@ -30,7 +31,7 @@ fn personal(path: &str) -> Personal<'_> {
     }
 }
 
-fn line(personal: Option<Personal<'_>>) -> String {
+fn line(personal: Option<PersonalData<'_>>) -> String {
     let entry = Entry {
         ended_us: 1_500_000,
         node: "eu-1",
@@ -39,7 +40,11 @@ fn line(personal: Option<Personal<'_>>) -> String {
         tenant: Some("acme"),
         regions: [Some("us"), Some("eu")],
         decision: "relay",
-        backend: Some(Asked { pool: "api", address: "[2001:db8::7]:8080".parse().unwrap(), attempts: 2 }),
+        backend: Some(LastBackend {
+            pool: "api",
+            address: "[2001:db8::7]:8080".parse().unwrap(),
+            attempts: 2,
+        }),
         accepted: Some(Duration::from_millis(3)),
         first_byte: None,
         personal,
@@ -50,7 +55,7 @@ fn line(personal: Option<Personal<'_>>) -> String {
 }
 
 #[test]
-fn a_line_has_everything_in_its_place() {
+fn line_has_all_fields_in_order() {
     let expected = concat!(
         r#"{"time":"1970-01-01T00:00:01.500Z","node":"eu-1","role":"edge","protocol":"HTTP/2","tenant":"acme","#,
         r#""regions":["us","eu"],"decision":"relay","reason":"no-compliant-region","status":503,"attempts":2,"#,
@@ -64,7 +69,7 @@ fn a_line_has_everything_in_its_place() {
 }
 
 #[test]
-fn without_what_is_personal_a_line_tells_nobody_and_nothing() {
+fn line_without_personal_data_omits_its_fields() {
     let line = line(None);
     for key in ["client", "method", "host", "path", "request_id", "trace_id"] {
         assert!(!line.contains(&format!("\"{key}\"")), "{key} in {line}");
@@ -73,12 +78,12 @@ fn without_what_is_personal_a_line_tells_nobody_and_nothing() {
 }
 
 #[test]
-fn a_tenant_that_wants_no_addresses_has_none() {
-    let silent = Personal { addresses: AddressMask::Nothing, ..personal("/") };
+fn client_address_is_omitted_if_the_tenant_forbids_it() {
+    let silent = PersonalData { addresses: AddressMask::Nothing, ..personal("/") };
     assert!(!line(Some(silent)).contains("client"));
 }
 
-/// What of a line another program reads.
+/// The fields that the property test deserializes.
 #[derive(Deserialize)]
 struct Read {
     path: String,
@@ -87,10 +92,10 @@ struct Read {
 
 proptest! {
     #[test]
-    fn whatever_a_client_sends_stays_one_string_of_one_line(path in any::<String>()) {
+    fn any_path_is_one_escaped_string_on_one_line(path in any::<String>()) {
         let line = line(Some(personal(&path)));
         prop_assert_eq!(line.matches('\n').count(), 1);
-        // Another library's reader is the judge.
+        // Parsed with another library, as an independent check of the escapes.
         let read: Read = serde_json::from_str(&line).unwrap();
         prop_assert_eq!(read.path, path);
         prop_assert!((read.duration_ms - 1_234.567).abs() < 1e-9);
@@ -98,7 +103,7 @@ proptest! {
 }
 
 #[test]
-fn addresses_are_written_as_everywhere_else() {
+fn socket_addresses_have_their_standard_format() {
     for address in ["0.0.0.0:0", "9.10.99.100:80", "255.255.255.255:65535", "[::1]:1", "[fe80::1%7]:443"] {
         let address = address.parse().unwrap();
         let mut out = Vec::new();

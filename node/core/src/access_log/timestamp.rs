@@ -1,8 +1,9 @@
-//! When was it? As RFC 3339 in UTC, with milliseconds.
+//! Formats timestamps as RFC 3339 in UTC, with milliseconds.
 
 use super::json::three_digits;
 
-/// Writes moments; remembers the second, because one is written many times.
+/// A formatter for timestamps. It caches the text of the last second, because many entries share a
+/// second.
 #[derive(Debug, Clone, Default)]
 pub struct Timestamps {
     second: u64,
@@ -10,7 +11,7 @@ pub struct Timestamps {
 }
 
 impl Timestamps {
-    /// Appends the moment, in quotes.
+    /// Appends the time in quotes.
     pub fn write(&mut self, since_1970_us: u64, out: &mut Vec<u8>) {
         let second = since_1970_us / 1_000_000;
         if second != self.second || self.text.is_empty() {
@@ -19,12 +20,12 @@ impl Timestamps {
             write_second(second, &mut self.text);
         }
         out.extend_from_slice(&self.text);
-        out.extend_from_slice(&three_digits(since_1970_us / 1_000));
-        out.extend_from_slice(b"Z\"");
+        let [hundreds, tens, ones] = three_digits(since_1970_us / 1_000 % 1_000);
+        out.extend_from_slice(&[hundreds, tens, ones, b'Z', b'"']);
     }
 }
 
-/// From the quote to the point.
+/// Writes a second: the text from the opening quote to the decimal point.
 fn write_second(second: u64, out: &mut Vec<u8>) {
     let (days, rest) = (second / DAY_S, second % DAY_S);
     let (year, month, day) = civil(days);
@@ -33,14 +34,15 @@ fn write_second(second: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Year, month and day, of a number of days since 1970. Counts years from March, so that the leap day is the last.
+/// Returns year, month and day for a number of days since 1970. Counts years from March, so that a leap
+/// day comes last.
 fn civil(days: u64) -> (u64, u64, u64) {
     let days = days + DAYS_FROM_MARCH_0000_TO_1970;
     let (era, day_of_era) = (days / DAYS_OF_400_YEARS, days % DAYS_OF_400_YEARS);
     let leap_corrected = day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096;
     let year_of_era = leap_corrected / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    // From March, months have 31, 30, 31, 30, 31 days, again and again.
+    // From March on, the lengths of months repeat as 31, 30, 31, 30, 31 days.
     let from_march = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * from_march + 2) / 5 + 1;
     let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
@@ -64,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn known_moments_are_written_as_everybody_writes_them() {
+    fn timestamps_are_formatted_as_rfc_3339() {
         assert_eq!(written(0), "\"1970-01-01T00:00:00.000Z\"");
         // date -u -d @1709251199: the leap day of 2024.
         assert_eq!(written(1_709_251_199_999_999), "\"2024-02-29T23:59:59.999Z\"");
@@ -75,7 +77,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn later_moments_have_greater_texts(first in 0u64..250_000_000_000, second in 0u64..250_000_000_000) {
+        fn later_timestamps_sort_after_earlier_ones(first in 0u64..250_000_000_000, second in 0u64..250_000_000_000) {
             let (early, late) = (first.min(second), first.max(second));
             let mut timestamps = Timestamps::default();
             let [mut one, mut two] = [Vec::new(), Vec::new()];

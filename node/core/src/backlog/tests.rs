@@ -63,7 +63,7 @@ fn readers_that_are_behind_for_a_short_time_are_evicted_only_if_room_is_short_at
 }
 
 #[test]
-fn waiting_bytes_count_and_not_streams() {
+fn limits_apply_to_waiting_bytes_instead_of_streams() {
     let small = Progress { left_bytes: STREAM / 16, ..behind(100, 0) };
     assert_eq!(slowest(&[small; 96]), NONE);
     assert_eq!(slowest(&[small; 97]), [0]);
@@ -73,7 +73,7 @@ fn waiting_bytes_count_and_not_streams() {
 }
 
 #[test]
-fn client_with_most_waiting_data_is_cut_to_its_limit() {
+fn client_with_most_waiting_data_is_reduced_to_its_limit() {
     let evicted = |streams: &[Stream], client_bytes_max| {
         Limits { client_bytes_max, ..LIMITS }.of_greediest_client(streams)
     };
@@ -100,7 +100,7 @@ fn many_clients_together_may_exceed_the_limit_of_one() {
 }
 
 #[test]
-fn reader_that_catches_up_is_no_longer_behind() {
+fn reader_that_catches_up_is_not_behind() {
     let mut progress = Progress::new(1_000);
     progress.check(false);
     progress.take(600);

@@ -1,31 +1,42 @@
-//! `[admin]`: where the admin API listens, and whom it answers.
+//! `[admin]`: the address and the access tokens of the admin API.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
+use std::path::PathBuf;
 
-use crate::document::page::{At, Page};
-use crate::document::table::{Key, Table, key, tables};
-use crate::document::tree::Node;
-use crate::document::value::{one_of, text};
+use super::{address, path};
+use crate::document::diagnostics::Diagnostics;
+use crate::document::settings::{default, optional, required, settings};
+use crate::document::table_reader::tables;
+use crate::document::toml_tree::Node;
+use crate::document::value_readers::{one_of, text};
 
-/// Where the admin API listens, and whom it answers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AdminConfig {
-    /// Its address.
-    pub listen: SocketAddr,
-    /// Who may ask; whoever reaches it if there are none.
-    pub tokens: Vec<AdminToken>,
+settings! {
+    /// The configuration of the admin API.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct AdminConfig {
+        /// The address to listen on.
+        listen: SocketAddr = default(([127, 0, 0, 1], 9901).into(), address);
+        /// The directory of the certificates for clients of the admin API; `None` to serve it without
+        /// TLS.
+        certificates: Option<PathBuf> = optional(path);
+        /// The accepted tokens. If there are none, every client has full access.
+        tokens: Vec<AdminToken> = default(Vec::new(), tokens);
+    }
 }
 
-/// A token that the admin API takes. Only its hash is kept, so that whoever reads the configuration cannot use it.
-#[derive(Clone, PartialEq, Eq)]
-pub struct AdminToken {
-    /// Whose it is, for the log.
-    pub name: String,
-    /// What it may do.
-    pub role: AdminRole,
-    /// SHA-256 of the token. No slower hash is needed: tokens are drawn by chance, nobody chooses them.
-    pub sha256: [u8; 32],
+settings! {
+    /// A token for the admin API. Only its hash is stored, so that the configuration does not reveal the
+    /// token.
+    #[derive(Clone, PartialEq, Eq)]
+    pub struct AdminToken {
+        /// The name of the token's owner, for the log.
+        name: String = required("\"console\"", text);
+        /// The access that it grants.
+        role: AdminRole = required("\"viewer\"", one_of(ROLES));
+        /// SHA-256 of the token. A slower hash is not needed, because tokens are generated randomly.
+        sha256: [u8; 32] = required("\"..\"", digest);
+    }
 }
 
 impl fmt::Debug for AdminToken {
@@ -37,17 +48,17 @@ impl fmt::Debug for AdminToken {
     }
 }
 
-/// What somebody may do with the admin API; who may do more may do less.
+/// A role in the admin API. Higher roles include the permissions of lower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AdminRole {
-    /// Read.
+    /// Read access.
     Viewer,
-    /// Change whether nodes stay.
+    /// Can also drain nodes, and cancel a drain.
     Operator,
 }
 
 impl AdminRole {
-    /// The role as it is written.
+    /// Returns the role as written in the configuration.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",
@@ -56,42 +67,43 @@ impl AdminRole {
     }
 }
 
-/// Reads the table.
-pub(super) fn read(page: &Page, node: &Node) -> Option<AdminConfig> {
-    let table = Table::open(page, node, KEYS)?;
-    let listen = table.optional("listen", super::address);
-    let tokens = table.optional("tokens", |page, node| tables(page, node, TOKENS_MAX));
-    let tokens: Vec<_> = tokens.map_or_else(Vec::new, |at| at.value);
-    let tokens: Vec<_> = tokens.into_iter().filter_map(|node| token(page, node)).collect();
-    let is_open = |at: &&At<SocketAddr>| !at.value.ip().is_loopback() && tokens.is_empty();
-    if let Some(At { value, spot }) = listen.as_ref().filter(is_open) {
-        let message =
-            format!("the admin API listens on `{value}`, which others can reach, and asks for no token");
-        page.warn(
-            *spot,
-            message,
+/// Reads the table, and warns about an address that others can reach without a token or TLS.
+pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig> {
+    let config = AdminConfig::read(diagnostics, node)?;
+    let AdminConfig { listen, certificates, tokens } = &config;
+    let (problem, help) = if tokens.is_empty() {
+        (
+            format!("`{listen}`, which others can reach, and asks for no token"),
             "add `[[admin.tokens]]` (graticule token writes one), or use 127.0.0.1:9901",
-        );
+        )
+    } else if certificates.is_none() {
+        (
+            format!("`{listen}` without TLS, so tokens can be read on their way"),
+            "add `certificates = \"tls\"`, a directory of certificates and their keys",
+        )
+    } else {
+        return Some(config);
+    };
+    // The default address is local, so another one has a location.
+    if let Some(written) = node.get("listen").filter(|_| !listen.ip().is_loopback()) {
+        diagnostics.warn(written.location, format!("the admin API listens on {problem}"), help);
     }
-    Some(AdminConfig { listen: listen.map_or(LISTEN, |at| at.value), tokens })
+    Some(config)
 }
 
-fn token(page: &Page, node: &Node) -> Option<AdminToken> {
-    let table = Table::open(page, node, TOKEN_KEYS)?;
-    let name = table.required("name", text);
-    let role = table.required("role", one_of(ROLES));
-    let sha256 = table.required("sha256", digest);
-    Some(AdminToken { name: name?.value, role: role?.value, sha256: sha256?.value })
+fn tokens(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<AdminToken>> {
+    let written = tables(diagnostics, node, TOKENS_MAX)?;
+    Some(written.into_iter().filter_map(|node| AdminToken::read(diagnostics, node)).collect())
 }
 
-fn digest(page: &Page, node: &Node) -> Option<[u8; 32]> {
-    let written = text(page, node)?;
+fn digest(diagnostics: &Diagnostics, node: &Node) -> Option<[u8; 32]> {
+    let written = text(diagnostics, node)?;
     let digest = hex(written.trim());
     if digest.is_none() {
-        page.error_with(
-            node.spot,
+        diagnostics.error_with(
+            node.location,
             "expected the SHA-256 of a token, 64 hexadecimal digits",
-            "`graticule token` draws a token and writes this",
+            "run `graticule token` to generate a token and its table",
         );
     }
     digest
@@ -110,11 +122,5 @@ fn hex(text: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
-const KEYS: &[Key] = &[
-    key("listen", "\"127.0.0.1:9901\""),
-    key("tokens", "[{ name = \"console\", role = \"viewer\", sha256 = \"..\" }]"),
-];
-const TOKEN_KEYS: &[Key] = &[key("name", "\"console\""), key("role", "\"viewer\""), key("sha256", "\"..\"")];
 const ROLES: &[(&str, AdminRole)] = &[("viewer", AdminRole::Viewer), ("operator", AdminRole::Operator)];
 const TOKENS_MAX: usize = 64;
-const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9901);

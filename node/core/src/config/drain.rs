@@ -1,33 +1,33 @@
-//! `[drain]`: how long a node that leaves goes on.
+//! `[drain]`: the timing of a graceful shutdown.
 
 use std::time::Duration;
 
-use crate::document::page::Page;
-use crate::document::table::{Key, Table, key};
-use crate::document::tree::Node;
-use crate::document::value::duration;
-use crate::leaving::LeavingSettings;
+use crate::document::diagnostics::Diagnostics;
+use crate::document::settings::{default, settings};
+use crate::document::toml_tree::Node;
+use crate::document::value_readers::duration;
+use crate::shutdown::ShutdownSettings;
+
+settings! {
+    ShutdownSettings {
+        // Enough for two failed checks of a load balancer that checks every 2 s.
+        delay = default(Duration::from_secs(5), duration(Duration::ZERO..=TIME_MAX));
+        // Below the 30 s that Kubernetes grants a process by default.
+        deadline = default(Duration::from_secs(25), duration(Duration::from_millis(100)..=TIME_MAX));
+    }
+}
 
 /// Reads the table.
-pub(super) fn read(page: &Page, node: &Node) -> Option<LeavingSettings> {
-    let table = Table::open(page, node, KEYS)?;
-    let delay = table.or("delay", DELAY, duration(Duration::ZERO..=TIME_MAX));
-    let deadline = table.or("deadline", DEADLINE, duration(DEADLINE_MIN..=TIME_MAX));
-    if delay >= deadline {
-        page.error_with(
-            table.spot,
+pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<ShutdownSettings> {
+    let settings = ShutdownSettings::read(diagnostics, node)?;
+    if settings.delay >= settings.deadline {
+        diagnostics.error_with(
+            node.location,
             "`delay` leaves no time until `deadline` to finish what is under way",
             "both count from the signal: make `delay` shorter, or `deadline` longer",
         );
     }
-    Some(LeavingSettings { delay, deadline })
+    Some(settings)
 }
 
-const KEYS: &[Key] = &[key("delay", "\"5s\""), key("deadline", "\"25s\"")];
-
-/// Two failed checks of a load balancer that looks every 2 s.
-const DELAY: Duration = Duration::from_secs(5);
-/// Within the 30 s that Kubernetes leaves a process by default.
-const DEADLINE: Duration = Duration::from_secs(25);
-const DEADLINE_MIN: Duration = Duration::from_millis(100);
 const TIME_MAX: Duration = Duration::from_hours(1);

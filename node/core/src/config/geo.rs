@@ -1,4 +1,4 @@
-//! `[geo]`: where addresses are looked up.
+//! `[geo]`: the sources for geolocation of IP addresses.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,60 +6,47 @@ use std::path::PathBuf;
 use graticule_geo::Country;
 use ipnet::IpNet;
 
-use super::ingress::{no_network, parse_network};
+use super::ingress::{parse_network, report_invalid_network};
 use super::path;
-use crate::document::page::Page;
-use crate::document::table::{Key, Table, entries, key};
-use crate::document::tree::Node;
-use crate::document::value::{boolean, country, list};
+use crate::document::diagnostics::Diagnostics;
+use crate::document::settings::{default, settings};
+use crate::document::table_reader::{at_most, entries};
+use crate::document::toml_tree::Node;
+use crate::document::value_readers::{boolean, country, values};
 
-/// Where addresses are looked up: first here, then in the databases in their order, then in the embedded one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GeoConfig {
-    /// Files of the `MaxMind` format.
-    pub databases: Vec<PathBuf>,
-    /// Whether the embedded database is asked at the end.
-    pub embedded: bool,
-    /// Networks whose country the operator knows better; `None` for one that nobody knows.
-    pub overrides: BTreeMap<IpNet, Option<Country>>,
-}
-
-/// Reads the table.
-pub(super) fn read(page: &Page, node: &Node) -> Option<GeoConfig> {
-    let table = Table::open(page, node, KEYS)?;
-    let databases = table.or("databases", Vec::new(), list(DATABASES_MAX, path));
-    let embedded = table.or("embedded", true, boolean);
-    let overrides = table.or("overrides", BTreeMap::new(), overrides);
-    Some(GeoConfig { databases: databases.into_iter().map(|at| at.value).collect(), embedded, overrides })
-}
-
-fn overrides(page: &Page, node: &Node) -> Option<BTreeMap<IpNet, Option<Country>>> {
-    let written = entries(page, node)?;
-    if let Some(over) = written.get(OVERRIDES_MAX) {
-        page.error(over.spot, format!("more than {OVERRIDES_MAX} networks"));
+settings! {
+    /// The sources for geolocation: `overrides`, then `databases` in their order, then the embedded
+    /// database.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct GeoConfig {
+        /// Files in the `MaxMind` format.
+        databases: Vec<PathBuf> = default(Vec::new(), values(16, path));
+        /// Whether to use the embedded database as the last source.
+        embedded: bool = default(true, boolean);
+        /// Countries of networks that take precedence over the databases; `None` for an unknown country.
+        overrides: BTreeMap<IpNet, Option<Country>> = default(BTreeMap::new(), overrides);
     }
+}
+
+fn overrides(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<IpNet, Option<Country>>> {
+    let written = entries(diagnostics, node)?;
+    let written = at_most(diagnostics, written, OVERRIDES_MAX, "networks");
     let mut overrides = BTreeMap::new();
-    for entry in written.iter().take(OVERRIDES_MAX) {
-        let network =
-            parse_network(&entry.key).map_err(|meant| no_network(page, entry.spot, &entry.key, meant));
+    for entry in written {
+        let network = parse_network(&entry.key).map_err(|suggestion| {
+            report_invalid_network(diagnostics, entry.location, &entry.key, suggestion);
+        });
         let known = entry.node.as_text() != Some(UNKNOWN);
-        let country = known.then(|| country(page, &entry.node)).flatten();
+        let country = known.then(|| country(diagnostics, &entry.node)).flatten();
         if let Ok(network) = network
             && overrides.insert(network, country).is_some()
         {
-            page.error(entry.spot, format!("`{network}` is written twice"));
+            diagnostics.error(entry.location, format!("`{network}` is written twice"));
         }
     }
     Some(overrides)
 }
 
-const KEYS: &[Key] = &[
-    key("databases", "[\"GeoLite2-City.mmdb\"]"),
-    key("embedded", "true"),
-    key("overrides", "{ \"203.0.113.0/24\" = \"DE\" }"),
-];
-
-/// What stands for no country.
+/// The value for an unknown country.
 const UNKNOWN: &str = "unknown";
-const DATABASES_MAX: usize = 16;
 const OVERRIDES_MAX: usize = 10_000;

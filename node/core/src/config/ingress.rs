@@ -1,7 +1,8 @@
-//! `[ingress]`: how clients come in, and whose word is taken for their addresses.
+//! `[ingress]`: the listeners for clients, and the trusted sources of client addresses.
 
 use std::borrow::Cow;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,178 +10,158 @@ use http::HeaderName;
 use http::uri::PathAndQuery;
 use ipnet::IpNet;
 
-use super::http2::{self, Http2Limits};
-use super::{address, count, path, section};
-use crate::document::page::{At, Page, shortened};
-use crate::document::table::{Key, Table, key};
-use crate::document::tree::Node;
-use crate::document::value::{duration, integer, list, text};
+use super::http2::Http2Limits;
+use super::{address, path};
+use crate::document::diagnostics::{Diagnostics, Located, Location, shortened};
+use crate::document::settings::{combined, default, optional, section, settings};
+use crate::document::table_reader::Table;
+use crate::document::toml_tree::Node;
+use crate::document::value_readers::{count, duration, list, text};
 use crate::headers::{ClientAddressHeader, ClientAddressRule};
-use crate::path::{self as request_paths, Readings};
+use crate::path::{self as request_paths, NormalizedPath};
 
-/// How clients come in.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IngressConfig {
-    /// Where HTTP is accepted.
-    pub http: SocketAddr,
-    /// Where HTTP over TLS is accepted, and the directory of the certificates that clients see.
-    pub https: Option<(SocketAddr, PathBuf)>,
-    /// The port that clients are sent to who come in cleartext and are to use TLS; that of `https`, or 443 without.
-    pub redirect_port: Option<u16>,
-    /// The path of the readiness endpoint that the client listeners serve to load balancers; `None` disables it.
-    pub ready_path: Option<String>,
-    /// Whose connections begin with a PROXY header, which says who the client is.
-    pub proxy_protocol: Vec<IpNet>,
-    /// Whose word is taken for the addresses of clients, and where they say it.
-    pub client_address: ClientAddressRule,
-    /// What one client can ask for.
-    pub limits: IngressLimits,
-    /// What it can ask for over HTTP/2.
-    pub http2: Http2Limits,
-}
-
-/// What one client can ask for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct IngressLimits {
-    /// The longest head of a request, in bytes.
-    pub header_bytes_max: u32,
-    /// How many headers a request can have.
-    pub headers_max: u32,
-    /// How long the first bytes may take, by which the version of HTTP is told.
-    pub sniff_timeout: Duration,
-    /// How long a PROXY header may take to arrive.
-    pub proxy_timeout: Duration,
-    /// How long a TLS handshake may take.
-    pub handshake_timeout: Duration,
-    /// How long a head may take to arrive.
-    pub header_timeout: Duration,
-    /// How long a connection may be without a request.
-    pub idle_timeout: Duration,
-    /// How long a client may pause while it sends a body or takes an answer.
-    pub body_timeout: Duration,
-    /// How long an upgraded connection may be at rest.
-    pub upgrade_timeout: Duration,
-    /// How many connections there can be at a time.
-    pub connections_max: u32,
-}
-
-/// Reads the table.
-pub(super) fn read(page: &Page, node: &Node) -> Option<IngressConfig> {
-    let table = Table::open(page, node, KEYS)?;
-    let http = table.or("http", HTTP, address);
-    let https = https(page, &table);
-    let redirect_port = table.optional("redirect_port", integer(1..=u16::MAX.into()));
-    let redirect_port = redirect_port.map(|at| at.value.unsigned_abs() as u16);
-    let ready_path = ready_path(page, &table);
-    let trusted = table.or("trusted", Vec::new(), list(TRUSTED_MAX, network));
-    for At { value, spot } in trusted.iter().filter(|at| at.value.prefix_len() == 0) {
-        let message = format!("`{value}` trusts everybody's word for the client's address");
-        page.warn(*spot, message, "name the networks of your own load balancers");
+settings! {
+    /// The listeners for clients.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct IngressConfig {
+        /// The address of the HTTP listener.
+        http: SocketAddr = default(([0, 0, 0, 0], 8080).into(), address);
+        /// The address of the HTTPS listener, and the directory of its certificates.
+        https: Option<(SocketAddr, PathBuf)> = combined(https) => "https certificates";
+        /// The port in redirects from HTTP to HTTPS; `None` for the port of `https`, or 443 without it.
+        redirect_port: Option<u16> = optional(count(1..=u16::MAX));
+        /// The path of the readiness endpoint that the client listeners serve to load balancers; `None`
+        /// disables it.
+        ready_path: Option<String> = optional(ready_path);
+        /// Networks whose connections begin with a PROXY protocol header, which contains the client's
+        /// address.
+        proxy_protocol: Vec<IpNet> = default(Vec::new(), networks("lets every client choose its address"));
+        /// The trusted proxies, and the header in which they send the client's address.
+        client_address: ClientAddressRule = combined(client_address) => "trusted client_address";
+        /// Limits for clients.
+        limits: IngressLimits = section(IngressLimits::read);
+        /// Limits for HTTP/2 connections.
+        http2: Http2Limits = section(Http2Limits::read);
     }
-    let proxy_protocol = table.or("proxy_protocol", Vec::new(), list(TRUSTED_MAX, network));
-    for At { value, spot } in proxy_protocol.iter().filter(|at| at.value.prefix_len() == 0) {
-        let message = format!("`{value}` lets everybody say what their address is");
-        page.warn(*spot, message, "name the networks of your own load balancers");
-    }
-    let proxy_protocol = proxy_protocol.into_iter().map(|at| at.value).collect();
-    let header = table.or("client_address", ClientAddressHeader::XForwardedFor, address_header);
-    let limits = section(&table, "limits", limits);
-    let over_http2 = section(&table, "http2", http2::read);
-    let trusted = trusted.into_iter().map(|at| at.value).collect();
-    let client_address = ClientAddressRule { header, trusted };
-    Some(IngressConfig {
-        http,
-        https,
-        redirect_port,
-        ready_path,
-        proxy_protocol,
-        client_address,
-        limits: limits?,
-        http2: over_http2?,
-    })
 }
 
-fn https(page: &Page, table: &Table<'_>) -> Option<(SocketAddr, PathBuf)> {
+settings! {
+    /// Limits for clients.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct IngressLimits {
+        /// Maximum size of a request head, in bytes.
+        header_bytes_max: u32 = default(32 << 10, count(1..=1 << 20));
+        /// Maximum number of headers in a request.
+        headers_max: u32 = default(100, count(1..=1_000));
+        /// Timeout for the first bytes of a connection, which identify the version of HTTP.
+        sniff_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
+        /// Timeout for a PROXY protocol header.
+        proxy_timeout: Duration = default(Duration::from_secs(5), duration(TIMEOUTS));
+        /// Timeout for a TLS handshake.
+        handshake_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
+        /// Timeout for a request head.
+        header_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
+        /// Timeout for a connection without a request.
+        idle_timeout: Duration = default(Duration::from_mins(1), duration(TIMEOUTS));
+        /// Timeout for a pause of the client while it sends a request body or reads a response. The
+        /// default is that of nginx (`client_body_timeout`, `send_timeout`).
+        body_timeout: Duration = default(Duration::from_mins(1), duration(TIMEOUTS));
+        /// Idle timeout of an upgraded connection. The default is that of Envoy (`stream_idle_timeout`).
+        upgrade_timeout: Duration = default(Duration::from_mins(5), duration(UPGRADE_TIMEOUTS));
+        /// Maximum number of concurrent connections.
+        connections_max: u32 = default(10_000, count(1..=1_000_000));
+    }
+}
+
+fn https(table: &Table<'_>) -> Option<(SocketAddr, PathBuf)> {
     let listen = table.optional("https", address);
     let certificates = table.optional("certificates", path);
     match (table.entry("https"), table.entry("certificates")) {
         (Some(entry), None) => {
             let help = "add `certificates = \"tls\"`, a directory of certificates and their keys";
-            page.error_with(entry.spot, "`https` without `certificates`", help);
+            table.diagnostics().error_with(entry.location, "`https` without `certificates`", help);
         }
         (None, Some(entry)) => {
             let help = "add `https = \"0.0.0.0:8443\"`";
-            page.error_with(entry.spot, "`certificates` without `https`", help);
+            table.diagnostics().error_with(entry.location, "`certificates` without `https`", help);
         }
         _ => {}
     }
     Some((listen?.value, certificates?.value))
 }
 
-fn ready_path(page: &Page, table: &Table<'_>) -> Option<String> {
-    let At { value, spot } = table.optional("ready_path", request_path)?;
-    if value == "/" {
+fn ready_path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    let path = request_path(diagnostics, node)?;
+    if path == "/" {
         let help = "choose a path that no tenant uses, such as `/.graticule/ready`";
-        page.warn(spot, "the readiness endpoint replaces the start page of every tenant", help);
+        diagnostics.warn(
+            node.location,
+            "the readiness endpoint replaces the start page of every tenant",
+            help,
+        );
     }
-    Some(value)
+    Some(path)
 }
 
-/// Reads a request path: absolute, without a query, and already normalized as [`path`](crate::path) defines it.
-fn request_path(page: &Page, node: &Node) -> Option<String> {
-    let written = text(page, node)?;
+/// Reads a request path: absolute, without a query, and already normalized as [`path`](crate::path)
+/// defines it.
+fn request_path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    let written = text(diagnostics, node)?;
     let is_whole = PathAndQuery::try_from(&written).is_ok_and(|target| target.path() == written);
     let is_path = written.starts_with('/')
-        && matches!(request_paths::read(&written), Ok(Readings { path: Cow::Borrowed(_), .. }));
+        && matches!(request_paths::read(&written), Ok(NormalizedPath { path: Cow::Borrowed(_), .. }));
     if is_whole && is_path && written.len() <= READY_PATH_BYTES_MAX {
         return Some(written);
     }
     let expected = "expected a path such as `/.graticule/ready`, at most 512 bytes long and without a query, \
                     empty segments, `.` or `..`";
-    page.error(node.spot, format!("{expected}, found `{}`", shortened(&written)));
+    diagnostics.error(node.location, format!("{expected}, found `{}`", shortened(&written)));
     None
 }
 
-fn limits(page: &Page, node: &Node) -> Option<IngressLimits> {
-    let table = Table::open(page, node, LIMITS_KEYS)?;
-    Some(IngressLimits {
-        header_bytes_max: count(&table, "header_bytes_max", 32 << 10, 1 << 20),
-        headers_max: count(&table, "headers_max", 100, 1_000),
-        sniff_timeout: table.or("sniff_timeout", SNIFF_TIMEOUT, duration(TIMEOUT_MIN..=TIMEOUT_MAX)),
-        proxy_timeout: table.or("proxy_timeout", PROXY_TIMEOUT, duration(TIMEOUT_MIN..=TIMEOUT_MAX)),
-        handshake_timeout: table.or(
-            "handshake_timeout",
-            HANDSHAKE_TIMEOUT,
-            duration(TIMEOUT_MIN..=TIMEOUT_MAX),
-        ),
-        header_timeout: table.or("header_timeout", HEADER_TIMEOUT, duration(TIMEOUT_MIN..=TIMEOUT_MAX)),
-        idle_timeout: table.or("idle_timeout", IDLE_TIMEOUT, duration(TIMEOUT_MIN..=TIMEOUT_MAX)),
-        body_timeout: table.or("body_timeout", BODY_TIMEOUT, duration(TIMEOUT_MIN..=TIMEOUT_MAX)),
-        upgrade_timeout: table.or(
-            "upgrade_timeout",
-            UPGRADE_TIMEOUT,
-            duration(TIMEOUT_MIN..=UPGRADE_TIMEOUT_MAX),
-        ),
-        connections_max: count(&table, "connections_max", 10_000, 1_000_000),
-    })
-}
-
-/// A network such as `10.0.0.0/8`, or one address.
-pub(super) fn network(page: &Page, node: &Node) -> Option<IpNet> {
-    let written = text(page, node)?;
-    parse_network(&written).map_err(|help| no_network(page, node.spot, &written, help)).ok()
-}
-
-/// Reports that `written` is no network.
-pub(super) fn no_network(page: &Page, spot: super::Spot, written: &str, meant: Option<IpNet>) {
-    let message = format!("expected a network such as `10.0.0.0/8`, found `{}`", shortened(written));
-    match meant {
-        Some(meant) => page.error_with(spot, message, format!("did you mean `{meant}`?")),
-        None => page.error(spot, message),
+fn client_address(table: &Table<'_>) -> ClientAddressRule {
+    let trusted = networks("trusts everybody's word for the client's address");
+    ClientAddressRule {
+        trusted: table.or("trusted", Vec::new(), trusted),
+        header: table.or("client_address", ClientAddressHeader::XForwardedFor, address_header),
     }
 }
 
-/// The network that `text` is; or else the one that was meant, if that can be told. IPv4 written as IPv6 is IPv4.
+/// Reads a list of networks, and warns about one that contains every address. `effect` says what that
+/// does.
+fn networks(effect: &str) -> impl Fn(&Diagnostics, &Node) -> Option<Vec<IpNet>> {
+    move |diagnostics, node| {
+        let networks = list(NETWORKS_MAX, network)(diagnostics, node)?;
+        for Located { value, location } in networks.iter().filter(|at| at.value.prefix_len() == 0) {
+            let help = "name the networks of your own load balancers";
+            diagnostics.warn(*location, format!("`{value}` {effect}"), help);
+        }
+        Some(networks.into_iter().map(|at| at.value).collect())
+    }
+}
+
+/// Reads a network such as `10.0.0.0/8`, or a single address.
+fn network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
+    let written = text(diagnostics, node)?;
+    parse_network(&written)
+        .map_err(|help| report_invalid_network(diagnostics, node.location, &written, help))
+        .ok()
+}
+
+/// Reports that `written` is not a network, and suggests `suggestion`.
+pub(super) fn report_invalid_network(
+    diagnostics: &Diagnostics,
+    location: Location,
+    written: &str,
+    suggestion: Option<IpNet>,
+) {
+    let message = format!("expected a network such as `10.0.0.0/8`, found `{}`", shortened(written));
+    let help = suggestion.map(|suggestion| format!("did you mean `{suggestion}`?"));
+    diagnostics.error_with_optional_help(location, message, help);
+}
+
+/// Parses a network or address; IPv4 written as IPv6 becomes IPv4. The error is the network that was
+/// meant, if known.
 pub(super) fn parse_network(text: &str) -> Result<IpNet, Option<IpNet>> {
     if let Ok(address) = text.parse::<IpAddr>() {
         return Ok(address.to_canonical().into());
@@ -198,8 +179,8 @@ fn canonical(network: IpNet) -> IpNet {
     }
 }
 
-fn address_header(page: &Page, node: &Node) -> Option<ClientAddressHeader> {
-    let written = text(page, node)?;
+fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddressHeader> {
+    let written = text(diagnostics, node)?;
     let header = HeaderName::from_bytes(written.as_bytes());
     match (written.to_ascii_lowercase().as_str(), header) {
         ("x-forwarded-for", _) => Some(ClientAddressHeader::XForwardedFor),
@@ -208,53 +189,16 @@ fn address_header(page: &Page, node: &Node) -> Option<ClientAddressHeader> {
         (_, Ok(header)) => Some(ClientAddressHeader::Single(header)),
         (_, Err(_)) => {
             let expected = "expected `x-forwarded-for`, `forwarded`, `none` or the name of a header";
-            page.error(node.spot, format!("{expected}, found `{}`", shortened(&written)));
+            diagnostics.error(node.location, format!("{expected}, found `{}`", shortened(&written)));
             None
         }
     }
 }
 
-const KEYS: &[Key] = &[
-    key("http", "\"0.0.0.0:8080\""),
-    key("https", "\"0.0.0.0:8443\""),
-    key("certificates", "\"tls\""),
-    key("redirect_port", "443"),
-    key("ready_path", "\"/.graticule/ready\""),
-    key("proxy_protocol", "[\"10.0.0.0/8\"]"),
-    key("trusted", "[\"10.0.0.0/8\"]"),
-    key("client_address", "\"x-forwarded-for\""),
-    key("limits", "{ connections_max = 10000 }"),
-    key("http2", "{ streams_max = 100 }"),
-];
-
-const LIMITS_KEYS: &[Key] = &[
-    key("header_bytes_max", "32768"),
-    key("headers_max", "100"),
-    key("sniff_timeout", "\"10s\""),
-    key("proxy_timeout", "\"5s\""),
-    key("handshake_timeout", "\"10s\""),
-    key("header_timeout", "\"10s\""),
-    key("idle_timeout", "\"1m\""),
-    key("body_timeout", "\"1m\""),
-    key("upgrade_timeout", "\"5m\""),
-    key("connections_max", "10000"),
-];
-
-const HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8080);
-/// How many bits of an IPv6 address stand before an IPv4 address in it.
+/// Number of bits before the IPv4 address in an IPv4-mapped IPv6 address.
 const MAPPED_BITS: u8 = 96;
 
+const NETWORKS_MAX: usize = 256;
 const READY_PATH_BYTES_MAX: usize = 512;
-const TRUSTED_MAX: usize = 256;
-const SNIFF_TIMEOUT: Duration = Duration::from_secs(10);
-const PROXY_TIMEOUT: Duration = Duration::from_secs(5);
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
-/// As nginx has it (`client_body_timeout`, `send_timeout`).
-const BODY_TIMEOUT: Duration = Duration::from_mins(1);
-/// As Envoy has it (`stream_idle_timeout`).
-const UPGRADE_TIMEOUT: Duration = Duration::from_mins(5);
-const UPGRADE_TIMEOUT_MAX: Duration = Duration::from_hours(24);
-const TIMEOUT_MIN: Duration = Duration::from_millis(100);
-const TIMEOUT_MAX: Duration = Duration::from_hours(1);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(1);
+const UPGRADE_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(24);

@@ -1,55 +1,40 @@
-//! `[otlp]`: where traces and metrics are sent.
+//! `[otlp]`: the export of traces and metrics.
 
 use super::mesh::HostAndPort;
-use crate::document::page::Page;
-use crate::document::table::{Key, Table, key};
-use crate::document::tree::Node;
-use crate::document::value::{integer, number, text};
+use crate::document::diagnostics::Diagnostics;
+use crate::document::settings::{default, required, settings};
+use crate::document::toml_tree::Node;
+use crate::document::value_readers::{count, number, text};
 
-/// Where traces and metrics are sent.
-#[derive(Debug, Clone, PartialEq)]
-pub struct OtlpConfig {
-    /// The collector, which must be where the node's own region may send what it records.
-    pub endpoint: HostAndPort,
-    /// Of requests that come without a trace, the share that begins one: 0 to 1.
-    pub traces_share: f64,
-    /// Spans that are made in a second, whoever asks for them.
-    pub spans_per_second_max: u32,
+settings! {
+    /// The configuration of the OpenTelemetry exporter.
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct OtlpConfig {
+        /// The collector. It must be in a place to which the node's region may send what it records.
+        endpoint: HostAndPort = required("\"http://127.0.0.1:4318\"", endpoint);
+        /// The share of requests without a trace context for which a trace is started: 0 to 1.
+        traces_share: f64 = default(0.01, share) => "traces_percent";
+        /// Maximum number of spans per second, including those of traces that clients started. The
+        /// highest value is the capacity of the export queue, which is emptied once per second.
+        spans_per_second_max: u32 = default(1_000, count(0..=4_096));
+    }
 }
 
-/// Reads the table.
-pub(super) fn read(page: &Page, node: &Node) -> Option<OtlpConfig> {
-    let table = Table::open(page, node, KEYS)?;
-    let endpoint = table.required("endpoint", endpoint);
-    let percent = table.or("traces_percent", TRACES_PERCENT, number(0.0..=100.0));
-    let spans = table.or("spans_per_second_max", SPANS_PER_SECOND, integer(0..=SPANS_PER_SECOND_MOST));
-    Some(OtlpConfig {
-        endpoint: endpoint?.value,
-        traces_share: percent / 100.0,
-        spans_per_second_max: spans.unsigned_abs() as u32,
-    })
+/// Reads a percentage as a share from 0 to 1.
+fn share(diagnostics: &Diagnostics, node: &Node) -> Option<f64> {
+    Some(number(0.0..=100.0)(diagnostics, node)? / 100.0)
 }
 
-fn endpoint(page: &Page, node: &Node) -> Option<HostAndPort> {
-    let written = text(page, node)?;
+fn endpoint(diagnostics: &Diagnostics, node: &Node) -> Option<HostAndPort> {
+    let written = text(diagnostics, node)?;
     let authority = written.strip_prefix("http://").map(|rest| rest.trim_end_matches('/'));
     let endpoint = authority.and_then(|authority| authority.parse().ok());
     if endpoint.is_none() {
-        page.error_with(
-            node.spot,
+        diagnostics.error_with(
+            node.location,
             "expected the address of a collector such as `http://127.0.0.1:4318`, without a path",
-            "OTLP over HTTP, not encrypted: let a collector beside the node send it on",
+            "OTLP is sent over unencrypted HTTP: run a collector next to the node to forward it",
         );
     }
     endpoint
 }
-
-const KEYS: &[Key] = &[
-    key("endpoint", "\"http://127.0.0.1:4318\""),
-    key("traces_percent", "1"),
-    key("spans_per_second_max", "1000"),
-];
-const TRACES_PERCENT: f64 = 1.0;
-const SPANS_PER_SECOND: i64 = 1_000;
-/// As many as can wait until they are sent, once a second.
-const SPANS_PER_SECOND_MOST: i64 = 4_096;

@@ -1,4 +1,4 @@
-//! A node's configuration is read whole, or everything that is wrong with it is said.
+//! Tests of the node's configuration: defaults, overrides, and the diagnostics of invalid files.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,8 +10,10 @@ use super::*;
 use crate::document::starter;
 use crate::headers::ClientAddressHeader;
 
-/// The least that a node needs.
-const LEAST: &str = r#"name = "n1"
+mod documentation;
+
+/// The smallest valid configuration.
+const MINIMAL: &str = r#"name = "n1"
 data = "/var/lib/graticule"
 documents = "docs"
 [mesh]
@@ -29,7 +31,7 @@ fn parse_with(text: &str, overrides: &[(&str, &str)]) -> (Option<NodeConfig>, St
 }
 
 #[test]
-fn a_fault_of_a_file_is_told_where_the_file_is_named() {
+fn errors_about_files_are_located_where_the_path_was_set() {
     let text = "name = \"n1\"\ndata = \"d\"\ndocuments = \".\"\n[mesh]\nlisten = \"127.0.0.1:7400\"\n\
          certificate = \"n\"\nkey = \"k\"\nauthorities = \"a\"\n";
     let overrides = [("mesh.key".to_owned(), "other".to_owned())];
@@ -61,8 +63,8 @@ fn errors(text: &str, overrides: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn what_is_not_written_has_its_default() {
-    let config = read(LEAST);
+fn missing_settings_have_defaults() {
+    let config = read(MINIMAL);
     assert_eq!((config.name.as_str(), config.workers), ("n1", None));
     assert_eq!(config.ingress.http, "0.0.0.0:8080".parse().unwrap());
     assert_eq!(config.ingress.client_address.header, ClientAddressHeader::XForwardedFor);
@@ -71,7 +73,7 @@ fn what_is_not_written_has_its_default() {
     assert_eq!((limits.header_bytes_max, limits.headers_max, limits.connections_max), (32_768, 100, 10_000));
     let timeouts = [limits.sniff_timeout, limits.header_timeout, limits.idle_timeout];
     assert_eq!(timeouts.map(|timeout| timeout.as_secs()), [10, 10, 60]);
-    assert_eq!(config.ingress.http2, Http2Limits::default());
+    assert_eq!(config.ingress.http2, Http2Limits::unconfigured().unwrap());
     assert_eq!(config.mesh.advertise, "127.0.0.1:7400".parse().unwrap());
     assert_eq!(config.mesh.tunnels_per_region_max, 8);
     assert_eq!(config.admin.listen, "127.0.0.1:9901".parse().unwrap());
@@ -82,17 +84,17 @@ fn what_is_not_written_has_its_default() {
 }
 
 #[test]
-fn the_starter_is_right_and_says_the_defaults() {
+fn starter_configuration_is_valid_and_states_the_defaults() {
     let (_, text) = starter::files().into_iter().find(|(name, _)| *name == starter::NODE).unwrap();
     let (config, found) = parse_with(&text, &[]);
-    // The one thing that nobody can know before.
+    // The only setting without a usable default.
     assert_snapshot!(found, @r"
-    node.toml:48:13: warning: `192.0.2.7` is an address for examples, which nobody has
+    node.toml:48:13: warning: `192.0.2.7` is an address for examples, which no other node can reach
       help: write the address that they reach this node at
     ");
     assert_eq!(parse_with(&text, &[("mesh.advertise", "10.0.0.7:7400")]).1, "");
     let config = config.unwrap();
-    let defaults = read(LEAST);
+    let defaults = read(MINIMAL);
     assert_eq!(config.ingress, defaults.ingress);
     assert_eq!(config.geo, defaults.geo);
     assert_eq!(config.admin.listen, defaults.admin.listen);
@@ -102,23 +104,23 @@ fn the_starter_is_right_and_says_the_defaults() {
 }
 
 #[test]
-fn an_address_for_examples_that_others_are_to_dial_is_worth_a_warning() {
-    let text = format!("{LEAST}advertise = \"192.0.2.7:7400\"\n");
+fn documentation_address_in_advertise_is_a_warning() {
+    let text = format!("{MINIMAL}advertise = \"192.0.2.7:7400\"\n");
     let (config, found) = parse_with(&text, &[]);
     assert_eq!(config.unwrap().mesh.advertise, "192.0.2.7:7400".parse().unwrap());
     assert_snapshot!(found, @r"
-    node.toml:9:13: warning: `192.0.2.7` is an address for examples, which nobody has
+    node.toml:9:13: warning: `192.0.2.7` is an address for examples, which no other node can reach
       help: write the address that they reach this node at
     ");
-    let text = format!("{LEAST}advertise = \"[2001:db8::7]:7400\"\n");
+    let text = format!("{MINIMAL}advertise = \"[2001:db8::7]:7400\"\n");
     assert!(parse_with(&text, &[]).1.contains("`2001:db8::7` is an address for examples"));
 }
 
 #[test]
-fn everything_can_be_set() {
+fn all_settings_are_parsed() {
     let text = format!(
         r#"workers = 64
-{LEAST}seeds = ["a.example:7400", "[::1]:7401"]
+{MINIMAL}seeds = ["a.example:7400", "[::1]:7401"]
 advertise = "10.0.0.7:7400"
 dial = {{ us-1 = "127.0.0.1:7500" }}
 tunnels_per_region_max = 2
@@ -162,7 +164,7 @@ format = "json"
     let http2 = config.ingress.http2;
     assert_eq!((http2.streams_max, http2.ping_interval.as_secs()), (7, 5));
     assert_eq!((http2.frames.resets_per_second_max, http2.stream_window_bytes), (9, 65_535));
-    assert_eq!(http2.error_resets_max, Http2Limits::default().error_resets_max);
+    assert_eq!(http2.error_resets_max, Http2Limits::unconfigured().unwrap().error_resets_max);
     assert_eq!(config.geo.overrides[&"203.0.113.0/24".parse().unwrap()], Some("DE".parse().unwrap()));
     assert_eq!(config.geo.overrides[&"2001:db8::/32".parse().unwrap()], None);
     assert_eq!((config.drain.delay.as_secs(), config.drain.deadline.as_secs()), (0, 300));
@@ -170,7 +172,7 @@ format = "json"
 }
 
 #[test]
-fn everything_that_is_wrong_is_said_at_its_place() {
+fn all_errors_are_reported_with_their_location() {
     let text = r#"name = "N1"
 data = ""
 workers = 65
@@ -222,20 +224,20 @@ level = "loud"
 }
 
 #[test]
-fn a_drain_has_time_to_finish_something() {
-    let text = format!("{LEAST}[drain]\ndelay = \"25s\"\n");
+fn drain_delay_must_be_shorter_than_its_deadline() {
+    let text = format!("{MINIMAL}[drain]\ndelay = \"25s\"\n");
     assert_snapshot!(errors(&text, &[]), @r"
     node.toml:9:1: error: `delay` leaves no time until `deadline` to finish what is under way
       help: both count from the signal: make `delay` shorter, or `deadline` longer
     ");
-    let shortest = read(&format!("{LEAST}[drain]\ndelay = \"24999ms\"\n")).drain;
+    let shortest = read(&format!("{MINIMAL}[drain]\ndelay = \"24999ms\"\n")).drain;
     assert_eq!(shortest.deadline, shortest.delay + Duration::from_millis(1));
 }
 
 #[test]
-fn what_is_dangerous_is_a_warning() {
+fn insecure_settings_are_warnings() {
     let (config, found) = parse_with(
-        &format!("{LEAST}[ingress]\ntrusted = [\"0.0.0.0/0\"]\n[admin]\nlisten = \"0.0.0.0:9901\"\n"),
+        &format!("{MINIMAL}[ingress]\ntrusted = [\"0.0.0.0/0\"]\n[admin]\nlisten = \"0.0.0.0:9901\"\n"),
         &[],
     );
     assert!(config.is_some());
@@ -248,39 +250,43 @@ fn what_is_dangerous_is_a_warning() {
 }
 
 #[test]
-fn tokens_are_kept_as_hashes_and_close_the_admin_api() {
+fn admin_tokens_are_stored_as_hashes_and_restrict_access() {
     let token = |sha256: &str| {
         format!(
-            "{LEAST}[admin]\nlisten = \"0.0.0.0:9901\"\n[[admin.tokens]]\nname = \"ci\"\nrole = \"operator\"\n\
+            "{MINIMAL}[admin]\nlisten = \"0.0.0.0:9901\"\ncertificates = \"tls\"\n[[admin.tokens]]\nname = \"ci\"\nrole = \"operator\"\n\
              sha256 = \"{sha256}\"\n"
         )
     };
     let (config, found) = parse_with(&token(&"0aF1".repeat(16)), &[]);
-    assert_eq!(found, "", "no warning: others need a token");
-    let tokens = config.unwrap().admin.tokens;
+    assert_eq!(found, "", "no warning: a token is required");
+    let admin = config.unwrap().relative_to(Path::new("/etc/graticule")).admin;
+    assert_eq!(admin.certificates.as_deref(), Some(Path::new("/etc/graticule/tls")));
+    let tokens = admin.tokens;
     assert_eq!((tokens[0].sha256[0], tokens[0].sha256[31]), (0x0a, 0xf1));
     assert_eq!(tokens[0].role, AdminRole::Operator);
     for wrong in ["", "secret", &"0g".repeat(32), &"00".repeat(33)] {
         assert!(errors(&token(wrong), &[]).contains("64 hexadecimal digits"), "{wrong}");
     }
+    let (_, found) = parse_with(&token(&"00".repeat(32)).replace("certificates = \"tls\"\n", ""), &[]);
+    assert!(found.contains("without TLS, so tokens can be read on their way"), "{found}");
 }
 
 #[test]
-fn an_access_log_has_a_path_and_standard_output_is_no_file() {
+fn access_log_path_is_resolved_unless_it_is_standard_output() {
     let log = |path: &str| {
-        let config = read(&format!("{LEAST}[access_log]\npath = \"{path}\"\n"));
+        let config = read(&format!("{MINIMAL}[access_log]\npath = \"{path}\"\n"));
         config.relative_to(Path::new("/etc/graticule")).access_log.unwrap()
     };
     assert_eq!(log("access.log"), Path::new("/etc/graticule/access.log"));
     assert_eq!(log("/var/log/access.log"), Path::new("/var/log/access.log"));
     assert_eq!(log(NodeConfig::STANDARD_OUTPUT), Path::new("-"));
-    assert!(read(LEAST).access_log.is_none());
-    assert!(errors(&format!("{LEAST}[access_log]\n"), &[]).contains("missing key `path`"));
+    assert!(read(MINIMAL).access_log.is_none());
+    assert!(errors(&format!("{MINIMAL}[access_log]\n"), &[]).contains("missing key `path`"));
 }
 
 #[test]
-fn a_collector_has_an_address_without_a_path() {
-    let otlp = |endpoint: &str| format!("{LEAST}[otlp]\nendpoint = \"{endpoint}\"\n");
+fn otlp_endpoint_is_an_http_address_without_path() {
+    let otlp = |endpoint: &str| format!("{MINIMAL}[otlp]\nendpoint = \"{endpoint}\"\n");
     let config = read(&otlp("http://collector.example:4318/")).otlp.unwrap();
     assert_eq!(config.endpoint.to_string(), "collector.example:4318");
     assert!((config.traces_share - 0.01).abs() < 1e-9);
@@ -294,7 +300,7 @@ fn a_collector_has_an_address_without_a_path() {
 }
 
 #[test]
-fn later_overrides_are_stronger_and_take_the_type_that_is_asked_for() {
+fn later_overrides_take_precedence_and_are_converted_to_the_expected_type() {
     let overrides = [
         ("GRATICULE_NAME", "7"),
         ("GRATICULE_WORKERS", "4"),
@@ -307,7 +313,7 @@ fn later_overrides_are_stronger_and_take_the_type_that_is_asked_for() {
         ("geo.overrides.203.0.113.0/24", "FR"),
         ("mesh.dial.us-1", "127.0.0.1:7500"),
     ];
-    let (config, found) = parse_with(LEAST, &overrides);
+    let (config, found) = parse_with(MINIMAL, &overrides);
     let config = config.unwrap_or_else(|| panic!("{found}"));
     assert_eq!((config.name.as_str(), config.workers), ("7", Some(4)));
     assert_eq!(config.ingress.http, "127.0.0.1:2".parse().unwrap());
@@ -337,7 +343,7 @@ fn kubernetes_service_variables_are_ignored() {
         ];
         let named = variables.map(|(name, value)| (format!("{service}_{name}"), value));
         let overrides: Vec<_> = named.iter().map(|(name, value)| (name.as_str(), *value)).collect();
-        assert_eq!(read(LEAST), parse_with(LEAST, &overrides).0.unwrap(), "{service}");
+        assert_eq!(read(MINIMAL), parse_with(MINIMAL, &overrides).0.unwrap(), "{service}");
     }
 }
 
@@ -350,15 +356,15 @@ fn mistyped_variable_is_an_error_with_a_suggestion() {
         ("GRATICULE_INGRESS__REDIRECT_PROT", "redirect_port"),
         ("GRATICULE_WORKRES", "workers"),
     ] {
-        let found = errors(LEAST, &[(written, "9901")]);
+        let found = errors(MINIMAL, &[(written, "9901")]);
         assert!(found.starts_with(written) && found.contains(&format!("did you mean `{meant}`?")), "{found}");
     }
-    assert!(errors(LEAST, &[("GRATICULE_PORT", "8080")]).contains("unknown key `port`"));
+    assert!(errors(MINIMAL, &[("GRATICULE_PORT", "8080")]).contains("unknown key `port`"));
 }
 
 #[test]
-fn a_bad_override_is_named() {
-    assert_snapshot!(errors(LEAST, &[
+fn invalid_override_is_reported_by_name() {
+    assert_snapshot!(errors(MINIMAL, &[
         ("GRATICULE_WORKERS", "many"),
         ("GRATICULE_INGRES__HTTP", "127.0.0.1:1"),
         ("ingress.http.port", "1"),
@@ -378,9 +384,9 @@ fn a_bad_override_is_named() {
 }
 
 #[test]
-fn relative_paths_are_taken_from_the_file_s_directory() {
+fn relative_paths_are_resolved_against_the_directory_of_the_file() {
     let config =
-        read(&format!("{LEAST}[geo]\ndatabases = [\"a.mmdb\"]\n")).relative_to(Path::new("/etc/graticule"));
+        read(&format!("{MINIMAL}[geo]\ndatabases = [\"a.mmdb\"]\n")).relative_to(Path::new("/etc/graticule"));
     assert_eq!(config.data, Path::new("/var/lib/graticule"));
     assert_eq!(config.documents, Path::new("/etc/graticule/docs"));
     assert_eq!(config.mesh.certificate, Path::new("/etc/graticule/node.pem"));
@@ -403,7 +409,7 @@ fn seeds_are_names_or_addresses_with_a_port() {
 
 proptest! {
     #[test]
-    fn any_bytes_and_overrides_are_read_or_refused(
+    fn arbitrary_bytes_and_overrides_are_parsed_or_rejected(
         text in prop::collection::vec(any::<u8>(), 0..200),
         name in "(GRATICULE_)?[a-zA-Z_.]{0,30}",
         value in ".{0,30}",
@@ -413,7 +419,7 @@ proptest! {
     }
 
     #[test]
-    fn any_value_of_any_setting_is_taken_or_refused(
+    fn arbitrary_values_of_settings_are_parsed_or_rejected(
         setting in prop::sample::select(vec![
             "name", "workers", "ingress", "ingress.http", "ingress.trusted", "ingress.client_address",
             "ingress.limits.header_timeout", "mesh.listen", "mesh.seeds", "mesh.dial.x", "geo.embedded",
@@ -421,16 +427,16 @@ proptest! {
         ]),
         value in "([a-z0-9.:/,\\[\\] -]|10\\.0\\.0\\.1:80|5s|true){0,12}",
     ) {
-        let (config, found) = parse_with(LEAST, &[(setting, &value)]);
+        let (config, found) = parse_with(MINIMAL, &[(setting, &value)]);
         prop_assert_eq!(config.is_none(), found.contains("error"));
         prop_assert!(config.is_some() || found.starts_with(setting), "{}", found);
     }
 }
 
 #[test]
-fn the_port_that_clients_are_sent_to_is_a_port() {
-    let with = |port: &str| format!("{LEAST}[ingress]\nredirect_port = {port}\n");
-    assert_eq!(read(LEAST).ingress.redirect_port, None);
+fn redirect_port_must_be_a_valid_port() {
+    let with = |port: &str| format!("{MINIMAL}[ingress]\nredirect_port = {port}\n");
+    assert_eq!(read(MINIMAL).ingress.redirect_port, None);
     assert_eq!(read(&with("443")).ingress.redirect_port, Some(443));
     for wrong in ["0", "65536", "\"443\""] {
         assert!(errors(&with(wrong), &[]).starts_with("node.toml:10:17: error: "), "{wrong}");
@@ -439,8 +445,8 @@ fn the_port_that_clients_are_sent_to_is_a_port() {
 
 #[test]
 fn readiness_path_must_be_a_normalized_request_path() {
-    let with = |path: &str| format!("{LEAST}[ingress]\nready_path = \"{path}\"\n");
-    assert_eq!(read(LEAST).ingress.ready_path, None);
+    let with = |path: &str| format!("{MINIMAL}[ingress]\nready_path = \"{path}\"\n");
+    assert_eq!(read(MINIMAL).ingress.ready_path, None);
     for path in ["/.graticule/ready", "/ready", "/healthz/", "/a%20b"] {
         let (config, found) = parse_with(&with(path), &[]);
         assert_eq!((config.unwrap().ingress.ready_path.as_deref(), found.as_str()), (Some(path), ""));

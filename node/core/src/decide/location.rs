@@ -1,4 +1,4 @@
-//! Where is the client: asked only if a rule of the tenant depends on it.
+//! Locates the client, only if a rule of the tenant depends on its country.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use graticule_geo::Location;
 use super::ClientCountry;
 use crate::policy::Residency;
 
-/// The client's country, if `rules` ask for it. An address that could not be told is in no country.
+/// Returns the client's country, if `rules` depend on it. Without an address, the country is unknown.
 pub(super) fn client(
     rules: &Residency,
     address: Option<IpAddr>,
@@ -38,14 +38,14 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_located_for_rules_that_do_not_ask() {
+    fn client_is_not_located_if_no_rule_depends_on_it() {
         let rules = document("a", &[&[0]]).residency;
         let located = client(&rules, Some([192, 0, 2, 1].into()), |_| panic!("located without need"));
         assert_eq!(located, ClientCountry::NotAsked);
     }
 
     #[test]
-    fn rules_that_ask_get_the_country() {
+    fn client_is_located_if_a_rule_depends_on_it() {
         assert_eq!(
             client(&asking(), Some([192, 0, 2, 1].into()), swiss),
             ClientCountry::Known(country("CH"))
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_nobody_knows_is_unknown_and_so_is_no_address() {
+    fn unknown_or_missing_address_has_an_unknown_country() {
         assert_eq!(
             client(&asking(), Some([192, 0, 2, 1].into()), |_| Location::Unknown),
             ClientCountry::Unknown

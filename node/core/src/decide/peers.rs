@@ -1,14 +1,14 @@
-//! Which node of the chosen region: asked by the edge when it relays.
+//! Selects the node of the chosen region to which the edge relays a request.
 
 use super::two_choices;
-use crate::mesh::{PeerId, PeerState, RegionState, Sought};
+use crate::mesh::{PeerId, PeerState, RegionState, TenantLookup};
 use crate::policy::TenantId;
 
-/// A node of `region` that can serve `tenant`: of two drawn by chance, the one with fewer of this node's requests in
-/// flight.
+/// Returns a node of `region` that can serve `tenant`: of two drawn at random, the one with fewer of
+/// this node's requests in flight.
 ///
-/// Not one of `tried`, where this request has failed already. `chance` is uniform over all values. `None` if no node is
-/// left; then the region has been tried.
+/// Excludes the nodes in `tried`, where this request has already failed. `chance` is uniform over all
+/// values. Returns `None` if no node is left; the region then counts as tried.
 pub fn choose<'r>(
     region: &'r RegionState,
     tenant: &TenantId,
@@ -16,7 +16,7 @@ pub fn choose<'r>(
     in_flight: impl Fn(PeerId) -> u32,
     chance: u32,
 ) -> Option<&'r PeerState> {
-    let sought = Sought::new(tenant);
+    let sought = TenantLookup::new(tenant);
     let able = region.peers.iter().filter(|peer| peer.can_serve(&sought) && !tried.contains(&peer.id));
     two_choices::pick(able, |peer| in_flight(peer.id), chance)
 }
@@ -29,7 +29,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_region_without_able_nodes_has_none_to_give() {
+    fn region_without_able_nodes_returns_none() {
         let mut excepted = peer(3, Condition::Usable);
         excepted.exceptions = exceptions(&["shop"]);
         let peers = vec![
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn the_less_busy_node_is_chosen() {
+    fn node_with_fewer_requests_in_flight_is_chosen() {
         let region = region_state(10, 0.0, vec![peer(0, Condition::Usable), peer(1, Condition::Usable)]);
         for chance in [0, u32::MAX / 3, u32::MAX] {
             let chosen = choose(&region, &tenant_id("shop"), &[], |peer| 1 - peer.0, chance);
@@ -55,7 +55,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_node_that_failed_is_never_asked_again(tried in proptest::collection::vec(0u32..6, 0..6), chance: u32) {
+        fn failed_node_is_never_chosen_again(tried in proptest::collection::vec(0u32..6, 0..6), chance: u32) {
             let region = region_state(10, 0.0, (0..6).map(|id| peer(id, Condition::Usable)).collect());
             let tried: Vec<_> = tried.into_iter().map(PeerId).collect();
             let chosen = choose(&region, &tenant_id("shop"), &tried, |_| 0, chance);

@@ -1,100 +1,77 @@
-//! Why a request goes where it goes: every region with the reason it won or lost.
+//! The reasons for a routing decision.
 
 use std::fmt;
 
-use graticule_geo::Country;
-
 use crate::RegionIndex;
 use crate::mesh::Cost;
-use crate::policy::TenantIndex;
+use crate::policy::{ClientCountry, TenantIndex};
 
-/// Why a request goes where it goes: every region with the reason it won or lost.
+/// The reasons for a routing decision, with a verdict for every region.
 ///
-/// The default knows nothing yet, and lets nothing be recorded.
+/// The default contains no information and permits no recording.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Rationale {
-    /// Whose request it is, if that is known.
+    /// The tenant, if it was identified.
     pub tenant: Option<TenantIndex>,
-    /// Where the client is, as far as that was asked.
+    /// The client's country, if a rule depends on it.
     pub client: ClientCountry,
-    /// Whether this node may keep anything with an address or a path of this request.
+    /// Whether this node may record addresses and paths of this request.
     pub record_here: bool,
     /// Every region of the fleet in the fleet's order; empty if the request was refused before routing.
     pub candidates: Vec<Candidate>,
 }
 
 impl Rationale {
-    /// The region that the request goes to, if any.
+    /// Returns the region that the request goes to, if any.
     pub fn chosen(&self) -> Option<RegionIndex> {
         let chosen = self.candidates.iter().find(|candidate| candidate.verdict == Verdict::Chosen);
         chosen.map(|candidate| candidate.region)
     }
 }
 
-/// Where a client is, for rules that ask.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum ClientCountry {
-    /// No rule asks.
-    #[default]
-    NotAsked,
-    /// A rule asks, and nobody knows.
-    Unknown,
-    /// A rule asks.
-    Known(Country),
-}
-
-impl fmt::Display for ClientCountry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotAsked => f.write_str("not-asked"),
-            Self::Unknown => f.write_str("unknown"),
-            Self::Known(country) => country.fmt(f),
-        }
-    }
-}
-
 /// One region in a rationale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate {
-    /// Which.
+    /// The region.
     pub region: RegionIndex,
     /// Its tier, 0 first; `None` if residency forbids it.
     pub tier: Option<u8>,
-    /// What it would cost; this node's own region costs nothing but its load.
+    /// The cost of routing to it. For this node's own region, only its load has a cost.
     pub cost: Cost,
-    /// What became of it.
+    /// The result of its evaluation.
     pub verdict: Verdict,
 }
 
-/// What became of a candidate region, in the order in which it is asked.
+/// The result of evaluating a region. The reasons against it are in the order in which they are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// The request goes here.
     Chosen,
-    /// The tenant's rules do not allow it.
+    /// The tenant's rules do not permit it.
     Forbidden,
     /// The tenant has no pool there.
     NoPool,
-    /// This request has failed there already.
+    /// This request has already failed there.
     Tried,
     /// No node there has a healthy backend for the tenant.
     NoHealthyBackend,
-    /// Its nodes have left something unanswered.
+    /// Its nodes have not responded in time.
     Suspect,
-    /// Its nodes are leaving.
+    /// Its nodes are draining.
     Draining,
     /// There is no tunnel to a node there.
     Unreachable,
-    /// Able, but a region of an earlier tier is able too.
+    /// It is able to serve, but a region of an earlier tier is, too.
     LaterTier,
-    /// Able, but over its hard limit of load while the chosen region was not.
+    /// It is able to serve, but over its hard limit of load, while the chosen region is not.
     Overloaded,
-    /// Able, but another region of its tier is preferred: it costs less, or did for long enough.
+    /// It is able to serve, but another region of its tier is preferred: its cost is lower, or was for
+    /// long enough.
     CostsMore,
 }
 
 impl Verdict {
-    /// Every verdict.
+    /// All verdicts.
     pub const ALL: [Self; 11] = [
         Self::Chosen,
         Self::Forbidden,
@@ -109,7 +86,8 @@ impl Verdict {
         Self::CostsMore,
     ];
 
-    /// The verdict in a word that stays the same from version to version: for the admin API, logs and metrics.
+    /// Returns the verdict's label for the admin API, logs and metrics. Labels are stable across
+    /// versions.
     pub fn label(self) -> &'static str {
         match self {
             Self::Chosen => "chosen",
@@ -126,7 +104,7 @@ impl Verdict {
         }
     }
 
-    /// The verdict with this label.
+    /// Returns the verdict with this label.
     pub fn from_label(label: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|verdict| verdict.label() == label)
     }
@@ -150,14 +128,14 @@ mod tests {
     }
 
     #[test]
-    fn the_chosen_region_is_the_one_with_that_verdict() {
+    fn chosen_region_is_the_one_with_that_verdict() {
         let candidate = |at, verdict| Candidate { region: region(at), tier: Some(0), cost: Cost(1), verdict };
         let candidates = vec![candidate(0, Verdict::CostsMore), candidate(1, Verdict::Chosen)];
         assert_eq!(Rationale { candidates, ..Rationale::default() }.chosen(), Some(region(1)));
     }
 
     #[test]
-    fn every_verdict_has_a_label_of_its_own() {
+    fn every_verdict_has_a_unique_label() {
         for verdict in Verdict::ALL {
             assert_eq!(Verdict::from_label(verdict.label()), Some(verdict));
         }
@@ -165,14 +143,14 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_words_that_metrics_can_carry() {
+    fn labels_are_valid_in_metrics() {
         for verdict in Verdict::ALL {
             assert!(verdict.to_string().bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'));
         }
     }
 
     #[test]
-    fn countries_are_shown_by_their_code() {
+    fn countries_are_displayed_as_codes() {
         assert_eq!(ClientCountry::Known(country("DE")).to_string(), "DE");
         assert_eq!(ClientCountry::Unknown.to_string(), "unknown");
         assert_eq!(ClientCountry::NotAsked.to_string(), "not-asked");

@@ -1,4 +1,5 @@
-//! Where may a request be served, recorded and received: the tenant's rules for one client.
+//! Applies the tenant's residency rules to a client: where requests may be served, recorded and
+//! received.
 
 use std::borrow::Cow;
 
@@ -6,8 +7,8 @@ use super::ClientCountry;
 use crate::policy::{Permission, Receive, Residency, UnknownLocation};
 use crate::{Reason, RegionIndex, RegionSet};
 
-/// The regions that `rules` allow for `client`: those of the first rule about its country, else those for everybody.
-/// A client whose country is unknown is the tenant's question.
+/// Returns the regions that `rules` permit for `client`: those of the first rule for its country,
+/// otherwise the general ones. If the country is unknown, the tenant's setting for this case applies.
 pub(super) fn permission(rules: &Residency, client: ClientCountry) -> Result<Cow<'_, Permission>, Reason> {
     let permission = match client {
         ClientCountry::NotAsked => Cow::Borrowed(&rules.permission),
@@ -23,7 +24,7 @@ pub(super) fn permission(rules: &Residency, client: ClientCountry) -> Result<Cow
     if permission.all.is_empty() { Err(Reason::NotPermitted) } else { Ok(permission) }
 }
 
-/// Whether a node of region `here` may receive a request of this permission at all.
+/// Returns an error if a node of region `here` may not receive a request with this permission.
 pub(super) fn may_receive(
     rules: &Residency,
     permission: &Permission,
@@ -35,10 +36,12 @@ pub(super) fn may_receive(
     }
 }
 
-/// Whether region `here` may serve a relayed request of a client that the edge located as `carried`.
+/// Returns whether region `here` may serve a relayed request of a client that the edge located as
+/// `carried`.
 ///
-/// An edge whose rules did not ask for the country carried none. If the rules here do ask, nobody knows what they would
-/// have said, and stale knowledge may tighten but never widen: no. What an edge carries beyond need is harmless.
+/// An edge whose rules do not depend on the country does not send it. If the rules here do, the request
+/// is refused: outdated data may restrict what is permitted, but never extend it. A country that is not
+/// needed is ignored.
 pub(super) fn permits_relayed(rules: &Residency, carried: ClientCountry, here: RegionIndex) -> bool {
     let client = match (rules.by_client.is_empty(), carried) {
         (true, _) => ClientCountry::NotAsked,
@@ -59,7 +62,8 @@ mod tests {
     use crate::decide::testing::{country, document, permission as tiers, region, set};
     use proptest::prelude::*;
 
-    /// Everybody in 0, then 1; Swiss clients in 2; German and Swiss ones in 3, which for the Swiss comes too late.
+    /// All clients in 0, then 1; Swiss ones in 2; German ones in 3. The last rule also names Swiss ones,
+    /// but in vain.
     fn rules(unknown: UnknownLocation) -> Residency {
         let mut rules = document("a", &[&[0], &[1]]).residency;
         rules.by_client = vec![
@@ -75,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_about_the_country_counts_and_else_the_general_one() {
+    fn first_rule_for_the_country_applies_and_otherwise_the_general_one() {
         let rules = rules(UnknownLocation::Refuse);
         let known = |code| allowed(&rules, ClientCountry::Known(country(code)));
         assert_eq!(known("CH"), Ok(set(&[2])));
@@ -85,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_country_is_refused_or_sent_home() {
+    fn unknown_country_is_refused_or_served_in_the_home_region() {
         let refuse = rules(UnknownLocation::Refuse);
         assert_eq!(allowed(&refuse, ClientCountry::Unknown), Err(Reason::UnknownLocation));
         let home = rules(UnknownLocation::Home(region(1)));
@@ -94,15 +98,15 @@ mod tests {
     }
 
     #[test]
-    fn a_permission_without_a_region_permits_nothing() {
+    fn empty_permission_is_refused() {
         let mut rules = rules(UnknownLocation::Refuse);
         rules.by_client[0].1 = tiers(&[]);
         let swiss = allowed(&rules, ClientCountry::Known(country("CH")));
-        assert_eq!(swiss, Err(Reason::NotPermitted), "and the next rule is not asked");
+        assert_eq!(swiss, Err(Reason::NotPermitted), "later rules are not evaluated");
     }
 
     #[test]
-    fn receiving_is_for_nodes_of_any_tier_or_for_all() {
+    fn receiving_is_limited_to_permitted_regions_or_unlimited() {
         let mut rules = rules(UnknownLocation::Refuse);
         let permission = tiers(&[&[0], &[1]]);
         assert_eq!(may_receive(&rules, &permission, region(5)), Ok(()));
@@ -112,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_country_that_was_not_carried_and_is_asked_for_permits_nothing() {
+    fn missing_country_permits_nothing_if_rules_depend_on_it() {
         let asking = rules(UnknownLocation::Home(region(0)));
         assert!(!permits_relayed(&asking, ClientCountry::NotAsked, region(0)));
         assert!(permits_relayed(&asking, ClientCountry::Unknown, region(0)));
@@ -120,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_country_that_was_carried_and_is_not_asked_for_changes_nothing() {
+    fn country_is_ignored_if_no_rule_depends_on_it() {
         let plain = document("a", &[&[0]]).residency;
         let carried = [ClientCountry::NotAsked, ClientCountry::Unknown, ClientCountry::Known(country("CH"))];
         for client in carried {
@@ -131,7 +135,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_serving_node_with_the_edges_rules_agrees_with_the_edge(code in "[A-Z]{2}", home in 0usize..5, at in 0usize..5) {
+        fn serving_node_with_the_same_rules_agrees_with_the_edge(code in "[A-Z]{2}", home in 0usize..5, at in 0usize..5) {
             let rules = rules(UnknownLocation::Home(region(home)));
             for client in [ClientCountry::Known(country(&code)), ClientCountry::Unknown] {
                 let by_edge = allowed(&rules, client).is_ok_and(|all| all.contains(region(at)));

@@ -1,14 +1,14 @@
-//! Who is asking: the tenant that claims a request.
+//! Identifies the tenant of a request.
 
-use super::{Arrival, Request};
+use super::{ClientTransport, Request};
 use crate::Reason;
 use crate::policy::{Policy, Tenant, TenantIndex};
 
 /// Returns the tenant that claims the request's host, path and headers, with its document.
 ///
-/// Fails with [`Reason::BadRequest`] if an alternative reading of the path selects a different tenant or none, or if
-/// the request has no host and no tenant matches without one. Fails with [`Reason::UnknownTenant`] if no tenant claims
-/// the request.
+/// Fails with [`Reason::BadRequest`] if an alternative reading of the path selects a different tenant or
+/// none, or if the request has no host and no tenant matches without one. Fails with
+/// [`Reason::UnknownTenant`] if no tenant claims the request.
 pub(super) fn recognise<'p>(
     policy: &'p Policy,
     request: &Request<'_>,
@@ -24,17 +24,17 @@ pub(super) fn recognise<'p>(
     Ok((tenant, document))
 }
 
-/// Whether the client named the same tenant when it set up TLS: else a connection that was made for one, under its
-/// certificate, would carry the requests of another.
-pub(super) fn named_alike(
+/// Returns an error if the server name in the TLS handshake belongs to another tenant. Otherwise, a
+/// connection that was made for one tenant, with its certificate, would carry requests of another.
+pub(super) fn check_server_name(
     policy: &Policy,
     tenant: TenantIndex,
     host: &str,
-    arrival: Arrival<'_>,
+    arrival: ClientTransport<'_>,
 ) -> Result<(), Reason> {
     match arrival {
-        Arrival::Secured { server_name: Some(name) }
-            if name != host && !policy.claims.can_mean(name, tenant) =>
+        ClientTransport::Secured { server_name: Some(name) }
+            if name != host && !policy.claims.allows_host(name, tenant) =>
         {
             Err(Reason::Misdirected)
         }
@@ -44,12 +44,12 @@ pub(super) fn named_alike(
 
 /// Returns whether the request is redirected to HTTPS.
 ///
-/// ACME challenges are served over HTTP, because certificate authorities fetch them before a certificate exists (RFC
-/// 8555, section 8.3).
+/// ACME challenges are served over HTTP, because certificate authorities fetch them before a certificate
+/// exists (RFC 8555, section 8.3).
 pub(super) fn redirects_to_https(document: &Tenant, request: &Request<'_>) -> bool {
     let is_challenge = |path: &str| path.starts_with(ACME_CHALLENGES);
     let is_acme = is_challenge(request.path) && request.alternatives.iter().all(|path| is_challenge(path));
-    document.redirect_http && request.arrival == Arrival::Cleartext && !is_acme
+    document.redirect_http && request.arrival == ClientTransport::Cleartext && !is_acme
 }
 
 const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tenant_that_claims_the_host_is_found_with_its_document() {
+    fn tenant_is_found_by_the_host_that_it_claims() {
         let policy = policy(2, vec![document("a", &[&[0]]), document("b", &[&[1]])]);
         let (index, found) = recognise(&policy, "b.example").unwrap();
         assert_eq!((index, found.id.as_str()), (TenantIndex(1), "b"));
@@ -74,29 +74,29 @@ mod tests {
     }
 
     #[test]
-    fn nobody_claims_a_strange_host() {
+    fn unclaimed_host_is_an_unknown_tenant() {
         let policy = policy(1, vec![document("a", &[&[0]])]);
         let found = recognise(&policy, "z.example");
         assert_eq!(found.map(|(index, _)| index), Err(Reason::UnknownTenant));
     }
 
     #[test]
-    fn a_connection_made_for_one_tenant_carries_no_request_of_another() {
+    fn connection_for_one_tenant_carries_no_requests_of_another() {
         let policy = policy(2, vec![document("a", &[&[0]]), document("b", &[&[1]])]);
         let named = |server_name| {
             let (tenant, _) = recognise(&policy, "b.example").unwrap();
-            named_alike(&policy, tenant, "b.example", Arrival::Secured { server_name })
+            check_server_name(&policy, tenant, "b.example", ClientTransport::Secured { server_name })
         };
         assert_eq!(named(Some("b.example")), Ok(()));
         assert_eq!(named(Some("a.example")), Err(Reason::Misdirected));
-        assert_eq!(named(Some("nobody.example")), Ok(()), "nobody is known by it");
+        assert_eq!(named(Some("unclaimed.example")), Ok(()), "no tenant claims it");
         assert_eq!(named(None), Ok(()));
         let (tenant, _) = recognise(&policy, "b.example").unwrap();
-        assert_eq!(named_alike(&policy, tenant, "b.example", Arrival::Cleartext), Ok(()));
+        assert_eq!(check_server_name(&policy, tenant, "b.example", ClientTransport::Cleartext), Ok(()));
     }
 
     #[test]
-    fn claims_of_another_policy_lead_to_nobody() {
+    fn index_of_another_policy_is_an_unknown_tenant() {
         let mut policy = policy(1, vec![document("a", &[&[0]])]);
         policy.tenants.clear();
         let found = recognise(&policy, "a.example");

@@ -9,13 +9,13 @@ use crate::headers::Headers;
 use graticule_geo::{Coordinates, Country, Locator};
 use http::Method;
 
-use super::{Arrival, Here, Request, Snapshot};
+use super::{ClientTransport, LocalNode, Request, Snapshot};
 use crate::mesh::{
-    Condition, Cost, Excepted, Exceptions, MeshState, PeerId, PeerState, Preference, RegionState,
+    Condition, Cost, ExceptionSet, Exceptions, MeshState, PeerId, PeerState, Preference, RegionState,
 };
 use crate::policy::{
-    AddressMask, Claim, Claims, Digest, DocumentVersion, Fleet, HostPattern, Permission, Policy, Pool,
-    Receive, Region, RequestLimits, Residency, Tenant, TenantId, TenantIndex, UnknownLocation,
+    Claim, Claims, Digest, DocumentVersion, Fleet, HostPattern, Permission, Policy, Pool, Region, Tenant,
+    TenantId, TenantIndex,
 };
 use crate::pool::testing::states;
 use crate::{RegionIndex, RegionSet};
@@ -46,27 +46,8 @@ pub(crate) fn permission(tiers: &[&[usize]]) -> Permission {
 pub(crate) fn document(id: &str, tiers: &[&[usize]]) -> Tenant {
     let permission = permission(tiers);
     let pool_regions = permission.all;
-    Tenant {
-        claims: Vec::new(),
-        id: tenant_id(id),
-        version: DocumentVersion(1),
-        residency: Residency {
-            permission,
-            by_client: Vec::new(),
-            unknown: UnknownLocation::Refuse,
-            receive: Receive::Any,
-        },
-        routes: Vec::new(),
-        pools: pool_regions.iter().map(|region| (region, pool())).collect(),
-        pool_regions,
-        named: Vec::new(),
-        content: Vec::new(),
-        expose_region: false,
-        redirect_http: false,
-        informational: false,
-        limits: RequestLimits::default(),
-        addresses: AddressMask::Network,
-    }
+    let pools = pool_regions.iter().map(|region| (region, pool())).collect();
+    Tenant { pools, pool_regions, ..Tenant::of(tenant_id(id), permission) }
 }
 
 fn pool() -> Pool {
@@ -77,7 +58,7 @@ pub(crate) fn backend() -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], 8_080))
 }
 
-/// A fleet of so many regions on the equator, a degree apart.
+/// Returns a fleet with this number of regions, which are on the equator, one degree apart.
 pub(crate) fn fleet(regions: usize) -> Fleet {
     let region = |at: usize| Region {
         name: format!("r{at:03}").parse().unwrap(),
@@ -90,10 +71,11 @@ pub(crate) fn fleet(regions: usize) -> Fleet {
         mesh: "test".parse().unwrap(),
         regions: (0..regions).map(region).collect(),
         revoked: BTreeSet::new(),
+        signers: Vec::new(),
     }
 }
 
-/// These tenants in a fleet of so many regions.
+/// Returns a policy with these tenants in a fleet with this number of regions.
 pub(crate) fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
     tenants.sort_by(|a, b| a.id.cmp(&b.id));
     let claim = |tenant: &Tenant| Claim {
@@ -110,7 +92,7 @@ pub(crate) fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
     }
 }
 
-pub(crate) fn exceptions(ids: &[&str]) -> Arc<Excepted> {
+pub(crate) fn exceptions(ids: &[&str]) -> Arc<ExceptionSet> {
     Arc::new(Exceptions::new(ids.iter().map(|id| tenant_id(id))).into())
 }
 
@@ -122,7 +104,7 @@ pub(crate) fn peer(id: u32, condition: Condition) -> PeerState {
         exceptions: Arc::default(),
         load: None,
         rtt: None,
-        patience: Duration::from_millis(150),
+        acceptance_timeout: Duration::from_millis(150),
     }
 }
 
@@ -130,8 +112,8 @@ pub(crate) fn region_state(cost_ms: u32, load: f32, peers: Vec<PeerState>) -> Re
     RegionState { cost: Cost(cost_ms * 1_000), load, peers }
 }
 
-/// A snapshot of the node in region `here` in which every pool is healthy and every other region has one usable node;
-/// region n costs n times 10 ms.
+/// Returns a snapshot of a node in region `here`. Every pool is healthy, and every other region has one
+/// usable node; region n costs n times 10 ms.
 pub(crate) fn snapshot(policy: Policy, here: usize) -> Snapshot {
     let regions = (0..policy.fleet.regions.len()).map(|at| {
         let cost = if at == here { 0 } else { at as u32 * 10 };
@@ -146,11 +128,11 @@ pub(crate) fn snapshot(policy: Policy, here: usize) -> Snapshot {
         locator: Arc::new(Locator::default()),
         mesh: Arc::new(mesh),
         tallies: Arc::default(),
-        here: Here { node: "here".parse().unwrap(), region: here },
+        here: LocalNode { node: "here".parse().unwrap(), region: here },
     }
 }
 
-/// A request to a host, from nowhere.
+/// Returns a request to a host from a client without a known address.
 pub(crate) fn request<'a>(host: &'a str, headers: &'a Headers) -> Request<'a> {
     Request {
         host,
@@ -159,7 +141,7 @@ pub(crate) fn request<'a>(host: &'a str, headers: &'a Headers) -> Request<'a> {
         alternatives: &[],
         query: "",
         headers,
-        arrival: Arrival::Cleartext,
+        arrival: ClientTransport::Cleartext,
         client: None,
         tried: RegionSet::EMPTY,
         chance: 0,

@@ -1,4 +1,4 @@
-//! The whole of a decision, against small fleets and against chance.
+//! Tests of complete decisions, in small fleets and in random ones.
 
 use std::sync::Arc;
 
@@ -7,8 +7,10 @@ use proptest::prelude::*;
 
 use super::testing::*;
 use super::*;
-use crate::mesh::{Condition, PeerState, RegionState, Sought};
-use crate::policy::{PathPrefix, Permission, Receive, Residency, Route, Split, Tenant, UnknownLocation};
+use crate::mesh::{Condition, PeerState, RegionState, TenantLookup};
+use crate::policy::{
+    PathPrefix, Permission, Receive, Residency, Route, Tenant, TrafficSplit, UnknownLocation,
+};
 use crate::pool::testing::states;
 
 mod paths;
@@ -16,12 +18,21 @@ mod paths;
 const TENANT: TenantIndex = TenantIndex(0);
 const LOCAL: Decision = Decision::Local { tenant: TENANT, pool: PoolIndex::UNNAMED };
 
-/// Five regions, seen from region `here`, and one tenant.
+/// Returns a snapshot of a node in region `here` of a fleet with five regions and one tenant.
 fn fleet_with(tenant: Tenant, here: usize) -> Snapshot {
     snapshot(policy(5, vec![tenant]), here)
 }
 
-fn ask(snapshot: &Snapshot) -> Decided {
+/// Decides with a verdict for every region, which must not change the decision.
+fn decide(snapshot: &Snapshot, request: &Request<'_>) -> ExplainedDecision {
+    let explained = Stages { snapshot, request, is_explained: true }.run();
+    let brief = super::decide(snapshot, request);
+    assert_eq!(brief.decision, explained.decision);
+    assert_eq!(brief.rationale, Rationale { candidates: Vec::new(), ..explained.rationale.clone() });
+    explained
+}
+
+fn ask(snapshot: &Snapshot) -> ExplainedDecision {
     decide(snapshot, &request("shop.example", &Headers::new()))
 }
 
@@ -29,7 +40,7 @@ fn relay(position: usize) -> Decision {
     Decision::Relay { tenant: TENANT, region: region(position) }
 }
 
-fn verdicts(decided: &Decided) -> Vec<Verdict> {
+fn verdicts(decided: &ExplainedDecision) -> Vec<Verdict> {
     decided.rationale.candidates.iter().map(|candidate| candidate.verdict).collect()
 }
 
@@ -48,7 +59,7 @@ fn fail_own_pool(snapshot: &mut Snapshot) {
 }
 
 #[test]
-fn a_request_stays_here_if_it_may_and_can() {
+fn request_stays_in_this_region_if_permitted_and_able() {
     use Verdict::{Chosen, CostsMore, Forbidden};
     let decided = ask(&fleet_with(document("shop", &[&[1, 2, 3]]), 2));
     assert_eq!(decided.decision, LOCAL);
@@ -57,21 +68,21 @@ fn a_request_stays_here_if_it_may_and_can() {
 }
 
 #[test]
-fn a_request_that_may_not_stay_goes_to_the_nearest_that_may_have_it() {
+fn request_goes_to_the_nearest_permitted_region() {
     let decided = ask(&fleet_with(document("shop", &[&[3, 2]]), 0));
     assert_eq!(decided.decision, relay(2));
-    assert!(!decided.rationale.record_here, "and leaves no trace here");
+    assert!(!decided.rationale.record_here, "nothing is recorded here");
 }
 
 #[test]
-fn an_edge_of_a_later_tier_may_record_what_an_earlier_one_serves() {
+fn edge_in_a_later_tier_may_record_requests_of_an_earlier_one() {
     let decided = ask(&fleet_with(document("shop", &[&[3], &[0]]), 0));
     assert_eq!(decided.decision, relay(3));
-    assert!(decided.rationale.record_here, "tiers order who serves, not where data may be");
+    assert!(decided.rationale.record_here, "tiers rank serving regions, not where data may be");
 }
 
 #[test]
-fn what_is_to_come_another_way_is_recorded_only_where_it_may_be() {
+fn redirected_and_misdirected_requests_are_recorded_only_where_permitted() {
     let mut tenant = document("shop", &[&[1]]);
     tenant.redirect_http = true;
     for (here, is_recorded) in [(1, true), (0, false)] {
@@ -81,7 +92,7 @@ fn what_is_to_come_another_way_is_recorded_only_where_it_may_be() {
         assert_eq!(redirected.rationale.record_here, is_recorded);
 
         let headers = Headers::new();
-        let arrival = Arrival::Secured { server_name: Some("tea.example") };
+        let arrival = ClientTransport::Secured { server_name: Some("tea.example") };
         let misdirected = decide(&snapshot, &Request { arrival, ..request("shop.example", &headers) });
         assert_eq!(misdirected.decision, Decision::Refuse(Reason::Misdirected));
         assert_eq!(misdirected.rationale.record_here, is_recorded);
@@ -108,7 +119,7 @@ fn acme_challenges_are_not_redirected_to_https() {
 }
 
 #[test]
-fn a_later_tier_waits_until_every_region_of_the_earlier_ones_is_unable() {
+fn later_tier_is_used_only_if_all_earlier_regions_are_unable() {
     use Verdict::{Chosen, Draining, Forbidden, Suspect};
     let mut snapshot = fleet_with(document("shop", &[&[3, 4], &[1]]), 0);
     assert_eq!(verdicts(&ask(&snapshot))[1], Verdict::LaterTier);
@@ -126,7 +137,7 @@ fn a_later_tier_waits_until_every_region_of_the_earlier_ones_is_unable() {
 }
 
 #[test]
-fn no_able_region_is_a_refusal_that_names_what_each_lacks() {
+fn refusal_has_a_reason_for_every_region() {
     use Verdict::{NoHealthyBackend, NoPool, Tried, Unreachable};
     let mut tenant = document("shop", &[&[0, 1, 2, 3, 4]]);
     tenant.pool_regions = set(&[0, 1, 2, 3]);
@@ -142,7 +153,7 @@ fn no_able_region_is_a_refusal_that_names_what_each_lacks() {
 }
 
 #[test]
-fn one_able_node_makes_a_region_able_and_else_the_best_one_gives_the_reason() {
+fn region_is_able_with_one_able_node_and_otherwise_its_best_node_gives_the_reason() {
     use Condition::{Draining, Suspect, Unreachable, Usable};
     let mut snapshot = fleet_with(document("shop", &[&[1]]), 0);
     let mut with = |conditions: &[Condition]| {
@@ -157,7 +168,7 @@ fn one_able_node_makes_a_region_able_and_else_the_best_one_gives_the_reason() {
 }
 
 #[test]
-fn every_attempt_goes_elsewhere_until_nothing_is_left() {
+fn retries_go_to_other_regions_until_none_is_left() {
     let snapshot = fleet_with(document("shop", &[&[1, 2], &[3]]), 0);
     let headers = Headers::new();
     let mut request = request("shop.example", &headers);
@@ -172,7 +183,7 @@ fn every_attempt_goes_elsewhere_until_nothing_is_left() {
 }
 
 #[test]
-fn an_unknown_host_is_refused_without_candidates() {
+fn unknown_host_is_refused_without_candidates() {
     let snapshot = fleet_with(document("shop", &[&[0]]), 0);
     let decided = decide(&snapshot, &request("z.example", &Headers::new()));
     assert_eq!(decided.decision, Decision::Refuse(Reason::UnknownTenant));
@@ -180,7 +191,7 @@ fn an_unknown_host_is_refused_without_candidates() {
 }
 
 #[test]
-fn a_node_outside_does_not_receive_for_a_tenant_that_forbids_it() {
+fn node_outside_permitted_regions_does_not_receive_if_the_tenant_forbids_it() {
     let mut tenant = document("shop", &[&[1], &[2]]);
     tenant.residency.receive = Receive::Allowed;
     let decided = ask(&fleet_with(tenant.clone(), 0));
@@ -190,14 +201,14 @@ fn a_node_outside_does_not_receive_for_a_tenant_that_forbids_it() {
 }
 
 #[test]
-fn a_tenant_without_any_region_is_refused_as_such_even_where_it_may_not_be_received() {
+fn tenant_without_permitted_region_is_refused_as_not_permitted() {
     let mut tenant = document("shop", &[]);
     tenant.residency.receive = Receive::Allowed;
     assert_eq!(ask(&fleet_with(tenant, 0)).decision, Decision::Refuse(Reason::NotPermitted));
 }
 
 #[test]
-fn a_client_from_nowhere_is_refused_or_sent_home_only_if_a_rule_asks() {
+fn client_without_known_country_is_refused_or_served_at_home_only_if_a_rule_depends_on_it() {
     let mut tenant = document("shop", &[&[1, 2]]);
     assert_eq!(ask(&fleet_with(tenant.clone(), 0)).rationale.client, ClientCountry::NotAsked);
     tenant.residency.by_client.push(([country("CH")].into_iter().collect(), permission(&[&[3]])));
@@ -210,7 +221,7 @@ fn a_client_from_nowhere_is_refused_or_sent_home_only_if_a_rule_asks() {
 }
 
 #[test]
-fn a_route_has_rules_of_its_own() {
+fn route_has_its_own_rules() {
     let mut tenant = document("shop", &[&[1, 2]]);
     let residency = Residency { permission: permission(&[&[2]]), ..tenant.residency.clone() };
     tenant.routes.push(Route { path_prefix: PathPrefix::new("/health").unwrap(), residency });
@@ -222,7 +233,7 @@ fn a_route_has_rules_of_its_own() {
 }
 
 #[test]
-fn a_region_lost_to_load_says_so() {
+fn region_that_loses_because_of_load_is_overloaded() {
     let mut snapshot = fleet_with(document("shop", &[&[1, 2, 3]]), 0);
     change_region(&mut snapshot, 1, |region| (region.load, region.cost) = (0.97, crate::mesh::Cost(65_000)));
     let decided = ask(&snapshot);
@@ -236,7 +247,7 @@ fn a_region_lost_to_load_says_so() {
 }
 
 #[test]
-fn a_mesh_of_another_fleet_is_nowhere_to_go() {
+fn region_that_the_mesh_state_lacks_is_unreachable() {
     let mut snapshot = fleet_with(document("shop", &[&[0, 4]]), 0);
     Arc::make_mut(&mut snapshot.mesh).regions.truncate(2);
     assert_eq!(verdicts(&ask(&snapshot))[4], Verdict::Unreachable);
@@ -244,31 +255,27 @@ fn a_mesh_of_another_fleet_is_nowhere_to_go() {
     assert_eq!(ask(&snapshot).decision, Decision::Refuse(Reason::NoCompliantRegion));
 }
 
-fn relayed(tenant: &TenantId, client: ClientCountry) -> Relayed<'_> {
+fn relayed(tenant: &TenantId, client: ClientCountry) -> RelayedRequest<'_> {
     static NONE: std::sync::LazyLock<Headers> = std::sync::LazyLock::new(Headers::new);
     let content = Content { method: &Method::GET, path: "/", query: "", headers: &NONE };
-    Relayed { tenant, content, alternatives: &[], client, chance: 0 }
+    RelayedRequest { tenant, content, alternatives: &[], client, chance: 0 }
 }
 
 #[test]
-fn a_serving_node_asks_its_own_rules_again() {
+fn serving_node_evaluates_its_own_rules() {
     let shop = tenant_id("shop");
     let serve_at = |here, tenant| serve(&fleet_with(tenant, here), &relayed(&shop, ClientCountry::NotAsked));
     assert_eq!(
         serve_at(1, document("shop", &[&[2], &[1]])),
         Ok((TENANT, PoolIndex::UNNAMED)),
-        "any tier: the edge knows why"
+        "any tier: only the edge evaluates tiers"
     );
     assert_eq!(serve_at(0, document("shop", &[&[2], &[1]])), Err(Reason::PolicySkew));
-    assert_eq!(
-        serve_at(1, document("other", &[&[1]])),
-        Err(Reason::PolicySkew),
-        "a tenant that is not known"
-    );
+    assert_eq!(serve_at(1, document("other", &[&[1]])), Err(Reason::PolicySkew), "the tenant is unknown");
 }
 
 #[test]
-fn a_serving_node_goes_by_the_country_that_the_edge_carried() {
+fn serving_node_uses_the_country_from_the_edge() {
     let shop = tenant_id("shop");
     let mut tenant = document("shop", &[&[1]]);
     tenant.residency.by_client.push(([country("CH")].into_iter().collect(), permission(&[&[3]])));
@@ -281,7 +288,7 @@ fn a_serving_node_goes_by_the_country_that_the_edge_carried() {
 }
 
 #[test]
-fn a_serving_node_without_a_backend_says_so_and_never_relays_on() {
+fn serving_node_without_backend_refuses_and_never_relays() {
     let shop = tenant_id("shop");
     let mut snapshot = fleet_with(document("shop", &[&[0, 1]]), 1);
     fail_own_pool(&mut snapshot);
@@ -300,7 +307,7 @@ fn decisions_have_labels() {
 const REGIONS: usize = 6;
 
 fn any_permission() -> impl Strategy<Value = Permission> {
-    // For every region its tier, or none.
+    // The tier of every region; 3 means none.
     proptest::collection::vec(0usize..4, REGIONS).prop_map(|tiers| {
         let tier = |wanted| {
             tiers.iter().enumerate().filter(move |(_, tier)| **tier == wanted).map(|(at, _)| region(at))
@@ -350,20 +357,23 @@ fn rules(snapshot: &Snapshot) -> &Tenant {
     &snapshot.policy.tenants[0]
 }
 
-/// Whether a region could serve, said in one breath: what `decide` must agree with.
+/// Returns whether a region is able to serve, as an independent check of `decide`.
 fn is_able(snapshot: &Snapshot, at: RegionIndex) -> bool {
     let shop = tenant_id("shop");
     let reachable = if at == snapshot.here.region {
-        snapshot.pools.ability(TENANT, Split::UNNAMED) == Ability::Able
+        snapshot.pools.availability(TENANT, TrafficSplit::UNNAMED) == Availability::Able
     } else {
-        snapshot.mesh.regions[at.position()].peers.iter().any(|peer| peer.can_serve(&Sought::new(&shop)))
+        snapshot.mesh.regions[at.position()]
+            .peers
+            .iter()
+            .any(|peer| peer.can_serve(&TenantLookup::new(&shop)))
     };
     rules(snapshot).pool_regions.contains(at) && reachable
 }
 
 proptest! {
     #[test]
-    fn a_request_goes_where_it_may_and_nowhere_else(
+    fn request_goes_only_to_permitted_regions(
         snapshot in any_snapshot(), tried in proptest::collection::vec(0..REGIONS, 0..3), chance: u32
     ) {
         let (headers, tried) = (Headers::new(), set(&tried));
@@ -374,7 +384,7 @@ proptest! {
         let target = match decided.decision {
             Decision::Local { .. } => Some(here),
             Decision::Relay { region, .. } => { prop_assert_ne!(region, here); Some(region) }
-            Decision::Redirect { .. } => return Err(TestCaseError::fail("nobody asks for TLS")),
+            Decision::Redirect { .. } => return Err(TestCaseError::fail("no tenant redirects to HTTPS")),
             Decision::Refuse(reason) => {
                 let expected = if permission.all.is_empty() {
                     Reason::NotPermitted
@@ -417,7 +427,7 @@ proptest! {
     }
 
     #[test]
-    fn the_region_that_the_edge_chose_agrees_by_the_same_documents(snapshot in any_snapshot()) {
+    fn region_chosen_by_the_edge_agrees_if_its_documents_are_the_same(snapshot in any_snapshot()) {
         let headers = Headers::new();
         let decided = decide(&snapshot, &request("shop.example", &headers));
         let Decision::Relay { region, .. } = decided.decision else { return Ok(()) };
@@ -432,13 +442,15 @@ proptest! {
 mod content {
     use super::*;
     use crate::Moment;
-    use crate::policy::{ContentRule, NamedPools, PathPrefix, Pool, PoolShare, TenantIndex};
+    use crate::policy::{
+        ContentCondition, ContentRule, NamedPools, PathPrefix, Pool, PoolShare, TenantIndex,
+    };
     use crate::pool::{CheckFailure, CheckTarget, Names, Pools};
 
     const API: PoolIndex = PoolIndex(1);
 
     /// A tenant in regions 0 and 1 whose `/api` goes to a pool that is in `regions` only.
-    fn tenant(regions: &[usize], split: Split) -> Tenant {
+    fn tenant(regions: &[usize], split: TrafficSplit) -> Tenant {
         let mut tenant = document("shop", &[&[0, 1]]);
         let check = Some(crate::policy::HealthCheck::http("/", "shop"));
         let pool = Pool { check, ..Pool::of(["10.0.0.9:80".parse().unwrap()]) };
@@ -448,10 +460,10 @@ mod content {
             regions: set(regions),
         };
         let rule = ContentRule {
-            path_prefix: PathPrefix::new("/api"),
-            methods: Vec::new(),
-            header: None,
-            query: None,
+            condition: ContentCondition {
+                path_prefix: PathPrefix::new("/api"),
+                ..ContentCondition::default()
+            },
             split,
         };
         (tenant.named, tenant.content) = (vec![named], vec![rule]);
@@ -480,26 +492,26 @@ mod content {
     const TENANT: TenantIndex = TenantIndex(0);
 
     #[test]
-    fn a_request_goes_to_the_pool_that_its_rule_names() {
+    fn request_goes_to_the_pool_of_its_rule() {
         let local = |pool| Decision::Local { tenant: TENANT, pool };
-        let all = || tenant(&[0, 1], Split::all_to(API));
+        let all = || tenant(&[0, 1], TrafficSplit::all_to(API));
         assert_eq!(decision(all(), "/api/x", false, 0), local(API));
         assert_eq!(decision(all(), "/apis", false, 0), local(PoolIndex::UNNAMED));
     }
 
     #[test]
-    fn a_region_without_that_pool_or_without_its_backends_is_unable() {
-        assert_eq!(decision(tenant(&[1], Split::all_to(API)), "/api", false, 0), relay(1));
-        assert_eq!(decision(tenant(&[0, 1], Split::all_to(API)), "/api", true, 0), relay(1));
-        let only_here = decision(tenant(&[0], Split::all_to(API)), "/api", true, 0);
+    fn region_without_the_pool_or_its_backends_is_unable() {
+        assert_eq!(decision(tenant(&[1], TrafficSplit::all_to(API)), "/api", false, 0), relay(1));
+        assert_eq!(decision(tenant(&[0, 1], TrafficSplit::all_to(API)), "/api", true, 0), relay(1));
+        let only_here = decision(tenant(&[0], TrafficSplit::all_to(API)), "/api", true, 0);
         assert_eq!(only_here, Decision::Refuse(Reason::NoCompliantRegion));
-        assert_eq!(decision(tenant(&[0], Split::all_to(API)), "/", true, 0), LOCAL);
+        assert_eq!(decision(tenant(&[0], TrafficSplit::all_to(API)), "/", true, 0), LOCAL);
     }
 
     #[test]
-    fn a_split_is_kept_and_what_an_unable_pool_would_get_goes_to_the_others() {
+    fn split_is_kept_and_the_share_of_an_unable_pool_goes_to_the_others() {
         let share = |pool, weight| PoolShare { pool, weight };
-        let split = || Split::new([share(PoolIndex::UNNAMED, 3), share(API, 1)]);
+        let split = || TrafficSplit::new([share(PoolIndex::UNNAMED, 3), share(API, 1)]);
         let to_api = |api_fails| {
             let chances = (0..4_000u32).map(|at| at.wrapping_mul(0x9e37_79b9));
             let is_api = |chance: &u32| {
@@ -513,8 +525,8 @@ mod content {
     }
 
     #[test]
-    fn the_serving_node_asks_the_rules_itself() {
-        let mut snapshot = fleet_with(tenant(&[0], Split::all_to(API)), 0);
+    fn serving_node_evaluates_content_rules() {
+        let mut snapshot = fleet_with(tenant(&[0], TrafficSplit::all_to(API)), 0);
         let shop = tenant_id("shop");
         let serve_with = |snapshot: &Snapshot| {
             let mut relayed = relayed(&shop, ClientCountry::NotAsked);

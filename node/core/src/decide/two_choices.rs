@@ -1,9 +1,9 @@
-//! Which of several equal places: the less busy of two drawn by chance.
+//! Selects among equivalent items by the power of two choices: the less busy of two drawn at random.
 
-/// Draws two different items and takes the one with less to do, the first of them if both have as much.
+/// Draws two different items and returns the less busy one, or the first if both are equally busy.
 ///
-/// The power of two choices: close to always taking the least busy, without everybody running to it at once.
-/// `chance` is uniform over all values. `None` if there is no item.
+/// This is close to always selecting the least busy item, but does not make all nodes select the same
+/// one. `chance` is uniform over all values. Returns `None` if there is no item.
 pub(super) fn pick<T: Copy>(
     items: impl Iterator<Item = T> + Clone,
     busy: impl Fn(T) -> u32,
@@ -18,14 +18,15 @@ pub(super) fn pick<T: Copy>(
     Some(if busy(second) < busy(first) { second } else { first })
 }
 
-/// Two different positions among `count`, in the order drawn; the same twice if there is only one.
+/// Returns two different positions below `count`, in the order drawn; the same position twice if there
+/// is only one.
 fn draw(count: usize, chance: u32) -> Option<(usize, usize)> {
     let (one, rest) = scale(chance, count)?;
     let Some((step, _)) = scale(rest, count - 1) else { return Some((one, one)) };
     Some((one, (one + 1 + step) % count))
 }
 
-/// A position below `count`, and what is left of the chance: uniform again, for the next draw.
+/// Returns a position below `count`, and a random number for the next draw that is uniform again.
 fn scale(chance: u32, count: usize) -> Option<(usize, u32)> {
     let product = u64::from(chance) * u64::from(u32::try_from(count).ok()?);
     (count > 0).then_some(((product >> 32) as usize, product as u32))
@@ -38,14 +39,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn two_draws_are_positions_and_differ(count in 2usize..2_000, chance: u32) {
+        fn two_draws_are_valid_and_different_positions(count in 2usize..2_000, chance: u32) {
             let (one, other) = draw(count, chance).unwrap();
             prop_assert!(one < count && other < count);
             prop_assert_ne!(one, other);
         }
 
         #[test]
-        fn the_busiest_of_all_is_never_picked(busy in proptest::collection::vec(0u32..100, 2..20), chance: u32) {
+        fn busiest_item_is_never_picked(busy in proptest::collection::vec(0u32..100, 2..20), chance: u32) {
             let most = busy.iter().copied().max().unwrap();
             prop_assume!(busy.iter().filter(|busy| **busy == most).count() == 1);
             let picked = pick(0..busy.len(), |at| busy[at], chance).unwrap();
@@ -54,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn of_none_there_is_none_and_of_one_that_one() {
+    fn no_item_gives_none_and_a_single_item_is_always_picked() {
         assert_eq!(pick(0..0, |_| 0, 7), None);
         for chance in [0, 1, u32::MAX / 2, u32::MAX] {
             assert_eq!(pick(4..5, |_| 9, chance), Some(4));

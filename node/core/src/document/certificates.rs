@@ -1,13 +1,15 @@
-//! Where is it written what the certificates for clients do not fit? None of it keeps a node from starting.
+//! Reports hosts for which clients are served no suitable certificate. None of this prevents a node from
+//! starting.
 
-use super::page::{Page, Spot};
-use super::{Diagnostic, Loaded};
-use crate::policy::{CertificateFault, CertificateProblem, ShownCertificate, certificate_faults};
+use super::diagnostics::{Diagnostics, Location};
+use super::{Diagnostic, LoadedDocuments};
+use crate::policy::{CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults};
 
-impl Loaded {
-    /// Hosts of tenants that `certificates` do not fit, where they are matched: a shared one is an error, because requests
-    /// may be received where they must not; a missing one is a warning, because nobody is served without.
-    pub fn certificate_faults(&self, certificates: &[ShownCertificate]) -> Vec<Diagnostic> {
+impl LoadedDocuments {
+    /// Returns the hosts that `certificates` do not fit, located at their match. A shared one is an
+    /// error, because requests may be received where they must not; a missing one is a warning, because
+    /// clients merely cannot connect.
+    pub fn certificate_faults(&self, certificates: &[PresentedCertificate]) -> Vec<Diagnostic> {
         let faults = certificate_faults(&self.policy, certificates);
         faults.iter().flat_map(|fault| self.diagnostic(fault)).collect()
     }
@@ -19,16 +21,16 @@ impl Loaded {
         };
         let document = &tenants[at];
         let claim = document.claims.iter().find(|claim| claim.value.host.as_ref() == Some(&fault.host));
-        let page = Page::new(&document.file);
+        let diagnostics = Diagnostics::new(&document.file);
         let help = "put a certificate for it, and its key, into the directory of `ingress.certificates`";
-        let spot = claim.map_or(Spot::Document, |claim| claim.spot);
+        let location = claim.map_or(Location::Document, |claim| claim.location);
         match fault.problem {
-            CertificateProblem::Shared { .. } => page.error_with(spot, fault.to_string(), help),
+            CertificateProblem::Shared { .. } => diagnostics.error_with(location, fault.to_string(), help),
             CertificateProblem::NoneAlone | CertificateProblem::NoneRedirected => {
-                page.warn(spot, fault.to_string(), help);
+                diagnostics.warn(location, fault.to_string(), help);
             }
         }
-        page.into_diagnostics()
+        diagnostics.into_diagnostics()
     }
 }
 
@@ -37,7 +39,7 @@ mod tests {
     use crate::document::{Severity, Source, load};
 
     #[test]
-    fn a_host_without_certificate_is_told_where_it_is_matched() {
+    fn missing_certificate_is_reported_where_the_host_is_matched() {
         let fleet =
             "version = 1\nmesh = \"m\"\n[regions.eu]\ncountry = \"DE\"\nlatitude = 50.0\nlongitude = 8.0\n";
         let tenant = "version = 1\nid = \"acme\"\nredirect_http = true\n[[match]]\nhost = \"a.example\"\n[[match]]\n\

@@ -1,131 +1,138 @@
-//! The fleet document: which mesh, which regions, which sets of countries, which nodes are revoked.
+//! The fleet document: the name of the mesh, regions, sets of countries, revoked nodes and signers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use graticule_geo::{Country, CountrySet, Label, Place, PlaceSets, SetName};
+use graticule_geo::{Country, CountrySet, CountrySets, Label, Place, SetName};
 use graticule_gossip_core::{NodeName, RegionName};
 
 use super::Source;
 use super::canonical::Canonical;
-use super::page::{Page, Spot};
-use super::table::{Key, Table, entries, key, name};
-use super::text::Text;
-use super::tree::{Entry, parse};
-use super::value::{country, distinct, integer, list, parsed};
+use super::diagnostics::{Diagnostics, Location};
+use super::source_text::Text;
+use super::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use super::toml_tree::{Entry, parse};
+use super::value_readers::{country, distinct, integer, list, parsed};
 use crate::policy::{Digest, DocumentVersion, Fleet, Region};
 use crate::{RegionIndex, RegionSet};
 
 mod region;
+mod signers;
 
-/// A fleet document that is right in itself.
+/// A fleet document that is valid by itself.
 #[derive(Debug, Clone)]
 pub struct FleetDocument {
     fleet: Fleet,
-    sets: PlaceSets,
+    sets: CountrySets,
     digest: Digest,
 }
 
-/// What reading a fleet document gave.
+/// The result of reading a fleet document.
 #[derive(Debug, Default)]
-pub(super) struct FleetReading {
-    /// The document, if nothing is wrong with it.
+pub(super) struct FleetParseResult {
+    /// The document, if it has no errors.
     pub(super) document: Option<Arc<FleetDocument>>,
-    /// Where its version was written.
-    pub(super) version: Option<Spot>,
-    /// What tenants' documents can name, unless too little of the text could be read to tell.
+    /// The location of its version.
+    pub(super) version: Option<Location>,
+    /// The names that tenants' documents can refer to; `None` if the text has syntax errors.
     pub(super) names: Option<FleetNames>,
 }
 
-/// What tenants' documents can name. Also known of a fleet document with errors, to check the others against.
+/// The names that tenants' documents can refer to. An invalid fleet document has them, too, to check the
+/// others.
 #[derive(Debug, Default)]
 pub(super) struct FleetNames {
-    /// Regions.
+    /// The regions.
     pub(super) regions: BTreeSet<RegionName>,
-    /// Sets of countries.
+    /// The sets of countries.
     pub(super) sets: BTreeSet<SetName>,
-    /// Labels that a region has.
+    /// The labels of the regions.
     pub(super) labels: BTreeSet<Label>,
 }
 
 /// Reads a fleet document.
-pub(super) fn read(source: &Source, page: &Page) -> FleetReading {
-    let tree = Text::of(source, page).and_then(|text| parse(&text, page));
-    let Some(table) = tree.as_ref().and_then(|tree| Table::open(page, tree, KEYS)) else {
-        return FleetReading::default();
+pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
+    let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
+    let Some(table) = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS)) else {
+        return FleetParseResult::default();
     };
     let version = table.required("version", integer(1..=i64::MAX));
     let mesh = table.required("mesh", parsed);
-    let regions = region::read(page, &table);
-    let sets = sets(page, &table);
+    let regions = region::read(diagnostics, &table);
+    let sets = sets(diagnostics, &table);
     let revoked = table.or("revoked", Vec::new(), list(FleetDocument::REVOKED_MAX, parsed));
-    let revoked = distinct(page, revoked, NodeName::as_str);
+    let revoked = distinct(diagnostics, revoked, NodeName::as_str);
+    let signers = signers::read(diagnostics, &table);
 
     let written = regions.iter().map(|region| (&region.name, &region.labels));
-    let names = (!page.is_broken()).then(|| FleetNames::of(written, sets.iter().map(|(name, _)| name)));
-    let complete = regions.into_iter().map(region::Draft::complete).collect::<Option<Vec<Region>>>();
-    let version_spot = version.as_ref().map(|version| version.spot);
+    let names = (!diagnostics.has_syntax_errors())
+        .then(|| FleetNames::of(written, sets.iter().map(|(name, _)| name)));
+    let complete = regions.into_iter().map(region::PartialRegion::complete).collect::<Option<Vec<Region>>>();
+    let version_location = version.as_ref().map(|version| version.location);
     let document = version.zip(mesh).zip(complete).map(|((version, mesh), regions)| {
         let version = DocumentVersion(version.value.unsigned_abs());
-        FleetDocument::new(Fleet { version, mesh: mesh.value, regions, revoked }, sets)
+        FleetDocument::new(Fleet { version, mesh: mesh.value, regions, revoked, signers }, sets)
     });
-    let document = document.filter(|_| !page.has_errors()).map(Arc::new);
-    FleetReading { document, version: version_spot, names }
+    let document = document.filter(|_| !diagnostics.has_errors()).map(Arc::new);
+    FleetParseResult { document, version: version_location, names }
 }
 
-fn sets(page: &Page, table: &Table<'_>) -> PlaceSets {
+fn sets(diagnostics: &Diagnostics, table: &Table<'_>) -> CountrySets {
     let written = table.or("sets", &[][..], entries);
-    if let Some(over) = written.get(FleetDocument::SETS_MAX) {
-        page.error(over.spot, format!("more than {} sets", FleetDocument::SETS_MAX));
-    }
+    let written = at_most(diagnostics, written, FleetDocument::SETS_MAX, "sets");
     let set = |entry: &Entry| {
-        let name = name(page, entry);
-        let countries = list(COUNTRIES_MAX, country)(page, &entry.node)?;
+        let name = name(diagnostics, entry);
+        let countries = list(COUNTRIES_MAX, country)(diagnostics, &entry.node)?;
         if countries.is_empty() {
-            page.warn(
-                entry.spot,
+            diagnostics.warn(
+                entry.location,
                 format!("`set:{}` has no country", entry.key),
                 "add countries, or remove it",
             );
         }
-        let countries: CountrySet = distinct(page, countries, Country::as_str).into_iter().collect();
+        let countries: CountrySet = distinct(diagnostics, countries, Country::as_str).into_iter().collect();
         Some((name?, countries))
     };
-    written.iter().take(FleetDocument::SETS_MAX).filter_map(set).collect()
+    written.iter().filter_map(set).collect()
 }
 
 impl FleetDocument {
-    /// How many sets of countries there can be.
-    pub const SETS_MAX: usize = 256;
+    /// Maximum number of sets of countries.
+    pub(crate) const SETS_MAX: usize = 256;
 
-    /// How many nodes can be revoked.
-    pub const REVOKED_MAX: usize = 10_000;
+    /// Maximum number of revoked nodes.
+    pub(crate) const REVOKED_MAX: usize = 10_000;
 
-    /// How many labels a region can have.
+    /// Maximum number of labels of a region.
     pub const LABELS_MAX: usize = 32;
 
-    fn new(fleet: Fleet, sets: PlaceSets) -> Self {
+    fn new(fleet: Fleet, sets: CountrySets) -> Self {
         let digest = canonical(&fleet, &sets).digest();
         Self { fleet, sets, digest }
     }
 
-    /// What decisions use of it.
+    /// Returns the part that decisions use.
     pub fn fleet(&self) -> &Fleet {
         &self.fleet
     }
 
-    /// Identifies its contents.
+    /// Returns the digest of its contents.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// What tenants' documents can name.
+    /// Returns the sets of countries.
+    pub(super) fn sets(&self) -> &CountrySets {
+        &self.sets
+    }
+
+    /// Returns the names that tenants' documents can refer to.
     pub(super) fn names(&self) -> FleetNames {
         let regions = self.fleet.regions.iter().map(|region| (&region.name, &region.labels));
         FleetNames::of(regions, self.sets.iter().map(|(name, _)| name))
     }
 
-    /// The regions in `place`; `None` if nobody defined the set or has the label.
+    /// Returns the regions in `place`; `None` if the set is not defined or no region has the label.
     pub(super) fn regions_in(&self, place: &Place) -> Option<RegionSet> {
         if let Place::Set(name) = place {
             self.sets.get(name).ok()?;
@@ -137,7 +144,8 @@ impl FleetDocument {
         (!(is_label && regions.is_empty())).then_some(regions)
     }
 
-    /// The countries in `place`; `None` if nobody defined the set, or if it speaks of regions.
+    /// Returns the countries in `place`; `None` if the set is not defined, or if `place` is a label (of
+    /// regions).
     pub(super) fn countries_in(&self, place: &Place) -> Option<Vec<Country>> {
         match place {
             Place::Country(country) => Some(vec![*country]),
@@ -146,7 +154,7 @@ impl FleetDocument {
         }
     }
 
-    /// The regions of which something holds.
+    /// Returns the regions that satisfy a condition.
     pub(super) fn regions_where(&self, holds: impl Fn(&Region) -> bool) -> RegionSet {
         let regions = self.fleet.regions.iter().enumerate().filter(|(_, region)| holds(region));
         regions.filter_map(|(at, _)| RegionIndex::new(at)).collect()
@@ -155,39 +163,44 @@ impl FleetDocument {
 
 impl FleetNames {
     fn of<'f>(
-        regions: impl Iterator<Item = (&'f RegionName, &'f BTreeSet<Label>)> + Clone,
+        regions: impl Iterator<Item = (&'f RegionName, &'f BTreeSet<Label>)>,
         sets: impl Iterator<Item = &'f SetName>,
     ) -> Self {
+        let (regions, labels): (Vec<_>, Vec<_>) = regions.unzip();
         Self {
-            regions: regions.clone().map(|(name, _)| name.clone()).collect(),
+            regions: regions.into_iter().cloned().collect(),
             sets: sets.cloned().collect(),
-            labels: regions.flat_map(|(_, labels)| labels.iter().cloned()).collect(),
+            labels: labels.into_iter().flatten().cloned().collect(),
         }
     }
 }
 
-fn canonical(fleet: &Fleet, sets: &PlaceSets) -> Canonical {
+fn canonical(fleet: &Fleet, sets: &CountrySets) -> Canonical {
     let text = |text: &str| Canonical::default().text(text);
     let set = |(name, countries): (&SetName, &CountrySet)| {
         text(name.as_str()).set(countries.iter().map(|country| text(country.as_str())))
     };
-    Canonical::of("fleet/1")
+    let canonical = Canonical::of("fleet/1")
         .number(fleet.version.0)
         .text(fleet.mesh.as_str())
         .set(fleet.regions.iter().map(region::canonical))
         .set(sets.iter().map(set))
-        .set(fleet.revoked.iter().map(|node| text(node.as_str())))
+        .set(fleet.revoked.iter().map(|node| text(node.as_str())));
+    // Nodes of earlier releases compute the same digest for documents without signers.
+    if fleet.signers.is_empty() {
+        return canonical;
+    }
+    canonical.set(fleet.signers.iter().map(signers::canonical))
 }
 
 const KEYS: &[Key] = &[
     key("version", "1"),
     key("mesh", "\"example\""),
     key("regions", "{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }"),
-    key("sets", "{ EU = [\"AT\", \"BE\"] }"),
-    key("revoked", "[\"eu-central-1\"]"),
+    keys("sets revoked signers"),
 ];
 
-/// Every code there can be.
+/// Number of possible codes.
 const COUNTRIES_MAX: usize = 676;
 
 #[cfg(test)]

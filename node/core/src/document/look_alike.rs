@@ -1,6 +1,7 @@
 //! Detects characters that look like ASCII or are invisible, and suggests replacements.
 //!
-//! Such characters get into documents with text that was copied from word processors, chats and web pages.
+//! Such characters get into documents with text that was copied from word processors, chats and web
+//! pages.
 
 /// A character that was probably typed or pasted by mistake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,8 +23,8 @@ pub(super) fn in_text(text: &str) -> Option<String> {
     Some(format!("there is {} (U+{:04X}): {remedy}", look_alike.name, u32::from(found)))
 }
 
-/// Like [`in_text`], for a line of TOML with a syntax error. Skips comments and terminated strings, where look-alikes
-/// are legal.
+/// Like [`in_text`], for a line of TOML with a syntax error. Skips comments and terminated strings,
+/// where look-alikes are legal.
 pub(super) fn in_line(line: &str) -> Option<String> {
     let mut rest = line;
     while let Some(at) =

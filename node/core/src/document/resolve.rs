@@ -1,29 +1,30 @@
-//! What a tenant's document means in a fleet: places become regions and countries.
+//! Resolves a tenant's document in a fleet: places become regions and countries.
 //!
-//! Total, and on the safe side: what the fleet does not know permits nothing. So a document that was right in an
-//! earlier fleet keeps a lawful meaning in a later one.
+//! This never fails, and is conservative: places that the fleet does not define permit nothing. So a
+//! document that was valid in an earlier fleet remains safe in a later one.
 
 use graticule_geo::{CountrySet, Label, Place, SetName};
 use graticule_gossip_core::RegionName;
 
+use super::diagnostics::{Diagnostics, Located, Location, listed};
 use super::fleet::{FleetDocument, FleetNames};
-use super::page::{At, Page, Spot, listed};
 use super::tenant::{
-    ByRegion, ClientRule, ContentRules, PermissionRules, Reach, Rules, TenantDocument, Unknown,
+    ByRegion, ClientRule, PermissionRules, PermittedPlaces, RawContentRule, Rules, TenantDocument,
+    UnknownClientRule,
 };
 use crate::policy::{
     ContentRule, NamedPools, Permission, Pool, PoolIndex, PoolName, PoolShare, Receive, Residency, Route,
-    Split, Tenant, UnknownLocation,
+    Tenant, TrafficSplit, UnknownLocation,
 };
 use crate::{RegionIndex, RegionSet};
 
-/// Reports every region, set and label of `document` that the fleet does not know.
-pub(super) fn check_names(document: &TenantDocument, names: &FleetNames, page: &Page) {
+/// Reports every region, set and label of `document` that the fleet does not define.
+pub(super) fn check_names(document: &TenantDocument, names: &FleetNames, diagnostics: &Diagnostics) {
     let routes = document.routes.iter().map(|route| &route.rules);
     for rules in routes.chain([&document.residency]) {
-        rules.places().for_each(|place| check_place(place, names, page));
+        rules.places().for_each(|place| check_place(place, names, diagnostics));
         if let Some(home) = &rules.home {
-            check_region(&home.value, names, page, home.spot);
+            check_region(&home.value, names, diagnostics, home.location);
         }
     }
     let further = document.named_pools.values().flat_map(|at| &at.value);
@@ -31,36 +32,41 @@ pub(super) fn check_names(document: &TenantDocument, names: &FleetNames, page: &
         .pools
         .iter()
         .chain(further)
-        .for_each(|(region, pool)| check_region(region, names, page, pool.spot));
+        .for_each(|(region, pool)| check_region(region, names, diagnostics, pool.location));
 }
 
-fn check_region(region: &RegionName, names: &FleetNames, page: &Page, spot: Spot) {
+fn check_region(region: &RegionName, names: &FleetNames, diagnostics: &Diagnostics, location: Location) {
     if !names.regions.contains(region) {
-        page.unknown(spot, "region", region.as_str(), names.regions.iter().map(RegionName::as_str));
+        diagnostics.unknown(
+            location,
+            "region",
+            region.as_str(),
+            names.regions.iter().map(RegionName::as_str),
+        );
     }
 }
 
-fn check_place(place: &At<Place>, names: &FleetNames, page: &Page) {
+fn check_place(place: &Located<Place>, names: &FleetNames, diagnostics: &Diagnostics) {
     match &place.value {
         Place::Set(set) if !names.sets.contains(set) => {
-            page.unknown(place.spot, "set", set.as_str(), names.sets.iter().map(SetName::as_str));
+            diagnostics.unknown(place.location, "set", set.as_str(), names.sets.iter().map(SetName::as_str));
         }
         Place::Label(label) if !names.labels.contains(label) => {
             let known = names.labels.iter().map(Label::as_str);
-            page.unknown(place.spot, "label", label.as_str(), known);
+            diagnostics.unknown(place.location, "label", label.as_str(), known);
         }
         Place::Country(_) | Place::Set(_) | Place::Label(_) => {}
     }
 }
 
-/// What `document` means in `fleet`; reports what cannot be meant.
-pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, page: &Page) -> Tenant {
+/// Resolves `document` in `fleet`, and reports rules that cannot be satisfied.
+pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnostics: &Diagnostics) -> Tenant {
     let mut routes: Vec<Route> = document
         .routes
         .iter()
         .map(|route| Route {
             path_prefix: route.path_prefix.value.clone(),
-            residency: residency(&route.rules, fleet, page),
+            residency: residency(&route.rules, fleet, diagnostics),
         })
         .collect();
     routes.sort_by(|a, b| {
@@ -84,7 +90,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, page: &P
         claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
         id: document.id.value.clone(),
         version: document.version(),
-        residency: residency(&document.residency, fleet, page),
+        residency: residency(&document.residency, fleet, diagnostics),
         routes,
         pool_regions: pools.iter().map(|(region, _)| *region).collect(),
         pools,
@@ -96,48 +102,47 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, page: &P
         limits: document.limits,
         addresses: document.addresses,
     };
-    // Rules that are wrong say nothing about which pools are needed.
-    if !page.has_errors() {
-        check_pools(document, &tenant, fleet, page);
+    // Invalid rules do not show which pools are needed.
+    if !diagnostics.has_errors() {
+        check_pools(document, &tenant, fleet, diagnostics);
     }
     tenant
 }
 
 fn pools(written: &ByRegion, fleet: &FleetDocument) -> Vec<(RegionIndex, Pool)> {
-    let known = |(region, at): (&RegionName, &At<Pool>)| {
-        Some((fleet.fleet().region_by_name(region)?, at.value.clone()))
+    let known = |(region, at): (&RegionName, &Located<Box<Pool>>)| {
+        Some((fleet.fleet().region_by_name(region)?, Pool::clone(&at.value)))
     };
-    written.iter().filter_map(known).collect()
+    let mut pools: Vec<_> = written.iter().filter_map(known).collect();
+    // A vector reserves room for at least four, and most tenants have one.
+    pools.shrink_to_fit();
+    pools
 }
 
-fn content_rule(rule: &ContentRules, named: &[NamedPools]) -> ContentRule {
+fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {
     let index = |name: &Option<PoolName>| match name {
         None => Some(PoolIndex::UNNAMED),
-        // There are fewer names than an index can tell apart.
+        // The number of names is limited, so the index fits.
         Some(name) => named.iter().position(|known| known.name == *name).map(|at| PoolIndex(at as u8 + 1)),
     };
     let share =
         |(name, weight): &(Option<PoolName>, u32)| Some(PoolShare { pool: index(name)?, weight: *weight });
-    ContentRule {
-        path_prefix: rule.path_prefix.clone(),
-        methods: rule.methods.clone(),
-        header: rule.header.clone(),
-        query: rule.query.clone(),
-        split: Split::new(rule.shares.iter().filter_map(share)),
-    }
+    let split = TrafficSplit::new(rule.shares.iter().filter_map(share));
+    ContentRule { condition: rule.condition.clone(), split }
 }
 
-/// Warns of regions that are permitted but have no pool, and of pools that no rule permits.
-fn check_pools(document: &TenantDocument, tenant: &Tenant, fleet: &FleetDocument, page: &Page) {
+/// Warns about permitted regions without a pool, and about pools that no rule permits.
+fn check_pools(document: &TenantDocument, tenant: &Tenant, fleet: &FleetDocument, diagnostics: &Diagnostics) {
     let all_rules = tenant.routes.iter().map(|route| &route.residency).chain([&tenant.residency]);
     let permitted = all_rules.map(Residency::reach).fold(RegionSet::EMPTY, RegionSet::union);
-    let bare = permitted.difference(tenant.pool_regions);
-    if !bare.is_empty() {
+    let without_pool = permitted.difference(tenant.pool_regions);
+    if !without_pool.is_empty() {
         let regions = fleet.fleet().regions.iter().enumerate();
-        let named = regions.filter(|(at, _)| RegionIndex::new(*at).is_some_and(|index| bare.contains(index)));
+        let named =
+            regions.filter(|(at, _)| RegionIndex::new(*at).is_some_and(|index| without_pool.contains(index)));
         let message = format!("no pool in {}", listed(named.map(|(_, region)| region.name.as_str())));
-        page.warn(
-            document.residency.spot,
+        diagnostics.warn(
+            document.residency.location,
             message,
             "the rules permit these regions: add pools, or `deny` them",
         );
@@ -146,76 +151,87 @@ fn check_pools(document: &TenantDocument, tenant: &Tenant, fleet: &FleetDocument
     for (name, pool) in document.pools.iter().chain(named) {
         if fleet.fleet().region_by_name(name).is_some_and(|index| !permitted.contains(index)) {
             let message = format!("no rule permits `{name}`, so this pool is never used");
-            page.warn(pool.spot, message, "permit the region, or remove the pool");
+            diagnostics.warn(pool.location, message, "permit the region, or remove the pool");
         }
     }
 }
 
-fn residency(rules: &Rules, fleet: &FleetDocument, page: &Page) -> Residency {
-    let denied = &rules.everybody.deny;
-    let permission = permission(&rules.everybody, &[], fleet);
+fn residency(rules: &Rules, fleet: &FleetDocument, diagnostics: &Diagnostics) -> Residency {
+    let denied = &rules.other_clients.deny;
+    let permission = permission(&rules.other_clients, &[], fleet);
     let client = |rule: &ClientRule| {
         let countries = countries(&rule.when, fleet);
         Some((countries?, self::permission(&rule.permission, denied, fleet)))
     };
     let by_client: Option<Vec<(CountrySet, Permission)>> = rules.by_client.iter().map(client).collect();
-    // A rule whose clients cannot be told may have been there to forbid: then nothing is permitted to anybody.
+    // A rule whose clients are unknown may have been intended as a prohibition, so nothing is permitted
+    // to any client.
     let (permission, by_client) = match by_client {
         Some(by_client) => (permission, by_client),
         None => (Permission::new([]), Vec::new()),
     };
     let residency = Residency {
-        unknown: unknown(rules, &permission, fleet, page),
-        receive: if rules.receives_alone.is_some() { Receive::Allowed } else { Receive::Any },
+        unknown: unknown(rules, &permission, fleet, diagnostics),
+        receive: if rules.exclusive_hosts.is_some() { Receive::Allowed } else { Receive::Any },
         permission,
         by_client,
     };
-    check_reach(rules, &residency, page);
+    check_permitted_regions(rules, &residency, diagnostics);
     residency
 }
 
-fn check_reach(rules: &Rules, residency: &Residency, page: &Page) {
+fn check_permitted_regions(rules: &Rules, residency: &Residency, diagnostics: &Diagnostics) {
     if residency.reach().is_empty() {
-        page.error_with(
-            rules.everybody.spot,
+        diagnostics.error_with(
+            rules.other_clients.location,
             "these rules permit no region of the fleet",
             "permit a country, set or label that a region is in, and do not deny all of them",
         );
         return;
     }
     let clients = rules.by_client.iter().map(|rule| &rule.permission);
-    let written = std::iter::once(&rules.everybody).chain(clients);
-    let meant =
-        std::iter::once(&residency.permission).chain(residency.by_client.iter().map(|(_, meant)| meant));
-    for (written, meant) in written.zip(meant) {
-        // An empty list says on purpose that such clients are not served.
-        if meant.all.is_empty() && !written.allow.is_nowhere() {
+    let written = std::iter::once(&rules.other_clients).chain(clients);
+    let resolved = std::iter::once(&residency.permission)
+        .chain(residency.by_client.iter().map(|(_, resolved)| resolved));
+    for (written, resolved) in written.zip(resolved) {
+        // An empty list states explicitly that such clients are not served.
+        if resolved.all.is_empty() && !written.allow.is_explicitly_empty() {
             let help = "write `allow = []` if such clients are not to be served";
-            page.warn(written.spot, "this permits no region of the fleet", help);
+            diagnostics.warn(written.location, "this permits no region of the fleet", help);
         }
     }
 }
 
-fn unknown(rules: &Rules, permission: &Permission, fleet: &FleetDocument, page: &Page) -> UnknownLocation {
+fn unknown(
+    rules: &Rules,
+    permission: &Permission,
+    fleet: &FleetDocument,
+    diagnostics: &Diagnostics,
+) -> UnknownLocation {
     let Some(home) = &rules.home else { return UnknownLocation::Refuse };
     let index = fleet.fleet().region_by_name(&home.value);
     match index.filter(|index| permission.all.contains(*index)) {
-        Some(index) if rules.unknown == Unknown::Home => UnknownLocation::Home(index),
+        Some(index) if rules.unknown == UnknownClientRule::Home => UnknownLocation::Home(index),
         Some(_) => UnknownLocation::Refuse,
         None => {
             let message = format!("the home region `{}` is not permitted by these rules", home.value);
-            page.error_with(home.spot, message, "choose a region that `allow` or `fallback` permits");
+            diagnostics.error_with(
+                home.location,
+                message,
+                "choose a region that `allow` or `fallback` permits",
+            );
             UnknownLocation::Refuse
         }
     }
 }
 
-/// The tiers of `rules`, without what they deny and without what is `denied` around them.
-fn permission(rules: &PermissionRules, denied: &[At<Place>], fleet: &FleetDocument) -> Permission {
+/// Returns the tiers of `rules`, without the regions that they deny and those that the enclosing rules
+/// deny (`denied`).
+fn permission(rules: &PermissionRules, denied: &[Located<Place>], fleet: &FleetDocument) -> Permission {
     let deny = regions(rules.deny.iter().chain(denied), fleet);
     let tiers = std::iter::once(&rules.allow).chain(&rules.fallback).map(|reach| match reach {
-        Reach::Anywhere => Some(fleet.regions_where(|_| true)),
-        Reach::Places(places) => regions(places, fleet),
+        PermittedPlaces::Anywhere => Some(fleet.regions_where(|_| true)),
+        PermittedPlaces::Places(places) => regions(places, fleet),
     });
     match (tiers.collect::<Option<Vec<RegionSet>>>(), deny) {
         (Some(tiers), Some(deny)) => Permission::new(tiers.into_iter().map(|tier| tier.difference(deny))),
@@ -223,14 +239,17 @@ fn permission(rules: &PermissionRules, denied: &[At<Place>], fleet: &FleetDocume
     }
 }
 
-/// The regions in any of `places`; `None` if the fleet does not know one of them.
-fn regions<'p>(places: impl IntoIterator<Item = &'p At<Place>>, fleet: &FleetDocument) -> Option<RegionSet> {
+/// Returns the regions in any of `places`; `None` if the fleet does not define one of them.
+fn regions<'p>(
+    places: impl IntoIterator<Item = &'p Located<Place>>,
+    fleet: &FleetDocument,
+) -> Option<RegionSet> {
     let mut sets = places.into_iter().map(|place| fleet.regions_in(&place.value));
     sets.try_fold(RegionSet::EMPTY, |all, set| Some(all.union(set?)))
 }
 
-/// The countries in any of `places`; `None` if the fleet does not know one of them.
-fn countries(places: &[At<Place>], fleet: &FleetDocument) -> Option<CountrySet> {
+/// Returns the countries in any of `places`; `None` if the fleet does not define one of them.
+fn countries(places: &[Located<Place>], fleet: &FleetDocument) -> Option<CountrySet> {
     let sets = places.iter().map(|place| fleet.countries_in(&place.value));
     sets.collect::<Option<Vec<_>>>().map(|sets| sets.into_iter().flatten().collect())
 }

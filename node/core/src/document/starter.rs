@@ -1,10 +1,11 @@
-//! What `graticule init` writes: documents that work as they are, and explain themselves.
+//! The files that `graticule init` writes: working documents with explanations.
 
 use graticule_geo::STARTER_SETS;
 
-/// Every file, as its path in the new directory and its contents.
+/// Returns every file, as its path in the new directory and its contents.
 ///
-/// The sets of countries are copied from where their sources are named: from then on the document says what holds.
+/// The sets of countries are copied from where their sources are named; from then on, the document is
+/// authoritative.
 pub fn files() -> Vec<(&'static str, String)> {
     vec![
         (FLEET, format!("{}{STARTER_SETS}", include_str!("starter/fleet.toml"))),
@@ -15,7 +16,7 @@ pub fn files() -> Vec<(&'static str, String)> {
     ]
 }
 
-/// The fleet document, in a directory of documents.
+/// The fleet document, relative to the directory of documents.
 pub const FLEET: &str = "fleet.toml";
 
 /// The configuration of one node.
@@ -25,10 +26,10 @@ pub const NODE: &str = "node.toml";
 mod tests {
     use super::*;
     use crate::RegionIndex;
-    use crate::document::{Loaded, Source, load};
+    use crate::document::{LoadedDocuments, Source, load};
     use crate::policy::UnknownLocation;
 
-    fn loaded() -> Loaded {
+    fn loaded() -> LoadedDocuments {
         let sources: Vec<Source> = files().into_iter().map(|(name, text)| Source::new(name, text)).collect();
         let fleet = sources.iter().find(|source| source.name == FLEET).unwrap();
         let tenants: Vec<Source> =
@@ -37,12 +38,12 @@ mod tests {
     }
 
     #[test]
-    fn the_documents_load_without_error_or_warning() {
+    fn documents_load_without_errors_or_warnings() {
         assert_eq!(loaded().warnings, []);
     }
 
     #[test]
-    fn the_documents_mean_what_their_comments_say() {
+    fn documents_have_the_effect_that_their_comments_describe() {
         let policy = loaded().policy;
         let names: Vec<&str> = policy.fleet.regions.iter().map(|region| region.name.as_str()).collect();
         assert_eq!(names, ["ap-southeast", "eu-central", "us-east"]);

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use graticule_gossip_core::RegionName;
 
 use super::canonical::Canonical;
-use super::page::{At, Page, Spot};
-use super::table::{Key, Table, key};
-use super::text::Text;
-use super::tree::{Node, parse};
-use super::value::{boolean, integer, one_of, parsed};
+use super::diagnostics::{Diagnostics, Located, Location};
+use super::settings::{default, within};
+use super::source_text::Text;
+use super::table_reader::{Key, Table, key, keys};
+use super::toml_tree::parse;
+use super::value_readers::{boolean, integer, one_of, parsed};
 use super::{Diagnostic, Source};
 use crate::policy::{AddressMask, Claim, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId};
 
@@ -18,27 +19,27 @@ mod claim;
 mod content;
 mod limits;
 mod pool;
+pub(super) mod residency_rules;
 mod route;
-pub(super) mod rules;
 
 pub(super) use claim::path_prefix;
-pub(super) use content::ContentRules;
-pub(super) use pool::ByRegion;
+pub(super) use content::RawContentRule;
+pub(super) use pool::{ByRegion, UNNAMED};
+pub(super) use residency_rules::{ClientRule, PermissionRules, PermittedPlaces, Rules, UnknownClientRule};
 pub(super) use route::RouteRules;
-pub(super) use rules::{ClientRule, PermissionRules, Reach, Rules, Unknown};
 
-/// A tenant's document that is right in itself; what it says of places and regions depends on the fleet's.
+/// A tenant's document that is valid by itself. Its places and regions are resolved in a fleet.
 #[derive(Debug, Clone)]
 pub struct TenantDocument {
     pub(super) file: Arc<str>,
-    pub(super) id: At<TenantId>,
-    pub(super) version: At<DocumentVersion>,
-    pub(super) claims: Arc<[At<Claim>]>,
+    pub(super) id: Located<TenantId>,
+    pub(super) version: Located<DocumentVersion>,
+    pub(super) claims: Arc<[Located<Claim>]>,
     pub(super) residency: Rules,
     pub(super) routes: Vec<RouteRules>,
     pub(super) pools: ByRegion,
-    pub(super) named_pools: BTreeMap<PoolName, At<ByRegion>>,
-    pub(super) content: Vec<ContentRules>,
+    pub(super) named_pools: BTreeMap<PoolName, Located<ByRegion>>,
+    pub(super) content: Vec<RawContentRule>,
     pub(super) expose_region: bool,
     pub(super) redirect_http: bool,
     pub(super) informational: bool,
@@ -47,105 +48,128 @@ pub struct TenantDocument {
     digest: Digest,
 }
 
-/// A file that a pool names, and where.
+/// A file of certificate authorities that a pool names, with the pool's location.
 #[derive(Debug, Clone)]
 pub struct AuthorityFile {
-    /// Relative to the documents.
+    /// The path, relative to the directory of documents.
     pub path: Box<str>,
     file: Arc<str>,
-    spot: Spot,
+    location: Location,
 }
 
 impl AuthorityFile {
-    /// What to tell the document's author about a file that cannot be used.
+    /// Returns an error for the document's author about a file that cannot be used.
     pub fn error(&self, problem: &str) -> Diagnostic {
-        let page = Page::new(&self.file);
+        let diagnostics = Diagnostics::new(&self.file);
         let message = format!("the authorities in `{}` cannot be used: the file {problem}", self.path);
-        page.error_with(self.spot, message, "put a PEM file there, or name another in `tls.ca` of this pool");
-        page.into_diagnostics().remove(0)
+        diagnostics.error_with(
+            self.location,
+            message,
+            "put a PEM file there, or name another in `tls.ca` of this pool",
+        );
+        diagnostics.into_diagnostics().remove(0)
     }
 
-    /// Returns a warning about a file that is usable, but has certificates that are expired, about to expire or not yet
-    /// valid, or parts that are ignored.
+    /// Returns a warning about a file that is usable, but has certificates that are expired, about to
+    /// expire or not yet valid, or parts that are ignored.
     pub fn warning(&self, problem: &str) -> Diagnostic {
-        let page = Page::new(&self.file);
-        page.warn(
-            self.spot,
+        let diagnostics = Diagnostics::new(&self.file);
+        diagnostics.warn(
+            self.location,
             problem,
             "renew the certificate, or remove it from the file named in `tls.ca` of this pool",
         );
-        page.into_diagnostics().remove(0)
+        diagnostics.into_diagnostics().remove(0)
     }
 }
 
-/// What reading a tenant's document gave.
+/// The result of reading a tenant's document.
 #[derive(Debug, Default)]
-pub(super) struct TenantReading {
-    /// Whose it is, if that could be read.
-    pub(super) id: Option<At<TenantId>>,
-    /// What it claims, as far as that is right: conflicts are found also where other things are wrong.
-    pub(super) claims: Arc<[At<Claim>]>,
-    /// Where `receive = "allowed"` was written, if it was.
-    pub(super) receives_alone: Option<Spot>,
-    /// The document, if nothing is wrong with it.
+pub(super) struct TenantParseResult {
+    /// The tenant's id, if it could be read.
+    pub(super) id: Option<Located<TenantId>>,
+    /// The valid claims. Conflicts between them are detected even if the document has other errors.
+    pub(super) claims: Arc<[Located<Claim>]>,
+    /// The location of `receive = "allowed"`, if it is set.
+    pub(super) exclusive_hosts: Option<Location>,
+    /// The document, if it has no errors.
     pub(super) document: Option<Arc<TenantDocument>>,
 }
 
 impl TenantDocument {
-    /// How many ways to recognise it a tenant can have.
-    pub const CLAIMS_MAX: usize = 1_000;
+    /// Maximum number of claims of a tenant.
+    pub(crate) const CLAIMS_MAX: usize = 1_000;
 
-    /// How many routes a tenant can have.
-    pub const ROUTES_MAX: usize = 256;
+    /// Maximum number of routes of a tenant.
+    pub(crate) const ROUTES_MAX: usize = 256;
 
-    /// How many content rules a tenant can have.
-    pub const CONTENT_RULES_MAX: usize = 256;
+    /// Maximum number of content rules of a tenant.
+    pub(crate) const CONTENT_RULES_MAX: usize = 256;
 
-    /// How many fallback tiers one table of rules can have.
-    pub const FALLBACK_TIERS_MAX: usize = 15;
+    /// Maximum number of fallback tiers in one table of rules.
+    pub(crate) const FALLBACK_TIERS_MAX: usize = 15;
 
-    /// How many rules by the client's country one table of rules can have.
+    /// Maximum number of rules by the client's country in one table of rules.
     pub const CLIENT_RULES_MAX: usize = 64;
 
-    /// How many places one list can have.
+    /// Maximum number of places in one list.
     pub const PLACES_MAX: usize = 256;
 
-    /// Whose it is.
+    /// Returns the name of the file that the document was read from.
+    pub fn file(&self) -> &str {
+        &self.file
+    }
+
+    /// Returns the tenant's id.
     pub fn id(&self) -> &TenantId {
         &self.id.value
     }
 
-    /// Its version.
+    /// Returns the version.
     pub fn version(&self) -> DocumentVersion {
         self.version.value
     }
 
-    /// Identifies its contents.
+    /// Returns the digest of the contents.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// The files of authorities that its pools name, relative to the documents.
+    /// Returns whether it differs from `other` in nothing but the version.
+    pub(super) fn has_contents_of(&self, other: &Self) -> bool {
+        let other = Self { version: self.version.clone(), ..other.clone() };
+        self.canonical() == other.canonical()
+    }
+
+    /// Returns whether both documents claim the same requests.
+    pub(crate) fn has_claims_of(&self, other: &Self) -> bool {
+        let claims =
+            |document: &Self| document.claims.iter().map(|claim| claim.value.clone()).collect::<Vec<_>>();
+        let is_exclusive = |document: &Self| document.exclusive_hosts().is_some();
+        claims(self) == claims(other) && is_exclusive(self) == is_exclusive(other)
+    }
+
+    /// Returns the files of certificate authorities that the pools name.
     pub fn authority_files(&self) -> Vec<AuthorityFile> {
         let named = self.named_pools.values().flat_map(|at| &at.value);
         let pools = self.pools.iter().chain(named);
-        let file = |(_, at): (&RegionName, &At<Pool>)| {
+        let file = |(_, at): (&RegionName, &Located<Box<Pool>>)| {
             let path = at.value.tls.as_ref()?.authorities.clone()?;
-            Some(AuthorityFile { path, file: Arc::clone(&self.file), spot: at.spot })
+            Some(AuthorityFile { path, file: Arc::clone(&self.file), location: at.location })
         };
         pools.filter_map(file).collect()
     }
 
-    /// Where `receive = "allowed"` was written, if it was.
-    pub(super) fn receives_alone(&self) -> Option<Spot> {
-        receives_alone(Some(&self.residency), &self.routes)
+    /// Returns the location of `receive = "allowed"`, if it is set.
+    pub(super) fn exclusive_hosts(&self) -> Option<Location> {
+        exclusive_hosts(Some(&self.residency), &self.routes)
     }
 
     fn canonical(&self) -> Canonical {
-        let pool = |(region, at): (&RegionName, &At<Pool>)| {
+        let pool = |(region, at): (&RegionName, &Located<Box<Pool>>)| {
             Canonical::default().text(region.as_str()).list([pool::canonical(&at.value)])
         };
-        let named = |(name, at): (&PoolName, &At<ByRegion>)| {
+        let named = |(name, at): (&PoolName, &Located<ByRegion>)| {
             Canonical::default().text(name.as_str()).set(at.value.iter().map(pool))
         };
         Canonical::of("tenant/2")
@@ -156,7 +180,7 @@ impl TenantDocument {
             .set(self.routes.iter().map(RouteRules::canonical))
             .set(self.pools.iter().map(pool))
             .set(self.named_pools.iter().map(named))
-            .list(self.content.iter().map(ContentRules::canonical))
+            .list(self.content.iter().map(RawContentRule::canonical))
             .number(u64::from(self.expose_region))
             .number(u64::from(self.redirect_http))
             .number(u64::from(self.informational))
@@ -166,38 +190,42 @@ impl TenantDocument {
 }
 
 /// Reads a tenant's document.
-pub(super) fn read(source: &Source, page: &Page) -> TenantReading {
-    let tree = Text::of(source, page).and_then(|text| parse(&text, page));
-    let Some(table) = tree.as_ref().and_then(|tree| Table::open(page, tree, KEYS)) else {
-        return TenantReading::default();
+pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> TenantParseResult {
+    let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
+    let Some(table) = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS)) else {
+        return TenantParseResult::default();
     };
     let version = table.required("version", integer(1..=i64::MAX));
-    let id: Option<At<TenantId>> = table.required("id", parsed);
-    let claims: Arc<[At<Claim>]> = claim::read(page, &table).into();
-    let residency = table.required("residency", rules::read);
-    let routes = route::read(page, &table);
-    let pools = pool::read(page, &table);
-    let named_pools = pool::read_named(page, &table);
+    let id: Option<Located<TenantId>> = table.required("id", parsed);
+    let claims: Arc<[Located<Claim>]> = claim::read(diagnostics, &table).into();
+    let residency = table.required("residency", residency_rules::read);
+    let routes = route::read(diagnostics, &table);
+    let pools = pool::read(diagnostics, &table);
+    let named_pools = pool::read_named(diagnostics, &table);
     let known: Vec<&PoolName> = named_pools.keys().collect();
-    let content = content::read(page, &table, &known);
-    if !page.has_errors() {
-        warn_of_idle_pools(page, &named_pools, &content);
+    let content = content::read(diagnostics, &table, &known);
+    if !diagnostics.has_errors() {
+        warn_about_unused_pools(diagnostics, &named_pools, &content);
     }
     let expose_region = table.or("expose_region", true, boolean);
     let redirect_http = table.or("redirect_http", false, boolean);
     let informational = table.or("informational", false, boolean);
-    let limits = table.or("limits", RequestLimits::default(), limits::read);
-    let addresses = table.or("record", AddressMask::default(), record);
+    let limits = table.or("limits", RequestLimits::default(), RequestLimits::read);
+    // How much of client addresses may be recorded, where requests may be recorded at all.
+    let address = default(AddressMask::default(), one_of(ADDRESSES));
+    let addresses = within("address", address)(&table, "record").unwrap_or_default();
 
-    let mut reading = TenantReading {
+    let mut reading = TenantParseResult {
         id: id.clone(),
         claims,
-        receives_alone: receives_alone(residency.as_ref().map(|at| &at.value), &routes),
+        exclusive_hosts: exclusive_hosts(residency.as_ref().map(|at| &at.value), &routes),
         document: None,
     };
-    if let (Some(version), Some(id), Some(residency), false) = (version, id, residency, page.has_errors()) {
+    if let (Some(version), Some(id), Some(residency), false) =
+        (version, id, residency, diagnostics.has_errors())
+    {
         let mut document = TenantDocument {
-            file: Arc::clone(page.file()),
+            file: Arc::clone(diagnostics.file()),
             id,
             version: version.map(|version| DocumentVersion(version.unsigned_abs())),
             claims: Arc::clone(&reading.claims),
@@ -219,24 +247,24 @@ pub(super) fn read(source: &Source, page: &Page) -> TenantReading {
     reading
 }
 
-/// `[record]`: what may be written of a request where it may be recorded.
-fn record(page: &Page, node: &Node) -> Option<AddressMask> {
-    let table = Table::open(page, node, RECORD_KEYS)?;
-    Some(table.or("address", AddressMask::default(), one_of(ADDRESSES)))
-}
-
-/// Warns of pools that no content rule names.
-fn warn_of_idle_pools(page: &Page, named: &BTreeMap<PoolName, At<ByRegion>>, content: &[ContentRules]) {
+/// Warns about pools that no content rule names.
+fn warn_about_unused_pools(
+    diagnostics: &Diagnostics,
+    named: &BTreeMap<PoolName, Located<ByRegion>>,
+    content: &[RawContentRule],
+) {
     let shares = || content.iter().flat_map(|rule| &rule.shares).filter_map(|(name, _)| name.as_ref());
-    for (name, At { spot, .. }) in named.iter().filter(|(name, _)| !shares().any(|used| used == *name)) {
+    for (name, Located { location, .. }) in
+        named.iter().filter(|(name, _)| !shares().any(|used| used == *name))
+    {
         let message = format!("no content rule names the pool `{name}`, so it is never used");
-        page.warn(*spot, message, "add `[[content]]` with `pool` or `split`, or remove the pool");
+        diagnostics.warn(*location, message, "add `[[content]]` with `pool` or `split`, or remove the pool");
     }
 }
 
-fn receives_alone(residency: Option<&Rules>, routes: &[RouteRules]) -> Option<Spot> {
+fn exclusive_hosts(residency: Option<&Rules>, routes: &[RouteRules]) -> Option<Location> {
     let all = residency.into_iter().chain(routes.iter().map(|route| &route.rules));
-    all.into_iter().find_map(|rules| rules.receives_alone)
+    all.into_iter().find_map(|rules| rules.exclusive_hosts)
 }
 
 const KEYS: &[Key] = &[
@@ -244,18 +272,12 @@ const KEYS: &[Key] = &[
     key("id", "\"acme\""),
     key("match", "[{ host = \"acme.example\" }]"),
     key("residency", "{ allow = [\"set:EU\"] }"),
-    key("route", "[{ path_prefix = \"/eu\", allow = [\"set:EU\"] }]"),
+    keys("route"),
     key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
-    key("named_pools", "{ canary = { eu-central = { backends = [\"127.0.0.1:9002\"] } } }"),
-    key("content", "[{ path_prefix = \"/api\", pool = \"api\" }]"),
-    key("expose_region", "true"),
-    key("redirect_http", "true"),
-    key("informational", "true"),
-    key("limits", "{ body_bytes_max = 1048576 }"),
-    key("record", "{ address = \"network\" }"),
+    keys("named_pools content expose_region redirect_http informational limits record"),
 ];
-const RECORD_KEYS: &[Key] = &[key("address", "\"network\"")];
-const ADDRESSES: &[(&str, AddressMask)] =
+/// How much of client addresses may be recorded, by the names in documents.
+pub(super) const ADDRESSES: &[(&str, AddressMask)] =
     &[("full", AddressMask::Full), ("network", AddressMask::Network), ("none", AddressMask::Nothing)];
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Diagnostic, FleetDocument, Loaded, Source, check_fleet, load};
+use super::{Diagnostic, FleetDocument, LoadedDocuments, Source, check_fleet, load};
 
 /// Regions of five countries; two of them in `set:EU`, one labelled.
 pub(crate) const FLEET: &str = r#"
@@ -20,12 +20,14 @@ EU = ["DE", "FR"]
 NEAR = ["CH", "GB"]
 "#;
 
-/// A tenant that is known by `<id>.example`, has `residency` as its rules, and pools everywhere.
+/// Returns a tenant's document with the host `<id>.example`, the rules `residency`, and a pool in every
+/// region.
 pub(crate) fn tenant(id: &str, residency: &str) -> Source {
     tenant_known_by(id, &format!("host = \"{id}.example\""), residency)
 }
 
-/// A tenant that is known by `recognised`, has `residency` as its rules, and pools everywhere.
+/// Returns a tenant's document with the match `recognised`, the rules `residency`, and a pool in every
+/// region.
 pub(crate) fn tenant_known_by(id: &str, recognised: &str, residency: &str) -> Source {
     let pools =
         ["ch", "de", "fr", "gb", "us"].map(|region| format!("{region} = {{ backends = [\"10.0.0.1:80\"] }}"));
@@ -36,27 +38,27 @@ pub(crate) fn tenant_known_by(id: &str, recognised: &str, residency: &str) -> So
     Source::new(format!("tenants/{id}.toml"), text)
 }
 
-/// Its document.
+/// Returns the fleet document.
 pub(crate) fn fleet_source() -> Source {
     Source::new("fleet.toml", FLEET)
 }
 
-/// The small fleet.
+/// Returns the parsed fleet document.
 pub(crate) fn fleet() -> Arc<FleetDocument> {
     check_fleet(&fleet_source()).0.unwrap()
 }
 
-/// What the documents give together.
-pub(crate) fn loaded(tenants: &[Source]) -> Loaded {
+/// Loads the tenants' documents in the test fleet.
+pub(crate) fn loaded(tenants: &[Source]) -> LoadedDocuments {
     load(&fleet_source(), tenants).unwrap_or_else(|found| panic!("{}", shown(&found)))
 }
 
-/// What is wrong with the documents.
+/// Returns the errors of the tenants' documents in the test fleet.
 pub(crate) fn errors(tenants: &[Source]) -> String {
     shown(&load(&fleet_source(), tenants).expect_err("an error"))
 }
 
-/// As an operator sees it.
+/// Formats diagnostics as an operator sees them.
 pub(crate) fn shown(diagnostics: &[Diagnostic]) -> String {
     diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }

@@ -1,4 +1,4 @@
-//! Whole sets of documents: everything wrong in one go, and no bytes that bring the checker down.
+//! Tests of whole sets of documents: all errors are reported together, and no input causes a panic.
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ use super::testing::{FLEET, errors, fleet_source, loaded, shown, tenant};
 use super::*;
 
 #[test]
-fn everything_that_is_wrong_anywhere_is_said_in_one_go() {
+fn errors_in_all_documents_are_reported_together() {
     let fleet = Source::new(
         "fleet.toml",
         FLEET.replace("country = \"CH\"", "country = \"Suisse\"").replace("mesh", "mehs"),
@@ -16,7 +16,8 @@ fn everything_that_is_wrong_anywhere_is_said_in_one_go() {
         tenant("a", "allow = [\"set:EUU\"]"),
         Source::new("tenants/b.toml", "version = 1\nid = \"b\"\nmatch = [{ host = \"a.example\" }]\n"),
     ];
-    // Line 1 of the fleet is empty; `mesh` is in line 3, `ch` in line 6 with its country behind `ch = { country = `.
+    // Line 1 of the fleet is empty; `mesh` is in line 3, `ch` in line 6 with its country behind `ch = {
+    // country = `.
     assert_snapshot!(shown(&load(&fleet, &tenants).unwrap_err()), @r#"
     fleet.toml:1:1: error: missing key `mesh`
       help: add `mesh = "example"`
@@ -35,7 +36,7 @@ fn everything_that_is_wrong_anywhere_is_said_in_one_go() {
 }
 
 #[test]
-fn broken_text_is_said_with_what_can_be_read_of_the_rest() {
+fn syntax_errors_are_reported_together_with_errors_in_the_rest() {
     let text = "version = \nid = \"a\nmatch = [{ host = \"a.example\" }]\nresidency = { allow = [\"EU\"] }\nallow = 1\n";
     let found = errors(&[Source::new("a.toml", text)]);
     let places: Vec<&str> =
@@ -45,14 +46,14 @@ fn broken_text_is_said_with_what_can_be_read_of_the_rest() {
 }
 
 #[test]
-fn names_are_not_compared_with_a_fleet_document_that_could_not_be_read() {
+fn names_are_not_checked_against_a_fleet_document_with_syntax_errors() {
     let fleet = Source::new("fleet.toml", FLEET.replace("[sets]", "[sets"));
     let found = shown(&load(&fleet, &[tenant("a", "allow = [\"set:EU\"]")]).unwrap_err());
     assert!(!found.contains("tenants/a.toml"), "{found}");
 }
 
 #[test]
-fn one_document_can_be_checked_alone() {
+fn document_can_be_checked_by_itself() {
     let source = tenant("a", "allow = [\"set:EUU\"]");
     assert!(check_tenant(&source, None).0.is_some());
     let fleet = check_fleet(&fleet_source()).0;
@@ -84,7 +85,7 @@ fn encoding_line_endings_and_number_format_do_not_change_the_digest() {
 }
 
 #[test]
-fn a_hostile_document_has_a_bounded_number_of_diagnostics() {
+fn hostile_document_has_a_limited_number_of_diagnostics() {
     let keys: Vec<String> = (0..50_000).map(|at| format!("k{at}=1\n")).collect();
     let found = load(&fleet_source(), &[Source::new("a.toml", keys.concat())]).unwrap_err();
     assert_eq!(found.len(), 1_001);
@@ -92,7 +93,7 @@ fn a_hostile_document_has_a_bounded_number_of_diagnostics() {
 }
 
 #[test]
-fn a_document_does_not_steer_its_reader_s_terminal() {
+fn document_cannot_send_escape_sequences_to_the_terminal() {
     let found = errors(&[Source::new("a.toml", "\"\\u001b[31m\" = 1\n")]);
     assert!(!found.contains('\u{1b}'), "{found:?}");
 }
@@ -103,14 +104,14 @@ fn ten_thousand_tenants_load() {
     assert_eq!(loaded(&tenants).policy.tenants.len(), 10_000);
 }
 
-/// Documents that are right, as they are changed by [`mutated`].
+/// Returns valid documents, for [`mutated`] to change.
 fn originals() -> Vec<String> {
     let mut texts: Vec<String> = starter::files().into_iter().map(|(_, text)| text).collect();
     texts.push(FLEET.to_owned());
     texts
 }
 
-/// One of the originals with parts removed, doubled or replaced.
+/// Generates one of the originals with parts removed, repeated or replaced.
 fn mutated() -> impl Strategy<Value = Vec<u8>> {
     let change = (
         any::<prop::sample::Index>(),
@@ -130,7 +131,7 @@ fn mutated() -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-/// Every diagnostic is at a place that the text has.
+/// Checks that every diagnostic has a location that exists in the text.
 fn check_places(text: &[u8], found: &[Diagnostic]) {
     let lines = text.split(|byte| *byte == b'\n').count() as u32;
     for diagnostic in found {
@@ -143,7 +144,7 @@ fn check_places(text: &[u8], found: &[Diagnostic]) {
 
 proptest! {
     #[test]
-    fn any_bytes_are_checked(text in prop::collection::vec(any::<u8>(), 0..400)) {
+    fn arbitrary_bytes_are_checked(text in prop::collection::vec(any::<u8>(), 0..400)) {
         let source = Source::new("x.toml", text);
         let (document, found) = check_fleet(&source);
         prop_assert!(document.is_none());
@@ -154,7 +155,7 @@ proptest! {
     }
 
     #[test]
-    fn changed_documents_are_right_or_say_why_not(text in mutated()) {
+    fn mutated_documents_are_valid_or_have_errors(text in mutated()) {
         let source = Source::new("x.toml", text);
         let (document, found) = check_fleet(&source);
         prop_assert_eq!(document.is_none(), found.iter().any(Diagnostic::is_error));
@@ -165,12 +166,12 @@ proptest! {
     }
 
     #[test]
-    fn a_reload_never_loses_a_tenant_whose_file_is_there(text in mutated()) {
+    fn reload_never_loses_a_tenant_whose_file_exists(text in mutated()) {
         let before = loaded(&[tenant("a", "allow = [\"any\"]"), tenant("b", "allow = [\"any\"]")]);
         let changed = Source::new("tenants/a.toml", text);
         let tenants = [changed, tenant("b", "allow = [\"any\"]")];
         let after =
-            load_keeping(Some(&before.documents), &fleet_source(), &tenants, &mut DocumentCache::default());
+            load_or_keep_previous(Some(&before.documents), &fleet_source(), &tenants, &mut DocumentCache::default());
         let policy = after.loaded.unwrap().policy;
         prop_assert!(policy.tenant_by_id(&"b".parse().unwrap()).is_some());
         let told = after.kept.len() + after.absent.len();

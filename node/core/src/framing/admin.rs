@@ -1,31 +1,32 @@
-//! One admin call passed to another node, and its answer.
+//! Encodes and decodes admin calls that are forwarded to another node, and their responses.
 
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use graticule_gossip_core::NodeName;
 
 use super::decoder::{Decoder, Protocol};
 use super::frame::{self, FrameKind};
 use super::payload::Payload;
 use super::{ADMIN_BODY_BYTES_MAX, ADMIN_PATH_BYTES_MAX, FramingError};
 
-/// What is asked of another node's admin API.
+/// A call to the admin API of another node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AdminCall {
-    /// Path and query; with the token at most [`ADMIN_PATH_BYTES_MAX`] bytes. Without NUL.
+    /// The path and query, without NUL. Together with the token, at most [`ADMIN_PATH_BYTES_MAX`] bytes.
     pub path: String,
-    /// The token of whoever asked first; the node that is asked judges it.
+    /// The token of the original caller, which the called node verifies.
     pub token: Option<String>,
 }
 
 impl fmt::Debug for AdminCall {
-    /// Without the token, which would be a secret in a log.
+    /// Omits the token, because secrets must not appear in logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AdminCall").field("path", &self.path).finish_non_exhaustive()
     }
 }
 
-/// What the other node answers.
+/// The response to an [`AdminCall`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdminAnswer {
     /// The HTTP status, 100 to 999.
@@ -34,21 +35,21 @@ pub struct AdminAnswer {
     pub body: Bytes,
 }
 
-/// Makes an [`AdminCall`] of an admin stream's bytes, from after the preface.
+/// Decodes an [`AdminCall`] from the bytes of an admin stream after the preface.
 pub type AdminCallDecoder = Decoder<AdminCallProtocol>;
 
-/// Makes an [`AdminAnswer`] of what comes back on an admin stream.
+/// Decodes an [`AdminAnswer`] from the bytes that are received on an admin stream.
 pub type AdminAnswerDecoder = Decoder<AdminAnswerProtocol>;
 
 impl AdminCallDecoder {
-    /// A decoder at the beginning of a stream.
+    /// Creates a decoder at the beginning of a stream.
     pub fn new() -> Self {
         Self::default()
     }
 }
 
 impl AdminAnswerDecoder {
-    /// A decoder at the beginning of an answer.
+    /// Creates a decoder at the beginning of a response.
     pub fn new() -> Self {
         Self::default()
     }
@@ -71,8 +72,23 @@ impl AdminCall {
     }
 }
 
+impl AdminCall {
+    /// Returns the call that makes another node forward this one to `node`.
+    pub fn forwarded_to(&self, node: &NodeName) -> Self {
+        Self { path: format!("{FORWARD_PREFIX}{node}{}", self.path), token: self.token.clone() }
+    }
+
+    /// Returns the node to which this call has to be forwarded, and the call to send there. Returns
+    /// `None` for any other call.
+    pub fn forward_target(&self) -> Option<(NodeName, Self)> {
+        let rest = self.path.strip_prefix(FORWARD_PREFIX)?;
+        let (node, path) = rest.split_at(rest.find('/')?);
+        Some((node.parse().ok()?, Self { path: path.to_owned(), token: self.token.clone() }))
+    }
+}
+
 impl AdminAnswer {
-    /// Appends the answer's frame. On an error nothing is appended.
+    /// Appends the response's frame. On an error nothing is appended.
     pub fn encode(&self, out: &mut BytesMut) -> Result<(), FramingError> {
         frame::encode(FrameKind::AdminAnswer, ANSWER_BYTES_MAX, out, |out| {
             check_status(self.status)?;
@@ -83,9 +99,9 @@ impl AdminAnswer {
     }
 }
 
-/// One call.
+/// The protocol for one call on a stream.
 #[derive(Debug, Default)]
-pub struct AdminCallProtocol(Once);
+pub struct AdminCallProtocol(SingleFrame);
 
 impl Protocol for AdminCallProtocol {
     type Frame = AdminCall;
@@ -108,9 +124,9 @@ impl Protocol for AdminCallProtocol {
     }
 }
 
-/// One answer.
+/// The protocol for one response on a stream.
 #[derive(Debug, Default)]
-pub struct AdminAnswerProtocol(Once);
+pub struct AdminAnswerProtocol(SingleFrame);
 
 impl Protocol for AdminAnswerProtocol {
     type Frame = AdminAnswer;
@@ -132,13 +148,13 @@ impl Protocol for AdminAnswerProtocol {
     }
 }
 
-/// Whether the one frame of a stream has come.
+/// Accepts exactly one frame on a stream.
 #[derive(Debug, Default)]
-struct Once {
+struct SingleFrame {
     came: bool,
 }
 
-impl Once {
+impl SingleFrame {
     fn admit(&mut self, kind: FrameKind, expected: FrameKind) -> Result<(), FramingError> {
         if self.came || kind != expected {
             return Err(FramingError::OutOfOrder(kind.name()));
@@ -152,7 +168,9 @@ fn check_status(status: u16) -> Result<(), FramingError> {
     if (100..=999).contains(&status) { Ok(()) } else { Err(FramingError::Malformed("status")) }
 }
 
-/// Status and body.
+/// The path prefix of a call to forward. The name of the target node and the path at that node follow.
+const FORWARD_PREFIX: &str = "/v1/pass-on/";
+/// The maximum length of a status and a body.
 const ANSWER_BYTES_MAX: usize = 2 + ADMIN_BODY_BYTES_MAX;
 
 #[cfg(test)]
@@ -185,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_carries_one_call_and_not_less() {
+    fn stream_carries_exactly_one_call() {
         let mut out = BytesMut::new();
         let call = AdminCall { path: "/v1/nodes".into(), token: Some("secret".into()) };
         call.encode(&mut out).unwrap();
@@ -199,14 +217,25 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_not_shown() {
+    fn forwarded_call_is_unchanged() {
+        let call = AdminCall { path: "/v1/why?path=/x".into(), token: Some("secret".into()) };
+        let node: NodeName = "eu-1".parse().unwrap();
+        assert_eq!(call.forwarded_to(&node).forward_target(), Some((node, call.clone())));
+        assert_eq!(call.forward_target(), None);
+        for path in ["/v1/pass-on/", "/v1/pass-on/eu-1", "/v1/pass-on//v1/why"] {
+            assert_eq!(AdminCall { path: path.into(), token: None }.forward_target(), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn debug_output_omits_the_token() {
         let call = AdminCall { path: "/v1/drain".into(), token: Some("secret".into()) };
         let shown = format!("{call:?}");
         assert!(shown.contains("/v1/drain") && !shown.contains("secret"), "{shown}");
     }
 
     #[test]
-    fn a_status_has_three_digits() {
+    fn status_must_have_three_digits() {
         for (status, legal) in [(99, false), (100, true), (999, true), (1_000, false)] {
             let encoded = AdminAnswer { status, body: Bytes::new() }.encode(&mut BytesMut::new());
             assert_eq!(encoded.is_ok(), legal, "{status}");

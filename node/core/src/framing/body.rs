@@ -1,4 +1,4 @@
-//! How long a body is, how far it has come, and whether it ended as announced.
+//! Encodes message bodies, and checks that they have the announced length.
 
 use crate::headers::Headers;
 use bytes::{BufMut, BytesMut};
@@ -8,18 +8,19 @@ use super::frame::{self, FrameKind};
 use super::payload::Payload;
 use super::{DATA_BYTES_MAX, FramingError, HEAD_BYTES_MAX};
 
-/// The length of a body, as the head announces it. What travels in `content-length` must agree.
+/// The length of a body as announced in the head. A `content-length` header must match it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum BodyLength {
     /// There is no body.
     None,
-    /// So many bytes.
+    /// The body has this many bytes.
     Known(u64),
-    /// It ends with an end frame.
+    /// The body ends with an end frame.
     Unknown,
 }
 
-/// Appends a data frame, or several if there is more than [`DATA_BYTES_MAX`], or none if there is nothing.
+/// Appends `data` as a data frame, as several frames if it is longer than [`DATA_BYTES_MAX`], or as none
+/// if it is empty.
 pub fn encode_data(data: &[u8], out: &mut BytesMut) {
     for part in data.chunks(DATA_BYTES_MAX) {
         frame::encode_header(FrameKind::Data, part.len(), out);
@@ -27,15 +28,16 @@ pub fn encode_data(data: &[u8], out: &mut BytesMut) {
     }
 }
 
-/// Appends the header of a data frame of `length` bytes (1 to [`DATA_BYTES_MAX`]), which the caller writes after it.
+/// Appends the header of a data frame of `length` bytes (1 to [`DATA_BYTES_MAX`]). The caller must write
+/// the payload.
 pub fn encode_data_header(length: usize, out: &mut BytesMut) -> Result<(), FramingError> {
     check_data(length)?;
     frame::encode_header(FrameKind::Data, length, out);
     Ok(())
 }
 
-/// Appends the frame that ends a body. Needed after a body of unknown length and in each direction of an upgraded
-/// connection; allowed after any.
+/// Appends the frame that ends a body. It is required after a body of unknown length and in each
+/// direction of an upgraded connection, and allowed after any other body.
 pub fn encode_end(out: &mut BytesMut) {
     frame::encode_header(FrameKind::End, 0, out);
 }
@@ -47,16 +49,16 @@ pub fn encode_trailers(trailers: &Headers, out: &mut BytesMut) -> Result<(), Fra
     })
 }
 
-/// How much of a body is still to come.
+/// The progress of receiving a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BodyProgress {
-    /// Bytes still to come; `None` if nobody has said.
+    /// The number of bytes left; `None` if the length is unknown.
     left: Option<u64>,
     ended: bool,
 }
 
 impl BodyProgress {
-    /// A body of the announced length that has not begun.
+    /// Returns the progress of a body that has this length and has not begun.
     pub(super) fn new(length: BodyLength) -> Self {
         let left = match length {
             BodyLength::None => Some(0),
@@ -66,7 +68,7 @@ impl BodyProgress {
         Self { left, ended: false }
     }
 
-    /// Whether a frame of this kind and length may come next.
+    /// Checks whether a frame of this kind and length may come next, and records it as received.
     pub(super) fn admit(&mut self, kind: FrameKind, length: usize) -> Result<(), FramingError> {
         match kind {
             FrameKind::Data | FrameKind::End if self.ended => Err(FramingError::OutOfOrder(kind.name())),
@@ -80,7 +82,8 @@ impl BodyProgress {
         }
     }
 
-    /// Whether the stream may end here. A frame that was admitted counts as come.
+    /// Returns whether the stream may end here, assuming that all admitted frames have arrived
+    /// completely.
     pub(super) fn is_complete(&self) -> bool {
         self.ended || self.left == Some(0)
     }
@@ -95,7 +98,7 @@ impl BodyProgress {
 }
 
 impl BodyLength {
-    /// Appends it to a head.
+    /// Appends the length to a head.
     pub(super) fn encode(self, out: &mut BytesMut) {
         match self {
             Self::None => out.put_u8(0),
@@ -107,7 +110,7 @@ impl BodyLength {
         }
     }
 
-    /// Reads it from a head.
+    /// Reads the length from a head.
     pub(super) fn decode(payload: &mut Payload) -> Result<Self, FramingError> {
         match payload.u8()? {
             0 => Ok(Self::None),
@@ -130,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_known_length_is_kept_exactly() {
+    fn body_must_have_its_known_length() {
         let mut body = BodyProgress::new(BodyLength::Known(10));
         assert_eq!(body.admit(FrameKind::Data, 4), Ok(()));
         assert!(!body.is_complete());
@@ -141,14 +144,14 @@ mod tests {
     }
 
     #[test]
-    fn an_end_before_the_announced_length_is_refused() {
+    fn end_before_the_announced_length_is_rejected() {
         let mut body = BodyProgress::new(BodyLength::Known(10));
         assert_eq!(body.admit(FrameKind::Data, 9), Ok(()));
         assert_eq!(body.admit(FrameKind::End, 0), Err(FramingError::LengthMismatch));
     }
 
     #[test]
-    fn an_unknown_length_ends_only_with_its_end_and_only_once() {
+    fn body_of_unknown_length_ends_with_exactly_one_end_frame() {
         let mut body = BodyProgress::new(BodyLength::Unknown);
         assert_eq!(body.admit(FrameKind::Data, 4), Ok(()));
         assert!(!body.is_complete());
@@ -159,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_of_data_are_exact() {
+    fn limits_of_data_frames_are_exact() {
         let mut out = BytesMut::new();
         assert_eq!(encode_data_header(0, &mut out), Err(FramingError::Malformed("data")));
         assert_eq!(encode_data_header(DATA_BYTES_MAX + 1, &mut out), Err(FramingError::TooLarge("data")));
@@ -172,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn too_much_for_one_frame_becomes_several() {
+    fn data_over_the_frame_limit_is_split() {
         let mut out = BytesMut::new();
         encode_data(&vec![7; DATA_BYTES_MAX + 1], &mut out);
         assert_eq!(out.len(), DATA_BYTES_MAX + 1 + 2 * super::super::FRAME_HEADER_BYTES);

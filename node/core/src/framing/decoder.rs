@@ -1,4 +1,5 @@
-//! The decoder that every stream shares: bytes in, frames of one protocol out.
+//! The decoder that all kinds of streams share. It converts received bytes to the frames of one
+//! protocol.
 
 use std::fmt::Debug;
 
@@ -7,26 +8,29 @@ use bytes::Bytes;
 use super::FramingError;
 use super::frame::{FrameKind, Frames};
 
-/// Which frames may come when, and what they mean.
+/// The order and meaning of frames on one kind of stream.
 pub trait Protocol: Debug {
-    /// What comes out.
+    /// A decoded frame.
     type Frame;
 
-    /// Whether a frame of this kind and length may come now. Sees to the kind's limit.
+    /// Checks whether a frame of this kind and length may come next. Enforces the size limit of the
+    /// kind.
     fn admit(&mut self, kind: FrameKind, length: usize) -> Result<(), FramingError>;
 
-    /// What an admitted frame means; of a data frame, one piece.
+    /// Decodes the payload of an admitted frame. For data frames, `payload` is one piece of it.
     fn decode(&mut self, kind: FrameKind, payload: Bytes) -> Result<Self::Frame, FramingError>;
 
-    /// Whether nothing is missing, with every admitted frame taken as come: the decoder knows how far the last one is.
+    /// Returns whether the message is complete, assuming that all admitted frames have arrived
+    /// completely. The decoder itself tracks the last frame.
     fn is_complete(&self) -> bool;
 }
 
-/// Makes frames of the bytes of one stream, from after the preface.
+/// Decodes the bytes of one stream, starting after the preface.
 ///
-/// Feed it with [`push`](Self::push) whatever has arrived, then take frames with [`next`](Self::next) until there is none,
-/// and ask [`finish`](Self::finish) when the stream ends. It holds at most the chunk that was pushed last and the beginning
-/// of one payload, within that payload's limit. After an error it gives the same error for ever.
+/// Pass received bytes to [`push`](Self::push), call [`next`](Self::next) until it returns `None`, and
+/// call [`finish`](Self::finish) when the stream ends. The decoder buffers at most the chunk that was
+/// pushed last and the beginning of one payload, within that payload's limit. After an error, it keeps
+/// returning the same error.
 #[derive(Debug, Default)]
 pub struct Decoder<P> {
     frames: Frames,
@@ -39,16 +43,17 @@ impl<P: Protocol> Decoder<P> {
         Self { frames: Frames::default(), protocol, failed: None }
     }
 
-    /// Hands in the next bytes of the stream. Cheap if everything pushed before has come out; otherwise both are copied
-    /// together.
+    /// Adds received bytes. This is cheap if everything pushed before has been decoded; otherwise both
+    /// chunks are copied into one buffer.
     pub fn push(&mut self, chunk: Bytes) {
         self.frames.push(chunk);
     }
 
-    /// The next frame, or the next piece of a data frame; `None` if more bytes are needed.
+    /// Returns the next frame, or the next piece of a data frame. Returns `None` if more bytes are
+    /// needed.
     #[expect(
         clippy::should_implement_trait,
-        reason = "none for now is not none for ever, and errors are an outcome"
+        reason = "`None` does not end the iteration, and decoding can fail"
     )]
     pub fn next(&mut self) -> Result<Option<P::Frame>, FramingError> {
         if let Some(failed) = self.failed {
@@ -57,14 +62,14 @@ impl<P: Protocol> Decoder<P> {
         self.advance().inspect_err(|error| self.failed = Some(*error))
     }
 
-    /// Whether everything that was announced has come: a body of known length to its last byte (trailers may follow), any
-    /// other to its end frame.
+    /// Returns whether the whole message has been received: a body of known length up to its last byte
+    /// (trailers may follow), any other body up to its end frame.
     pub fn is_complete(&self) -> bool {
         self.failed.is_none() && !self.frames.is_within_payload() && self.protocol.is_complete()
     }
 
-    /// To be asked at the end of the stream, after [`next`](Self::next) has given `None`: nothing if the message was
-    /// complete.
+    /// Returns an error if the message is incomplete. Must be called when the stream has ended and
+    /// [`next`](Self::next) has returned `None`.
     pub fn finish(&self) -> Result<(), FramingError> {
         match self.failed {
             Some(failed) => Err(failed),

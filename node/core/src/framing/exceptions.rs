@@ -1,4 +1,5 @@
-//! Exceptions: the tenants that a node has no healthy backend for, in full, for a peer whose probe told that they changed.
+//! Encodes and decodes exceptions: the tenants for which a node has no healthy backend. A peer requests
+//! the complete list when the digest in a probe has changed.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -9,18 +10,18 @@ use super::payload::{Payload, put_short};
 use crate::mesh::Exceptions;
 use crate::policy::TenantId;
 
-/// Makes [`Exceptions`] of what comes back on a stream for them.
+/// Decodes [`Exceptions`] from the bytes that are received on an exceptions stream.
 pub type ExceptionsDecoder = Decoder<ExceptionsProtocol>;
 
 impl ExceptionsDecoder {
-    /// A decoder at the beginning of a stream.
+    /// Creates a decoder at the beginning of a stream.
     pub fn new() -> Self {
         Self::default()
     }
 }
 
-/// Appends the frame of `exceptions`. On an error (more than [`Exceptions::TENANTS_MAX`], or not in order) nothing is
-/// appended.
+/// Appends the frame of `exceptions`. Fails and appends nothing if there are more than
+/// [`Exceptions::TENANTS_MAX`] or they are not sorted.
 pub fn encode_exceptions(exceptions: &Exceptions, out: &mut BytesMut) -> Result<(), FramingError> {
     frame::encode(FrameKind::Exceptions, BYTES_MAX, out, |out| {
         check_order(&exceptions.tenants)?;
@@ -48,7 +49,7 @@ fn decode(payload: Bytes) -> Result<Exceptions, FramingError> {
     Ok(Exceptions { tenants, many })
 }
 
-/// Whether tenants are few enough and each comes once, in order: they are searched that way.
+/// Checks that the tenants are within the limit, sorted and unique, as binary search requires.
 fn check_order(tenants: &[TenantId]) -> Result<(), FramingError> {
     if tenants.len() > Exceptions::TENANTS_MAX {
         return Err(FramingError::TooLarge("exceptions"));
@@ -60,7 +61,7 @@ fn check_order(tenants: &[TenantId]) -> Result<(), FramingError> {
     }
 }
 
-/// Exceptions, as many times as like to come.
+/// The protocol for any number of [`Exceptions`] on a stream.
 #[derive(Debug, Default)]
 pub struct ExceptionsProtocol;
 
@@ -83,9 +84,9 @@ impl Protocol for ExceptionsProtocol {
     }
 }
 
-/// A tenant's id and its length.
+/// The maximum length of a tenant's id, including the byte with its length.
 const TENANT_BYTES_MAX: usize = 64;
-/// Whether there are many, how many are named, and those.
+/// The maximum length of the payload: the flag `many`, the number of tenants, and their ids.
 const BYTES_MAX: usize = 1 + 2 + Exceptions::TENANTS_MAX * TENANT_BYTES_MAX;
 
 #[cfg(test)]
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_list_crosses_and_nothing_longer() {
+    fn limit_of_tenants_is_exact() {
         let largest = tenants(Exceptions::TENANTS_MAX);
         assert_eq!(crossed(largest.clone()), Ok(Exceptions { tenants: largest.clone(), many: true }));
         let over = tenants(Exceptions::TENANTS_MAX + 1);
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn exceptions_out_of_order_are_refused() {
+    fn unsorted_and_repeated_exceptions_are_rejected() {
         let mut reversed = tenants(2);
         reversed.reverse();
         let twice = vec![tenants(1)[0].clone(); 2];

@@ -1,47 +1,49 @@
-//! The header lines of a head or of trailers, and which may not cross a tunnel.
+//! Encodes and decodes the header lines of heads and trailers, and rejects headers that must not cross a
+//! tunnel.
 
-use crate::headers::Headers;
+use crate::headers::{Headers, Kind, KindSet};
 use bytes::{BufMut, BytesMut};
 
 use super::payload::{Payload, put_long, put_short};
 use super::{BodyLength, FramingError, HEADERS_MAX, HeadForm};
 
-/// Where header lines stand: what is forbidden depends on it.
+/// The part of a message that header lines belong to. It determines which headers are forbidden.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Section {
-    /// A request's head.
+    /// The head of a request.
     Request {
-        /// Whether it asks for an upgrade.
+        /// Whether the request asks for an upgrade.
         upgrade: bool,
     },
-    /// A response's head.
+    /// The head of a response.
     Response {
-        /// Whether it answers 101.
+        /// Whether the status is 101.
         upgrade: bool,
     },
-    /// After a body.
+    /// The trailers after a body.
     Trailers,
 }
 
-/// Appends every line of `headers` but `host` of a request, which its head says elsewhere.
+/// Appends all lines of `headers` except the `host` of a request, which the head contains as its
+/// authority.
 pub(super) fn encode_as(
     form: HeadForm,
     headers: &Headers,
     section: Section,
     out: &mut BytesMut,
-) -> Result<Declared, FramingError> {
+) -> Result<DeclaredLength, FramingError> {
     match form {
         HeadForm::Texts => encode(headers, section, out),
         HeadForm::Lines => encode_lines(headers, section, out),
     }
 }
 
-/// Reads what [`encode_as`] wrote, to the payload's end.
+/// Decodes what [`encode_as`] has written, up to the end of the payload.
 pub(super) fn decode_as(
     form: HeadForm,
     payload: &mut Payload,
     section: Section,
-) -> Result<(Headers, Declared), FramingError> {
+) -> Result<(Headers, DeclaredLength), FramingError> {
     match form {
         HeadForm::Texts => decode(payload, section),
         HeadForm::Lines => decode_lines(payload, section),
@@ -53,33 +55,40 @@ pub(super) fn encode(
     headers: &Headers,
     section: Section,
     out: &mut BytesMut,
-) -> Result<Declared, FramingError> {
+) -> Result<DeclaredLength, FramingError> {
     encode_each(headers, section, out, |name, value, out| {
         put_short(name, "header name", out)?;
         put_long(value, "header value", out)
     })
 }
 
-/// Reads what [`encode`] wrote, to the payload's end.
-pub(super) fn decode(payload: &mut Payload, section: Section) -> Result<(Headers, Declared), FramingError> {
+/// Decodes what [`encode`] has written, up to the end of the payload.
+pub(super) fn decode(
+    payload: &mut Payload,
+    section: Section,
+) -> Result<(Headers, DeclaredLength), FramingError> {
     let count = payload.u16()?;
     check_count(count)?;
     if payload.left() < usize::from(count) * LINE_BYTES_MIN {
         return Err(payload.malformed());
     }
     let mut headers = Headers::with_capacity(usize::from(count) + LINES_ADDED_LATER, payload.left());
-    let mut declared = Declared::default();
+    let mut declared = DeclaredLength::default();
     for _ in 0..count {
         let (name, value) = payload.line()?;
         check_line(name, value)?;
-        declared.look_at(name, value, section)?;
+        declared.check_header(name, value, section)?;
         headers.append_valid(name, value);
     }
     payload.finish()?;
     Ok((headers, declared))
 }
 
-fn encode_lines(headers: &Headers, section: Section, out: &mut BytesMut) -> Result<Declared, FramingError> {
+fn encode_lines(
+    headers: &Headers,
+    section: Section,
+    out: &mut BytesMut,
+) -> Result<DeclaredLength, FramingError> {
     let declared = encode_each(headers, section, out, |name, value, out| {
         let name_bytes = u8::try_from(name.len()).map_err(|_| FramingError::TooLarge("header name"))?;
         let value_bytes = u16::try_from(value.len()).map_err(|_| FramingError::TooLarge("header value"))?;
@@ -87,7 +96,10 @@ fn encode_lines(headers: &Headers, section: Section, out: &mut BytesMut) -> Resu
         out.extend_from_slice(&[name_bytes, high, low]);
         Ok(())
     })?;
-    headers.write_except(out, |_, name| section.omits(name));
+    headers.write_except(
+        out,
+        if section.omits(b"host") { KindSet::EMPTY.with(Kind::Host) } else { KindSet::EMPTY },
+    );
     Ok(declared)
 }
 
@@ -98,13 +110,13 @@ fn encode_each(
     section: Section,
     out: &mut BytesMut,
     put: impl Fn(&[u8], &[u8], &mut BytesMut) -> Result<(), FramingError>,
-) -> Result<Declared, FramingError> {
+) -> Result<DeclaredLength, FramingError> {
     let count_at = out.len();
     out.put_u16(0);
-    let mut declared = Declared::default();
+    let mut declared = DeclaredLength::default();
     let mut count: u16 = 0;
     for (name, value) in headers.iter().filter(|(name, _)| !section.omits(name)) {
-        declared.look_at(name, value, section)?;
+        declared.check_header(name, value, section)?;
         count += 1;
         check_count(count)?;
         put(name, value, out)?;
@@ -113,25 +125,28 @@ fn encode_each(
     Ok(declared)
 }
 
-fn decode_lines(payload: &mut Payload, section: Section) -> Result<(Headers, Declared), FramingError> {
+fn decode_lines(payload: &mut Payload, section: Section) -> Result<(Headers, DeclaredLength), FramingError> {
     let count = payload.u16()?;
     check_count(count)?;
     let (lengths, text) = payload.split_rest(usize::from(count) * LENGTHS_BYTES)?;
     let mut headers = Headers::with_text(usize::from(count) + LINES_ADDED_LATER, text);
-    let (mut declared, mut start) = (Declared::default(), 0);
+    let (mut declared, mut start) = (DeclaredLength::default(), 0);
     for [name_bytes, value_bytes @ ..] in lengths.as_chunks::<LENGTHS_BYTES>().0 {
         let value_bytes = usize::from(u16::from_be_bytes(*value_bytes));
         let (name, value) = Headers::split_line(&text[start..], usize::from(*name_bytes), value_bytes)
             .ok_or(FramingError::Malformed("header line"))?;
-        check_line(name, value)?;
-        declared.look_at(name, value, section)?;
-        start = headers.add_line(start, name.len(), value.len());
+        let next = headers.add_usual_line(start, name.len(), value.len());
+        if next.is_none() {
+            check_line(name, value)?;
+        }
+        declared.check_header(name, value, section)?;
+        start = next.unwrap_or_else(|| headers.add_line(start, name.len(), value.len()));
     }
     if start == text.len() { Ok((headers, declared)) } else { Err(FramingError::Malformed("header line")) }
 }
 
 fn check_line(name: &[u8], value: &[u8]) -> Result<(), FramingError> {
-    // Both look at every byte, because that is faster than to stop at the first invalid one.
+    // Both loops check every byte, because that is faster than stopping at the first invalid one.
     if name.is_empty() || !name.iter().fold(true, |valid, byte| valid & IS_IN_NAME[usize::from(*byte)]) {
         return Err(FramingError::Malformed("header name"));
     }
@@ -146,14 +161,14 @@ fn check_count(count: u16) -> Result<(), FramingError> {
     if usize::from(count) <= HEADERS_MAX { Ok(()) } else { Err(FramingError::TooLarge("headers")) }
 }
 
-/// What header lines say of the body's length.
+/// The body length that header lines declare.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Declared {
+pub(super) struct DeclaredLength {
     content_length: Option<u64>,
 }
 
-impl Declared {
-    /// Whether a body of `length` may follow a request's head with these lines.
+impl DeclaredLength {
+    /// Checks that a body of `length` may follow a request's head with these lines.
     pub(super) fn check_request(self, length: BodyLength) -> Result<(), FramingError> {
         match (self.content_length, length) {
             (None, _) | (Some(0), BodyLength::None) => Ok(()),
@@ -162,8 +177,8 @@ impl Declared {
         }
     }
 
-    /// Whether a body of `length` may follow a response's head with these lines. One without a body may still say how
-    /// long it would have been (to HEAD, and 304).
+    /// Checks that a body of `length` may follow a response's head with these lines. A response without
+    /// a body may declare the length that the body would have had (to HEAD, and with status 304).
     pub(super) fn check_response(self, length: BodyLength) -> Result<(), FramingError> {
         match length {
             BodyLength::None => Ok(()),
@@ -171,7 +186,7 @@ impl Declared {
         }
     }
 
-    fn look_at(&mut self, name: &[u8], value: &[u8], at: Section) -> Result<(), FramingError> {
+    fn check_header(&mut self, name: &[u8], value: &[u8], at: Section) -> Result<(), FramingError> {
         match name {
             b"content-length" => self.read_length(value, at),
             b"connection" => Err(FramingError::ForbiddenHeader("connection")),
@@ -204,7 +219,7 @@ impl Declared {
 }
 
 impl Section {
-    /// Returns whether a header is left out because the head says it elsewhere.
+    /// Returns whether a header is omitted because the head contains its value elsewhere.
     fn omits(self, name: &[u8]) -> bool {
         matches!(self, Self::Request { .. }) && name == b"host"
     }
@@ -214,7 +229,7 @@ impl Section {
     }
 }
 
-/// Whether each byte can be in the name of a header in lower case (RFC 9110, section 5.1).
+/// Whether each byte is allowed in a header name in lower case (RFC 9110, section 5.1).
 static IS_IN_NAME: [bool; 256] = {
     let mut is_in_name = [false; 256];
     let mut byte = 0;
@@ -244,11 +259,11 @@ static IS_IN_NAME: [bool; 256] = {
     is_in_name
 };
 
-/// Lines that a node adds to those that it was sent, such as `Via`: they should not make the map grow.
+/// The number of lines that a node adds to received ones, such as `Via`. Capacity is reserved for them.
 const LINES_ADDED_LATER: usize = 4;
-/// The lengths of a name and a value.
+/// The size of the lengths of a name and a value.
 const LENGTHS_BYTES: usize = 3;
-/// Lengths of name and value, and one byte of name.
+/// The minimum size of a line: the lengths of its name and value, and one byte of the name.
 const LINE_BYTES_MIN: usize = 4;
 
 #[cfg(test)]
@@ -275,7 +290,7 @@ mod tests {
         texts
     }
 
-    /// A header block as no encoder of ours would write it.
+    /// Decodes a header block that [`encode`] does not write.
     fn forged(lines: &[(&[u8], &[u8])], section: Section) -> Result<Headers, FramingError> {
         let mut out = BytesMut::new();
         out.put_u16(lines.len() as u16);
@@ -288,7 +303,7 @@ mod tests {
         texts
     }
 
-    /// The same in the form of lines, with `rest` after them.
+    /// Like [`forged`], in the form [`HeadForm::Lines`] and with `rest` after the lines.
     fn forged_lines(
         lines: &[(&[u8], &[u8])],
         rest: &[u8],
@@ -308,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_as_long_as_their_lengths_say() {
+    fn lines_must_match_their_lengths() {
         let malformed = Err(FramingError::Malformed("header line"));
         let line: (&[u8], &[u8]) = (b"accept", b"*/*");
         assert_eq!(forged_lines(&[line], b"", REQUEST), Ok(map(&[("accept", "*/*")])));
@@ -321,13 +336,13 @@ mod tests {
     }
 
     #[test]
-    fn repeated_lines_keep_their_number_and_order() {
+    fn repeated_headers_keep_their_number_and_order() {
         let headers = map(&[("cookie", "a=1"), ("x-own", ""), ("cookie", "b=2")]);
         assert_eq!(crossed(&headers, REQUEST), Ok(headers));
     }
 
     #[test]
-    fn hop_by_hop_headers_are_refused_on_both_ends() {
+    fn hop_by_hop_headers_are_neither_encoded_nor_decoded() {
         for name in ["connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"] {
             for section in [REQUEST, RESPONSE, Section::Trailers] {
                 let refused = Err(FramingError::ForbiddenHeader(name));
@@ -340,21 +355,21 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_crosses_only_where_one_is_asked_for() {
+    fn upgrade_header_is_allowed_in_upgrades() {
         let upgrade = map(&[("upgrade", "websocket")]);
         assert_eq!(crossed(&upgrade, Section::Request { upgrade: true }), Ok(upgrade.clone()));
         assert_eq!(crossed(&upgrade, Section::Response { upgrade: true }), Ok(upgrade));
     }
 
     #[test]
-    fn the_host_is_said_by_the_authority_alone() {
+    fn host_is_sent_only_as_the_authority() {
         let headers = map(&[("host", "a.example"), ("accept", "*/*")]);
         assert_eq!(crossed(&headers, REQUEST), Ok(map(&[("accept", "*/*")])));
         assert_eq!(forged(&[(b"host", b"b.example")], REQUEST), Err(FramingError::ForbiddenHeader("host")));
     }
 
     #[test]
-    fn pseudo_headers_capitals_and_line_breaks_are_malformed() {
+    fn pseudo_headers_upper_case_and_line_breaks_are_malformed() {
         let name = Err(FramingError::Malformed("header name"));
         assert_eq!(forged(&[(b":path", b"/")], REQUEST), name);
         assert_eq!(forged(&[(b"Accept", b"*/*")], REQUEST), name);
@@ -365,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn one_content_length_at_most_and_only_digits() {
+    fn content_length_must_be_unique_and_decimal() {
         let malformed = Err(FramingError::Malformed("content-length"));
         assert_eq!(forged(&[(b"content-length", b"1"), (b"content-length", b"1")], REQUEST), malformed);
         for wrong in [&b"+1"[..], b"1, 1", b"", b" 1", b"0x1", b"18446744073709551616"] {
@@ -378,16 +393,16 @@ mod tests {
     }
 
     #[test]
-    fn a_content_length_agrees_with_the_announced_body() {
-        let five = Declared { content_length: Some(5) };
+    fn content_length_must_match_the_announced_body() {
+        let five = DeclaredLength { content_length: Some(5) };
         assert_eq!(five.check_request(BodyLength::Known(5)), Ok(()));
         assert_eq!(five.check_request(BodyLength::Known(6)), Err(FramingError::LengthMismatch));
         assert_eq!(five.check_request(BodyLength::Unknown), Err(FramingError::LengthMismatch));
         assert_eq!(five.check_request(BodyLength::None), Err(FramingError::LengthMismatch));
         assert_eq!(five.check_response(BodyLength::None), Ok(()));
         assert_eq!(five.check_response(BodyLength::Unknown), Err(FramingError::LengthMismatch));
-        assert_eq!(Declared { content_length: Some(0) }.check_request(BodyLength::None), Ok(()));
-        assert_eq!(Declared::default().check_request(BodyLength::Known(5)), Ok(()));
+        assert_eq!(DeclaredLength { content_length: Some(0) }.check_request(BodyLength::None), Ok(()));
+        assert_eq!(DeclaredLength::default().check_request(BodyLength::Known(5)), Ok(()));
     }
 
     #[test]
@@ -416,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_without_lines_reserves_nothing() {
+    fn count_without_lines_allocates_nothing() {
         let claim = bytes::Bytes::from_static(&[1, 0]);
         assert_eq!(
             decode(&mut Payload::new(claim, "head"), REQUEST).map(drop),

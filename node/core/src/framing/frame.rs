@@ -1,10 +1,10 @@
-//! Where one frame ends and the next begins, in pieces of any size.
+//! Splits received bytes into frames. The bytes can arrive in pieces of any size.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{FRAME_HEADER_BYTES, FramingError, HeadForm};
 
-/// What a frame is: its first byte.
+/// The kind of a frame, encoded in its first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum FrameKind {
@@ -22,7 +22,7 @@ pub enum FrameKind {
 }
 
 impl FrameKind {
-    /// What it is called in errors.
+    /// Returns the name of the kind in errors.
     pub fn name(self) -> &'static str {
         match self {
             Self::Head | Self::HeadOfLines => "head",
@@ -51,7 +51,7 @@ impl FrameKind {
         if self == Self::HeadOfLines { HeadForm::Lines } else { HeadForm::Texts }
     }
 
-    /// Nothing if `length` is at most `bytes_max`, else the error that says so.
+    /// Checks that the length of a payload is at most `bytes_max`.
     pub fn limit(self, length: usize, bytes_max: usize) -> Result<(), FramingError> {
         if length <= bytes_max { Ok(()) } else { Err(FramingError::TooLarge(self.name())) }
     }
@@ -74,7 +74,8 @@ impl FrameKind {
     }
 }
 
-/// Appends a frame whose payload `write` appends; leaves `out` as it was if that fails or is over `bytes_max`.
+/// Appends a frame whose payload is written by `write`. Leaves `out` unchanged if `write` fails or the
+/// payload is longer than `bytes_max`.
 pub(super) fn encode(
     kind: FrameKind,
     bytes_max: usize,
@@ -95,18 +96,20 @@ pub(super) fn encode(
     written
 }
 
-/// Appends the header of a frame; `length` is within the kind's limit, and so within 32 bits.
+/// Appends the header of a frame. `length` must be within the limit of the kind, and therefore fits into
+/// 32 bits.
 pub(super) fn encode_header(kind: FrameKind, length: usize, out: &mut BytesMut) {
     out.put_u8(kind as u8);
     out.put_u32(length as u32);
 }
 
-/// Splits pushed bytes into frames. Data comes out piece by piece as it arrived, every other payload whole.
+/// Splits received bytes into frames. The payload of a data frame is returned in pieces as it arrives,
+/// any other payload as a whole.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
-    /// Pushed and not yet looked at.
+    /// Received bytes that have not been parsed.
     chunk: Bytes,
-    /// The beginning of a header or payload whose rest has not been pushed; empty most of the time.
+    /// The beginning of an incomplete header or payload. Usually empty.
     partial: BytesMut,
     stage: Stage,
 }
@@ -116,14 +119,14 @@ enum Stage {
     /// Between frames, or within a header.
     #[default]
     Header,
-    /// Within a payload that is given whole.
+    /// Within a payload that is returned as a whole.
     Payload(FrameKind, usize),
-    /// Within a data frame with so many bytes left.
+    /// Within a data frame with this many bytes left.
     Data(usize),
 }
 
 impl Frames {
-    /// Hands bytes in.
+    /// Adds received bytes.
     pub(super) fn push(&mut self, chunk: Bytes) {
         if self.chunk.is_empty() {
             self.chunk = chunk;
@@ -134,8 +137,9 @@ impl Frames {
         }
     }
 
-    /// The next payload, or piece of one if it is data; `None` if more bytes are needed. `admit` is asked about every
-    /// header before anything is collected for it, and sees to limits.
+    /// Returns the next payload, or a piece of it for a data frame. Returns `None` if more bytes are
+    /// needed. `admit` is called for every header before anything is buffered for its payload, and has
+    /// to enforce limits.
     pub(super) fn next(
         &mut self,
         mut admit: impl FnMut(FrameKind, usize) -> Result<(), FramingError>,
@@ -161,12 +165,12 @@ impl Frames {
         }
     }
 
-    /// Whether some of a payload is still to come out.
+    /// Returns whether part of a payload has not been returned yet.
     pub(super) fn is_within_payload(&self) -> bool {
         !matches!(self.stage, Stage::Header | Stage::Data(0))
     }
 
-    /// Whether everything pushed has come out and no frame is open.
+    /// Returns whether all received bytes have been returned and no frame is incomplete.
     pub(super) fn is_drained(&self) -> bool {
         !self.is_within_payload() && self.chunk.is_empty() && self.partial.is_empty()
     }
@@ -193,8 +197,8 @@ impl Frames {
         (!piece.is_empty()).then_some((FrameKind::Data, piece))
     }
 
-    /// Exactly `length` bytes: a slice of what was pushed if it holds them all, else a collection that grows only with
-    /// what has really come.
+    /// Removes exactly `length` bytes. Returns a slice of the chunk if it contains them all. Otherwise
+    /// they are collected in a buffer that grows only with received bytes.
     fn take(&mut self, length: usize) -> Option<Bytes> {
         if self.partial.is_empty() && self.chunk.len() >= length {
             return Some(self.chunk.split_to(length));
@@ -212,13 +216,13 @@ mod tests {
 
     use super::*;
 
-    #[expect(clippy::unnecessary_wraps, reason = "has the shape of a protocol's answer")]
+    #[expect(clippy::unnecessary_wraps, reason = "has the signature of `Protocol::admit`")]
     fn any_length(_: FrameKind, _: usize) -> Result<(), FramingError> {
         Ok(())
     }
 
     #[test]
-    fn kinds_survive_their_byte_and_no_other_byte_is_one() {
+    fn kinds_round_trip_and_other_bytes_are_unknown() {
         let known = (0..=u8::MAX).filter_map(|byte| FrameKind::from_byte(byte).ok().map(|kind| (byte, kind)));
         let known: Vec<_> = known.collect();
         assert_eq!(known.len(), 11);
@@ -226,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn data_comes_before_its_frame_is_complete_and_is_not_copied() {
+    fn data_is_returned_before_its_frame_is_complete_and_without_copying() {
         let mut out = BytesMut::new();
         encode_header(FrameKind::Data, 100, &mut out);
         out.extend_from_slice(b"first");
@@ -242,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_payload_within_one_chunk_is_not_copied() {
+    fn payload_within_one_chunk_is_not_copied() {
         let mut out = BytesMut::new();
         encode(FrameKind::Head, 10, &mut out, |out| {
             out.extend_from_slice(b"0123456789");
@@ -258,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_collected_for_a_frame_that_is_not_admitted() {
+    fn rejected_frame_allocates_nothing() {
         let mut frames = Frames::default();
         frames.push(Bytes::from_static(&[1, 255, 255, 255, 255, 0, 0]));
         let refused = frames.next(|kind, length| kind.limit(length, 10));
@@ -267,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_announced_length_allocates_only_for_what_comes() {
+    fn announced_length_is_not_allocated_in_advance() {
         let mut frames = Frames::default();
         frames.push(Bytes::from_static(&[1, 0, 1, 255, 255, 7]));
         assert_eq!(frames.next(any_length), Ok(None));
@@ -275,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_over_its_limit_leaves_nothing_behind() {
+    fn payload_over_its_limit_leaves_output_unchanged() {
         let mut out = BytesMut::from(&b"before"[..]);
         let refused = encode(FrameKind::Exceptions, 3, &mut out, |out| {
             out.extend_from_slice(b"four");
@@ -287,7 +291,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_are_the_same_however_the_bytes_are_cut(
+        fn frames_do_not_depend_on_how_the_bytes_are_split(
             payloads in prop::collection::vec((1u8..=9, prop::collection::vec(any::<u8>(), 1..40)), 1..8),
             cuts in prop::collection::vec(1usize..20, 1..60),
             drained in any::<bool>(),

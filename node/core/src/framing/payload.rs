@@ -1,20 +1,20 @@
-//! The fields of a payload: numbers, and texts behind their length.
+//! Reads and writes the fields of a payload: numbers, and texts preceded by their length.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::FramingError;
 
-/// Reads a payload from its front.
+/// Reads the fields of a payload in order.
 #[derive(Debug)]
 pub(super) struct Payload {
     bytes: Bytes,
     at: usize,
-    /// What the payload is, for errors.
+    /// The name of the payload in errors.
     what: &'static str,
 }
 
 impl Payload {
-    /// A payload of `what`.
+    /// Creates a reader. `what` is the name of the payload in errors.
     pub(super) fn new(bytes: Bytes, what: &'static str) -> Self {
         Self { bytes, at: 0, what }
     }
@@ -35,7 +35,7 @@ impl Payload {
         self.array().map(u64::from_be_bytes)
     }
 
-    /// A byte that is 0 or 1.
+    /// Reads a byte that must be 0 or 1.
     pub(super) fn flag(&mut self) -> Result<bool, FramingError> {
         match self.u8()? {
             0 => Ok(false),
@@ -51,7 +51,7 @@ impl Payload {
         Ok(*array)
     }
 
-    /// The next `length` bytes.
+    /// Reads the next `length` bytes.
     pub(super) fn slice(&mut self, length: usize) -> Result<&[u8], FramingError> {
         let malformed = self.malformed();
         let end = self.at + length;
@@ -60,8 +60,8 @@ impl Payload {
         Ok(slice)
     }
 
-    /// The next name behind its length in one byte, and the value behind its length in two, as [`put_short`] and
-    /// [`put_long`] write them.
+    /// Reads a name preceded by its length in one byte, and a value preceded by its length in two bytes,
+    /// as [`put_short`] and [`put_long`] write them.
     pub(super) fn line(&mut self) -> Result<(&[u8], &[u8]), FramingError> {
         let line = self.bytes.get(self.at..).and_then(|rest| {
             let (length, rest) = rest.split_first()?;
@@ -74,7 +74,7 @@ impl Payload {
         Ok((name, value))
     }
 
-    /// The next `length` bytes, sharing the payload's memory.
+    /// Reads the next `length` bytes without copying them.
     pub(super) fn shared(&mut self, length: usize) -> Result<Bytes, FramingError> {
         let end = self.at + length;
         if end > self.bytes.len() {
@@ -85,7 +85,7 @@ impl Payload {
         Ok(shared)
     }
 
-    /// The next `length` bytes, and everything that is left after them.
+    /// Reads the next `length` bytes, and everything after them.
     pub(super) fn split_rest(&mut self, length: usize) -> Result<(&[u8], &[u8]), FramingError> {
         let malformed = self.malformed();
         let left = &self.bytes[self.at..];
@@ -93,35 +93,35 @@ impl Payload {
         left.split_at_checked(length).ok_or(malformed)
     }
 
-    /// Everything that is left.
+    /// Returns all remaining bytes.
     pub(super) fn rest(mut self) -> Bytes {
         self.bytes.split_off(self.at)
     }
 
-    /// How many bytes are left.
+    /// Returns the number of remaining bytes.
     pub(super) fn left(&self) -> usize {
         self.bytes.len() - self.at
     }
 
-    /// Nothing, if nothing is left.
+    /// Checks that no bytes remain.
     pub(super) fn finish(&self) -> Result<(), FramingError> {
         if self.left() == 0 { Ok(()) } else { Err(self.malformed()) }
     }
 
-    /// The error that this payload is not of its form.
+    /// Returns the error for a malformed payload.
     pub(super) fn malformed(&self) -> FramingError {
         FramingError::Malformed(self.what)
     }
 }
 
-/// Appends `text` behind its length in one byte.
+/// Appends `text`, preceded by its length in one byte.
 pub(super) fn put_short(text: &[u8], what: &'static str, out: &mut BytesMut) -> Result<(), FramingError> {
     out.put_u8(u8::try_from(text.len()).map_err(|_| FramingError::TooLarge(what))?);
     out.extend_from_slice(text);
     Ok(())
 }
 
-/// Appends `text` behind its length in two bytes.
+/// Appends `text`, preceded by its length in two bytes.
 pub(super) fn put_long(text: &[u8], what: &'static str, out: &mut BytesMut) -> Result<(), FramingError> {
     out.put_u16(u16::try_from(text.len()).map_err(|_| FramingError::TooLarge(what))?);
     out.extend_from_slice(text);
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_in_order_and_never_past_the_end() {
+    fn fields_are_read_in_order_and_never_past_the_end() {
         let mut payload = Payload::new(Bytes::from_static(&[1, 0, 2, b'a', b'b', 9]), "test");
         assert_eq!(payload.u8(), Ok(1));
         assert_eq!(payload.u16(), Ok(2));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_do_not_fit_are_refused() {
+    fn text_that_is_too_long_for_its_length_field_is_rejected() {
         let mut out = BytesMut::new();
         assert_eq!(put_short(&[0; 255], "short", &mut out), Ok(()));
         assert_eq!(put_short(&[0; 256], "short", &mut out), Err(FramingError::TooLarge("short")));

@@ -1,30 +1,14 @@
-//! Probes: datagrams by which two nodes tell each other that they live, how far they are, and what they say of themselves.
+//! Probes: datagrams with which two nodes monitor each other, measure round trips and report their
+//! state.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::payload::Payload;
 use super::{FRAMING_VERSION, FramingError};
-use crate::mesh::{ExceptionsDigest, Report};
-
-/// What one node says to another again and again.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Probe {
-    /// Its number: one more than that of the probe before, from 1.
-    pub seq: u64,
-    /// The number of the peer's probe that was heard last; 0 before the first.
-    pub heard: u64,
-    /// Whether this one was sent as soon as that one was heard: then its way and this one's are a round trip.
-    pub at_once: bool,
-    /// Whether another one is wanted at once, because the sender wants to measure a round trip.
-    pub wanted: bool,
-    /// Whether the sender has heard nothing of the other for too long: it tells so in case it is heard itself.
-    pub deaf: bool,
-    /// What the sender says of itself.
-    pub report: Report,
-}
+use crate::mesh::{ExceptionsDigest, Probe, Report};
 
 impl Probe {
-    /// The datagram; an error if the load is no number from 0.
+    /// Encodes the probe. Fails if the load is negative or not finite.
     pub fn encode(&self) -> Result<Bytes, FramingError> {
         check_load(self.report.load)?;
         let mut out = BytesMut::with_capacity(PROBE_BYTES);
@@ -45,7 +29,8 @@ impl Probe {
         Ok(out.freeze())
     }
 
-    /// Decodes a probe. Ignores unknown flags and bytes after the last field, which later releases may add.
+    /// Decodes a probe. Ignores unknown flags and bytes after the last field, which later releases may
+    /// add.
     pub fn decode(datagram: Bytes) -> Result<Self, FramingError> {
         let mut payload = Payload::new(datagram, "probe");
         let version = payload.u8()?;
@@ -71,7 +56,8 @@ const AT_ONCE: u8 = 1;
 const WANTED: u8 = 2;
 const DRAINING: u8 = 4;
 const DEAF: u8 = 8;
-/// Version, two numbers, flags, load, fleet version, policy digest, digest of exceptions.
+/// The length of a probe: version, two sequence numbers, flags, load, fleet version, policy digest,
+/// digest of exceptions.
 pub const PROBE_BYTES: usize = 1 + 8 + 8 + 1 + 4 + 8 + 32 + 8;
 
 #[cfg(test)]
@@ -96,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_crosses_by_itself() {
+    fn flags_are_independent_of_each_other() {
         for flags in 0..16u8 {
             let [at_once, wanted, draining, deaf] = [1, 2, 4, 8].map(|flag| flags & flag != 0);
             let report = Report { draining, ..probe().report };
@@ -124,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_is_a_number_from_zero() {
+    fn load_must_be_finite_and_not_negative() {
         for load in [f32::NAN, f32::INFINITY, -0.1] {
             let wrong = Probe { report: Report { load, ..probe().report }, ..probe() };
             assert_eq!(wrong.encode(), Err(FramingError::Malformed("load")));

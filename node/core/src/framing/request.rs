@@ -1,4 +1,4 @@
-//! The edge's half of a request stream: what is asked, and the body after it.
+//! The frames that an edge node sends on a request stream: the head of a request, and its body.
 
 use crate::headers::Headers;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -12,25 +12,24 @@ use super::fields::{self, Section};
 use super::frame::{self, FrameKind};
 use super::payload::{Payload, put_long, put_short};
 use super::{FramingError, HEAD_BYTES_MAX, HeadForm};
-use crate::decide::ClientCountry;
-use crate::policy::TenantId;
+use crate::policy::{ClientCountry, TenantId};
 
-/// Makes [`RequestFrame`]s of a request stream's bytes, from after the preface.
+/// Decodes [`RequestFrame`]s from the bytes of a request stream after the preface.
 pub type RequestDecoder = Decoder<RequestProtocol>;
 
 impl RequestDecoder {
-    /// A decoder at the beginning of a request.
+    /// Creates a decoder at the beginning of a request.
     pub fn new() -> Self {
         Self::with_protocol(RequestProtocol::default())
     }
 }
 
-/// What comes from the edge, in this order: one head, data, and an end where one is needed.
+/// A frame from the edge node. The order is one head, data, and an end where one is required.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RequestFrame {
-    /// What is asked.
+    /// The head of the request.
     Head(RequestHead),
-    /// A piece of the body, or of what an upgraded connection carries.
+    /// A piece of the body, or of the data on an upgraded connection.
     Data(Bytes),
     /// The end of the body, with trailers.
     Trailers(Headers),
@@ -38,35 +37,36 @@ pub enum RequestFrame {
     End,
 }
 
-/// What an edge asks of a serving node.
+/// The head of a request that an edge node forwards to a serving node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestHead {
-    /// Whose request it is, by the edge's claims.
+    /// The tenant, which the edge node has determined from the tenants' claims.
     pub tenant: TenantId,
-    /// The version of the tenant's document by which the edge decided.
+    /// The version of the tenant's document that the edge node's decision is based on.
     pub tenant_version: u64,
-    /// The version of the fleet document by which the edge decided.
+    /// The version of the fleet document that the edge node's decision is based on.
     pub fleet_version: u64,
-    /// Where the client is, as far as the edge's rules asked.
+    /// The client's country, if the rules at the edge node depend on it.
     pub client: ClientCountry,
     /// The method.
     pub method: Method,
-    /// Host and port as the client asked for them; without user information. Stands for `host`.
+    /// The host and port that the client requested, without user information. Replaces `host`.
     pub authority: Authority,
-    /// Path and query, or `*`.
+    /// The path and query, or `*`.
     pub target: PathAndQuery,
-    /// Every header but `host`, without those that speak of one connection.
+    /// All headers except `host` and those that apply to a single connection.
     pub headers: Headers,
     /// The length of the body.
     pub body: BodyLength,
-    /// Whether the client asks for an upgrade (then there is no body). `headers` has `upgrade`, and `connection` is to be
-    /// added; data after the head is what the upgraded connection carries, to be sent once 101 has been answered.
+    /// Whether the client asks for an upgrade, in which case there is no body. `headers` contains
+    /// `upgrade`, and the serving node has to add `connection`. Data after the head belongs to the
+    /// upgraded connection, and must only be sent after the 101 response.
     pub upgrade: bool,
 }
 
-/// A [`RequestHead`] to be sent, of parts that stay where they are.
+/// A [`RequestHead`] to encode, with borrowed fields.
 #[derive(Debug, Clone, Copy)]
-#[expect(missing_docs, reason = "field by field those of `RequestHead`")]
+#[expect(missing_docs, reason = "the fields are those of `RequestHead`")]
 pub struct RequestHeadRef<'a> {
     pub tenant: &'a TenantId,
     pub tenant_version: u64,
@@ -75,7 +75,7 @@ pub struct RequestHeadRef<'a> {
     pub method: &'a Method,
     pub authority: &'a Authority,
     pub target: &'a PathAndQuery,
-    /// `host` is left out when it is sent; headers of one connection are an error.
+    /// `host` is omitted. Headers that apply to a single connection are an error.
     pub headers: &'a Headers,
     pub body: BodyLength,
     pub upgrade: bool,
@@ -104,7 +104,7 @@ impl RequestHeadRef<'_> {
 }
 
 impl RequestHead {
-    /// The same, to be sent.
+    /// Returns the head with borrowed fields, for encoding.
     pub fn as_ref(&self) -> RequestHeadRef<'_> {
         RequestHeadRef {
             tenant: &self.tenant,
@@ -147,7 +147,7 @@ impl RequestHead {
     }
 }
 
-/// Which frames of a request may come when.
+/// The order of the frames of a request.
 #[derive(Debug, Default)]
 pub struct RequestProtocol {
     /// `None` before the head.
@@ -186,7 +186,7 @@ impl Protocol for RequestProtocol {
     }
 }
 
-/// Reads the payload of an end frame that has one.
+/// Decodes the payload of an end frame with trailers.
 pub(super) fn decode_trailers(payload: Bytes) -> Result<Headers, FramingError> {
     fields::decode(&mut Payload::new(payload, "trailers"), Section::Trailers).map(|(trailers, _)| trailers)
 }
@@ -231,7 +231,7 @@ fn decode_address(payload: &mut Payload) -> Result<(Authority, PathAndQuery), Fr
     let length = usize::from(payload.u16()?);
     let target = PathAndQuery::from_maybe_shared(payload.shared(length)?);
     let target = target.map_err(|_| FramingError::Malformed("target"))?;
-    // Parsing cuts off a fragment and makes nothing to `/`: then it is not what was sent.
+    // Parsing removes a fragment and replaces an empty target by `/`. Neither is a valid target.
     if target.as_str().len() != length {
         return Err(FramingError::Malformed("target"));
     }
@@ -257,5 +257,5 @@ fn text<T: std::str::FromStr>(bytes: &[u8]) -> Option<T> {
 }
 
 const COUNTRY_BYTES: usize = 2;
-/// Room for most heads, so that a fresh buffer grows once.
+/// The capacity to reserve: enough for most heads, so that a new buffer grows only once.
 const HEAD_BYTES_EXPECTED: usize = 1_024;

@@ -1,18 +1,19 @@
-//! With which code a stream is given up: for `reset` of its sender and `stop` of its receiver.
+//! Error codes for aborting a stream, for `reset` by its sender and `stop` by its receiver.
 
-/// Nobody waits for this any more: the client has gone, or the answer was complete without the rest of the body.
+/// The stream is not needed any more: the client has disconnected, or the response was complete without
+/// the rest of the request's body.
 pub const CANCELLED: u32 = 1;
-/// A fault of the node that gave up.
+/// An internal error occurred in the node that aborts the stream.
 pub const INTERNAL: u32 = 2;
-/// Something is over its limit.
+/// A limit was exceeded.
 pub const LIMIT: u32 = 3;
-/// Something did not come in time.
+/// A timeout expired.
 pub const TIMEOUT: u32 = 4;
-/// The backend broke off in the middle of its answer.
+/// The backend aborted its response.
 pub const UPSTREAM_FAILED: u32 = 5;
-/// The client broke off in the middle of its request.
+/// The client aborted its request.
 pub const DOWNSTREAM_FAILED: u32 = 6;
-/// The peer broke the rules of framing.
+/// The peer violated the framing protocol.
 pub const PROTOCOL: u32 = 7;
-/// The node is stopping.
+/// The node is shutting down.
 pub const STOPPING: u32 = 8;

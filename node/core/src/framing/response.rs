@@ -1,4 +1,4 @@
-//! The serving node's half of a request stream: refused, or accepted and answered.
+//! The frames that a serving node sends on a request stream: a refusal, or acceptance and a response.
 
 use crate::headers::Headers;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -13,35 +13,38 @@ use super::request::decode_trailers;
 use super::{FramingError, HEAD_BYTES_MAX, HeadForm, INFORMATIONAL_MAX};
 use crate::Reason;
 
-/// Makes [`ResponseFrame`]s of what comes back on a request stream.
+/// Decodes [`ResponseFrame`]s from the bytes that are received on a request stream.
 pub type ResponseDecoder = Decoder<ResponseProtocol>;
 
 impl ResponseDecoder {
-    /// A decoder for the response to a request that asked for an `upgrade` or did not: only then may 101 be answered.
+    /// Creates a decoder for a response. `upgrade` is whether the request asked for an upgrade; only
+    /// then may the status be 101.
     pub fn new(upgrade: bool) -> Self {
         Self::with_protocol(ResponseProtocol { upgrade, phase: Phase::Opening })
     }
 }
 
-/// What comes from the serving node: a refusal, or acceptance, informational heads, one head, data, and an end where one
-/// is needed.
+/// A frame from the serving node. The order is a refusal, or acceptance, informational heads, one head,
+/// data, and an end where one is required.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ResponseFrame {
-    /// The request is not served here. Before acceptance no backend has seen it; after it, the reason says whether one may
-    /// have: `backend-failed` and `backend-timeout` mean that it may.
+    /// The request is refused. Before acceptance no backend has received it. After acceptance, the
+    /// reason determines whether a backend may have received it, as with `backend-failed` and
+    /// `backend-timeout`.
     ///
-    /// An unknown label is decoded as `no-compliant-region` before acceptance and as `backend-failed` after it, so that
-    /// the request is retried elsewhere under the rules for these reasons.
+    /// An unknown label is decoded as `no-compliant-region` before acceptance and as `backend-failed`
+    /// after it, so that the request is retried elsewhere under the rules for these reasons.
     Refused(Reason),
-    /// The exact reason of the preceding [`Refused`](Self::Refused); `None` if this release does not know it.
+    /// The exact reason of the preceding [`Refused`](Self::Refused); `None` if this release does not
+    /// know it.
     ExactReason(Option<Reason>),
-    /// The request is taken: from here on a backend may see it.
+    /// The request is accepted. From here on, a backend may receive it.
     Accepted,
     /// A 1xx response other than 101; its body is [`BodyLength::None`].
     Informational(ResponseHead),
-    /// The response.
+    /// The head of the response.
     Head(ResponseHead),
-    /// A piece of the body, or of what an upgraded connection carries.
+    /// A piece of the body, or of the data on an upgraded connection.
     Data(Bytes),
     /// The end of the body, with trailers.
     Trailers(Headers),
@@ -49,20 +52,21 @@ pub enum ResponseFrame {
     End,
 }
 
-/// What a backend answers.
+/// The head of a backend's response.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ResponseHead {
     /// The status.
     pub status: StatusCode,
-    /// Every header, without those that speak of one connection.
+    /// All headers except those that apply to a single connection.
     pub headers: Headers,
-    /// The length of the body; [`BodyLength::None`] with 101, after which data is what the upgraded connection carries.
+    /// The length of the body. It is [`BodyLength::None`] with status 101, after which data belongs to
+    /// the upgraded connection.
     pub body: BodyLength,
 }
 
-/// A [`ResponseHead`] to be sent, of parts that stay where they are.
+/// A [`ResponseHead`] to encode, with borrowed fields.
 #[derive(Debug, Clone, Copy)]
-#[expect(missing_docs, reason = "field by field those of `ResponseHead`")]
+#[expect(missing_docs, reason = "the fields are those of `ResponseHead`")]
 pub struct ResponseHeadRef<'a> {
     pub status: StatusCode,
     pub headers: &'a Headers,
@@ -71,9 +75,9 @@ pub struct ResponseHeadRef<'a> {
 
 /// Appends a refusal, which ends the response.
 ///
-/// Nodes of release 0.1.0 stop reading after the first frame and treat an unknown label as a protocol error. A reason
-/// that was added later is therefore sent as the closest reason that 0.1.0 knows, followed by a second frame with the
-/// exact one.
+/// Nodes of release 0.1.0 stop reading after the first frame and treat an unknown label as a protocol
+/// error. A reason that was added later is therefore sent as the closest reason that 0.1.0 knows,
+/// followed by a second frame with the exact one.
 pub fn encode_refused(reason: Reason, out: &mut BytesMut) {
     let released = reason.closest_in_0_1_0();
     encode_reason(FrameKind::Refused, released, out);
@@ -88,7 +92,7 @@ fn encode_reason(kind: FrameKind, reason: Reason, out: &mut BytesMut) {
     out.extend_from_slice(label);
 }
 
-/// Acceptance: to be sent before a backend is contacted.
+/// The encoded acceptance, which must be sent before a backend is contacted.
 pub const ACCEPTED: [u8; 5] = [FrameKind::Accepted as u8, 0, 0, 0, 0];
 
 /// Appends [`ACCEPTED`].
@@ -96,7 +100,7 @@ pub fn encode_accepted(out: &mut BytesMut) {
     out.extend_from_slice(&ACCEPTED);
 }
 
-/// Appends an informational head: 1xx without 101. On an error nothing is appended.
+/// Appends an informational head: 1xx except 101. On an error nothing is appended.
 pub fn encode_informational(
     status: StatusCode,
     headers: &Headers,
@@ -106,7 +110,8 @@ pub fn encode_informational(
 }
 
 impl ResponseHeadRef<'_> {
-    /// Appends the response's head: 101, or 200 and above. On an error nothing is appended.
+    /// Appends the head of a response with status 101, or 200 and above. On an error nothing is
+    /// appended.
     pub fn encode(&self, form: HeadForm, out: &mut BytesMut) -> Result<(), FramingError> {
         self.encode_as(FrameKind::head(form), out)
     }
@@ -124,7 +129,7 @@ impl ResponseHeadRef<'_> {
 }
 
 impl ResponseHead {
-    /// The same, to be sent.
+    /// Returns the head with borrowed fields, for encoding.
     pub fn as_ref(&self) -> ResponseHeadRef<'_> {
         ResponseHeadRef { status: self.status, headers: &self.headers, body: self.body }
     }
@@ -140,7 +145,7 @@ impl ResponseHead {
     }
 }
 
-/// Which frames of a response may come when.
+/// The order of the frames of a response.
 #[derive(Debug)]
 pub struct ResponseProtocol {
     upgrade: bool,
@@ -234,8 +239,8 @@ impl ResponseProtocol {
     }
 }
 
-/// Decodes a reason's label. Returns `None` if the label is well-formed but unknown, because a later release may have
-/// added it.
+/// Decodes a reason's label. Returns `None` if the label is well-formed but unknown, because a later
+/// release may have added it.
 fn decode_reason(label: &[u8]) -> Result<Option<Reason>, FramingError> {
     let is_label = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || *byte == b'-';
     match std::str::from_utf8(label) {
@@ -265,5 +270,5 @@ fn check_body(status: StatusCode, body: BodyLength) -> Result<(), FramingError> 
 }
 
 const REASON_BYTES_MAX: usize = 64;
-/// Room for most heads, so that a fresh buffer grows once.
+/// The capacity to reserve: enough for most heads, so that a new buffer grows only once.
 const HEAD_BYTES_EXPECTED: usize = 512;

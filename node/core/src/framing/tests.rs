@@ -1,4 +1,4 @@
-//! Every frame across arbitrary cuts, every rule of order, and bytes from no friend.
+//! Tests for the encoding, decoding and order of frames, including malicious ones.
 
 use crate::headers::Headers;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -13,7 +13,7 @@ use crate::decide::ClientCountry;
 
 mod properties;
 
-// --- what is sent ---
+// --- encoding ---
 
 fn head() -> RequestHead {
     RequestHead {
@@ -34,7 +34,7 @@ fn response(status: StatusCode, body: BodyLength) -> ResponseHead {
     ResponseHead { status, headers: Headers::new(), body }
 }
 
-/// Wire bytes written one frame after the other.
+/// A buffer to which frames are appended.
 #[derive(Default)]
 struct Wire(BytesMut, HeadForm);
 
@@ -94,9 +94,10 @@ impl Wire {
     }
 }
 
-// --- what arrives ---
+// --- decoding ---
 
-/// Everything that comes out if `bytes` go in in pieces of the given sizes, over and over.
+/// Returns the frames in `bytes`, which arrive in pieces of the given sizes. The sizes are repeated as
+/// needed.
 fn decode<P: Protocol>(
     mut decoder: Decoder<P>,
     mut bytes: Bytes,
@@ -126,7 +127,7 @@ fn responses(bytes: Bytes) -> Result<Vec<ResponseFrame>, FramingError> {
 // --- stream kinds and gossip ---
 
 #[test]
-fn a_preface_says_kind_and_version() {
+fn preface_contains_kind_and_version() {
     for kind in StreamKind::ALL {
         assert_eq!(StreamKind::from_preface(kind.preface()), Ok(kind));
     }
@@ -136,7 +137,7 @@ fn a_preface_says_kind_and_version() {
 }
 
 #[test]
-fn a_gossip_message_has_one_byte_to_its_limit() {
+fn length_of_gossip_messages_is_checked() {
     for (length, fits) in [(0, false), (1, true), (GOSSIP_BYTES_MAX, true), (GOSSIP_BYTES_MAX + 1, false)] {
         let message = Bytes::from(vec![5; length]);
         let mut out = BytesMut::new();
@@ -149,7 +150,7 @@ fn a_gossip_message_has_one_byte_to_its_limit() {
 // --- order ---
 
 #[test]
-fn a_request_begins_with_its_only_head() {
+fn request_begins_with_its_only_head() {
     let out_of_order = |what| Err(FramingError::OutOfOrder(what));
     assert_eq!(requests(Wire::default().data(b"x").bytes()), out_of_order("data"));
     assert_eq!(requests(Wire::default().end().bytes()), out_of_order("end"));
@@ -159,7 +160,7 @@ fn a_request_begins_with_its_only_head() {
 }
 
 #[test]
-fn a_response_is_refused_or_accepted_first() {
+fn response_begins_with_refusal_or_acceptance() {
     let ok = response(StatusCode::OK, BodyLength::None);
     let out_of_order = |what| Err(FramingError::OutOfOrder(what));
     assert_eq!(responses(Wire::default().data(b"x").bytes()), out_of_order("data"));
@@ -176,14 +177,14 @@ fn a_response_is_refused_or_accepted_first() {
 }
 
 #[test]
-fn a_response_may_be_refused_after_it_was_accepted() {
+fn request_can_be_refused_after_acceptance() {
     let refused = Wire::default().accepted().refused(Reason::BackendFailed);
     let expected = vec![ResponseFrame::Accepted, ResponseFrame::Refused(Reason::BackendFailed)];
     assert_eq!(responses(refused.bytes()), Ok(expected));
 }
 
 #[test]
-fn nothing_follows_a_refusal() {
+fn no_frame_may_follow_a_refusal() {
     for reason in Reason::ALL {
         let frames = responses(Wire::default().refused(reason).bytes()).unwrap();
         let decoded = match frames.last() {
@@ -235,7 +236,7 @@ fn reason_with_invalid_characters_is_malformed() {
 }
 
 #[test]
-fn so_many_informational_heads_and_no_more() {
+fn number_of_informational_heads_is_limited() {
     let wire = |count| (0..count).fold(Wire::default().accepted(), |wire, _| wire.informational(103));
     let ok = response(StatusCode::OK, BodyLength::None);
     let frames = responses(wire(INFORMATIONAL_MAX).response(&ok).bytes()).unwrap();
@@ -247,7 +248,7 @@ fn so_many_informational_heads_and_no_more() {
 }
 
 #[test]
-fn statuses_stand_in_heads_of_their_kind() {
+fn status_must_match_the_kind_of_head() {
     let malformed = Err(FramingError::Malformed("status"));
     let early = response(StatusCode::EARLY_HINTS, BodyLength::None);
     assert_eq!(early.as_ref().encode(HeadForm::Texts, &mut BytesMut::new()), malformed);
@@ -257,7 +258,7 @@ fn statuses_stand_in_heads_of_their_kind() {
 }
 
 #[test]
-fn an_error_is_given_for_ever() {
+fn decoder_repeats_its_error() {
     let mut decoder = RequestDecoder::new();
     decoder.push(Wire::default().data(b"x").request(&head()).bytes());
     for _ in 0..3 {
@@ -270,7 +271,7 @@ fn an_error_is_given_for_ever() {
 // --- bodies ---
 
 #[test]
-fn a_body_is_as_long_as_announced() {
+fn body_must_have_the_announced_length() {
     let known = RequestHead { body: BodyLength::Known(3), ..head() };
     assert!(requests(Wire::default().request(&known).data(b"abc").bytes()).is_ok());
     assert!(requests(Wire::default().request(&known).data(b"abc").end().bytes()).is_ok());
@@ -285,7 +286,7 @@ fn a_body_is_as_long_as_announced() {
 }
 
 #[test]
-fn the_end_of_a_stream_does_not_end_a_body_of_unknown_length() {
+fn end_of_stream_does_not_end_a_body_of_unknown_length() {
     let unknown = RequestHead { body: BodyLength::Unknown, ..head() };
     let cut = Wire::default().request(&unknown).data(b"abc");
     assert_eq!(requests(cut.bytes()), Err(FramingError::Truncated));
@@ -295,7 +296,7 @@ fn the_end_of_a_stream_does_not_end_a_body_of_unknown_length() {
 }
 
 #[test]
-fn completeness_is_not_claimed_before_the_last_byte_came_out() {
+fn message_is_incomplete_until_its_last_byte_is_returned() {
     let known = RequestHead { body: BodyLength::Known(3), ..head() };
     let mut bytes = Wire::default().request(&known).data(b"abc").bytes();
     let last = bytes.split_off(bytes.len() - 1);
@@ -310,7 +311,7 @@ fn completeness_is_not_claimed_before_the_last_byte_came_out() {
 }
 
 #[test]
-fn completeness_waits_for_trailers_that_have_begun() {
+fn message_is_incomplete_until_its_trailers_are_returned() {
     let unknown = RequestHead { body: BodyLength::Unknown, ..head() };
     let trailers = Headers::from_iter([(HeaderName::from_static("x-sum"), HeaderValue::from_static("1"))]);
     let mut bytes = Wire::default().request(&unknown).trailers(&trailers).bytes();
@@ -326,7 +327,7 @@ fn completeness_waits_for_trailers_that_have_begun() {
 }
 
 #[test]
-fn a_content_length_that_disagrees_is_refused_on_both_ends() {
+fn contradictory_content_length_is_neither_encoded_nor_decoded() {
     let declared = Headers::from_iter([(CONTENT_LENGTH, HeaderValue::from_static("5"))]);
     let mut wrong = RequestHead { headers: declared.clone(), body: BodyLength::Known(6), ..head() };
     assert_eq!(
@@ -336,7 +337,7 @@ fn a_content_length_that_disagrees_is_refused_on_both_ends() {
     wrong.body = BodyLength::Known(5);
     let mut forged = BytesMut::new();
     wrong.as_ref().encode(HeadForm::Texts, &mut forged).unwrap();
-    // The last byte of the announced length, behind the frame's header and the kind of length.
+    // The last byte of the announced length, after the frame's header and the kind of length.
     forged[FRAME_HEADER_BYTES + 8] = 6;
     assert_eq!(requests(forged.freeze()), Err(FramingError::LengthMismatch));
 
@@ -346,7 +347,7 @@ fn a_content_length_that_disagrees_is_refused_on_both_ends() {
 }
 
 #[test]
-fn an_upgrade_turns_both_directions_into_bytes() {
+fn upgraded_connection_carries_data_in_both_directions() {
     let upgrade = Headers::from_iter([(http::header::UPGRADE, HeaderValue::from_static("websocket"))]);
     let asked = RequestHead { headers: upgrade.clone(), upgrade: true, ..head() };
     let sent = Wire::default().request(&asked).data(b"\x81\x00");
@@ -370,7 +371,7 @@ fn an_upgrade_turns_both_directions_into_bytes() {
 // --- the head's own fields ---
 
 #[test]
-fn user_information_and_odd_targets_are_refused() {
+fn user_information_and_invalid_targets_are_rejected() {
     let mut out = BytesMut::new();
     let with_user = RequestHead { authority: Authority::from_static("user@shop.example"), ..head() };
     assert_eq!(
@@ -390,7 +391,7 @@ fn user_information_and_odd_targets_are_refused() {
 }
 
 #[test]
-fn a_head_may_be_so_large_and_no_larger() {
+fn size_limit_of_heads_is_exact() {
     let sized = |bytes: usize| {
         let value = |length: usize| "v".repeat(length);
         let mut head = head();

@@ -1,4 +1,4 @@
-//! The addresses that a header lists, from the client's end to ours.
+//! Parses the addresses that a header lists, from the client to the last proxy.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::{ADDRESS_LIST_BYTES_MAX, ADDRESSES_MAX, Headers, forwarded};
 use crate::text::parse_ipv4;
 
-/// What stands in a list: `None` for something that is no address.
+/// The addresses in a list; `None` for an element that is not an address.
 pub(super) type Addresses = SmallVec<[Option<IpAddr>; 8]>;
 
 /// The number of elements that this mesh has appended to a list, which do not count against its limits.
@@ -15,12 +15,12 @@ pub(super) type Addresses = SmallVec<[Option<IpAddr>; 8]>;
 pub(super) enum Appended {
     /// The list is as it was received.
     None = 0,
-    /// The edge has appended its peer.
+    /// The edge node has appended the address of its peer.
     One = 1,
 }
 
-/// Returns what `X-Forwarded-For` lists over all its lines, from right to left; `None` if there is none, or it is over a
-/// limit.
+/// Returns the addresses in all lines of `X-Forwarded-For`, from right to left. Returns `None` if the
+/// header is missing or over a limit.
 pub(super) fn x_forwarded_for<'h>(
     headers: &'h Headers,
     name: &'h str,
@@ -31,23 +31,29 @@ pub(super) fn x_forwarded_for<'h>(
     is_within_limits(lines, appended).then(|| elements.map(|element| loose_address(element.trim_ascii())))
 }
 
-/// Returns whether `X-Forwarded-For` lists anything, and not more than is read of it.
-pub(super) fn is_within_limits<'h>(lines: impl Iterator<Item = &'h [u8]>, appended: Appended) -> bool {
-    let (mut bytes, mut elements) = (0, 0);
-    for line in lines {
-        bytes += line.len();
-        elements += 1 + line.iter().map(|byte| usize::from(*byte == b',')).sum::<usize>();
+/// Returns whether `X-Forwarded-For` has at least one element and is within the limits.
+pub(super) fn is_within_limits<'h>(
+    lines: impl Iterator<Item = &'h [u8]> + Clone,
+    appended: Appended,
+) -> bool {
+    let (count, bytes) = lines.clone().fold((0, 0), |(count, bytes), line| (count + 1, bytes + line.len()));
+    // Elements are separated by commas, so a short list cannot have too many.
+    if count + bytes <= ADDRESSES_MAX {
+        return count > 0;
     }
-    bytes <= appended.bytes_max() && (1..=appended.elements_max()).contains(&elements)
+    let commas: usize = lines.flatten().map(|byte| usize::from(*byte == b',')).sum();
+    bytes <= appended.bytes_max() && count + commas <= appended.elements_max()
 }
 
-/// Returns the `for` addresses of all `Forwarded` lines; `None` if the header is missing, malformed or over a limit.
+/// Returns the `for` addresses of all `Forwarded` lines; `None` if the header is missing, malformed or
+/// over a limit.
 pub(super) fn forwarded(headers: &Headers, appended: Appended) -> Option<Addresses> {
     forwarded_elements(headers, appended)
         .map(|elements| elements.iter().map(forwarded::Element::address).collect())
 }
 
-/// Returns the parsed elements of all `Forwarded` lines; `None` if the header is missing, malformed or over a limit.
+/// Returns the parsed elements of all `Forwarded` lines; `None` if the header is missing, malformed or
+/// over a limit.
 pub(super) fn forwarded_elements(headers: &Headers, appended: Appended) -> Option<Vec<forwarded::Element>> {
     let mut elements = Vec::new();
     for line in lines(headers, "forwarded", appended)? {
@@ -64,12 +70,12 @@ impl forwarded::Element {
     }
 }
 
-/// The one address of a header that carries nothing else.
-pub(super) fn single(headers: &Headers, name: &str) -> Option<IpAddr> {
+/// Returns the address in a header that contains nothing else.
+pub(super) fn single_address(headers: &Headers, name: &str) -> Option<IpAddr> {
     loose_address(headers.get_only(name)?.trim_ascii())
 }
 
-/// The lines of a header, if they are not too long together.
+/// Returns the lines of a header if their total length is within the limit.
 fn lines<'h>(headers: &'h Headers, name: &str, appended: Appended) -> Option<impl Iterator<Item = &'h [u8]>> {
     let all = headers.get_all(name);
     (all.clone().map(<[u8]>::len).sum::<usize>() <= appended.bytes_max()).then_some(all)
@@ -85,10 +91,11 @@ impl Appended {
     }
 }
 
-/// More than the longest element that a node appends.
+/// An upper limit for the length of an element that a node appends.
 const ELEMENT_BYTES_MAX: usize = 64;
 
-/// An address as people write it in `X-Forwarded-For`: with or without port, IPv6 with or without brackets.
+/// Parses an address in any form that is common in `X-Forwarded-For`: with or without port, IPv6 with or
+/// without brackets.
 fn loose_address(text: &[u8]) -> Option<IpAddr> {
     if let Some(address) = parse_ipv4(text) {
         return Some(IpAddr::V4(address));
@@ -97,7 +104,7 @@ fn loose_address(text: &[u8]) -> Option<IpAddr> {
     if is_v6 { bare_v6(text).or_else(|| strict_address(text)) } else { strict_address(text) }
 }
 
-/// An address as RFC 7239 wants it: IPv6 in brackets, a port allowed.
+/// Parses an address in the form of RFC 7239: IPv6 in brackets, a port allowed.
 fn strict_address(text: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(text).ok()?;
     if let Some(rest) = text.strip_prefix('[') {
@@ -109,13 +116,13 @@ fn strict_address(text: &[u8]) -> Option<IpAddr> {
     is_port_suffix(port).then_some(IpAddr::V4(address))
 }
 
-/// An IPv6 address (a zone is none), as IPv4 if it is one mapped into IPv6.
+/// Parses an IPv6 address without zone. Converts an IPv4-mapped address to IPv4.
 fn bare_v6(text: &[u8]) -> Option<IpAddr> {
     let address: Ipv6Addr = std::str::from_utf8(text).ok()?.parse().ok()?;
     Some(IpAddr::V6(address).to_canonical())
 }
 
-/// Nothing, or `:` and a number of a port, or `:_` and a name that hides one.
+/// Returns whether the text is empty, or `:` and a port number, or `:_` and an obfuscated port.
 fn is_port_suffix(text: &str) -> bool {
     let Some(port) = text.strip_prefix(':') else { return text.is_empty() };
     match port.strip_prefix('_') {
@@ -139,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_with_ports_and_brackets() {
+    fn addresses_are_parsed_with_ports_and_brackets() {
         for (text, expected) in [
             ("192.0.2.1", "192.0.2.1"),
             ("192.0.2.1:1", "192.0.2.1"),
@@ -155,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn bare_ipv6_is_loose() {
+    fn ipv6_without_brackets_is_not_valid_in_rfc_7239() {
         for (text, expected) in [("2001:db8::1", "2001:db8::1"), ("::ffff:192.0.2.1", "192.0.2.1")] {
             assert_eq!(loose_address(text.as_bytes()), Some(ip(expected)));
             assert_eq!(strict_address(text.as_bytes()), None);
@@ -163,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_none() {
+    fn invalid_addresses_are_rejected() {
         for text in [
             "",
             "unknown",
@@ -205,7 +212,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_address_survives_its_writing(bits in any::<u128>(), v4 in any::<u32>(), port in any::<u16>()) {
+        fn addresses_round_trip(bits in any::<u128>(), v4 in any::<u32>(), port in any::<u16>()) {
             let six = IpAddr::V6(Ipv6Addr::from_bits(bits)).to_canonical();
             let written = Ipv6Addr::from_bits(bits);
             prop_assert_eq!(loose_address(written.to_string().as_bytes()), Some(six));
@@ -215,7 +222,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_makes_it_panic(text in prop_oneof!["[0-9a-f:.\\[\\]_%]{0,30}", ".{0,30}"]) {
+        fn arbitrary_text_does_not_panic(text in prop_oneof!["[0-9a-f:.\\[\\]_%]{0,30}", ".{0,30}"]) {
             let strict = strict_address(text.as_bytes());
             prop_assert!(strict.is_none() || loose_address(text.as_bytes()) == strict);
         }

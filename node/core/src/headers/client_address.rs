@@ -1,4 +1,4 @@
-//! Where the client is, if proxies in front are to be believed, and what backends are told of it.
+//! Determines the client's address from the headers of trusted proxies, and forwards it to backends.
 
 use std::net::IpAddr;
 
@@ -6,39 +6,41 @@ use http::header::HeaderName;
 use ipnet::IpNet;
 use smallvec::SmallVec;
 
-use super::Headers;
 use super::address_list::{self, Addresses, Appended};
 use super::kind::Kind;
-use crate::text::Ipv4Text;
+use super::{ADDRESSES_MAX, Headers};
+use crate::text::{Ipv4Text, parse_ipv4};
 
-/// Whom to believe about the client's address, and in which header.
+/// Which proxies are trusted to report the client's address, and in which header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientAddressRule {
-    /// The one header that is read and carried on.
+    /// The only header that is read and forwarded.
     pub header: ClientAddressHeader,
-    /// The networks of proxies that are believed. IPv4 networks are written as such: one mapped into IPv6 matches nothing.
+    /// The networks of trusted proxies. IPv4 networks must be given as IPv4: an IPv4-mapped IPv6 network
+    /// matches nothing.
     pub trusted: Vec<IpNet>,
 }
 
-/// Which header says the client's address.
+/// The header that contains the client's address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientAddressHeader {
-    /// `X-Forwarded-For`: a list, appended to by every proxy.
+    /// `X-Forwarded-For`: a list to which every proxy appends its peer.
     XForwardedFor,
-    /// `Forwarded` (RFC 7239): the same with names and quotes.
+    /// `Forwarded` (RFC 7239): a similar list with named parameters and quoted values.
     Forwarded,
-    /// A header with the client's address and nothing else, set by the proxy in front.
+    /// A header that contains only the client's address and is set by the proxy in front of the node.
     Single(HeaderName),
-    /// No header is believed: the client is who connects. Backends are told in `X-Forwarded-For`.
+    /// No header is trusted: the peer is the client. Backends get its address in `X-Forwarded-For`.
     None,
 }
 
-/// The client's address; `None` if it cannot be told.
+/// Returns the client's address, or `None` if it cannot be determined.
 ///
-/// Who connects from outside the trusted networks is the client, whatever it says. A trusted proxy is believed: of a list
-/// the rightmost address that is not trusted is the client, and the leftmost if all are. Anything that stands where an
-/// address is expected and is none makes the client unknown; so does a trusted proxy that says nothing, because to take
-/// its own address would place every client of a misconfigured proxy in the proxy's country.
+/// A peer outside the trusted networks is the client, regardless of its headers. In the list of a
+/// trusted proxy, the client is the rightmost address that is not trusted, or the leftmost one if all
+/// are trusted. The client is unknown if an element that has to be evaluated is not an address. It is
+/// also unknown if a trusted proxy sends no list, because using the proxy's own address would locate
+/// every client of a misconfigured proxy in the proxy's country.
 pub fn client_address(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule) -> Option<IpAddr> {
     let peer = peer.to_canonical();
     if rule.header == ClientAddressHeader::None || !rule.trusts(peer) {
@@ -48,55 +50,69 @@ pub fn client_address(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule)
         ClientAddressHeader::XForwardedFor | ClientAddressHeader::Forwarded => {
             rule.listed_client(headers, Appended::None)
         }
-        ClientAddressHeader::Single(name) => address_list::single(headers, name.as_str()),
+        ClientAddressHeader::Single(name) => address_list::single_address(headers, name.as_str()),
         ClientAddressHeader::None => Some(peer),
     }
 }
 
-/// Makes `headers` say to a backend what this node knows of the client: in the rule's header and in no other.
+/// Rewrites `headers` so that backends get the client's address as this node knows it, in the rule's
+/// header only.
 ///
-/// A list of a trusted peer goes on with the peer's address appended, as one line. If it is missing, over its limits or not
-/// of its form, `unknown` stands for it, so that whoever reads next does not take the peer for the client. What anybody
-/// else says is replaced by its own address. [`ClientAddressHeader::Single`] goes on as it came from a trusted peer, or not
-/// at all if it is no address. From a peer that is not trusted, what proxies say of the original request
-/// (`X-Forwarded-Host`, `-Proto` and so on) is removed as well.
+/// The list of a trusted peer is forwarded in one line, with the peer's address appended. If the list is
+/// missing, malformed or over a limit, `unknown` replaces it, so that the next recipient does not
+/// mistake the peer for the client. The list of an untrusted peer is replaced by the peer's address.
+/// [`ClientAddressHeader::Single`] is forwarded unchanged from a trusted peer, or removed if it is not
+/// an address. From an untrusted peer, headers that describe the original request (`X-Forwarded-Host`,
+/// `-Proto` and so on) are removed as well.
 pub fn forward_client_address(headers: &mut Headers, rule: &ClientAddressRule, peer: IpAddr) {
     let peer = peer.to_canonical();
     let trusted = rule.trusts(peer);
-    let value = rule.value(headers, peer, trusted);
+    let change = rule.change(headers, trusted);
     let carrier = rule.header.carrier();
     let is_known = |name: &[u8]| name == carrier.as_bytes();
-    if headers.may_have(Kind::Address) || headers.may_have(Kind::Origin) {
+    let has_others = headers.may_have(Kind::Address) || headers.may_have(Kind::Origin);
+    if has_others || headers.may_have(Kind::ForwardedFor) && carrier != X_FORWARDED_FOR {
         headers.retain_by_kind(|kind, name| match kind {
-            Kind::Address => is_known(name),
+            Kind::Address | Kind::ForwardedFor => is_known(name),
             Kind::Origin => trusted || is_known(name),
-            Kind::Other | Kind::HopByHop | Kind::Length => true,
+            _ => true,
         });
     }
-    match value {
-        Value::Appended(element) => headers.append_element(carrier, &element),
-        Value::Only(value) => headers.insert(carrier, value),
-        Value::Unchanged => {}
-        Value::None => headers.remove(carrier),
+    let mut value = Line::new();
+    match change {
+        Change::Append => {
+            rule.header.push_element(peer, &mut value);
+            headers.append_element(carrier, &value);
+        }
+        Change::Replace { is_unknown } => {
+            if is_unknown {
+                value.extend_from_slice(rule.header.unknown().as_bytes());
+            }
+            rule.header.push_element(peer, &mut value);
+            headers.insert(carrier, value);
+        }
+        Change::Keep => {}
+        Change::Remove => headers.remove(carrier),
     }
 }
 
-/// What a node makes of the header that carries the client's address.
-enum Value {
-    /// The list goes on with one more element.
-    Appended(Line),
-    /// This alone.
-    Only(Line),
-    /// What was received.
-    Unchanged,
-    /// No header.
-    None,
+/// What happens to the header that carries the client's address.
+enum Change {
+    /// The peer's address is appended to the received list.
+    Append,
+    /// The peer's address replaces what was received. If `is_unknown` is set, it follows `unknown`.
+    Replace { is_unknown: bool },
+    /// The received value is forwarded.
+    Keep,
+    /// The header is removed.
+    Remove,
 }
 
-/// The client's address as [`forward_client_address`] passed it on at the node that the client is connected to.
-pub fn carried_client_address(headers: &Headers, rule: &ClientAddressRule) -> Option<IpAddr> {
+/// Returns the client's address from headers that the edge node has rewritten with
+/// [`forward_client_address`].
+pub fn forwarded_client_address(headers: &Headers, rule: &ClientAddressRule) -> Option<IpAddr> {
     match &rule.header {
-        ClientAddressHeader::Single(name) => address_list::single(headers, name.as_str()),
+        ClientAddressHeader::Single(name) => address_list::single_address(headers, name.as_str()),
         ClientAddressHeader::XForwardedFor | ClientAddressHeader::Forwarded => {
             rule.listed_client(headers, Appended::One)
         }
@@ -106,39 +122,42 @@ pub fn carried_client_address(headers: &Headers, rule: &ClientAddressRule) -> Op
     }
 }
 
-/// Returns the address that was connected to the edge node, from the headers that the edge node forwarded.
+/// Returns the address that was connected to the edge node, from the headers that the edge node
+/// forwarded.
 ///
-/// This is the client, or the trusted proxy in front of the edge node. With [`ClientAddressHeader::Single`] it is
-/// always the client, because the header carries no other address.
+/// This is the client, or the trusted proxy in front of the edge node. With
+/// [`ClientAddressHeader::Single`] it is always the client, because the header carries no other address.
 pub fn forwarded_peer_address(headers: &Headers, rule: &ClientAddressRule) -> Option<IpAddr> {
     match &rule.header {
         ClientAddressHeader::XForwardedFor => {
             address_list::x_forwarded_for(headers, X_FORWARDED_FOR, Appended::One)?.next()?
         }
         ClientAddressHeader::Forwarded => *address_list::forwarded(headers, Appended::One)?.last()?,
-        ClientAddressHeader::Single(_) | ClientAddressHeader::None => carried_client_address(headers, rule),
+        ClientAddressHeader::Single(_) | ClientAddressHeader::None => forwarded_client_address(headers, rule),
     }
 }
 
 impl ClientAddressRule {
-    /// Returns whether `address` belongs to a trusted proxy. An IPv4-mapped IPv6 address must be converted to IPv4
-    /// first.
+    /// Returns whether `address` belongs to a trusted proxy. An IPv4-mapped IPv6 address must be
+    /// converted to IPv4 first.
     pub(super) fn trusts(&self, address: IpAddr) -> bool {
         self.trusted.iter().any(|network| network.contains(&address))
     }
 
     /// Returns the client in the list of the rule's header, if there is one within its limits.
     fn listed_client(&self, headers: &Headers, appended: Appended) -> Option<IpAddr> {
-        match &self.header {
-            ClientAddressHeader::Forwarded => {
-                self.client_of(address_list::forwarded(headers, appended)?.into_iter().rev())
-            }
-            _ => self.client_of(address_list::x_forwarded_for(headers, X_FORWARDED_FOR, appended)?),
+        if self.header == ClientAddressHeader::Forwarded {
+            return self.client_of(address_list::forwarded(headers, appended)?.into_iter().rev());
         }
+        // The list of the first proxy has one element.
+        if let Some(client) = headers.only(Kind::ForwardedFor).and_then(parse_ipv4) {
+            return Some(IpAddr::V4(client));
+        }
+        self.client_of(address_list::x_forwarded_for(headers, X_FORWARDED_FOR, appended)?)
     }
 
-    /// Like [`client_position`](Self::client_position), for addresses from right to left, of which no more are read than
-    /// necessary.
+    /// Like [`client_position`](Self::client_position), for addresses from right to left. Reads no more
+    /// of them than necessary.
     fn client_of(&self, addresses: impl Iterator<Item = Option<IpAddr>>) -> Option<IpAddr> {
         let mut client = None;
         for address in addresses {
@@ -150,38 +169,36 @@ impl ClientAddressRule {
         client
     }
 
-    /// Returns the client's position in a list: the rightmost address that is not trusted, or the leftmost if all are.
+    /// Returns the client's position in a list: the rightmost address that is not trusted, or the
+    /// leftmost if all are.
     pub(super) fn client_position(&self, list: &Addresses) -> usize {
         let is_untrusted = |address: &Option<IpAddr>| address.is_none_or(|address| !self.trusts(address));
         list.iter().rposition(is_untrusted).unwrap_or(0)
     }
 
-    /// What goes on in the rule's header.
-    fn value(&self, headers: &Headers, peer: IpAddr, trusted: bool) -> Value {
+    /// Returns what happens to the rule's header in a request of a peer that is `trusted` or not.
+    fn change(&self, headers: &Headers, trusted: bool) -> Change {
         let has_valid_list = match &self.header {
             ClientAddressHeader::Single(name) if trusted => {
-                let is_address = address_list::single(headers, name.as_str()).is_some();
-                return if is_address { Value::Unchanged } else { Value::None };
+                let is_address = address_list::single_address(headers, name.as_str()).is_some();
+                return if is_address { Change::Keep } else { Change::Remove };
             }
             ClientAddressHeader::Forwarded if trusted => {
-                Some(address_list::forwarded(headers, Appended::None).is_some())
+                address_list::forwarded(headers, Appended::None).is_some()
             }
             ClientAddressHeader::XForwardedFor if trusted => {
-                Some(address_list::is_within_limits(headers.get_all(X_FORWARDED_FOR), Appended::None))
+                // A short list in one line cannot have too many elements.
+                headers.only(Kind::ForwardedFor).is_some_and(|list| list.len() < ADDRESSES_MAX)
+                    || address_list::is_within_limits(headers.get_all(X_FORWARDED_FOR), Appended::None)
             }
-            _ => None,
+            _ => return Change::Replace { is_unknown: false },
         };
-        let mut line = Line::new();
-        if has_valid_list == Some(false) {
-            line.extend_from_slice(self.header.unknown().as_bytes());
-        }
-        self.header.push_element(peer, &mut line);
-        if has_valid_list == Some(true) { Value::Appended(line) } else { Value::Only(line) }
+        if has_valid_list { Change::Append } else { Change::Replace { is_unknown: true } }
     }
 }
 
 impl ClientAddressHeader {
-    /// The header that is carried on.
+    /// Returns the name of the header that is forwarded.
     fn carrier(&self) -> &str {
         match self {
             Self::XForwardedFor | Self::None => X_FORWARDED_FOR,
@@ -190,7 +207,7 @@ impl ClientAddressHeader {
         }
     }
 
-    /// Somebody whose address is not known, in front of somebody else.
+    /// Returns an element for an unknown address, and the separator after it.
     fn unknown(&self) -> &'static str {
         match self {
             Self::Forwarded => "for=unknown, ",
@@ -198,7 +215,7 @@ impl ClientAddressHeader {
         }
     }
 
-    /// Appends one address as the header has it.
+    /// Appends an address in the syntax of the header.
     fn push_element(&self, address: IpAddr, line: &mut Line) {
         match (self, address) {
             (Self::Forwarded, IpAddr::V4(address)) => {
@@ -214,8 +231,8 @@ impl ClientAddressHeader {
     }
 }
 
-/// A header line in the making.
-type Line = SmallVec<[u8; 128]>;
+/// The value of a header line under construction.
+type Line = SmallVec<[u8; 64]>;
 
 const X_FORWARDED_FOR: &str = "x-forwarded-for";
 

@@ -9,14 +9,16 @@ use super::forwarded::Element;
 
 /// Returns whether the client connected with TLS, if a trusted proxy reports it.
 ///
-/// Must be called before [`forward_client_address`](super::forward_client_address), which removes the headers that are
-/// read here.
+/// Must be called before [`forward_client_address`](super::forward_client_address), which removes the
+/// headers that are read here.
 ///
-/// In `Forwarded`, the `proto` parameter of the proxy that received the client's request counts, or else that of the
-/// next proxy that has one. In `X-Forwarded-Proto`, the first element counts. If both headers are present, `Forwarded`
-/// takes precedence if `rule` also reads the client's address from it, and `X-Forwarded-Proto` otherwise.
+/// In `Forwarded`, the `proto` parameter of the proxy that received the client's request counts, or else
+/// that of the next proxy that has one. In `X-Forwarded-Proto`, the first element counts. If both
+/// headers are present, `Forwarded` takes precedence if `rule` also reads the client's address from it,
+/// and `X-Forwarded-Proto` otherwise.
 pub fn client_used_tls(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule) -> Option<bool> {
-    if !rule.trusts(peer.to_canonical()) {
+    let is_reported = headers.contains(X_FORWARDED_PROTO) || headers.contains("forwarded");
+    if !is_reported || !rule.trusts(peer.to_canonical()) {
         return None;
     }
     let (listed, forwarded) = (|| x_forwarded_proto(headers), || rule.forwarded_scheme(headers));
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn cleartext_is_reported_only_by_a_proxy_that_says_so() {
+    fn cleartext_is_reported_only_if_a_trusted_proxy_reports_it() {
         let header = ClientAddressHeader::XForwardedFor;
         let rule = ClientAddressRule { header, trusted: vec!["10.0.0.0/8".parse().unwrap()] };
         let told = |peer: &str, lines: &[(&str, &str)]| {

@@ -1,7 +1,9 @@
-//! Detects authentication that applies to a connection instead of a request: NTLM and Negotiate (RFC 4559).
+//! Detects authentication that applies to a connection instead of a request: NTLM and Negotiate (RFC
+//! 4559).
 //!
-//! A server that has accepted such credentials attributes all later requests on the connection to the same user. A
-//! backend connection that has carried them must therefore not be shared with other clients.
+//! A server that has accepted such credentials attributes all later requests on the connection to the
+//! same user. A backend connection that has carried them must therefore not be shared with other
+//! clients.
 
 use super::Headers;
 
@@ -10,16 +12,21 @@ use super::Headers;
 pub enum ConnectionAuth {
     /// The request has no credentials, or they apply to this request only.
     None,
-    /// The credentials may authenticate the connection, and are complete in this request, such as a Kerberos ticket.
+    /// The credentials may authenticate the connection, and are complete in this request, such as a
+    /// Kerberos ticket.
     SingleStep,
-    /// The credentials are one step of the NTLM handshake, which takes several requests on one connection.
+    /// The credentials are one step of the NTLM handshake, which takes several requests on one
+    /// connection.
     NtlmHandshake,
 }
 
 impl ConnectionAuth {
-    /// Classifies the credentials in a request's headers. If there are several, in one line or in many, the most
-    /// restrictive result is returned.
+    /// Classifies the credentials in a request's headers. If there are several, in one line or in many,
+    /// the most restrictive result is returned.
     pub fn of_request(headers: &Headers) -> Self {
+        if !headers.contains("authorization") && !headers.contains("proxy-authorization") {
+            return Self::None;
+        }
         let mut found = Self::None;
         for token in tokens(headers, "authorization").chain(tokens(headers, "proxy-authorization")) {
             if has_ntlm_message(token) {
@@ -31,15 +38,17 @@ impl ConnectionAuth {
     }
 }
 
-/// Returns whether the headers of a response indicate that its connection is authenticated or in the middle of a
-/// handshake: by `Persistent-Auth`, or by a challenge with a token. A challenge without a token only asks for
-/// credentials.
+/// Returns whether the headers of a response indicate that its connection is authenticated or in the
+/// middle of a handshake: by `Persistent-Auth`, or by a challenge with a token. A challenge without a
+/// token only asks for credentials.
 pub fn is_connection_authenticated(headers: &Headers) -> bool {
     headers.get("persistent-auth").is_some_and(|value| !value.eq_ignore_ascii_case(b"false"))
-        || tokens(headers, "www-authenticate").any(|token| !token.is_empty())
+        || headers.contains("www-authenticate")
+            && tokens(headers, "www-authenticate").any(|token| !token.is_empty())
 }
 
-/// Returns the token after the scheme of each connection-based credential or challenge; empty if it has none.
+/// Returns the token after the scheme of each connection-based credential or challenge; empty if it has
+/// none.
 fn tokens<'h>(headers: &'h Headers, name: &'h str) -> impl Iterator<Item = &'h [u8]> {
     headers.get_all(name).flat_map(|line| {
         // Tokens of other schemes can be long, so lines without a comma are not split.
@@ -55,7 +64,8 @@ fn token(credentials: &[u8]) -> Option<&[u8]> {
     SCHEMES.iter().any(|known| scheme.eq_ignore_ascii_case(known)).then(|| token.trim_ascii_start())
 }
 
-/// Returns whether a base64 token contains a client message of the NTLM handshake, either raw or wrapped in SPNEGO.
+/// Returns whether a base64 token contains a client message of the NTLM handshake, either raw or wrapped
+/// in SPNEGO.
 fn has_ntlm_message(token: &[u8]) -> bool {
     let (mut bits, mut bits_pending, mut window) = (0_u32, 0, 0_u128);
     for sextet in token.iter().map_while(|letter| sextet(*letter)) {
@@ -84,11 +94,12 @@ fn sextet(letter: u8) -> Option<u8> {
     }
 }
 
-/// Schemes that authenticate a connection. `Nego2`, `Kerberos` and `CredSSP` are Windows-specific variants of
-/// Negotiate.
+/// Schemes that authenticate a connection. `Nego2`, `Kerberos` and `CredSSP` are Windows-specific
+/// variants of Negotiate.
 const SCHEMES: [&[u8]; 5] = [b"negotiate", b"ntlm", b"nego2", b"kerberos", b"credssp"];
-/// The first 12 bytes of the messages that a client sends: the signature `NTLMSSP\0`, and the message type as 32 bits
-/// in little-endian order, which is 1 for NEGOTIATE and 3 for AUTHENTICATE (MS-NLMP, section 2.2.1).
+/// The first 12 bytes of the messages that a client sends: the signature `NTLMSSP\0`, and the message
+/// type as 32 bits in little-endian order, which is 1 for NEGOTIATE and 3 for AUTHENTICATE (MS-NLMP,
+/// section 2.2.1).
 const NTLM_HEADS: [u128; 2] = [0x4e54_4c4d_5353_5000_0100_0000, 0x4e54_4c4d_5353_5000_0300_0000];
 const NTLM_HEAD_MASK: u128 = (1 << 96) - 1;
 
@@ -102,7 +113,8 @@ mod tests {
     /// The first bytes of the NEGOTIATE and AUTHENTICATE messages that clients send.
     const TYPE_1: &str = "TlRMTVNTUAABAAAAB4IIogAAAAAAAAAAAAAAAAAAAAA=";
     const TYPE_3: &str = "TlRMTVNTUAADAAAAGAAYAHIAAAA=";
-    /// A SPNEGO token with the first NTLM message. Its signature is not aligned to a group of base64 characters.
+    /// A SPNEGO token with the first NTLM message. Its signature is not aligned to a group of base64
+    /// characters.
     const WRAPPED: &str =
         "YEAGBisGAQUFAqA2MDSgDjAMBgorBgEEAYI3AgIKoiIEIE5UTE1TU1AAAQAAABeCCOIAAAAAAAAAAAAAAAAAAAAA";
     /// The beginning of a SPNEGO token with a Kerberos ticket.

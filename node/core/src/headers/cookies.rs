@@ -2,8 +2,12 @@
 
 use super::Headers;
 
-/// Makes one line of several: HTTP/2 sends cookies in pieces, HTTP/1 has one line for them (RFC 9113, 8.2.3).
+/// Joins the lines of a split `Cookie` header. HTTP/2 may send cookies in several lines, HTTP/1 only in
+/// one (RFC 9113, section 8.2.3).
 pub fn join_cookies(headers: &mut Headers) {
+    if !headers.contains("cookie") {
+        return;
+    }
     let mut lines = headers.get_all("cookie");
     let (Some(first), Some(second)) = (lines.next(), lines.next()) else { return };
     let mut joined = first.to_vec();
@@ -14,7 +18,8 @@ pub fn join_cookies(headers: &mut Headers) {
     headers.insert("cookie", joined);
 }
 
-/// Returns whether a request has at most `headers_max` headers. All lines of a split `Cookie` header count as one.
+/// Returns whether a request has at most `headers_max` headers. All lines of a split `Cookie` header
+/// count as one.
 pub fn has_at_most_headers(headers: &Headers, headers_max: usize) -> bool {
     // The first comparison avoids counting cookies in nearly all cases.
     headers.len() <= headers_max
@@ -47,12 +52,12 @@ mod tests {
     }
 
     #[test]
-    fn pieces_become_one_line_in_their_order() {
+    fn split_cookies_are_joined_in_their_order() {
         assert_eq!(joined(&["a=1", "b=2; c=3", "d=4"]), ["a=1; b=2; c=3; d=4"]);
     }
 
     #[test]
-    fn one_line_and_none_stay_as_they_are() {
+    fn single_or_missing_cookie_header_is_unchanged() {
         assert_eq!(joined(&["a=1; b=2"]), ["a=1; b=2"]);
         assert!(joined(&[]).is_empty());
     }

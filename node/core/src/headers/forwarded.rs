@@ -1,9 +1,10 @@
 //! The syntax of `Forwarded` (RFC 7239): elements, parameters, quoting.
 
-/// Parses one line of `Forwarded` into its elements, in order; `None` if the line is malformed. Empty elements are ignored (RFC
-/// 9110, section 5.6.1.2).
+/// Parses one line of `Forwarded` into its elements, in order; `None` if the line is malformed. Empty
+/// elements are ignored (RFC 9110, section 5.6.1.2).
 ///
-/// The whole line must be: text that a client put in front can otherwise swallow, with an open quote, what a proxy appended.
+/// The whole line must be valid. Otherwise, a client could use an unterminated quote to hide the
+/// elements that proxies append.
 pub(super) fn parse(line: &[u8]) -> Option<Vec<Element>> {
     let mut parser = Parser { rest: line };
     let mut elements = Vec::new();
@@ -33,7 +34,7 @@ pub(super) struct Element {
 }
 
 impl Parser<'_> {
-    /// One element: at least one parameter, separated by `;`, between which there may be none.
+    /// Parses an element: one or more parameters, separated by `;`. Empty parameters are ignored.
     fn element(&mut self) -> Option<Element> {
         let mut element = Element::default();
         let mut parameters = 0;
@@ -56,7 +57,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `=` and a token or quoted string.
+    /// Parses `=` and a token or quoted string.
     fn value(&mut self) -> Option<Vec<u8>> {
         if !self.take(b'=') {
             return None;
@@ -65,7 +66,7 @@ impl Parser<'_> {
         (!value.is_empty()).then_some(value)
     }
 
-    /// The rest of a quoted string, after its opening quote.
+    /// Parses the rest of a quoted string, after its opening quote.
     fn quoted(&mut self) -> Option<Vec<u8>> {
         let mut value = Vec::new();
         loop {
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_examples_of_rfc_7239_parse() {
+    fn examples_of_rfc_7239_are_parsed() {
         assert_eq!(parsed("for=\"_gazonk\""), Some(nodes(&["_gazonk"])));
         assert_eq!(parsed("For=\"[2001:db8:cafe::17]:4711\""), Some(nodes(&["[2001:db8:cafe::17]:4711"])));
         assert_eq!(parsed("for=192.0.2.60;proto=http;by=203.0.113.43"), Some(nodes(&["192.0.2.60"])));
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_not_of_its_form_spoils_the_line() {
+    fn malformed_element_invalidates_the_line() {
         for wrong in [
             "for=\"",
             "for=\"a",
@@ -189,14 +190,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_value_survives_quoting(values in prop::collection::vec("[ -~]{1,20}", 1..5)) {
+        fn quoted_values_round_trip(values in prop::collection::vec("[ -~]{1,20}", 1..5)) {
             let quote = |value: &String| format!("for=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""));
             let line = values.iter().map(quote).collect::<Vec<_>>().join(", ");
             prop_assert_eq!(parsed(&line), Some(values.into_iter().map(Some).collect()));
         }
 
         #[test]
-        fn no_line_makes_it_panic_or_give_more_than_came(line in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_lines_do_not_panic_or_return_more_than_they_contain(line in prop::collection::vec(any::<u8>(), 0..200)) {
             let elements = parse(&line).unwrap_or_default();
             let values = elements.into_iter().flat_map(|element| [element.node, element.scheme]).flatten();
             prop_assert!(values.map(|value| value.len()).sum::<usize>() <= line.len());

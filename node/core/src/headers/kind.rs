@@ -1,4 +1,4 @@
-//! Which rules of an intermediary apply to a header, by its name.
+//! Classifies headers by the rules that an intermediary applies to them.
 
 /// The rule that applies to a header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -8,33 +8,97 @@ pub(crate) enum Kind {
     Other,
     /// It concerns only the connection that it arrived on (RFC 9110, section 7.6.1).
     HopByHop,
+    /// It is `connection`, which names others that concern only this connection.
+    Connection,
+    /// It is the transfer coding of the body, which also concerns only one connection.
+    Coding,
     /// It contains the address of a client.
     Address,
+    /// It is `x-forwarded-for`, the usual one with addresses.
+    ForwardedFor,
     /// It describes the request that a proxy received.
     Origin,
     /// It is the length of the body.
     Length,
+    /// It names the requested host.
+    Host,
 }
 
 /// A set of kinds.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct KindSet(u8);
+pub(crate) struct KindSet(u16);
 
 impl KindSet {
+    /// The empty set.
+    pub(crate) const EMPTY: Self = Self(0);
+
+    /// Returns the set with one more kind.
+    #[inline]
+    pub(crate) const fn with(self, kind: Kind) -> Self {
+        Self(self.0 | 1 << kind as u8)
+    }
+
+    #[inline]
     pub(super) fn insert(&mut self, kind: Kind) {
-        self.0 |= 1 << kind as u8;
+        *self = self.with(kind);
     }
 
     pub(super) fn add_all(&mut self, others: Self) {
         self.0 |= others.0;
     }
 
-    pub(super) fn contains(self, kind: Kind) -> bool {
+    pub(super) const fn intersects(self, others: Self) -> bool {
+        self.0 & others.0 != 0
+    }
+
+    #[inline]
+    pub(super) const fn contains(self, kind: Kind) -> bool {
         self.0 & 1 << kind as u8 != 0
     }
 }
 
+/// The name of a header that a node adds, with what is known about it at compile time.
+#[derive(Debug, Clone, Copy)]
+pub struct KnownName {
+    /// The name in lower case, and the separator after it.
+    pub(super) text: &'static str,
+    pub(super) hash: u8,
+    pub(super) kind: Kind,
+}
+
+impl KnownName {
+    /// Returns the name at the beginning of `text`, which must end with `: `.
+    pub const fn new(text: &'static str) -> Self {
+        let (name, separator) = text.as_bytes().split_at(text.len() - 2);
+        assert!(separator[0] == b':' && separator[1] == b' ');
+        Self { text, hash: hash(name), kind: Kind::of_constant(name) }
+    }
+
+    /// Returns the name in lower case.
+    #[inline]
+    pub fn name(self) -> &'static str {
+        &self.text[..self.text.len() - 2]
+    }
+}
+
 impl Kind {
+    /// Like [`of`](Self::of), for constants.
+    const fn of_constant(name: &[u8]) -> Self {
+        let mut at = 0;
+        while at < KINDS.len() {
+            let (known, kind) = (KINDS[at].0.as_bytes(), KINDS[at].1);
+            let mut same = 0;
+            while same < name.len() && same < known.len() && known[same] == name[same] {
+                same += 1;
+            }
+            if same == name.len() && same == known.len() {
+                return kind;
+            }
+            at += 1;
+        }
+        Self::Other
+    }
+
     /// Returns the kind of a name in lower case.
     pub(super) fn of(name: &[u8]) -> Self {
         Self::of_hashed(name, hash(name))
@@ -53,8 +117,8 @@ impl Kind {
         Self::Other
     }
 
-    /// Returns the kind of a name with `_`. Some backends do not distinguish it from `-`, so the name has the kind of the one
-    /// with `-`.
+    /// Returns the kind of a name with `_`. Some backends do not distinguish `_` from `-`, so the name
+    /// has the same kind as its spelling with `-`.
     pub(super) fn of_alias(name: &[u8]) -> Self {
         let name: Vec<u8> = name.iter().map(|byte| if *byte == b'_' { b'-' } else { *byte }).collect();
         Self::of(&name)
@@ -62,6 +126,8 @@ impl Kind {
 }
 
 /// Returns a number that differs for most names. The search for a name in [`TABLE`] begins there.
+///
+/// With these factors, names that are looked up in every message differ from other common ones.
 #[inline]
 pub(super) const fn hash(name: &[u8]) -> u8 {
     let (first, last) = match name {
@@ -69,10 +135,14 @@ pub(super) const fn hash(name: &[u8]) -> u8 {
         [only] => (*only, *only),
         [first, .., last] => (*first, *last),
     };
-    (name.len() as u8).wrapping_mul(11).wrapping_add(first.wrapping_mul(7)).wrapping_add(last.wrapping_mul(3))
+    (name.len() as u8)
+        .wrapping_mul(52)
+        .wrapping_add(first.wrapping_mul(61))
+        .wrapping_add(last.wrapping_mul(21))
 }
 
-/// The positions of names in [`KINDS`]. Each name is in its slot or in one of those that follow without a gap.
+/// The positions of names in [`KINDS`]. Each name is in its slot or in one of those that follow without
+/// a gap.
 static TABLE: [u8; SLOTS] = {
     let mut table = [u8::MAX; SLOTS];
     let mut name = 0;
@@ -89,9 +159,10 @@ static TABLE: [u8; SLOTS] = {
 
 const SLOTS: usize = 256;
 
-const KINDS: [(&str, Kind); 43] = [
+const KINDS: [(&str, Kind); 44] = [
+    ("host", Kind::Host),
     ("content-length", Kind::Length),
-    ("connection", Kind::HopByHop),
+    ("connection", Kind::Connection),
     ("http2-settings", Kind::HopByHop),
     ("keep-alive", Kind::HopByHop),
     // Sent by NTLM and Negotiate servers on an authenticated connection.
@@ -102,7 +173,7 @@ const KINDS: [(&str, Kind); 43] = [
     ("proxy-connection", Kind::HopByHop),
     ("proxy-support", Kind::HopByHop),
     ("te", Kind::HopByHop),
-    ("transfer-encoding", Kind::HopByHop),
+    ("transfer-encoding", Kind::Coding),
     ("upgrade", Kind::HopByHop),
     ("cf-connecting-ip", Kind::Address),
     ("cf-connecting-ipv6", Kind::Address),
@@ -121,7 +192,7 @@ const KINDS: [(&str, Kind); 43] = [
     ("x-cluster-client-ip", Kind::Address),
     ("x-envoy-external-address", Kind::Address),
     ("x-forwarded", Kind::Address),
-    ("x-forwarded-for", Kind::Address),
+    ("x-forwarded-for", Kind::ForwardedFor),
     ("x-original-forwarded-for", Kind::Address),
     ("x-originating-ip", Kind::Address),
     ("x-real-ip", Kind::Address),
@@ -150,7 +221,7 @@ mod tests {
 
     #[test]
     fn other_names_have_no_kind() {
-        for name in ["", "a", "host", "accept", "x-forwarded-fox", "user_agent", "connectiom"] {
+        for name in ["", "a", "hosts", "accept", "x-forwarded-fox", "user_agent", "connectiom"] {
             assert_eq!(Kind::of(name.as_bytes()), Kind::Other, "{name}");
         }
     }

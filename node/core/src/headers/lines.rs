@@ -2,15 +2,22 @@
 
 use std::fmt;
 
-use bytes::{Bytes, BytesMut};
-use http::{HeaderMap, HeaderName, HeaderValue};
+use bytes::BytesMut;
 
-use super::kind::{Kind, KindSet, hash};
+use super::kind::{Kind, KindSet, KnownName, hash};
+use line::{LINE_END, Line, SEPARATOR};
+use reader::make_lower_case;
 
-/// The headers of one message, in their order. A name can have several lines, and is always in lower case.
+mod conversions;
+mod line;
+mod memory;
+mod reader;
+
+/// The headers of one message, in their order. A name can have several lines, and is always in lower
+/// case.
 ///
-/// Lines are stored as HTTP/1.1 writes them, one after another. Reading, changing and writing a whole message takes few
-/// instructions that way, and two allocations.
+/// Lines are stored as HTTP/1.1 writes them, one after another. Reading, changing and writing a whole
+/// message takes few instructions that way, and two allocations.
 #[derive(Clone, Default)]
 pub struct Headers {
     /// `name: value\r\n` for each line, also for those that have been removed.
@@ -18,72 +25,21 @@ pub struct Headers {
     lines: Vec<Line>,
     /// A bit for each name that was added. Most lookups are for headers that a message does not have.
     names: u64,
-    /// The bits that were added more than once. A header without such a bit has one line at most.
-    repeated: u64,
     kinds: KindSet,
-}
-
-/// The place of one line in the buffer.
-#[derive(Debug, Clone, Copy)]
-struct Line {
-    start: u32,
-    name_bytes: u32,
-    value_bytes: u32,
-    kind: Kind,
+    /// Whether a name may have several lines.
+    may_repeat: bool,
 }
 
 impl Headers {
-    /// Returns no headers.
+    /// Creates an empty set of headers.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Returns the headers that `httparse` has found in `head`.
-    pub(crate) fn parsed(head: &[u8], fields: &[httparse::Header<'_>]) -> Self {
-        let offset = |part: &[u8]| part.as_ptr().addr() - head.as_ptr().addr();
-        let Some(first) = fields.first().map(|field| offset(field.name.as_bytes())) else {
-            return Self::new();
-        };
-        let mut headers = Self::with_capacity(fields.len() + ADDED_LINES, head.len() + ADDED_BYTES);
-        headers.text.extend_from_slice(&head[first..]);
-        for field in fields {
-            let (start, name_bytes) = (offset(field.name.as_bytes()), field.name.len());
-            let (value, value_end) = (offset(field.value), offset(field.value) + field.value.len());
-            let is_canonical = value == start + name_bytes + SEPARATOR.len()
-                && head[start + name_bytes + 1] == b' '
-                && head[value_end..].starts_with(LINE_END);
-            if is_canonical {
-                headers.add(start - first, name_bytes, field.value.len());
-            } else {
-                headers.append(field.name, field.value);
-            }
-        }
-        headers
-    }
-
-    /// Returns no headers yet, but `text` with lines to [add](Self::add_line). There is room for `lines` lines.
-    pub(crate) fn with_text(lines: usize, text: &[u8]) -> Self {
-        let mut headers = Self::with_capacity(lines, text.len() + ADDED_BYTES);
-        headers.text.extend_from_slice(text);
-        headers
-    }
-
-    /// Returns the name and value at the beginning of `text` if they have these lengths and are written as a line.
-    pub(crate) fn split_line(text: &[u8], name_bytes: usize, value_bytes: usize) -> Option<(&[u8], &[u8])> {
-        let (name, rest) = text.split_at_checked(name_bytes)?;
-        let (value, rest) = rest.strip_prefix(SEPARATOR)?.split_at_checked(value_bytes)?;
-        rest.starts_with(LINE_END).then_some((name, value))
-    }
-
-    /// Adds the valid line that begins at `start` in the text. Returns where the next one begins.
-    pub(crate) fn add_line(&mut self, start: usize, name_bytes: usize, value_bytes: usize) -> usize {
-        self.add(start, name_bytes, value_bytes);
-        start + name_bytes + SEPARATOR.len() + value_bytes + LINE_END.len()
-    }
-
-    /// Returns no headers. The capacity is for `lines` lines with `bytes` bytes in total.
+    /// Creates an empty set of headers. The capacity is for `lines` lines with `bytes` bytes in total.
     pub fn with_capacity(lines: usize, bytes: usize) -> Self {
-        Self { text: Vec::with_capacity(bytes), lines: Vec::with_capacity(lines), ..Self::default() }
+        let (text, lines) = memory::take(bytes, lines);
+        Self { text, lines, names: 0, kinds: KindSet::EMPTY, may_repeat: false }
     }
 
     /// Returns the number of lines.
@@ -104,7 +60,8 @@ impl Headers {
     /// Returns the first value of a header. `name` must be in lower case.
     #[inline]
     pub fn get(&self, name: &str) -> Option<&[u8]> {
-        if self.may_contain(name) { self.find(name).map(|line| line.value(&self.text)) } else { None }
+        let hash = hash(name.as_bytes());
+        if self.names & bit(hash) == 0 { None } else { self.find(name, hash) }
     }
 
     /// Returns all values of a header. `name` must be in lower case.
@@ -116,24 +73,41 @@ impl Headers {
 
     /// Returns the value of a header that has exactly one line. `name` must be in lower case.
     #[inline]
-    pub fn get_only(&self, name: &str) -> Option<&[u8]> {
-        let bit = bit(hash(name.as_bytes()));
-        if self.names & bit == 0 {
+    pub(crate) fn get_only(&self, name: &str) -> Option<&[u8]> {
+        let hash = hash(name.as_bytes());
+        if self.names & bit(hash) == 0 {
             None
-        } else if self.repeated & bit == 0 {
-            self.find(name).map(|line| line.value(&self.text))
-        } else {
+        } else if self.may_repeat {
             self.find_only(name)
+        } else {
+            self.find(name, hash)
         }
+    }
+
+    /// Like [`get_only`](Self::get_only), for the only name of a kind.
+    pub(crate) fn only(&self, kind: Kind) -> Option<&[u8]> {
+        if !self.kinds.contains(kind) {
+            return None;
+        }
+        let mut lines = self.lines.iter().filter(|line| line.kind == kind && !line.is_alias);
+        let line = lines.next()?;
+        let is_only = !self.may_repeat || lines.next().is_none();
+        is_only.then(|| line.value(&self.text))
+    }
+
+    /// Returns the value of `host` if it has exactly one line.
+    pub fn host(&self) -> Option<&[u8]> {
+        self.only(Kind::Host)
     }
 
     /// Returns whether the message has a header. `name` must be in lower case.
     #[inline]
     pub fn contains(&self, name: &str) -> bool {
-        self.may_contain(name) && self.find(name).is_some()
+        self.get(name).is_some()
     }
 
-    /// Returns whether a header may be present. Inlined, so that the bit of a constant name is a constant.
+    /// Returns whether a header may be present. Inlined, so that the bit of a constant name is a
+    /// constant.
     #[inline]
     fn may_contain(&self, name: &str) -> bool {
         self.names & bit(hash(name.as_bytes())) != 0
@@ -144,8 +118,10 @@ impl Headers {
         lines.next().filter(|_| lines.next().is_none()).map(|line| line.value(&self.text))
     }
 
-    fn find(&self, name: &str) -> Option<&Line> {
-        self.lines.iter().find(|line| line.is_named(name, &self.text))
+    /// Returns the first value of a header whose name has this hash.
+    fn find(&self, name: &str, hash: u8) -> Option<&[u8]> {
+        let mut lines = self.lines.iter().filter(|line| line.hash == hash);
+        lines.find(|line| line.is_named(name, &self.text)).map(|line| line.value(&self.text))
     }
 
     /// Adds a line. Bytes that would end it are replaced by spaces (RFC 9110, section 5.5).
@@ -153,6 +129,16 @@ impl Headers {
         let start = self.text.len();
         let (name_bytes, value_bytes) = self.write_line(name.as_ref().as_bytes(), value.as_ref());
         self.add(start, name_bytes, value_bytes);
+    }
+
+    /// Adds a line with a constant name and a value that is known to be valid.
+    #[inline]
+    pub(crate) fn append_known(&mut self, name: KnownName, value: &[u8]) {
+        let start = self.text.len();
+        self.text.extend_from_slice(name.text.as_bytes());
+        self.text.extend_from_slice(value);
+        self.text.extend_from_slice(LINE_END);
+        self.push(start, (name.name().len(), value.len()), (name.hash, name.kind, false));
     }
 
     /// Adds a line that is known to be valid.
@@ -167,7 +153,7 @@ impl Headers {
         let offset = self.text.len() as u32;
         self.text.extend_from_slice(&others.text);
         self.lines.extend(others.lines.iter().map(|line| Line { start: line.start + offset, ..*line }));
-        self.repeated |= others.repeated | self.names & others.names;
+        self.may_repeat |= others.may_repeat || self.names & others.names != 0;
         self.names |= others.names;
         self.kinds.add_all(others.kinds);
     }
@@ -179,19 +165,22 @@ impl Headers {
         if self.may_contain(name) { self.replace(name, value) } else { self.append(name, value) }
     }
 
-    /// Like [`insert`](Self::insert), for a value that is known to be valid.
-    #[inline]
-    pub(super) fn insert_valid(&mut self, name: &str, value: &[u8]) {
-        if self.may_contain(name) {
-            self.replace(name, value);
-        } else {
-            self.append_valid(name.as_bytes(), value);
-        }
-    }
-
-    /// Adds an element to a header that is a list. All of its lines become one, in which commas separate them.
+    /// Adds an element to a header that is a list. All of its lines become one, in which commas separate
+    /// them.
     pub(super) fn append_element(&mut self, name: &str, element: &[u8]) {
         let start = self.text.len();
+        if !self.may_repeat
+            && let Some(at) = self.lines.iter().position(|line| line.is_named(name, &self.text))
+        {
+            let line = self.lines[at];
+            self.text.extend_from_within(line.start as usize..line.value_place().end);
+            for part in [&b", "[..], element, LINE_END] {
+                self.text.extend_from_slice(part);
+            }
+            let value_bytes = line.value_bytes + (b", ".len() + element.len()) as u32;
+            self.lines[at] = Line { start: start as u32, value_bytes, ..line };
+            return;
+        }
         self.text.extend_from_slice(name.as_bytes());
         self.text.extend_from_slice(SEPARATOR);
         let value_start = self.text.len();
@@ -236,6 +225,17 @@ impl Headers {
         }
     }
 
+    /// Like [`insert`](Self::insert), with a constant name and a value without bytes that would end the
+    /// line.
+    #[inline]
+    pub fn insert_known(&mut self, name: KnownName, value: impl AsRef<[u8]>) {
+        if self.names & bit(name.hash) == 0 {
+            self.append_known(name, value.as_ref());
+        } else {
+            self.replace(name.name(), value.as_ref());
+        }
+    }
+
     /// Removes all lines of a header.
     #[inline]
     pub fn remove(&mut self, name: impl AsRef<str>) {
@@ -251,9 +251,20 @@ impl Headers {
         self.lines.retain(|line| keeps(line.name(text), line.value(text)));
     }
 
+    /// Removes all lines of some kinds.
+    pub(super) fn remove_kinds(&mut self, kinds: KindSet) {
+        self.lines.retain(|line| !kinds.contains(line.kind));
+    }
+
     /// Returns whether there may be a line of this kind.
-    pub(super) fn may_have(&self, kind: Kind) -> bool {
+    #[inline]
+    pub(crate) fn may_have(&self, kind: Kind) -> bool {
         self.kinds.contains(kind)
+    }
+
+    /// Returns whether there may be a line of one of these kinds.
+    pub(super) fn may_have_any(&self, kinds: KindSet) -> bool {
+        self.kinds.intersects(kinds)
     }
 
     /// Like [`retain`](Self::retain), by kind and name.
@@ -264,13 +275,13 @@ impl Headers {
 
     /// Appends the lines to `output`.
     pub fn write(&self, output: &mut BytesMut) {
-        self.write_except(output, |_, _| false);
+        self.write_except(output, KindSet::EMPTY);
     }
 
-    /// Like [`write`](Self::write), without the lines for whose kind and name `is_skipped` is true.
-    pub(crate) fn write_except(&self, output: &mut BytesMut, is_skipped: impl Fn(Kind, &[u8]) -> bool) {
+    /// Like [`write`](Self::write), without the lines of some kinds.
+    pub(crate) fn write_except(&self, output: &mut BytesMut, skipped: KindSet) {
         let mut run = 0..0;
-        for line in self.lines.iter().filter(|line| !is_skipped(line.kind, line.name(&self.text))) {
+        for line in self.lines.iter().filter(|line| !skipped.contains(line.kind)) {
             let place = line.place();
             if place.start != run.end {
                 output.extend_from_slice(&self.text[run]);
@@ -286,7 +297,7 @@ impl Headers {
         let start = self.text.len() + name.len() + SEPARATOR.len();
         self.copy_line(name, value);
         let is_forbidden = |byte: u8| matches!(byte, b'\r' | b'\n' | b'\0');
-        // Looks at every byte, because that is faster than to stop at the first one found.
+        // Checks every byte, because that is faster than stopping at the first one found.
         if value.iter().fold(false, |found, byte| found | is_forbidden(*byte)) {
             let value = &mut self.text[start..start + value.len()];
             value.iter_mut().filter(|byte| is_forbidden(**byte)).for_each(|byte| *byte = b' ');
@@ -306,40 +317,28 @@ impl Headers {
         let has_underscore = make_lower_case(&mut self.text[start..], name_bytes);
         let name = &self.text[start..start + name_bytes];
         let hash = hash(name);
-        let kind = if has_underscore { Kind::of_alias(name) } else { Kind::of_hashed(name, hash) };
-        self.repeated |= self.names & bit(hash);
+        let kind = match has_underscore {
+            false => Kind::of_hashed(name, hash),
+            // Only the usual spelling is forwarded.
+            true if Kind::of_alias(name) == Kind::ForwardedFor => Kind::Address,
+            true => Kind::of_alias(name),
+        };
+        self.push(start, (name_bytes, value_bytes), (hash, kind, has_underscore));
+    }
+
+    /// Adds the place of a line that is in the buffer, with the lengths of its name and value.
+    #[inline]
+    fn push(
+        &mut self,
+        start: usize,
+        (name_bytes, value_bytes): (usize, usize),
+        (hash, kind, is_alias): (u8, Kind, bool),
+    ) {
+        self.may_repeat |= self.names & bit(hash) != 0 && self.lines.iter().any(|line| line.hash == hash);
         self.names |= bit(hash);
         self.kinds.insert(kind);
         let (start, name_bytes, value_bytes) = (start as u32, name_bytes as u32, value_bytes as u32);
-        self.lines.push(Line { start, name_bytes, value_bytes, kind });
-    }
-}
-
-impl Line {
-    #[inline]
-    fn is_named(&self, name: &str, text: &[u8]) -> bool {
-        self.name_bytes as usize == name.len() && self.name(text) == name.as_bytes()
-    }
-
-    #[inline]
-    fn name<'t>(&self, text: &'t [u8]) -> &'t [u8] {
-        &text[self.start as usize..(self.start + self.name_bytes) as usize]
-    }
-
-    #[inline]
-    fn value<'t>(&self, text: &'t [u8]) -> &'t [u8] {
-        &text[self.value_place()]
-    }
-
-    #[inline]
-    fn value_place(&self) -> std::ops::Range<usize> {
-        let start = (self.start + self.name_bytes) as usize + SEPARATOR.len();
-        start..start + self.value_bytes as usize
-    }
-
-    fn place(&self) -> std::ops::Range<usize> {
-        let bytes = (self.name_bytes + self.value_bytes) as usize + SEPARATOR.len() + LINE_END.len();
-        self.start as usize..self.start as usize + bytes
+        self.lines.push(Line { start, name_bytes, value_bytes, hash, kind, is_alias });
     }
 }
 
@@ -349,67 +348,11 @@ const fn bit(hash: u8) -> u64 {
     1 << (hash % u64::BITS as u8)
 }
 
-/// Makes the name at the beginning of `text` lower case, eight bytes at a time. Returns whether it contains `_`. The name must
-/// be a token (RFC 9110, section 5.6.2).
-fn make_lower_case(text: &mut [u8], name_bytes: usize) -> bool {
-    let mut at = 0;
-    while at < name_bytes {
-        let word = text.get_mut(at..).and_then(<[u8]>::first_chunk_mut);
-        let Some(word) = word else { return make_lower_case_slowly(&mut text[..name_bytes]) };
-        let bytes = u64::from_le_bytes(*word);
-        let unused_bits = (WORD_BYTES - (name_bytes - at).min(WORD_BYTES)) * 8;
-        let of_name = u64::MAX >> unused_bits;
-        // Of all characters of tokens, only upper-case letters, `^` and `_` do not have this bit.
-        let lower = bytes | CASE_BITS & of_name;
-        let is_special = (bytes & !(HIGH_BITS | ONES)) ^ (ONES * u64::from(b'^'));
-        if is_special.wrapping_sub(ONES) & !is_special & HIGH_BITS & of_name != 0 {
-            return make_lower_case_slowly(&mut text[..name_bytes]);
+impl Drop for Headers {
+    fn drop(&mut self) {
+        if (1..=REUSED_BYTES_MAX).contains(&self.text.capacity()) {
+            memory::give_back(std::mem::take(&mut self.text), std::mem::take(&mut self.lines));
         }
-        *word = lower.to_le_bytes();
-        at += WORD_BYTES;
-    }
-    false
-}
-
-/// Like [`make_lower_case`], for short lines at the end of the buffer and names with special characters.
-#[cold]
-fn make_lower_case_slowly(name: &mut [u8]) -> bool {
-    name.make_ascii_lowercase();
-    name.contains(&b'_')
-}
-
-impl<N: AsRef<str>, V: AsRef<[u8]>> FromIterator<(N, V)> for Headers {
-    fn from_iter<I: IntoIterator<Item = (N, V)>>(lines: I) -> Self {
-        let mut headers = Self::new();
-        lines.into_iter().for_each(|(name, value)| headers.append(name, value));
-        headers
-    }
-}
-
-impl From<&HeaderMap> for Headers {
-    fn from(map: &HeaderMap) -> Self {
-        let bytes = map
-            .iter()
-            .map(|(name, value)| name.as_str().len() + value.len() + SEPARATOR.len() + LINE_END.len());
-        let mut headers = Self::with_capacity(map.len() + ADDED_LINES, bytes.sum::<usize>() + ADDED_BYTES);
-        map.iter().for_each(|(name, value)| headers.append(name, value));
-        headers
-    }
-}
-
-impl From<&Headers> for HeaderMap {
-    fn from(headers: &Headers) -> Self {
-        let mut map = Self::with_capacity(headers.len());
-        // All values share one allocation.
-        let text = Bytes::copy_from_slice(&headers.text);
-        for line in &headers.lines {
-            let value = HeaderValue::from_maybe_shared(text.slice(line.value_place()));
-            // Both are valid: they were parsed, or written by this node.
-            if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(line.name(&headers.text)), value) {
-                map.append(name, value);
-            }
-        }
-        map
     }
 }
 
@@ -432,21 +375,15 @@ impl fmt::Debug for Headers {
     }
 }
 
-const SEPARATOR: &[u8] = b": ";
-const LINE_END: &[u8] = b"\r\n";
-const WORD_BYTES: usize = 8;
-const ONES: u64 = u64::from_ne_bytes([1; WORD_BYTES]);
-const HIGH_BITS: u64 = 0x80 * ONES;
-/// The bit that tells lower-case letters from upper-case ones.
-const CASE_BITS: u64 = 0x20 * ONES;
-/// The lines that a node adds to a message, and their length. There is room for them, so that nothing has to grow.
+/// The number of lines that a node adds to a message, and their length. Capacity is reserved for them to
+/// avoid reallocation.
 const ADDED_LINES: usize = 8;
 const ADDED_BYTES: usize = 448;
+/// Longer texts are not kept for other messages.
+const REUSED_BYTES_MAX: usize = 8 * 1024;
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
 
     fn written(headers: &Headers) -> String {
@@ -490,30 +427,5 @@ mod tests {
     fn value_cannot_end_its_line() {
         let headers = Headers::from_iter([("a", "1\r\nhost: x\0\t")]);
         assert_eq!(written(&headers), "a: 1  host: x \t\r\n");
-    }
-
-    #[test]
-    fn received_lines_are_normalized() {
-        let head = b"X-Long-NAME_: Value \r\nb:1\r\nC:  2\r\nd: 3\ne:\r\n\r\n";
-        let mut fields = [httparse::EMPTY_HEADER; 8];
-        let (_, fields) = httparse::parse_headers(head, &mut fields).unwrap().unwrap();
-        let headers = Headers::parsed(head, fields);
-        assert_eq!(written(&headers), "x-long-name_: Value\r\nb: 1\r\nc: 2\r\nd: 3\r\ne: \r\n");
-    }
-
-    proptest! {
-        #[test]
-        fn lower_case_is_that_of_ascii(name in "[!#$%&'*+.^_`|~0-9A-Za-z-]{0,40}", more in "[ -~]{0,12}") {
-            let mut text = [&name[..], &more].concat().into_bytes();
-            let has_underscore = make_lower_case(&mut text, name.len());
-            prop_assert_eq!(has_underscore, name.contains('_'));
-            prop_assert_eq!(text, [name.to_ascii_lowercase(), more].concat().into_bytes());
-        }
-
-        #[test]
-        fn headers_survive_the_conversion_to_a_map(lines in prop::collection::vec(("[a-c]{1,2}", "[ -~]{0,9}"), 0..12)) {
-            let headers = Headers::from_iter(lines);
-            prop_assert_eq!(Headers::from(&HeaderMap::from(&headers)), headers);
-        }
     }
 }

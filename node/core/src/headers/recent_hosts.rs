@@ -1,19 +1,21 @@
-//! Remembers the hosts that clients have asked for most recently.
+//! Caches the most recently requested hosts.
 //!
-//! Clients send the same `Host` with each of their requests, and parsing it costs more than finding it here.
+//! Clients send the same `Host` with each of their requests, and a lookup costs less than parsing it
+//! again.
 
 use std::cell::RefCell;
 
 use http::uri::Authority;
 
 use super::{HOST_BYTES_MAX, Host};
+use crate::text::text_hash;
 
-/// The values of recent `Host` headers, with what they mean.
+/// The values of recent `Host` headers with the parsed hosts.
 #[derive(Debug, Default)]
 pub struct RecentHosts(RefCell<Vec<Option<Host>>>);
 
 impl RecentHosts {
-    /// Parses the value of a `Host` header. Returns `None` if it is no host.
+    /// Parses the value of a `Host` header. Returns `None` if it is not a valid host.
     pub(super) fn parse(&self, value: &[u8]) -> Option<Host> {
         let mut slots = self.0.borrow_mut();
         if slots.is_empty() {
@@ -24,7 +26,7 @@ impl RecentHosts {
             return Some(host.clone());
         }
         let host = Host::parse(Authority::try_from(value).ok()?)?;
-        // A port can have any number of zeros in front.
+        // A port can have any number of leading zeros.
         if value.len() <= VALUE_BYTES_MAX {
             *slot = Some(host.clone());
         }
@@ -33,17 +35,11 @@ impl RecentHosts {
 }
 
 fn slot(value: &[u8]) -> usize {
-    let (words, rest) = value.as_chunks::<8>();
-    let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(MIXER);
-    let hash = words.iter().fold(0, |hash, word| mix(hash, u64::from_le_bytes(*word)));
-    let rest = rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
-    (mix(hash, rest) >> (u64::BITS - SLOTS.ilog2())) as usize
+    (text_hash(value) >> (u64::BITS - SLOTS.ilog2())) as usize
 }
 
-/// 2^64 divided by the golden ratio.
-const MIXER: u64 = 0x9e37_79b9_7f4a_7c15;
 const SLOTS: usize = 256;
-/// A name with a port. Longer values are not remembered.
+/// The maximum length of a name with a port. Longer values are not cached.
 const VALUE_BYTES_MAX: usize = HOST_BYTES_MAX + 6;
 
 #[cfg(test)]
@@ -51,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_are_the_same_when_asked_for_again() {
+    fn cached_hosts_are_the_same_as_parsed_ones() {
         let hosts = RecentHosts::default();
         let names = (0..3 * SLOTS).map(|number| format!("Tenant-{number}.example:80"));
         for value in names.clone().chain(names) {

@@ -1,73 +1,73 @@
-//! By which ids a request can be followed: `traceparent` and `x-request-id`.
+//! Propagates the ids that identify a request in traces and logs: `traceparent` and `x-request-id`.
 
 use http::HeaderName;
 
-use super::{Headers, REQUEST_ID_BYTES_MAX};
+use super::{Headers, KnownName, REQUEST_ID_BYTES_MAX};
+use crate::text::{HIGH_BITS, ONES};
 
-/// A trace to begin where a request carries none. The ids are drawn by chance.
+/// The random ids of a new trace, for requests without a valid trace context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewTrace {
     /// The id of the trace.
     pub trace: u128,
-    /// The id of the span that stands for this node.
+    /// The id of the span that represents this node.
     pub parent: u64,
-    /// Whether backends that sample as their caller did record the trace.
+    /// Whether backends with parent-based sampling record the trace.
     pub sampled: bool,
 }
 
-/// Carries a valid `traceparent` (W3C Trace Context) on unchanged, with its `tracestate`; replaces an invalid or missing one
-/// by `new`, and drops a `tracestate` that then belongs to nothing. Where the request stands in its trace then.
-pub fn trace_context(headers: &mut Headers, new: NewTrace) -> TraceContext {
-    if let Some(carried) = trace_of(headers) {
+/// Keeps a valid `traceparent` (W3C Trace Context) and its `tracestate`. Replaces an invalid or missing
+/// `traceparent` by `new`, and removes the `tracestate`, which belongs to no trace then. Returns the
+/// resulting trace context.
+pub fn ensure_trace_context(headers: &mut Headers, new: NewTrace) -> TraceContext {
+    if let Some(carried) = read_trace_context(headers) {
         return carried;
     }
     // Ids of zero are invalid.
     let begun = TraceContext { trace: new.trace.max(1), parent: new.parent.max(1), sampled: new.sampled };
     let mut value = *b"00-00000000000000000000000000000000-0000000000000000-00";
-    put_hex(&begun.trace.to_be_bytes(), &mut value[3..35]);
-    put_hex(&begun.parent.to_be_bytes(), &mut value[36..52]);
-    put_hex(&[u8::from(begun.sampled)], &mut value[53..]);
-    headers.insert_valid(TRACEPARENT, &value);
+    value[3..35].copy_from_slice(hex_digits(begun.trace.to_be_bytes()).as_flattened());
+    value[36..52].copy_from_slice(hex_digits(begun.parent.to_be_bytes()).as_flattened());
+    value[54] = b'0' + u8::from(begun.sampled);
+    headers.insert_known(TRACEPARENT, value);
     headers.remove("tracestate");
     begun
 }
 
-/// Where a request stands in its trace, as its `traceparent` says.
+/// The trace context of a request, as in its `traceparent`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceContext {
     /// The id of the trace.
     pub trace: u128,
     /// The id of the span that this request is part of.
     pub parent: u64,
-    /// Whether who sent it records the trace.
+    /// Whether the sender records the trace.
     pub sampled: bool,
 }
 
 /// The id of a trace in hexadecimal digits.
 #[derive(Debug, Clone, Copy)]
-pub struct TraceId([u8; 32]);
+pub struct TraceId([[u8; 2]; 16]);
 
 impl TraceId {
     /// Returns the id of this trace.
     pub fn of(context: TraceContext) -> Self {
-        let mut digits = [0; 32];
-        put_hex(&context.trace.to_be_bytes(), &mut digits);
-        Self(digits)
+        Self(hex_digits(context.trace.to_be_bytes()))
     }
 }
 
 impl AsRef<[u8]> for TraceId {
     fn as_ref(&self) -> &[u8] {
-        &self.0
+        self.0.as_flattened()
     }
 }
 
-/// Where a request stands in its trace; `None` without a valid `traceparent`.
-pub fn trace_of(headers: &Headers) -> Option<TraceContext> {
-    headers.get_only(TRACEPARENT).and_then(parse)
+/// Returns the trace context of a request; `None` without a valid `traceparent`.
+pub fn read_trace_context(headers: &Headers) -> Option<TraceContext> {
+    headers.get_only(TRACEPARENT.name()).and_then(parse)
 }
 
-/// Reads `version-trace-parent-flags`. Versions after the first may have more behind a `-`.
+/// Parses `version-trace-parent-flags`. Later versions may append more fields after a `-`.
 fn parse(value: &[u8]) -> Option<TraceContext> {
     let (known, more) = value.split_first_chunk::<TRACEPARENT_BYTES>()?;
     let (version, flags) = (hex(&known[..2])?, hex(&known[53..])?);
@@ -83,7 +83,7 @@ fn parse(value: &[u8]) -> Option<TraceContext> {
     is_valid.then_some(TraceContext { trace, parent, sampled: flags & SAMPLED > 0 })
 }
 
-/// Returns the number of 16 digits in lower case; `None` if there is anything else. Reads eight digits at a time.
+/// Parses 16 hexadecimal digits in lower case, eight at a time. Returns `None` for any other character.
 fn long_hex(digits: &[u8]) -> Option<u64> {
     let [high, low] = digits.as_chunks().0 else { return None };
     let (high, low) = (u64::from_be_bytes(*high), u64::from_be_bytes(*low));
@@ -92,13 +92,14 @@ fn long_hex(digits: &[u8]) -> Option<u64> {
 
 /// Returns whether each byte is a hexadecimal digit in lower case.
 fn are_digits(word: u64) -> bool {
-    // Sets the highest bit of each byte that is at least `first`. Nothing is carried over between bytes below 0x80.
+    // Sets the highest bit of each byte that is at least `first`. Nothing is carried over between bytes
+    // below 0x80.
     let from = |first: u8| (word & !HIGH_BITS) + ONES * u64::from(0x80 - first);
     let is_digit = from(b'0') & !from(b'9' + 1) | from(b'a') & !from(b'f' + 1);
     is_digit & !word & HIGH_BITS == HIGH_BITS
 }
 
-/// Returns the number of eight digits.
+/// Converts eight hexadecimal digits to their value.
 fn number(word: u64) -> u64 {
     // Letters have bit 6, and their lowest four bits begin with 1.
     let values = (word & (0xf * ONES)) + (word >> 6 & ONES) * 9;
@@ -107,7 +108,7 @@ fn number(word: u64) -> u64 {
     (fours | fours >> 16) & 0xffff_ffff
 }
 
-/// Returns the number of a few digits in lower case; `None` if there is anything else.
+/// Parses a few hexadecimal digits in lower case. Returns `None` for any other character.
 fn hex(digits: &[u8]) -> Option<u64> {
     let (number, seen) = digits.iter().fold((0, 0), |(number, seen), digit| {
         let value = VALUES[usize::from(*digit)];
@@ -116,51 +117,42 @@ fn hex(digits: &[u8]) -> Option<u64> {
     (seen < NO_DIGIT).then_some(number)
 }
 
-/// Makes the span `parent` the one that whoever gets this request is part of.
+/// Sets the span that is the parent of the next recipient's spans. Does nothing without a valid
+/// `traceparent`.
 pub fn set_trace_parent(headers: &mut Headers, parent: u64) {
-    let Some(value) = headers.get_only(TRACEPARENT).filter(|value| parse(value).is_some()) else { return };
+    let Some(value) = headers.get_only(TRACEPARENT.name()).filter(|value| parse(value).is_some()) else {
+        return;
+    };
     let mut value = value.to_vec();
     if let Some(digits) = value.get_mut(36..52) {
-        put_hex(&parent.max(1).to_be_bytes(), digits);
+        digits.copy_from_slice(hex_digits(parent.max(1).to_be_bytes()).as_flattened());
     }
-    headers.insert(TRACEPARENT, value);
+    headers.insert_known(TRACEPARENT, value);
 }
 
-/// Carries a valid `x-request-id` on (one line of 1 to [`REQUEST_ID_BYTES_MAX`] visible ASCII characters), else replaces it
-/// by `chance` in hexadecimal digits.
+/// Keeps a valid `x-request-id`: one line of 1 to [`REQUEST_ID_BYTES_MAX`] visible ASCII characters.
+/// Replaces any other by `chance` in hexadecimal digits.
 pub fn request_id(headers: &mut Headers, chance: u128) {
     let is_valid =
         |id: &[u8]| (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic);
     if !headers.get_only(X_REQUEST_ID.as_str()).is_some_and(is_valid) {
-        let mut id = [0; 32];
-        put_hex(&chance.to_be_bytes(), &mut id);
-        headers.insert_valid(X_REQUEST_ID.as_str(), &id);
+        headers.insert_known(REQUEST_ID, hex_digits(chance.to_be_bytes()).as_flattened());
     }
 }
 
-/// Writes two digits for each byte; the formatter of the standard library takes five times as long.
-fn put_hex(bytes: &[u8], digits: &mut [u8]) {
-    for (byte, pair) in bytes.iter().zip(digits.as_chunks_mut().0) {
-        *pair = PAIRS[usize::from(*byte)];
-    }
+/// Returns two hexadecimal digits for each byte. Without branches and tables, the compiler converts all
+/// bytes at once.
+fn hex_digits<const BYTES: usize>(bytes: [u8; BYTES]) -> [[u8; 2]; BYTES] {
+    let digit = |value: u8| value + b'0' + (u8::from(value > 9) * (b'a' - b'0' - 10));
+    bytes.map(|byte| [digit(byte >> 4), digit(byte & 15)])
 }
 
-const TRACEPARENT: &str = "traceparent";
-/// The header that carries a request's id.
+const TRACEPARENT: KnownName = KnownName::new("traceparent: ");
+const REQUEST_ID: KnownName = KnownName::new("x-request-id: ");
+/// The header that contains a request's id.
 pub const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// The flag that says so.
+/// The flag for [`TraceContext::sampled`].
 const SAMPLED: u64 = 1;
-/// The digits of each byte.
-static PAIRS: [[u8; 2]; 256] = {
-    let digits = b"0123456789abcdef";
-    let mut pairs = [[0; 2]; 256];
-    let mut byte = 0;
-    while byte < pairs.len() {
-        pairs[byte] = [digits[byte >> 4], digits[byte & 15]];
-        byte += 1;
-    }
-    pairs
-};
 /// The value of each digit, or [`NO_DIGIT`].
 static VALUES: [u8; 256] = {
     let mut values = [NO_DIGIT; 256];
@@ -172,9 +164,7 @@ static VALUES: [u8; 256] = {
     values
 };
 const NO_DIGIT: u8 = 16;
-const ONES: u64 = u64::from_ne_bytes([1; 8]);
-const HIGH_BITS: u64 = 0x80 * ONES;
-/// Four fields and what is between them.
+/// The length of four fields and the separators between them.
 const TRACEPARENT_BYTES: usize = 2 + 1 + 32 + 1 + 16 + 1 + 2;
 
 #[cfg(test)]
@@ -193,18 +183,18 @@ mod tests {
 
     fn traced(lines: &[(&'static str, &str)]) -> Headers {
         let mut headers = map(lines);
-        trace_context(&mut headers, NEW);
+        ensure_trace_context(&mut headers, NEW);
         headers
     }
 
     #[test]
-    fn a_valid_trace_is_carried_on_with_its_state() {
+    fn valid_trace_context_is_kept_with_its_state() {
         let lines = [("traceparent", VALID), ("tracestate", "a=1"), ("tracestate", "b=2")];
         assert_eq!(traced(&lines), map(&lines));
     }
 
     #[test]
-    fn later_versions_may_have_more() {
+    fn later_versions_may_have_more_fields() {
         let later = VALID.replacen("00", "cc", 1);
         for value in [later.clone(), format!("{later}-more"), format!("{later}-")] {
             assert_eq!(traced(&[("traceparent", &value)]), map(&[("traceparent", &value)]));
@@ -213,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_or_missing_trace_is_begun_anew_without_state() {
+    fn invalid_or_missing_trace_context_is_replaced_without_state() {
         let zero_trace = VALID.replace("0af7651916cd43dd8448eb211c80319c", &"0".repeat(32));
         let zero_parent = VALID.replace("b7ad6b7169203331", &"0".repeat(16));
         let invalid = [
@@ -238,22 +228,22 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_is_read_and_its_parent_replaced_and_nothing_else() {
+    fn set_trace_parent_replaces_only_the_parent() {
         let mut headers = map(&[("traceparent", VALID)]);
-        let context = trace_of(&headers).unwrap();
+        let context = read_trace_context(&headers).unwrap();
         assert_eq!(context.trace, 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c);
         assert_eq!((context.parent, context.sampled), (0xb7ad_6b71_6920_3331, true));
         set_trace_parent(&mut headers, 7);
-        assert_eq!(trace_of(&headers), Some(TraceContext { parent: 7, ..context }));
+        assert_eq!(read_trace_context(&headers), Some(TraceContext { parent: 7, ..context }));
         set_trace_parent(&mut headers, context.parent);
         assert_eq!(headers, map(&[("traceparent", VALID)]));
         let mut invalid = map(&[("traceparent", "00-x")]);
         set_trace_parent(&mut invalid, 7);
-        assert_eq!((trace_of(&invalid), invalid), (None, map(&[("traceparent", "00-x")])));
+        assert_eq!((read_trace_context(&invalid), invalid), (None, map(&[("traceparent", "00-x")])));
     }
 
     #[test]
-    fn request_ids_are_carried_on_within_their_limit() {
+    fn valid_request_ids_are_kept_up_to_their_limit() {
         let sent = |id: &str| {
             let mut headers = map(&[("x-request-id", id)]);
             request_id(&mut headers, 0xabc);
@@ -276,7 +266,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn long_numbers_are_read_like_short_ones(digits in "[0-9a-f]{16}", at in 0usize..16, other: u8) {
+        fn long_numbers_are_parsed_like_short_ones(digits in "[0-9a-f]{16}", at in 0usize..16, other: u8) {
             prop_assert_eq!(long_hex(digits.as_bytes()), u64::from_str_radix(&digits, 16).ok());
             let mut changed = digits.into_bytes();
             changed[at] = other;
@@ -284,19 +274,19 @@ mod tests {
         }
 
         #[test]
-        fn whatever_came_what_goes_on_is_valid(
+        fn forwarded_ids_are_always_valid(
             value in prop_oneof!["[0-9a-f-]{50,60}", "[ -~]{0,60}"], trace in any::<u128>(), parent in any::<u64>(),
             zero in any::<bool>(), sampled in any::<bool>(),
         ) {
             let mut headers = map(&[("traceparent", &value), ("x-request-id", &value)]);
             let (trace, parent) = if zero { (0, 0) } else { (trace, parent) };
-            let context = trace_context(&mut headers, NewTrace { trace, parent, sampled });
-            prop_assert_eq!(trace_of(&headers), Some(context));
+            let context = ensure_trace_context(&mut headers, NewTrace { trace, parent, sampled });
+            prop_assert_eq!(read_trace_context(&headers), Some(context));
             request_id(&mut headers, trace);
             let once = headers.clone();
-            prop_assert!(headers.get_only(TRACEPARENT).and_then(parse).is_some());
+            prop_assert!(headers.get_only(TRACEPARENT.name()).and_then(parse).is_some());
             prop_assert!(context.trace > 0 && context.parent > 0);
-            trace_context(&mut headers, NEW);
+            ensure_trace_context(&mut headers, NEW);
             request_id(&mut headers, 7);
             prop_assert_eq!(headers, once);
         }

@@ -1,4 +1,5 @@
-//! What becomes of an upgrade's head between HTTP/2, which asks by `CONNECT`, and HTTP/1.1, which asks by a header?
+//! Converts upgrades between HTTP/2, which uses an extended `CONNECT`, and HTTP/1.1, which uses the
+//! `Upgrade` header.
 
 use http::header::HeaderName;
 use http::{Method, StatusCode};
@@ -7,16 +8,18 @@ use sha1::{Digest as _, Sha1};
 use super::Headers;
 use crate::Reason;
 
-/// Makes an extended `CONNECT` for `protocol` (RFC 8441) a request of HTTP/1.1 to upgrade. `chance` becomes the key that
-/// only HTTP/1.1 has in WebSocket, and that is returned: whoever agrees [proves](proves_websocket) by it that it speaks the
-/// protocol.
-pub fn ask_as_http1(
+/// Converts an extended `CONNECT` for `protocol` (RFC 8441) to an upgrade request of HTTP/1.1.
+///
+/// A WebSocket needs a key in HTTP/1.1 only. It is generated from the random number `chance` and
+/// returned. The server's response must [prove](is_websocket_accepted) with it that the server supports
+/// the protocol.
+pub fn connect_to_upgrade(
     method: &mut Method,
     headers: &mut Headers,
     protocol: &str,
     chance: u128,
 ) -> Result<Option<String>, Reason> {
-    if !is_carried(protocol) {
+    if !is_forwardable(protocol) {
         return Err(Reason::NotSupported);
     }
     *method = Method::GET;
@@ -28,53 +31,58 @@ pub fn ask_as_http1(
     Ok(key)
 }
 
-/// Whether an answer with 101 is of somebody who has seen this key of a WebSocket and knows what to make of it.
-pub fn proves_websocket(headers: &Headers, key: &str) -> bool {
+/// Returns whether a 101 response contains the `Sec-WebSocket-Accept` that belongs to the key of the
+/// request.
+pub fn is_websocket_accepted(headers: &Headers, key: &str) -> bool {
     headers.get(ACCEPT) == Some(websocket_accept(key).as_bytes())
 }
 
-/// Makes an answer of HTTP/1.1 with 101 one to an extended `CONNECT`: success, and what follows is in frames of data.
-pub fn answer_as_http2(status: &mut StatusCode, headers: &mut Headers) {
+/// Converts a 101 response of HTTP/1.1 to the response to an extended `CONNECT`: a success, after which
+/// the connection's data is sent in DATA frames.
+pub fn upgrade_response_to_connect(status: &mut StatusCode, headers: &mut Headers) {
     *status = StatusCode::OK;
     headers.remove("upgrade");
     headers.remove(ACCEPT);
 }
 
-/// The part of an upgrade request that HTTP/2 does not have in its headers.
+/// The part of an HTTP/1.1 upgrade request that is not in the headers of an extended `CONNECT`.
 #[derive(Debug)]
-pub struct UpgradeAsked {
-    /// As the client spells it.
+pub struct UpgradeConversion {
+    /// The protocol as the client spells it.
     protocol: String,
     key: Option<String>,
 }
 
-/// Reads from a request of HTTP/1.1 to upgrade what an extended `CONNECT` for the same protocol needs (RFC 8441).
+/// Extracts what an extended `CONNECT` for the same protocol needs from an upgrade request of HTTP/1.1
+/// (RFC 8441).
 ///
-/// A `CONNECT` has no other method, so only `GET` can become one (`NotSupported`). A WebSocket needs the key that its answer
-/// is to prove, because nobody but this node sees it (`BadRequest`).
-pub fn ask_as_http2(method: &Method, headers: &Headers) -> Result<UpgradeAsked, Reason> {
+/// The method `CONNECT` replaces the original one, so only `GET` requests can be converted
+/// (`NotSupported`). A WebSocket request needs a valid key, because this node has to compute the
+/// response to it (`BadRequest`).
+pub fn upgrade_to_connect(method: &Method, headers: &Headers) -> Result<UpgradeConversion, Reason> {
     let protocol = headers.get("upgrade").and_then(|protocol| str::from_utf8(protocol).ok());
     let protocol = protocol.ok_or(Reason::BadRequest)?.to_owned();
-    if *method != Method::GET || !is_carried(&protocol) {
+    if *method != Method::GET || !is_forwardable(&protocol) {
         return Err(Reason::NotSupported);
     }
     let key = if is_websocket(&protocol) { Some(websocket_key(headers)?) } else { None };
-    Ok(UpgradeAsked { protocol, key })
+    Ok(UpgradeConversion { protocol, key })
 }
 
-impl UpgradeAsked {
-    /// Returns whether the extended `CONNECT` has a header of the request.
+impl UpgradeConversion {
+    /// Returns whether the extended `CONNECT` contains this header of the upgrade request.
     pub fn has_header(name: &[u8]) -> bool {
         !matches!(name, b"connection" | b"content-length" | b"sec-websocket-key" | b"upgrade")
     }
 
-    /// The protocol, as `:protocol` says it.
+    /// Returns the value of `:protocol`.
     pub fn protocol(&self) -> &str {
-        // HTTP/1.1 compares without case, RFC 8441 has this spelling.
+        // HTTP/1.1 ignores case; RFC 8441 uses this spelling.
         if is_websocket(&self.protocol) { WEBSOCKET } else { &self.protocol }
     }
 
-    /// Makes success the 101 that HTTP/1.1 waits for, with the proof that only HTTP/1.1 wants.
+    /// Converts a successful response to a 101 response of HTTP/1.1, which needs `Sec-WebSocket-Accept`
+    /// for a WebSocket.
     pub fn answer(self, status: &mut StatusCode, headers: &mut Headers) {
         *status = StatusCode::SWITCHING_PROTOCOLS;
         headers.insert("upgrade", self.protocol);
@@ -84,16 +92,18 @@ impl UpgradeAsked {
     }
 }
 
-/// Whether an upgrade to it is passed on: what is hidden in it would pass unseen, as after an upgrade by a header.
-fn is_carried(protocol: &str) -> bool {
-    !super::hop_by_hop::is_hidden(protocol) && HeaderName::from_bytes(protocol.as_bytes()).is_ok()
+/// Returns whether upgrades to this protocol are forwarded. Protocols that would hide further requests
+/// are not.
+fn is_forwardable(protocol: &str) -> bool {
+    !super::hop_by_hop::hides_requests(protocol) && HeaderName::from_bytes(protocol.as_bytes()).is_ok()
 }
 
 fn is_websocket(protocol: &str) -> bool {
     protocol.eq_ignore_ascii_case(WEBSOCKET)
 }
 
-/// The one key of a WebSocket: 16 bytes in base64 (RFC 6455, 4.1).
+/// Returns the key of a WebSocket request, which must be unique: 16 bytes in base64 (RFC 6455, section
+/// 4.1).
 fn websocket_key(headers: &Headers) -> Result<String, Reason> {
     let mut keys = headers.get_all(KEY);
     let (Some(key), None) = (keys.next(), keys.next()) else { return Err(Reason::BadRequest) };
@@ -103,12 +113,12 @@ fn websocket_key(headers: &Headers) -> Result<String, Reason> {
     key.map(str::to_owned).ok_or(Reason::BadRequest)
 }
 
-/// What proves that a key was seen by somebody who speaks WebSocket (RFC 6455, 4.2.2).
+/// Returns the `Sec-WebSocket-Accept` for a key (RFC 6455, section 4.2.2).
 fn websocket_accept(key: &str) -> String {
     base64(&Sha1::new().chain_update(key).chain_update(WEBSOCKET_GUID).finalize())
 }
 
-/// RFC 4648, 4.
+/// Encodes bytes in base64 (RFC 4648, section 4).
 fn base64(bytes: &[u8]) -> String {
     let letters = bytes.chunks(3).flat_map(|group| {
         let bits = group.iter().fold(0, |bits, byte| bits << 8 | u32::from(*byte)) << (24 - 8 * group.len());
@@ -134,26 +144,26 @@ mod tests {
     }
 
     #[test]
-    fn base64_is_as_rfc_4648_has_it() {
-        // RFC 4648, 10.
+    fn base64_matches_rfc_4648() {
+        // The test vectors of RFC 4648, section 10.
         for (bytes, text) in
             [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")]
         {
             assert_eq!(base64(bytes.as_bytes()), text);
         }
-        // RFC 6455, 1.3: the key of its example, and what it is base64 of.
+        // The key of the example in RFC 6455, section 1.3, and the bytes that it encodes.
         assert_eq!(base64(b"the sample nonce"), "dGhlIHNhbXBsZSBub25jZQ==");
         assert_eq!(base64(&[0xff; 16]), "/////////////////////w==");
     }
 
     #[test]
-    fn a_connect_becomes_a_request_to_upgrade() {
+    fn connect_is_converted_to_an_upgrade_request() {
         let (mut method, mut headers) = (Method::CONNECT, Headers::new());
-        let key = ask_as_http1(&mut method, &mut headers, "websocket", 1).unwrap();
+        let key = connect_to_upgrade(&mut method, &mut headers, "websocket", 1).unwrap();
         assert_eq!((method, headers.get("upgrade")), (Method::GET, Some(&b"websocket"[..])));
         assert_eq!(websocket_key(&headers).ok(), key);
         let (mut method, mut headers) = (Method::CONNECT, Headers::new());
-        assert_eq!(ask_as_http1(&mut method, &mut headers, "echo", 1), Ok(None));
+        assert_eq!(connect_to_upgrade(&mut method, &mut headers, "echo", 1), Ok(None));
         assert!(!headers.contains("sec-websocket-key"));
     }
 
@@ -161,26 +171,26 @@ mod tests {
     fn protocols_that_would_hide_requests_are_not_supported() {
         for protocol in ["h2c", "HTTP/2.0", "TLS/1.2", "a, b", ""] {
             let (mut method, mut headers) = (Method::CONNECT, Headers::new());
-            let to_http1 = ask_as_http1(&mut method, &mut headers, protocol, 0);
+            let to_http1 = connect_to_upgrade(&mut method, &mut headers, protocol, 0);
             assert_eq!(to_http1, Err(Reason::NotSupported), "{protocol}");
             let (method, headers) = asked(&[("upgrade", protocol)]);
-            let to_http2 = ask_as_http2(&method, &headers);
+            let to_http2 = upgrade_to_connect(&method, &headers);
             assert_eq!(to_http2.unwrap_err(), Reason::NotSupported, "{protocol}");
         }
     }
 
     #[test]
-    fn what_only_http_1_says_is_left_out_of_the_answer() {
+    fn headers_of_http_1_are_removed_from_the_response() {
         let (mut status, mut headers) = (StatusCode::SWITCHING_PROTOCOLS, Headers::new());
         headers.insert("upgrade", "websocket");
         headers.insert("sec-websocket-accept", "x");
         headers.insert("sec-websocket-protocol", "chat");
-        answer_as_http2(&mut status, &mut headers);
+        upgrade_response_to_connect(&mut status, &mut headers);
         assert_eq!((status, headers.len()), (StatusCode::OK, 1));
     }
 
     #[test]
-    fn a_request_to_upgrade_becomes_a_connect_and_its_answer_proves_the_key() {
+    fn upgrade_request_is_converted_to_connect_and_its_response_back() {
         let (method, headers) = asked(&[
             ("connection", "upgrade"),
             ("content-length", "0"),
@@ -189,16 +199,16 @@ mod tests {
             ("sec-websocket-version", "13"),
             ("cookie", "a=b"),
         ]);
-        let upgrade = ask_as_http2(&method, &headers).unwrap();
+        let upgrade = upgrade_to_connect(&method, &headers).unwrap();
         assert_eq!(upgrade.protocol(), "websocket");
         let sent: Vec<_> =
-            headers.iter().map(|(name, _)| name).filter(|name| UpgradeAsked::has_header(name)).collect();
+            headers.iter().map(|(name, _)| name).filter(|name| UpgradeConversion::has_header(name)).collect();
         assert_eq!(sent, [&b"sec-websocket-version"[..], b"cookie"]);
 
         let (mut status, mut headers) = (StatusCode::OK, asked(&[("sec-websocket-protocol", "chat")]).1);
         upgrade.answer(&mut status, &mut headers);
         assert_eq!(status, StatusCode::SWITCHING_PROTOCOLS);
-        // RFC 6455, 1.3.
+        // The accept value of the example in RFC 6455, section 1.3.
         let answered = [
             ("sec-websocket-protocol", "chat"),
             ("upgrade", "WebSocket"),
@@ -208,8 +218,8 @@ mod tests {
     }
 
     #[test]
-    fn only_what_rfc_6455_makes_of_a_key_proves_it() {
-        let proves = |lines| proves_websocket(&asked(lines).1, KEY);
+    fn websocket_accept_must_match_the_key() {
+        let proves = |lines| is_websocket_accepted(&asked(lines).1, KEY);
         assert!(proves(&[("sec-websocket-accept", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")]));
         assert!(!proves(&[("sec-websocket-accept", "s3pPLMBiTxaQ9kYGzzhZRbK+xOp=")]));
         assert!(!proves(&[("sec-websocket-accept", KEY)]));
@@ -217,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_web_socket_has_one_key_of_sixteen_bytes() {
+    fn websocket_request_needs_one_key_of_sixteen_bytes() {
         let upgrade = ("upgrade", "websocket");
         for keys in [
             &[][..],
@@ -228,18 +238,18 @@ mod tests {
         ] {
             let (method, mut headers) = asked(keys);
             headers.insert(upgrade.0, upgrade.1);
-            assert_eq!(ask_as_http2(&method, &headers).unwrap_err(), Reason::BadRequest, "{keys:?}");
+            assert_eq!(upgrade_to_connect(&method, &headers).unwrap_err(), Reason::BadRequest, "{keys:?}");
         }
         let (method, headers) = asked(&[upgrade, ("sec-websocket-key", KEY), ("sec-websocket-key", KEY)]);
-        assert_eq!(ask_as_http2(&method, &headers).unwrap_err(), Reason::BadRequest);
+        assert_eq!(upgrade_to_connect(&method, &headers).unwrap_err(), Reason::BadRequest);
     }
 
     #[test]
-    fn only_get_can_become_a_connect() {
+    fn only_get_requests_are_converted_to_connect() {
         let (_, headers) = asked(&[("upgrade", "echo")]);
-        assert_eq!(ask_as_http2(&Method::POST, &headers).unwrap_err(), Reason::NotSupported);
+        assert_eq!(upgrade_to_connect(&Method::POST, &headers).unwrap_err(), Reason::NotSupported);
     }
 
-    /// RFC 6455, 1.3.
+    /// The key of the example in RFC 6455, section 1.3.
     const KEY: &str = "dGhlIHNhbXBsZSBub25jZQ==";
 }

@@ -1,4 +1,4 @@
-//! Which proxies a request has come through: `Via`, and whether it runs in a circle.
+//! Adds the node to `Via`, and detects requests that are forwarded in a loop.
 
 use graticule_gossip_core::NodeName;
 use http::Version;
@@ -7,14 +7,14 @@ use super::{Headers, VIA_HOPS_MAX, VIA_OWN_MAX};
 
 /// The lines that a node adds to the messages it forwards, ready to be copied.
 #[derive(Debug)]
-pub struct OwnLines {
+pub struct NodeHeaders {
     /// `via` for each version of HTTP in which a message can arrive.
     via: [Headers; 3],
     /// All lines for a response to a client.
     response: Headers,
 }
 
-impl OwnLines {
+impl NodeHeaders {
     /// Creates the lines of a node.
     pub fn new(node: &NodeName) -> Self {
         let via = |version| Headers::from_iter([("via", format!("{version} {node}"))]);
@@ -39,9 +39,12 @@ impl OwnLines {
     }
 }
 
-/// Whether a request has come through this node more than [`VIA_OWN_MAX`] times, or through more than [`VIA_HOPS_MAX`]
-/// proxies. To be asked before this node's [`OwnLines::via`] is added.
+/// Returns whether a request has passed this node more than [`VIA_OWN_MAX`] times, or more than
+/// [`VIA_HOPS_MAX`] proxies. Must be called before this node's [`NodeHeaders::via`] is added.
 pub fn is_loop(headers: &Headers, node: &str) -> bool {
+    if !headers.contains("via") {
+        return false;
+    }
     let mut own = 0;
     let mut hops = 0;
     for hop in headers.get_all("via").flat_map(|line| line.split(|byte| *byte == b',')) {
@@ -54,7 +57,7 @@ pub fn is_loop(headers: &Headers, node: &str) -> bool {
     false
 }
 
-/// Who received, of `1.1 name` or `1.1 name (comment)`.
+/// Returns the name of the proxy in an element of `Via`, which is `1.1 name` or `1.1 name (comment)`.
 fn received_by(hop: &[u8]) -> Option<&[u8]> {
     hop.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).nth(1)
 }
@@ -67,12 +70,12 @@ mod tests {
         lines.iter().map(|line| ("via", line)).collect()
     }
 
-    fn own_lines(node: &str) -> OwnLines {
-        OwnLines::new(&node.parse().unwrap())
+    fn own_lines(node: &str) -> NodeHeaders {
+        NodeHeaders::new(&node.parse().unwrap())
     }
 
     #[test]
-    fn this_node_is_appended_after_those_before() {
+    fn node_is_appended_to_previous_proxies() {
         let mut headers = via(&["1.0 fred"]);
         headers.append_all(own_lines("eu-1").via(Version::HTTP_11));
         headers.append_all(own_lines("us-1").via(Version::HTTP_2));
@@ -80,13 +83,13 @@ mod tests {
     }
 
     #[test]
-    fn response_names_this_node_twice() {
+    fn response_names_the_node_in_via_and_proxy_status() {
         let expected = Headers::from_iter([("via", "1.1 eu-1"), ("proxy-status", "eu-1")]);
         assert_eq!(own_lines("eu-1").response(), &expected);
     }
 
     #[test]
-    fn a_node_may_be_passed_so_often_and_no_more() {
+    fn number_of_passes_through_a_node_is_limited() {
         assert!(!is_loop(&Headers::new(), "eu-1"));
         assert!(!is_loop(&via(&["1.1 eu-1, 1.1  us-1", "1.1 eu-1 (again)"]), "eu-1"));
         assert!(is_loop(&via(&["1.1 eu-1, 1.1 us-1,\t2 eu-1", "1.1 eu-1"]), "eu-1"));
@@ -94,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn so_many_proxies_and_no_more() {
+    fn number_of_proxies_is_limited() {
         let hops = |count: usize| via(&[&vec!["1.1 a"; count].join(",")]);
         assert!(!is_loop(&hops(VIA_HOPS_MAX), "eu-1"));
         assert!(is_loop(&hops(VIA_HOPS_MAX + 1), "eu-1"));
     }
 
     #[test]
-    fn passing_this_node_again_and_again_is_noticed() {
+    fn endless_loop_is_detected() {
         let mut headers = Headers::new();
         let mut passes = 0;
         while !is_loop(&headers, "eu-1") {

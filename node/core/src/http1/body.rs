@@ -1,4 +1,5 @@
-//! Reads and writes message bodies: their end is found by their length, by the last chunk or by the end of the connection.
+//! Reads and writes message bodies: their end is found by their length, by the last chunk or by the end
+//! of the connection.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -63,7 +64,8 @@ impl BodyDecoder {
         }
     }
 
-    /// Removes the next part of the body from `input`. Returns `None` if more input is needed, and after the end.
+    /// Removes the next part of the body from `input`. Returns `None` if more input is needed, and after
+    /// the end.
     pub fn next(&mut self, input: &mut BytesMut) -> Result<Option<BodyPart>, MessageError> {
         self.skip_framing(input)?;
         let (length, rest): (u64, fn(u64) -> State) = match self.state {
@@ -82,7 +84,8 @@ impl BodyDecoder {
         }
         let data = take(input, usize::try_from(length).unwrap_or(usize::MAX).min(input.len()));
         self.state = rest(length - data.len() as u64);
-        // The end may already be there. The next call reports an error, because nothing is removed with it.
+        // The end of the body may have arrived already. The next call reports an error, because nothing
+        // is removed with it.
         let _ = self.skip_framing(input);
         Ok(Some(BodyPart::Data(data)))
     }
@@ -135,7 +138,8 @@ impl BodyDecoder {
     }
 }
 
-/// Removes `length` bytes from `input`. A few are copied, because sharing the buffer would cost a new one.
+/// Removes `length` bytes from `input`. A few are copied, because sharing the buffer would cost a new
+/// one.
 pub(super) fn take(input: &mut BytesMut, length: usize) -> Bytes {
     if length > COPIED_BYTES_MAX {
         return input.split_to(length).freeze();
@@ -153,7 +157,8 @@ fn read_chunk_size(input: &mut BytesMut) -> Result<Option<u64>, MessageError> {
     let Some(end) = memchr::memchr(b'\n', &input[..input.len().min(CHUNK_LINE_BYTES_MAX)]) else {
         return if input.len() < CHUNK_LINE_BYTES_MAX { Ok(None) } else { Err(MessageError::TooLarge) };
     };
-    // Recipients disagree about lines that end without `\r`, which hides messages (RFC 9112, section 7.1).
+    // Recipients disagree about lines that end without `\r`, which hides messages (RFC 9112, section
+    // 7.1).
     let line = input[..end].strip_suffix(b"\r").ok_or(MessageError::Syntax)?;
     let digits = line.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
     let has_size = (1..=CHUNK_SIZE_DIGITS_MAX).contains(&digits)
@@ -168,7 +173,8 @@ fn read_chunk_size(input: &mut BytesMut) -> Result<Option<u64>, MessageError> {
     Ok(Some(size))
 }
 
-/// Appends the line that precedes a chunk of `length` bytes, which must not be 0. `\r\n` must follow the chunk.
+/// Appends the line that precedes a chunk of `length` bytes, which must not be 0. `\r\n` must follow the
+/// chunk.
 pub fn write_chunk_size(output: &mut BytesMut, length: usize) {
     let digits = (usize::BITS - length.leading_zeros()).div_ceil(4).max(1);
     for digit in (0..digits).rev() {
@@ -185,9 +191,9 @@ pub fn write_last_chunk(output: &mut BytesMut, trailers: &Headers) {
 }
 
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
-/// The maximum length of the line with a chunk's size, including its extensions.
-const CHUNK_LINE_BYTES_MAX: usize = 4 * 1024;
+/// The maximum length of the line with a chunk's size, including its extensions: 4 KiB. It is a part of
+/// the limit for heads, so that a buffer for heads always has room for the line.
+const CHUNK_LINE_BYTES_MAX: usize = HEAD_BYTES_MAX / 16;
 const CHUNK_SIZE_DIGITS_MAX: usize = 15;
 /// The maximum number of trailers.
 const TRAILERS_MAX: usize = 64;
-const _: () = assert!(CHUNK_LINE_BYTES_MAX < HEAD_BYTES_MAX);

@@ -4,13 +4,17 @@ use bytes::{BufMut, BytesMut};
 use http::{StatusCode, Version};
 
 use super::{Framing, MessageError};
-use crate::headers::{Headers, Kind};
+use crate::headers::{Headers, Kind, KindSet};
 
-/// Returns the value of `content-length`, which may be repeated if all values are equal (RFC 9110, section 8.6).
+/// Returns the value of `content-length` if it has one line with a single number, as in nearly all
+/// messages.
+pub(super) fn plain_content_length(headers: &Headers) -> Option<u64> {
+    headers.only(Kind::Length).and_then(decimal)
+}
+
+/// Returns the value of `content-length`, which may be repeated if all values are equal (RFC 9110,
+/// section 8.6).
 pub(super) fn content_length(headers: &Headers) -> Result<Option<u64>, MessageError> {
-    if let Some(length) = headers.get_only("content-length").and_then(decimal) {
-        return Ok(Some(length));
-    }
     let mut length = None;
     for line in headers.get_all("content-length") {
         for value in line.split(|byte| *byte == b',') {
@@ -25,6 +29,9 @@ pub(super) fn content_length(headers: &Headers) -> Result<Option<u64>, MessageEr
 
 /// Returns the value of `content-length` in a request, which must not be a list. Removes repeated lines.
 pub(super) fn single_content_length(headers: &mut Headers) -> Result<Option<u64>, MessageError> {
+    if !headers.may_have(Kind::Length) {
+        return Ok(None);
+    }
     let Some(first) = headers.get("content-length") else { return Ok(None) };
     let length = decimal(first).ok_or(MessageError::Syntax)?;
     let is_repeated = headers.get_all("content-length").nth(1).is_some();
@@ -37,7 +44,8 @@ pub(super) fn single_content_length(headers: &mut Headers) -> Result<Option<u64>
     Ok(Some(length))
 }
 
-/// Makes the `content-length` of a response valid: some backends repeat it, or send it with a status that has no content.
+/// Makes the `content-length` of a response valid: some backends repeat it, or send it with a status
+/// that has no content.
 pub fn correct_content_length(status: StatusCode, headers: &mut Headers) {
     if !has_content_length(status) {
         return headers.remove("content-length");
@@ -57,7 +65,7 @@ pub(super) fn has_content_length(status: StatusCode) -> bool {
 
 /// Returns whether a connection stays open after a message (RFC 9112, section 9.3).
 pub(super) fn is_persistent(version: Version, headers: &Headers) -> bool {
-    match headers.get_only("connection") {
+    match headers.only(Kind::Connection) {
         None if !headers.contains("connection") => return version != Version::HTTP_10,
         Some(b"keep-alive") => return true,
         _ => {}
@@ -69,8 +77,8 @@ pub(super) fn is_persistent(version: Version, headers: &Headers) -> bool {
     !has_option(b"close") && (version != Version::HTTP_10 || has_option(b"keep-alive"))
 }
 
-/// Appends all header lines and the empty line after them. `framing` replaces the headers that declare the length of the
-/// body. Without it, `content-length` is written only if `keeps_length` is set.
+/// Appends all header lines and the empty line after them. `framing` replaces the headers that declare
+/// the length of the body. Without it, `content-length` is written only if `keeps_length` is set.
 pub(super) fn write_fields(
     output: &mut BytesMut,
     headers: &Headers,
@@ -78,15 +86,12 @@ pub(super) fn write_fields(
     keeps_length: bool,
 ) {
     let is_unchanged = match framing {
-        Some(Framing::Length(length)) => content_length(headers) == Ok(Some(length)),
+        Some(Framing::Length(length)) => plain_content_length(headers) == Some(length),
         Some(Framing::Chunked | Framing::UntilClose) => false,
         None => keeps_length,
     };
-    headers.write_except(output, |kind, name| match kind {
-        Kind::Length => !is_unchanged,
-        Kind::HopByHop => name == b"transfer-encoding",
-        _ => false,
-    });
+    let skipped = KindSet::EMPTY.with(Kind::Coding);
+    headers.write_except(output, if is_unchanged { skipped } else { skipped.with(Kind::Length) });
     match framing {
         Some(Framing::Length(length)) if !is_unchanged => {
             write_field(output, "content-length", length.to_string().as_bytes());

@@ -25,16 +25,20 @@ impl HeadReader {
         Self { searched: 0, bytes_max }
     }
 
-    /// Reads a complete head from the beginning of `input` and removes it. Returns `None` if more input is needed. `read`
-    /// returns the head with its length, or `None` if it is not complete.
+    /// Reads a complete head from the beginning of `input` and removes it. Returns `None` if more input
+    /// is needed. `read` returns the head with its length, or `None` if it is not complete.
     ///
-    /// Most heads arrive in one piece, and are read without a search for their end. Others are read when their end has
-    /// arrived, so that a sender of many small pieces causes little work.
+    /// Most heads arrive in one piece, and are read without a search for their end. Others are read when
+    /// their end has arrived, so that a sender of many small pieces causes little work.
+    #[inline]
     pub fn read<T>(
         &mut self,
         input: &mut BytesMut,
         read: impl FnOnce(&[u8]) -> Result<Option<(T, usize)>, MessageError>,
     ) -> Result<Option<T>, MessageError> {
+        if input.is_empty() {
+            return Ok(None);
+        }
         self.skip_empty_lines(input);
         if input.is_empty() || self.searched > 0 && self.find_end(input)?.is_none() {
             return Ok(None);
@@ -48,8 +52,24 @@ impl HeadReader {
         Ok(Some(head))
     }
 
-    /// Removes a complete head from the beginning of `input`, with the empty line at its end. Returns `None` if more
-    /// input is needed.
+    /// Like [`read`](Self::read), for the first bytes that arrive. Returns the head with the number of
+    /// bytes that it takes.
+    pub fn read_first<T>(
+        &self,
+        input: &[u8],
+        read: impl FnOnce(&[u8]) -> Result<Option<(T, usize)>, MessageError>,
+    ) -> Result<Option<(T, usize)>, MessageError> {
+        let empty_lines = empty_lines(input);
+        let Some((head, length)) = read(&input[empty_lines..])? else { return Ok(None) };
+        if length > self.bytes_max {
+            Err(MessageError::TooLarge)
+        } else {
+            Ok(Some((head, empty_lines + length)))
+        }
+    }
+
+    /// Removes a complete head from the beginning of `input`, with the empty line at its end. Returns
+    /// `None` if more input is needed.
     pub fn next(&mut self, input: &mut BytesMut) -> Result<Option<Bytes>, MessageError> {
         self.skip_empty_lines(input);
         let Some(end) = self.find_end(input)? else { return Ok(None) };
@@ -60,8 +80,7 @@ impl HeadReader {
     /// Removes empty lines before a head (RFC 9112, section 2.2).
     fn skip_empty_lines(&self, input: &mut BytesMut) {
         if self.searched == 0 && matches!(input.first(), Some(b'\r' | b'\n')) {
-            let empty_lines = input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
-            input.advance(empty_lines);
+            input.advance(empty_lines(input));
         }
     }
 
@@ -88,4 +107,9 @@ impl HeadReader {
         self.searched = searched;
         if searched < self.bytes_max { Ok(None) } else { Err(MessageError::TooLarge) }
     }
+}
+
+/// Returns the length of the empty lines at the beginning of `input`.
+fn empty_lines(input: &[u8]) -> usize {
+    input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count()
 }

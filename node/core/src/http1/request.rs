@@ -10,6 +10,7 @@ use httparse::{Error, Header, ParserConfig, Request, Status};
 use super::fields::{is_persistent, single_content_length, write_field, write_fields};
 use super::{Framing, MessageError};
 use crate::headers::Headers;
+use crate::text::visible_bytes;
 
 /// The head of a request.
 #[derive(Debug)]
@@ -28,9 +29,14 @@ pub struct RequestHead {
     pub keep_alive: bool,
 }
 
-/// Reads a request head with at most `headers_max` headers from the beginning of `input`. Returns it with its length, or
-/// `None` if it is not complete.
+/// Reads a request head with at most `headers_max` headers from the beginning of `input`. Returns it
+/// with its length, or `None` if it is not complete.
 pub fn read_request(input: &[u8], headers_max: usize) -> Result<Option<(RequestHead, usize)>, MessageError> {
+    if let Some((line, line_bytes)) = read_line(input)
+        && let Some((headers, lines_bytes)) = Headers::read(&input[line_bytes..], headers_max)
+    {
+        return finish(line, headers).map(|head| Some((head, line_bytes + lines_bytes)));
+    }
     // Most requests have few headers. Only for others, memory is allocated.
     let mut fields = [const { MaybeUninit::uninit() }; HEADERS_EXPECTED];
     match parse(input, &mut fields[..headers_max.min(HEADERS_EXPECTED)]) {
@@ -39,6 +45,27 @@ pub fn read_request(input: &[u8], headers_max: usize) -> Result<Option<(RequestH
         }
         result => result,
     }
+}
+
+/// The parts of a request line.
+struct ReceivedLine {
+    method: Method,
+    target: uri::Parts,
+    version: Version,
+}
+
+/// Reads a request line in the form that nearly all requests have: HTTP/1.1, and a target that begins
+/// with `/`. Returns it with its length, or `None` if it has another form or is not complete.
+fn read_line(input: &[u8]) -> Option<(ReceivedLine, usize)> {
+    let method = &input[..visible_bytes(input, b'!')];
+    let target = input[method.len()..].strip_prefix(b" ")?;
+    let target = &target[..visible_bytes(target, b'!')];
+    let length = method.len() + 1 + target.len() + LINE_REST.len();
+    let is_usual = target.starts_with(b"/") && input.get(..length)?.ends_with(LINE_REST);
+    let mut parts = uri::Parts::default();
+    parts.path_and_query = Some(PathAndQuery::try_from(target).ok().filter(|_| is_usual)?);
+    let method = Method::from_bytes(method).ok()?;
+    Some((ReceivedLine { method, target: parts, version: Version::HTTP_11 }, length))
 }
 
 fn parse<'h>(
@@ -60,10 +87,17 @@ fn parse<'h>(
     let version = if request.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
     let target = read_target(target).or_else(|()| read_target(&with_encoded_query(target)));
     let target = target.map_err(|()| MessageError::Syntax)?;
-    let mut headers = Headers::parsed(&input[..length], request.headers);
+    let headers = Headers::parsed(&input[..length], request.headers);
+    finish(ReceivedLine { method, target, version }, headers).map(|head| Some((head, length)))
+}
+
+/// Determines what the headers say about the request itself.
+#[inline]
+fn finish(line: ReceivedLine, mut headers: Headers) -> Result<RequestHead, MessageError> {
+    let ReceivedLine { method, target, version } = line;
     let framing = framing(version, &mut headers)?;
     let keep_alive = is_persistent(version, &headers);
-    Ok(Some((RequestHead { method, target, version, headers, framing, keep_alive }, length)))
+    Ok(RequestHead { method, target, version, headers, framing, keep_alive })
 }
 
 fn read_target(target: &str) -> Result<uri::Parts, ()> {
@@ -75,22 +109,24 @@ fn read_target(target: &str) -> Result<uri::Parts, ()> {
     Ok(parts)
 }
 
-/// Encodes characters that some clients send in queries as they are, although RFC 3986 does not allow them there.
+/// Encodes characters that some clients send in queries as they are, although RFC 3986 does not allow
+/// them there.
 fn with_encoded_query(target: &str) -> String {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let query = query.replace('"', "%22").replace('<', "%3C").replace('>', "%3E");
     format!("{path}?{query}")
 }
 
-/// Determines how the end of a request's body is found (RFC 9112, section 6.3). A request that recipients could read in
-/// two ways is refused, because it can hide another request.
+/// Determines how the end of a request's body is found (RFC 9112, section 6.3). A request that
+/// recipients could read in two ways is refused, because it can hide another request.
 fn framing(version: Version, headers: &mut Headers) -> Result<Framing, MessageError> {
-    let Some(codings) = headers.get_all("transfer-encoding").last() else {
+    if !headers.contains("transfer-encoding") {
         return single_content_length(headers).map(|length| Framing::Length(length.unwrap_or_default()));
-    };
+    }
     if headers.contains("content-length") {
         return Err(MessageError::AmbiguousLength);
     }
+    let codings = headers.get_all("transfer-encoding").next_back().unwrap_or_default();
     let last = codings.rsplit(|byte| *byte == b',').next().unwrap_or_default();
     let is_chunked = last.trim_ascii().eq_ignore_ascii_case(b"chunked");
     // HTTP/1.0 has no transfer codings, so its recipients would ignore this one.
@@ -106,8 +142,9 @@ pub struct RequestLine<'a> {
     pub target: &'a str,
 }
 
-/// Appends a request head to `output`. `framing` replaces the headers that declare the length of the body; with `None`,
-/// the request has neither a body nor such a header. `options` are those of the connection; empty if there are none.
+/// Appends a request head to `output`. `framing` replaces the headers that declare the length of the
+/// body; with `None`, the request has neither a body nor such a header. `options` are those of the
+/// connection; empty if there are none.
 pub fn write_request_head(
     output: &mut BytesMut,
     line: RequestLine<'_>,
@@ -126,6 +163,8 @@ pub fn write_request_head(
     write_fields(output, headers, framing, false);
 }
 
+/// What follows the target in nearly all request lines.
+const LINE_REST: &[u8] = b" HTTP/1.1\r\n";
 /// Enough for most heads, so that the buffer seldom grows.
 pub(super) const HEAD_BYTES_EXPECTED: usize = 1024;
 /// The number of headers up to which reading a request allocates no memory for them.

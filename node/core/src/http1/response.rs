@@ -7,11 +7,13 @@ use http::{StatusCode, Version};
 use httparse::{Error, Header, ParserConfig, Response, Status};
 
 use super::fields::{
-    content_length, correct_content_length, has_content_length, is_persistent, write_fields,
+    content_length, correct_content_length, has_content_length, is_persistent, plain_content_length,
+    write_fields,
 };
 use super::request::HEAD_BYTES_EXPECTED;
 use super::{Framing, MessageError, RESPONSE_HEADERS_MAX};
-use crate::headers::{Headers, has_foreign_coding, has_two_lengths};
+use crate::headers::{Headers, has_ambiguous_length, has_unsupported_coding};
+use crate::text::visible_bytes;
 
 /// The head of a response.
 #[derive(Debug)]
@@ -26,9 +28,16 @@ pub struct ResponseHead {
     pub keep_alive: bool,
 }
 
-/// Reads a response head from the beginning of `input`. Returns it with its length, or `None` if it is not complete.
-/// `is_head` must be set if the request's method was HEAD, because its response has no body.
+/// Reads a response head from the beginning of `input`. Returns it with its length, or `None` if it is
+/// not complete. `is_head` must be set if the request's method was HEAD, because its response has no
+/// body.
 pub fn read_response(input: &[u8], is_head: bool) -> Result<Option<(ResponseHead, usize)>, MessageError> {
+    if let Some((status, line_bytes)) = read_line(input)
+        && let Some((headers, lines_bytes)) = Headers::read(&input[line_bytes..], RESPONSE_HEADERS_MAX)
+    {
+        let head = finish((Version::HTTP_11, status), headers, is_head)?;
+        return Ok(Some((head, line_bytes + lines_bytes)));
+    }
     // Most responses have few headers. Only for others, memory is allocated.
     let mut fields = [const { MaybeUninit::uninit() }; HEADERS_EXPECTED];
     match parse(input, &mut fields, is_head) {
@@ -37,6 +46,16 @@ pub fn read_response(input: &[u8], is_head: bool) -> Result<Option<(ResponseHead
         }
         result => result,
     }
+}
+
+/// Reads a status line in the form that nearly all responses have. Returns its status and length, or
+/// `None` if it has another form or is not complete.
+fn read_line(input: &[u8]) -> Option<(StatusCode, usize)> {
+    let (code, rest) = input.strip_prefix(LINE_START)?.split_first_chunk::<CODE_BYTES>()?;
+    let reason_bytes = visible_bytes(rest, b' ');
+    let is_usual = rest.starts_with(b" ") && rest[reason_bytes..].starts_with(b"\r\n");
+    let status = StatusCode::from_bytes(code).ok().filter(|_| is_usual)?;
+    Some((status, LINE_START.len() + CODE_BYTES + reason_bytes + 2))
 }
 
 fn parse<'h>(
@@ -63,19 +82,32 @@ fn parse<'h>(
     let status =
         response.code.and_then(|code| StatusCode::from_u16(code).ok()).ok_or(MessageError::Syntax)?;
     let version = if response.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
-    let mut headers = if is_lenient {
+    let headers = if is_lenient {
         response.headers.iter().map(|field| (field.name, field.value)).collect()
     } else {
         Headers::parsed(&input[..length], response.headers)
     };
-    let framing = framing(status, &headers, is_head)?;
-    correct_content_length(status, &mut headers);
-    let keep_alive = framing != Framing::UntilClose && is_persistent(version, &headers);
-    Ok(Some((ResponseHead { status, headers, framing, keep_alive }, length)))
+    finish((version, status), headers, is_head).map(|head| Some((head, length)))
 }
 
-/// Accepts spaces before the colon, and values that are folded over several lines. A proxy removes the spaces, and joins the
-/// lines (RFC 9112, sections 5.1 and 5.2).
+/// Determines what the headers say about the response itself.
+#[inline]
+fn finish(
+    (version, status): (Version, StatusCode),
+    mut headers: Headers,
+    is_head: bool,
+) -> Result<ResponseHead, MessageError> {
+    let length = plain_content_length(&headers);
+    let framing = framing(status, &headers, length, is_head)?;
+    if length.is_none() || !has_content_length(status) {
+        correct_content_length(status, &mut headers);
+    }
+    let keep_alive = framing != Framing::UntilClose && is_persistent(version, &headers);
+    Ok(ResponseHead { status, headers, framing, keep_alive })
+}
+
+/// Accepts spaces before the colon, and values that are folded over several lines. A proxy removes the
+/// spaces, and joins the lines (RFC 9112, sections 5.1 and 5.2).
 fn lenient() -> ParserConfig {
     let mut config = ParserConfig::default();
     config.allow_spaces_after_header_name_in_responses(true);
@@ -83,16 +115,22 @@ fn lenient() -> ParserConfig {
     config
 }
 
-/// Determines how the end of a response's body is found (RFC 9112, section 6.3).
-fn framing(status: StatusCode, headers: &Headers, is_head: bool) -> Result<Framing, MessageError> {
+/// Determines how the end of a response's body is found (RFC 9112, section 6.3). `length` is the
+/// `content-length` if it is a single number.
+fn framing(
+    status: StatusCode,
+    headers: &Headers,
+    length: Option<u64>,
+    is_head: bool,
+) -> Result<Framing, MessageError> {
     let has_coding = headers.contains("transfer-encoding");
-    if has_two_lengths(headers) {
+    if has_ambiguous_length(headers) {
         return Err(MessageError::AmbiguousLength);
     }
-    if has_coding && has_foreign_coding(headers) {
+    if has_coding && has_unsupported_coding(headers) {
         return Err(MessageError::UnsupportedCoding);
     }
-    let length = content_length(headers)?;
+    let length = if length.is_some() { length } else { content_length(headers)? };
     let has_no_body = is_head
         || status.is_informational()
         || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
@@ -105,8 +143,9 @@ fn framing(status: StatusCode, headers: &Headers, is_head: bool) -> Result<Frami
     })
 }
 
-/// Appends a response head to `output`. `framing` replaces the headers that declare the length of the body; with `None`,
-/// the response has no body, and `content-length` says how long that of another method or status would be.
+/// Appends a response head to `output`. `framing` replaces the headers that declare the length of the
+/// body; with `None`, the response has no body, and `content-length` is the length that it would have
+/// with another method or status.
 pub fn write_response_head(
     output: &mut BytesMut,
     (version, status): (Version, StatusCode),
@@ -122,5 +161,8 @@ pub fn write_response_head(
     write_fields(output, headers, framing, has_content_length(status));
 }
 
+/// The beginning of nearly all status lines, and the number of digits after it.
+const LINE_START: &[u8] = b"HTTP/1.1 ";
+const CODE_BYTES: usize = 3;
 /// The number of headers up to which reading a response allocates no memory for them.
 const HEADERS_EXPECTED: usize = 64;

@@ -1,4 +1,4 @@
-//! Messages of well-behaved and of careless senders, split at every position.
+//! Tests with messages of correct and of careless senders, split at every position.
 
 use bytes::{Bytes, BytesMut};
 use http::{Method, StatusCode, Version};
@@ -122,7 +122,7 @@ fn response_may_have_headers_up_to_limit() {
 const HEADERS_BEYOND_STACK: usize = 65;
 
 #[test]
-fn connection_is_kept_as_version_and_options_say() {
+fn keep_alive_follows_version_and_connection_options() {
     for (version, line, keep_alive) in [
         ("1.1", "a: b", true),
         ("1.1", "connection: Close", false),
@@ -324,7 +324,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_are_read_alike_in_one_piece_and_in_many(
+    fn body_does_not_depend_on_how_the_bytes_are_split(
         bytes in prop::collection::vec(prop::sample::select(b"01aF;: \r\n\0x".to_vec()), 0..60),
         is_chunked in any::<bool>(),
     ) {

@@ -1,42 +1,47 @@
-//! One peer, first-hand: whether it answers, how fast, and what it says of itself.
+//! The state of one peer as measured by this node: whether it responds, how fast, and what it reports.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::load::checked;
-use super::patience::{answer_patience, silence};
 use super::rtt::LowestRtt;
-use super::{Condition, Excepted, Exceptions, ExceptionsDigest, Report, patience, probe_interval};
+use super::timeouts::{answer_timeout, silence};
+use super::{
+    Condition, ExceptionSet, Exceptions, ExceptionsDigest, Report, acceptance_timeout, probe_interval,
+};
 use crate::Moment;
-use crate::framing::Probe;
+use crate::mesh::Probe;
 
 mod waiting;
 
 use waiting::{Limits, Waiting};
 
-/// What this node has seen of one peer.
+/// The state of one peer as measured by this node.
 ///
-/// A peer is suspect when it was not heard for more than two probes' time or says so of this node, or has left a probe or a request unanswered for
-/// too long and has answered nothing that was sent after that. So a lost packet accuses nobody as long as later ones
-/// come, a dead peer is suspect within the promised time, and a peer that comes back is trusted with its first answer.
+/// A peer is suspect if none of its probes has arrived for more than two intervals, if it reports the
+/// same of this node, or if it has left a probe or request unanswered for too long and has answered
+/// nothing that was sent later. So a lost packet does not make a peer suspect if later ones arrive, a
+/// failed peer is suspect within the guaranteed time, and a peer that recovers is trusted after its
+/// first response.
 #[derive(Debug, Clone)]
 pub struct Peer {
     connected: bool,
     suspect: bool,
-    /// Whether it has said last that it does not hear this node.
+    /// Whether the last probe of the peer reported that it receives nothing from this node.
     deaf: bool,
     waiting: Waiting,
     rtt: LowestRtt,
-    /// Stands in for the round trip until one was measured.
+    /// Used until a round-trip time has been measured.
     rtt_guess: Duration,
     report: Option<Report>,
-    exceptions: Arc<Excepted>,
-    /// Of `exceptions`.
+    exceptions: Arc<ExceptionSet>,
+    /// The digest of `exceptions`.
     digest: ExceptionsDigest,
 }
 
 impl Peer {
-    /// A peer that is not connected. `rtt_guess` is used until a round trip has been measured.
+    /// Creates a peer that is not connected. `rtt_guess` is used until a round-trip time has been
+    /// measured.
     pub fn new(rtt_guess: Duration) -> Self {
         Self {
             connected: false,
@@ -51,7 +56,8 @@ impl Peer {
         }
     }
 
-    /// A tunnel stands since `now`: the handshake was an answer. What an earlier life reported is forgotten.
+    /// Handles a new tunnel. The handshake counts as a response, and reports from earlier tunnels are
+    /// discarded.
     pub fn connected(&mut self, now: Moment) {
         (self.connected, self.suspect, self.deaf) = (true, false, false);
         self.waiting = Waiting::since(now);
@@ -59,20 +65,21 @@ impl Peer {
         self.set_exceptions(Exceptions::default());
     }
 
-    /// The tunnel is gone.
+    /// Handles the loss of the tunnel.
     pub fn disconnected(&mut self) {
         (self.connected, self.suspect, self.deaf) = (false, false, false);
         self.waiting = Waiting::default();
     }
 
-    /// Probe number `seq` was sent. Send one every [`Peer::probe_interval`], each with a new number.
+    /// Records that probe number `seq` was sent. Send one every [`Peer::probe_interval`], each with a
+    /// new number.
     pub fn probe_sent(&mut self, seq: u64, now: Moment) {
         if self.connected {
             self.waiting.probe_sent(seq, now);
         }
     }
 
-    /// A probe of the peer has come, which may answer one of this node's.
+    /// Handles a probe from the peer, which may answer one of this node's.
     pub fn heard(&mut self, probe: &Probe, now: Moment) {
         if !self.connected {
             return;
@@ -83,25 +90,27 @@ impl Peer {
         {
             self.rtt.record(now.since(sent_at), now);
         }
-        self.deaf = probe.deaf && self.is_unheard(now);
+        self.deaf = probe.deaf && self.has_overdue_probe(now);
         if probe.report.exceptions == ExceptionsDigest::NONE && self.digest != ExceptionsDigest::NONE {
             self.set_exceptions(Exceptions::default());
         }
         self.report = Some(Report { load: checked(probe.report.load), ..probe.report });
-        self.judge(now);
+        self.update_suspicion(now);
     }
 
-    /// Whether nothing was heard of it for too long; it is to be told, in case that it hears.
+    /// Returns whether no probe has arrived for too long. Report this to the peer, in case it still
+    /// receives probes.
     pub fn is_silent(&self, now: Moment) -> bool {
         self.suspect && self.waiting.is_silent(silence(self.distance()), now)
     }
 
-    /// Whether the peer has other exceptions than are known: they are to be asked for.
+    /// Returns whether the peer has reported other exceptions than are known, so that the list must be
+    /// requested.
     pub fn wants_exceptions(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.exceptions != self.digest)
     }
 
-    /// The peer's exceptions, as it has told when it was asked.
+    /// Stores the exceptions that the peer has sent on request.
     pub fn set_exceptions(&mut self, exceptions: Exceptions) {
         let exceptions = exceptions.checked();
         if *self.exceptions.listed() != exceptions {
@@ -110,30 +119,31 @@ impl Peer {
         }
     }
 
-    /// A worker has waited for `accepted` to a request sent at `sent_at` for this peer's patience.
-    pub fn unanswered(&mut self, sent_at: Moment, now: Moment) {
+    /// Handles a request, sent at `sent_at`, that the peer has not accepted within
+    /// [`Peer::acceptance_timeout`].
+    pub fn request_timed_out(&mut self, sent_at: Moment, now: Moment) {
         if self.connected {
-            self.waiting.request_waits(sent_at);
-            self.judge(now);
+            self.waiting.request_unanswered(sent_at);
+            self.update_suspicion(now);
         }
     }
 
-    /// Time has passed. `lag` is by how much the caller's timer was late: whatever held it up may have held up answers
-    /// too, so what is waited for gets that much longer.
+    /// Handles expired timeouts. `lag` is the delay of the caller's timer. Its cause may have delayed
+    /// responses, too, so all pending timeouts are extended by as much.
     pub fn handle_timeout(&mut self, now: Moment, lag: Duration) {
         self.rtt.forget(now);
-        if lag >= LAG_NOTICED && !self.suspect {
-            self.waiting.widen(lag + CATCHING_UP);
+        if lag >= LAG_MIN && !self.suspect {
+            self.waiting.extend_timeouts(lag + BACKLOG_READ_TIME);
         }
-        self.judge(now);
+        self.update_suspicion(now);
     }
 
-    /// When [`Peer::handle_timeout`] is to be called, if nothing happens before.
+    /// Returns when to call [`Peer::handle_timeout`] unless another event comes first.
     pub fn poll_timeout(&self) -> Option<Moment> {
         if self.suspect { None } else { self.deadline() }
     }
 
-    /// Whether it can be given requests.
+    /// Returns whether the peer can receive requests.
     pub fn condition(&self) -> Condition {
         let draining = self.report.as_ref().is_some_and(|report| report.draining);
         match (self.connected, self.suspect, draining) {
@@ -144,55 +154,58 @@ impl Peer {
         }
     }
 
-    /// How long it may leave a request unanswered.
-    pub fn patience(&self) -> Duration {
-        patience(self.distance())
+    /// Returns how long the peer may take to accept a request.
+    pub fn acceptance_timeout(&self) -> Duration {
+        acceptance_timeout(self.distance())
     }
 
-    /// How often to probe it.
+    /// Returns the interval at which to probe the peer.
     pub fn probe_interval(&self) -> Duration {
         probe_interval(self.distance())
     }
 
-    /// Since when it has left something unanswered or was not heard.
-    pub fn unanswered_since(&self) -> Option<Moment> {
+    /// Returns when the oldest unanswered probe or request was sent, or when the last probe arrived if
+    /// that is earlier.
+    pub(crate) fn unanswered_since(&self) -> Option<Moment> {
         self.waiting.oldest()
     }
 
-    /// Lowest round-trip time of the last 10 s, or the last one measured.
+    /// Returns the lowest round-trip time of the last 10 s, or the last one measured.
     pub fn rtt(&self) -> Option<Duration> {
         self.rtt.lowest()
     }
 
-    /// Its load, as of its last report on this connection.
+    /// Returns the load in the peer's last report on this connection.
     pub fn load(&self) -> Option<f32> {
         self.report.as_ref().map(|report| report.load)
     }
 
-    /// Its last report on this connection; the exceptions are in [`Peer::exceptions`].
+    /// Returns the peer's last report on this connection. The exceptions are in [`Peer::exceptions`].
     pub fn report(&self) -> Option<&Report> {
         self.report.as_ref()
     }
 
-    /// Tenants it said it has no healthy backend for.
-    pub fn exceptions(&self) -> &Arc<Excepted> {
+    /// Returns the tenants for which the peer has reported no healthy backend.
+    pub fn exceptions(&self) -> &Arc<ExceptionSet> {
         &self.exceptions
     }
 
-    fn judge(&mut self, now: Moment) {
+    fn update_suspicion(&mut self, now: Moment) {
         self.suspect = self.deaf || self.deadline().is_some_and(|deadline| deadline <= now);
     }
 
-    /// Whether something that was sent is not heard there: else it was this node that sent nothing for a while.
-    fn is_unheard(&self, now: Moment) -> bool {
+    /// Returns whether the peer should have answered a probe by now. If not, it received nothing because
+    /// this node sent nothing for a while.
+    fn has_overdue_probe(&self, now: Moment) -> bool {
         let due = self.distance() + self.probe_interval() / 2;
-        self.waiting.unheard().is_some_and(|sent_at| sent_at + due < now)
+        self.waiting.oldest_unanswered_probe().is_some_and(|sent_at| sent_at + due < now)
     }
 
-    /// When it becomes suspect unless something is heard.
+    /// Returns when the peer becomes suspect unless a probe arrives.
     fn deadline(&self) -> Option<Moment> {
         let rtt = self.distance();
-        let limits = Limits { silence: silence(rtt), answer: answer_patience(rtt), request: patience(rtt) };
+        let limits =
+            Limits { silence: silence(rtt), answer: answer_timeout(rtt), request: acceptance_timeout(rtt) };
         self.waiting.deadline(limits)
     }
 
@@ -201,10 +214,10 @@ impl Peer {
     }
 }
 
-/// Timers are never quite on time; less than this is no sign of trouble.
-const LAG_NOTICED: Duration = Duration::from_millis(5);
-/// What reading the answers takes that have come meanwhile.
-const CATCHING_UP: Duration = Duration::from_millis(10);
+/// Timers are never exact, so a shorter lag is ignored.
+const LAG_MIN: Duration = Duration::from_millis(5);
+/// Time to read the responses that have arrived during the lag.
+const BACKLOG_READ_TIME: Duration = Duration::from_millis(10);
 
 #[cfg(test)]
 mod tests;

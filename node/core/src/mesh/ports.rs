@@ -1,4 +1,4 @@
-//! Which of a peer's workers a worker dials.
+//! Selects the worker of a peer that each worker dials.
 
 use std::net::SocketAddr;
 
@@ -6,11 +6,12 @@ use graticule_gossip_core::{MeshAddress, NodeName};
 
 use super::rendezvous::rank;
 
-/// Where worker number `worker` of the node `own` dials `peer`: the port base + 1 + ((hash(own) + worker) mod the peer's
-/// workers).
+/// Returns the address at which worker number `worker` of the node `own` dials `peer`: its port is base
+/// + 1 + ((hash(own) + worker) mod the peer's workers).
 ///
-/// A node's workers spread over all of the peer's; the hash keeps nodes with one worker from all meeting at the first.
-/// `None` if the peer announces no workers or no port that exists.
+/// The workers of a node are spread over all workers of the peer. The hash prevents nodes with a single
+/// worker from all dialling the first one. Returns `None` if the peer announces no workers or no port
+/// that exists.
 pub fn worker_address(own: &NodeName, worker: u16, peer: MeshAddress) -> Option<SocketAddr> {
     let workers = u64::from(peer.workers);
     let start = rank(&[own.as_str()]).checked_rem(workers)?;
@@ -35,7 +36,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn as_many_workers_as_the_peers_meet_each_once(own: u32, base in 1u16..60_000, workers in 1u16..256) {
+        fn equal_numbers_of_workers_are_paired_one_to_one(own: u32, base in 1u16..60_000, workers in 1u16..256) {
             let ports: BTreeSet<_> = (0..workers)
                 .filter_map(|worker| worker_address(&node(own), worker, peer(base, workers)))
                 .map(|address| address.port())
@@ -44,7 +45,7 @@ mod tests {
         }
 
         #[test]
-        fn ports_that_do_not_exist_are_not_dialled(own: u32, worker: u16, base: u16, workers: u16) {
+        fn only_valid_ports_are_dialled(own: u32, worker: u16, base: u16, workers: u16) {
             if let Some(address) = worker_address(&node(own), worker, peer(base, workers)) {
                 prop_assert!(address.port() > base);
                 prop_assert_eq!(address.ip(), peer(base, workers).base.ip());
@@ -53,13 +54,13 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_without_workers_or_at_the_last_port_has_no_address() {
+    fn peer_without_workers_or_valid_port_has_no_address() {
         assert_eq!(worker_address(&node(1), 0, peer(7_000, 0)), None);
         assert_eq!(worker_address(&node(1), 0, peer(65_535, 1)), None);
     }
 
     #[test]
-    fn nodes_with_one_worker_spread_over_a_peers() {
+    fn nodes_with_one_worker_are_spread_over_workers_of_peer() {
         let ports: BTreeSet<_> = (0..64)
             .filter_map(|own| worker_address(&node(own), 0, peer(7_000, 4)))
             .map(|a| a.port())

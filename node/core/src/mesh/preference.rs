@@ -1,4 +1,4 @@
-//! Which of two regions is preferred, and by what share of requests: sticky, and never in a rush.
+//! The preference between two regions, as a share of requests. It changes slowly and with hysteresis.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,27 +8,28 @@ use crate::{Moment, RegionIndex};
 
 mod pair;
 
-use pair::{Lean, Pair};
+use pair::{Distribution, Pair};
 
-/// For every pair of regions, the share of requests that prefer the one to the other. Cheap to clone.
+/// For every pair of regions, the share of requests that prefer one to the other. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Preference {
-    /// By [`position`].
-    leans: Arc<[Lean]>,
+    /// Indexed by [`position`].
+    leans: Arc<[Distribution]>,
 }
 
 impl Preference {
-    /// Which of the two the request with this chance prefers; `None` for a pair that is not known.
+    /// Returns which of two regions is preferred for a request with this `chance`; `None` if the pair is
+    /// unknown.
     ///
-    /// Ask with one chance for all pairs of a request: then a region that spills half of its requests in every
-    /// direction keeps the other half, however many regions they could go to.
+    /// Use the same `chance` for all pairs of a request. A region that sheds half of its requests then
+    /// keeps the other half, regardless of the number of regions that the shed requests can go to.
     pub fn first(&self, a: RegionIndex, b: RegionIndex, chance: u32) -> Option<RegionIndex> {
         let (first, second) = (a.min(b), a.max(b));
         let lean = self.leans.get(position(first, second)?)?;
         Some(if lean.first_wins(chance) { first } else { second })
     }
 
-    /// The share of requests that prefer `a` to `b`, from 0 to 1; `None` for a pair that is not known.
+    /// Returns the share of requests that prefer `a` to `b`, from 0 to 1; `None` if the pair is unknown.
     pub fn share(&self, a: RegionIndex, b: RegionIndex) -> Option<f64> {
         let lean = self.leans.get(position(a.min(b), a.max(b))?)?;
         let share = lean.share_of_first();
@@ -36,37 +37,39 @@ impl Preference {
     }
 }
 
-/// What is known of one region when preferences are updated.
+/// The state of one region that preferences are updated from.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Standing {
-    /// What it costs.
+pub struct RegionMetrics {
+    /// The cost of routing requests to the region.
     pub cost: Cost,
-    /// Its load.
+    /// The load of the region.
     pub load: f32,
-    /// Whether the cost was measured, and not only guessed from the distance.
+    /// Whether the cost was measured, and not only estimated from the distance.
     pub measured: bool,
 }
 
-/// Follows costs and loads, and moves preferences by the rules of stickiness:
+/// Updates preferences from costs and loads, with hysteresis:
 ///
-/// - as long as one of two regions is not measured, and for the first 10 s when both are, the cheaper one is preferred at
-///   once, ties by name;
-/// - after that, requests move to a region that has been 10 ms and 15 % cheaper for 3 s, and from a region at its hard
-///   limit of load to one below its soft limit without that wait;
-/// - they move by at most 10 percentage points a second, there and back, and stop where the reason stops.
+/// - Until 10 s after both regions of a pair have been measured, the cheaper one is preferred immediately, ties by
+///   name.
+/// - After that, requests move to a region that has been 10 ms and 15 % cheaper for 3 s. They move without this delay
+///   from a region at its hard load limit to one below its soft limit.
+/// - They move by at most 10 percentage points per second in either direction, and stop when the reason ends.
 #[derive(Debug, Clone, Default)]
 pub struct PreferenceMachine {
-    /// By [`position`].
+    /// Indexed by [`position`].
     pairs: Vec<Pair>,
     updated: Option<Moment>,
     published: Preference,
 }
 
 impl PreferenceMachine {
-    /// Takes in what every region costs at `now`, by region, and moves shares. Regions without a preference get one.
+    /// Updates the preferences from the state of all regions at `now`, ordered by index. New pairs get a
+    /// preference.
     ///
-    /// Meant to be called every 100 ms; after a longer pause, requests move as if it had been one second.
-    pub fn update(&mut self, regions: &[Standing], now: Moment) {
+    /// Call this every 100 ms. After a pause of more than a second, requests move as if it had been one
+    /// second.
+    pub fn update(&mut self, regions: &[RegionMetrics], now: Moment) {
         let passed = self.updated.map_or(Duration::ZERO, |last| now.since(last)).min(PAUSE_MAX);
         self.updated = Some(now);
         self.pairs.resize_with(pairs_of(regions.len()), Pair::default);
@@ -80,9 +83,10 @@ impl PreferenceMachine {
         }
     }
 
-    /// Carries preferences over to another fleet: `before` says, for every region of the new one, which it was.
-    /// The order of the regions that stay must be the same in both, as it is when both are ordered by name.
-    pub fn renumber(&mut self, before: &[Option<RegionIndex>]) {
+    /// Carries preferences over to another fleet document. `before` contains the previous index of each
+    /// region of the new one. Regions that remain must have the same order in both, as they do if both
+    /// are ordered by name.
+    pub(crate) fn renumber(&mut self, before: &[Option<RegionIndex>]) {
         let both = (1..before.len()).flat_map(|second| (0..second).map(move |first| (first, second)));
         let carried = both.map(|(first, second)| {
             let at = before[first].zip(before[second]).and_then(|(first, second)| position(first, second));
@@ -92,13 +96,14 @@ impl PreferenceMachine {
         self.published = Preference { leans: self.pairs.iter().map(Pair::lean).collect() };
     }
 
-    /// The preferences as of the last update.
+    /// Returns the preferences as of the last update.
     pub fn preference(&self) -> Preference {
         self.published.clone()
     }
 }
 
-/// Where the pair of `first` and a later `second` is: all pairs of a fleet's first n regions come before those of the next.
+/// Returns the position of a pair with `first < second`. All pairs of the first n regions come before
+/// others.
 fn position(first: RegionIndex, second: RegionIndex) -> Option<usize> {
     (first < second).then(|| pairs_of(second.position()) + first.position())
 }
@@ -107,7 +112,7 @@ fn pairs_of(regions: usize) -> usize {
     regions * regions.saturating_sub(1) / 2
 }
 
-/// How often preferences are updated.
+/// The interval at which preferences are updated.
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 

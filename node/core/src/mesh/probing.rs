@@ -1,10 +1,11 @@
-//! When does a node probe a peer, over which of the tunnels between the two, and what does it answer at once?
+//! Decides when to probe a peer, over which of several tunnels, and which probes to answer immediately.
 //!
-//! Two nodes that want each other dial each other. Probes then cross the tunnel that the first of them by name dialled, and
-//! serve both: the leader sends one every interval, the other answers each at once, and so the leader has a round trip
-//! and each has heard the other. If nothing comes in time, the other sends its probes all the same; and on the tunnel
-//! that it dialled itself while the leader's is missing. Once a second it asks for an answer at once, for a round trip of
-//! its own.
+//! Two nodes that need each other dial each other. One of the two tunnels then serves the probes of
+//! both: that of the leader, which is the first node by name. The leader sends a probe every interval,
+//! and the follower answers it immediately, so that the leader can measure the round-trip time and both
+//! nodes see that the other one is alive. If no probe arrives in time, the follower sends its own, over
+//! its own tunnel if the leader's is missing. Once per second, the follower requests an immediate
+//! answer, to measure the round-trip time itself.
 
 use std::time::Duration;
 
@@ -12,44 +13,45 @@ use graticule_gossip_core::NodeName;
 
 use super::Report;
 use crate::Moment;
-use crate::framing::Probe;
+use crate::mesh::Probe;
 
-/// The probes between this node and one peer, over all tunnels between them.
+/// The state of probing between this node and one peer, over all tunnels between them.
 #[derive(Debug, Clone)]
 pub struct Probing {
-    /// Whether this node's tunnel is the one to use when both have dialled.
+    /// Whether this node is the leader, whose tunnel is used if both nodes have dialled.
     leads: bool,
-    /// The last number given.
+    /// The number of the last probe sent.
     seq: u64,
-    /// The number heard last.
+    /// The number of the last probe received.
     heard: u64,
-    /// When one was sent last, over any tunnel.
+    /// When the last probe was sent, over any tunnel.
     sent_at: Option<Moment>,
-    /// When one came last over a tunnel that the peer dialled.
+    /// When the last probe arrived over a tunnel that the peer dialled.
     led_at: Option<Moment>,
-    /// When a round trip was measured last, or the peer was asked to let it be.
+    /// When a round-trip time was last measured, or an immediate answer to measure it was last
+    /// requested.
     measured_at: Option<Moment>,
-    /// When the peer was last obeyed that asked so.
+    /// When the peer's request for an immediate answer was last granted.
     obeyed_at: Option<Moment>,
 }
 
 /// One of the tunnels between two nodes.
 #[derive(Debug, Clone)]
 pub struct ProbedTunnel {
-    /// Whether this node keeps it to probe the peer; on others it only answers.
+    /// Whether this node uses the tunnel to probe the peer. On other tunnels, it only answers.
     kept: bool,
     sent_at: Option<Moment>,
     heard_at: Option<Moment>,
-    /// Whether something is new that the peer has not been told on it.
+    /// Whether this node's report has changed since it was last sent on this tunnel.
     untold: bool,
-    /// The highest number heard on it.
+    /// The highest probe number received on this tunnel.
     newest: u64,
-    /// Probes that are listened to at once, and since when.
+    /// A token bucket for received probes: the number of tokens, and when it was last updated.
     allowed: (f32, Moment),
 }
 
 impl Probing {
-    /// Nothing was said yet between `own` and `peer`.
+    /// Creates the state for `own` and `peer` before the first probe.
     pub fn new(own: &NodeName, peer: &NodeName) -> Self {
         Self {
             leads: own < peer,
@@ -62,7 +64,7 @@ impl Probing {
         }
     }
 
-    /// A new tunnel; whether this node keeps it to probe the peer.
+    /// Adds a tunnel. `kept` is whether this node uses it to probe the peer.
     pub fn tunnel(&mut self, kept: bool) -> ProbedTunnel {
         if kept {
             self.measured_at = None;
@@ -71,14 +73,15 @@ impl Probing {
         ProbedTunnel { kept, sent_at: None, heard_at: None, untold: false, newest: 0, allowed }
     }
 
-    /// A tunnel has ended: if it was the one that the peer led, this node does not wait for it.
+    /// Handles the end of a tunnel. If it was the peer's, this node does not wait for further probes
+    /// over it.
     pub fn ended(&mut self, tunnel: &ProbedTunnel) {
         if !tunnel.kept {
             self.led_at = None;
         }
     }
 
-    /// When a probe is to be sent on a tunnel if nothing is heard before.
+    /// Returns when to send the next probe on a tunnel, unless one arrives before.
     pub fn due(&self, tunnel: &ProbedTunnel, interval: Duration) -> Option<Moment> {
         if tunnel.untold {
             return Some(after(tunnel.sent_at, ANSWER_INTERVAL_MIN));
@@ -88,10 +91,10 @@ impl Probing {
         }
         let heard_at = tunnel.heard_at?;
         let due = after(self.sent_at, interval * 5 / 4).max(heard_at);
-        (due < heard_at + ANSWERED_FOR).then_some(due)
+        (due < heard_at + ANSWER_PERIOD).then_some(due)
     }
 
-    /// Something is new that the peer is to be told at once, if probes cross this tunnel.
+    /// Handles a change of this node's report. It is sent immediately if this tunnel is used for probes.
     pub fn news(&self, tunnel: &mut ProbedTunnel, interval: Duration, now: Moment) {
         tunnel.untold |= if tunnel.kept {
             self.led_until(interval) <= now
@@ -100,12 +103,13 @@ impl Probing {
         };
     }
 
-    /// Until when the peer's tunnel is the one to use.
+    /// Returns until when the peer's tunnel is used instead of this node's.
     fn led_until(&self, interval: Duration) -> Moment {
         if self.leads { Moment::default() } else { after(self.led_at, interval * 3 / 2) }
     }
 
-    /// Whether a probe that has come over a tunnel counts: not one that a later one has overtaken, nor one of too many.
+    /// Returns whether to process a probe: not if a later one has overtaken it or it exceeds the
+    /// tunnel's rate limit.
     pub fn admits(&self, tunnel: &mut ProbedTunnel, probe: &Probe, now: Moment) -> bool {
         let (left, since) = tunnel.allowed;
         let left = (left + now.since(since).as_secs_f32() * PROBES_PER_SECOND_MAX).min(PROBES_BURST);
@@ -117,7 +121,8 @@ impl Probing {
         admits
     }
 
-    /// A probe has come over a tunnel, and counts; whether it is to be answered at once.
+    /// Handles a probe that [`admits`](Self::admits) has accepted. Returns whether to answer it
+    /// immediately.
     pub fn heard(&mut self, tunnel: &mut ProbedTunnel, probe: &Probe, now: Moment) -> bool {
         self.heard = probe.seq;
         tunnel.heard_at = Some(now);
@@ -125,16 +130,17 @@ impl Probing {
             if probe.at_once {
                 self.measured_at = Some(now);
             }
-            let obeys = probe.wanted && !is_within(self.obeyed_at, OBEYED_INTERVAL_MIN, now);
+            let obeys = probe.wanted && !is_within(self.obeyed_at, REQUESTED_ANSWER_INTERVAL_MIN, now);
             self.obeyed_at = if obeys { Some(now) } else { self.obeyed_at };
             return obeys;
         }
         self.led_at = Some(now);
-        // An answer is not answered.
+        // Answers are not answered.
         !probe.at_once && !is_within(tunnel.sent_at, ANSWER_INTERVAL_MIN, now)
     }
 
-    /// The probe to send over a tunnel now, of one that hears. `follows` is whether this node wants to know how far the peer is.
+    /// Returns the probe to send over a tunnel now, with `deaf` unset. `at_once` is whether it is an
+    /// immediate answer, and `follows` whether this node needs to know the round-trip time.
     pub fn next(
         &mut self,
         tunnel: &mut ProbedTunnel,
@@ -145,11 +151,11 @@ impl Probing {
         self.seq += 1;
         self.sent_at = Some(now);
         tunnel.untold = false;
-        // What the peer wants at once comes on top of what is due.
+        // Immediate answers that the peer requests are sent in addition to regular probes.
         if !(tunnel.kept && at_once) {
             tunnel.sent_at = Some(now);
         }
-        let wanted = !tunnel.kept && follows && !is_within(self.measured_at, WANTED_INTERVAL, now);
+        let wanted = !tunnel.kept && follows && !is_within(self.measured_at, RTT_REQUEST_INTERVAL, now);
         if wanted {
             self.measured_at = Some(now);
         }
@@ -157,7 +163,7 @@ impl Probing {
     }
 }
 
-/// So long after something that may never have been.
+/// Returns the time `wait` after `at`, or the start of the clock if there is none.
 fn after(at: Option<Moment>, wait: Duration) -> Moment {
     at.map_or(Moment::default(), |at| at + wait)
 }
@@ -166,17 +172,17 @@ fn is_within(at: Option<Moment>, time: Duration, now: Moment) -> bool {
     at.is_some_and(|at| now.since(at) < time)
 }
 
-/// How often whoever does not lead measures a round trip.
-const WANTED_INTERVAL: Duration = Duration::from_secs(1);
-/// A peer that wants answers at once more often does not get them.
-const OBEYED_INTERVAL_MIN: Duration = Duration::from_millis(500);
-/// A peer that probes more often is not answered each time.
+/// The interval at which the follower measures the round-trip time.
+const RTT_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum interval between immediate answers that the peer requests.
+const REQUESTED_ANSWER_INTERVAL_MIN: Duration = Duration::from_millis(500);
+/// Minimum interval between answers to probes of the peer.
 const ANSWER_INTERVAL_MIN: Duration = Duration::from_millis(20);
-/// Probes that count, of one tunnel: five times as many as are sent.
+/// Rate limit for the probes of one tunnel: five times the rate at which they are sent.
 const PROBES_PER_SECOND_MAX: f32 = 60.0;
 const PROBES_BURST: f32 = 32.0;
-/// For how long a tunnel is answered on after it was last heard.
-const ANSWERED_FOR: Duration = Duration::from_secs(2);
+/// How long to answer on a tunnel after the last probe has arrived on it.
+const ANSWER_PERIOD: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,13 @@
-//! How high one thing ranks for another: a hash that is the same on every node and in every version.
+//! The hash for rendezvous hashing, which is the same on every node and in every version.
 
 use sha2::{Digest, Sha256};
 
-/// The first 64 bits of SHA-256 over the parts, each with its length in front (eight bytes, big-endian).
+/// Returns the first 64 bits of SHA-256 over the parts, each prefixed with its length (eight bytes,
+/// big-endian).
 ///
-/// Nodes of different versions must agree on it, and nobody may be able to choose names that attract everybody, so it is
-/// neither the standard library's hash nor a fast one. It is asked when membership changes, not per request.
+/// Nodes of different versions must compute the same rank, and it must not be possible to choose a name
+/// that ranks highest everywhere. So this is neither the standard library's hash nor a fast one. It is
+/// computed when membership changes, not per request.
 pub(super) fn rank(parts: &[&str]) -> u64 {
     let mut hash = Sha256::new();
     for part in parts {
@@ -21,12 +23,12 @@ mod tests {
 
     /// `printf '\0\0\0\0\0\0\0\1a\0\0\0\0\0\0\0\2bc' | sha256sum` begins with these digits.
     #[test]
-    fn ranks_are_those_of_sha256() {
+    fn rank_is_prefix_of_sha256() {
         assert_eq!(rank(&["a", "bc"]), 0x3faf_a1cf_2f19_a7c1);
     }
 
     #[test]
-    fn parts_are_kept_apart() {
+    fn boundaries_of_parts_are_significant() {
         assert_ne!(rank(&["a", "bc"]), rank(&["ab", "c"]));
         assert_ne!(rank(&["a", "bc"]), rank(&["bc", "a"]));
     }

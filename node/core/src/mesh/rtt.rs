@@ -8,33 +8,34 @@ use crate::Moment;
 /// A sliding minimum. Bounded; exact for up to [`SAMPLES_MAX`] samples in the window.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LowestRtt {
-    /// Times and values both rise: whatever a later and lower sample made irrelevant is gone.
+    /// Ordered by time and by value. A sample that a later and lower one makes irrelevant is removed.
     samples: VecDeque<(Moment, Duration)>,
 }
 
 impl LowestRtt {
-    /// Counts a sample measured at `now`.
+    /// Adds a sample measured at `now`.
     pub(super) fn record(&mut self, rtt: Duration, now: Moment) {
         while self.samples.back().is_some_and(|(_, kept)| *kept >= rtt) {
             self.samples.pop_back();
         }
         let is_full = self.samples.len() >= SAMPLES_MAX;
         match self.samples.back_mut() {
-            // The two latest become one, with the lower value and the later time.
+            // Merges the two latest samples, with the lower value and the later time.
             Some(last) if is_full => last.0 = now,
             _ => self.samples.push_back((now, rtt)),
         }
         self.forget(now);
     }
 
-    /// Forgets what is out of the window, except for the last sample: an old measurement is better than none.
+    /// Removes samples outside of the window, except for the last one: an old measurement is better than
+    /// none.
     pub(super) fn forget(&mut self, now: Moment) {
         while self.samples.len() > 1 && self.samples.front().is_some_and(|(at, _)| now.since(*at) > WINDOW) {
             self.samples.pop_front();
         }
     }
 
-    /// The lowest of the window, `None` before the first sample.
+    /// Returns the lowest value in the window; `None` before the first sample.
     pub(super) fn lowest(&self) -> Option<Duration> {
         self.samples.front().map(|(_, rtt)| *rtt)
     }
@@ -50,7 +51,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_the_minimum_of_the_window(steps in proptest::collection::vec((100u64..2_000, 1u64..500), 1..200)) {
+        fn lowest_is_minimum_of_window(steps in proptest::collection::vec((100u64..2_000, 1u64..500), 1..200)) {
             let (mut window, mut all, mut now) = (LowestRtt::default(), Vec::new(), 0);
             for (wait, rtt) in steps {
                 now += wait;
@@ -62,7 +63,7 @@ mod tests {
         }
 
         #[test]
-        fn it_stays_bounded_and_never_above_the_minimum(rtts in proptest::collection::vec(1u64..100_000, 1..2_000)) {
+        fn size_is_bounded_and_minimum_is_kept(rtts in proptest::collection::vec(1u64..100_000, 1..2_000)) {
             let mut window = LowestRtt::default();
             for rtt in &rtts {
                 window.record(Duration::from_micros(*rtt), Moment::from_millis(1));
@@ -73,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn rising_samples_do_not_grow_it_without_bound() {
+    fn size_is_bounded_for_rising_samples() {
         let mut window = LowestRtt::default();
         for rtt in 1..10_000 {
             window.record(Duration::from_micros(rtt), Moment::from_micros(rtt));
@@ -83,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_measurement_is_kept_when_nothing_new_comes() {
+    fn last_sample_is_kept_without_new_ones() {
         let mut window = LowestRtt::default();
         assert_eq!(window.lowest(), None);
         window.record(Duration::from_millis(5), Moment::from_millis(0));

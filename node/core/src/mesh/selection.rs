@@ -1,13 +1,14 @@
-//! Which peers of a region to keep tunnels to, when there are more than a node needs.
+//! Selects the peers of a region to keep tunnels to, if there are more than a node needs.
 
 use graticule_gossip_core::NodeName;
 
 use super::rendezvous::rank;
 
-/// At most `nodes_max` of a region's nodes, by name: those that rank highest for this node (rendezvous hashing).
+/// Selects at most `nodes_max` of a region's nodes by rendezvous hashing. Returns them ordered by name.
 ///
-/// Every node ranks them differently, so the load spreads; when a node comes or goes, at most one choice changes. This
-/// node itself is never among them. Names that occur twice count once.
+/// Every node ranks them differently, so that tunnels are spread evenly. When a node is added or
+/// removed, at most one selected node changes. This node itself is never selected, and duplicate names
+/// count once.
 pub fn select<'n>(
     own: &NodeName,
     nodes: impl IntoIterator<Item = &'n NodeName>,
@@ -22,7 +23,7 @@ pub fn select<'n>(
     chosen
 }
 
-/// Enough for two choices when one node of a region fails while another restarts.
+/// Leaves a choice of two nodes if one node of a region fails while another one restarts.
 pub const TUNNELS_PER_REGION_MAX: usize = 4;
 
 #[cfg(test)]
@@ -41,7 +42,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn there_are_as_many_as_wanted_or_as_there_are(
+        fn selection_has_requested_size_if_possible(
             numbers in proptest::collection::btree_set(0u32..100, 0..30), own in 0u32..100, max in 0usize..8
         ) {
             let nodes = nodes(&numbers);
@@ -54,7 +55,7 @@ mod tests {
         }
 
         #[test]
-        fn a_node_that_leaves_is_replaced_and_nothing_else_changes(
+        fn removed_node_is_replaced_and_others_stay(
             numbers in proptest::collection::btree_set(0u32..100, 2..30), own in 200u32..300, leaving: prop::sample::Index
         ) {
             let all = nodes(&numbers);
@@ -68,7 +69,7 @@ mod tests {
         }
 
         #[test]
-        fn the_order_in_which_nodes_are_named_does_not_matter(
+        fn order_and_duplicates_do_not_matter(
             numbers in proptest::collection::btree_set(0u32..100, 0..30), own in 200u32..300
         ) {
             let forwards = nodes(&numbers);
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn many_nodes_choose_a_regions_nodes_about_equally_often() {
+    fn nodes_are_selected_about_equally_often() {
         let region: Vec<_> = (0..10).map(node).collect();
         let mut chosen = BTreeMap::<NodeName, u32>::new();
         for own in 100..600 {

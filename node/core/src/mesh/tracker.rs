@@ -1,4 +1,4 @@
-//! The whole mesh, first-hand: every peer of every region, and the state that decisions use.
+//! Tracks all peers of all regions, and derives the state that routing decisions use.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -7,9 +7,9 @@ use std::time::Duration;
 use graticule_gossip_core::{NodeName, RegionName};
 
 use super::preference::UPDATE_INTERVAL;
-use super::{Exceptions, MeshState, Peer, PeerId, PreferenceMachine, Standing};
+use super::{Exceptions, MeshState, Peer, PeerId, PreferenceMachine, RegionMetrics};
 use crate::Moment;
-use crate::framing::Probe;
+use crate::mesh::Probe;
 use crate::policy::{Fleet, TenantId};
 
 mod event;
@@ -21,17 +21,17 @@ mod regions;
 use event::Events;
 pub use event::MeshEvent;
 use member::Member;
-use reach::Reach;
+use reach::ReachableRegions;
 use regions::Regions;
 
-/// Follows all peers. Whoever drives it tells it what happens, calls [`Tracker::handle_timeout`] when
-/// [`Tracker::poll_timeout`] says so, and after either publishes [`Tracker::poll_state`] and records
+/// Tracks all peers. The caller reports events, calls [`Tracker::handle_timeout`] at the time that
+/// [`Tracker::poll_timeout`] returns, and after either publishes [`Tracker::poll_state`] and records
 /// [`Tracker::poll_event`].
 #[derive(Debug)]
 pub struct Tracker {
     members: BTreeMap<PeerId, Member>,
     ids_given: u32,
-    /// Numbers of peers that are forgotten, the longest forgotten first.
+    /// Numbers of removed peers, in the order of their removal.
     ids_free: VecDeque<PeerId>,
     regions: Regions,
     own_load: f32,
@@ -39,12 +39,12 @@ pub struct Tracker {
     next_update: Moment,
     changed: bool,
     state: Arc<MeshState>,
-    reach: Reach,
+    reach: ReachableRegions,
     events: Events,
 }
 
 impl Tracker {
-    /// Follows nobody yet, from a node of region `here`.
+    /// Creates a tracker without peers, for a node in region `here`.
     pub fn new(here: &RegionName, fleet: &Fleet, now: Moment) -> Self {
         let mut tracker = Self {
             members: BTreeMap::new(),
@@ -56,14 +56,14 @@ impl Tracker {
             next_update: now,
             changed: true,
             state: Arc::default(),
-            reach: Reach::default(),
+            reach: ReachableRegions::default(),
             events: Events::default(),
         };
         tracker.update(now);
         tracker
     }
 
-    /// Goes by another fleet: regions get its indices, and those that stay keep what was learnt about them.
+    /// Replaces the fleet document. Regions get new indices, and those that remain keep their state.
     pub fn set_fleet(&mut self, fleet: &Fleet, now: Moment) {
         let regions = self.regions.of_fleet(fleet);
         self.preference.renumber(&self.regions.renumbering(&regions));
@@ -71,8 +71,8 @@ impl Tracker {
         self.update(now);
     }
 
-    /// Follows a node of a region; its number, which is below 4,096, or `None` when so many are followed already. A node
-    /// that is followed already keeps its number, unless it is in another region now.
+    /// Adds a node of a region. Returns its number, which is below 4,096; `None` if that many nodes are
+    /// tracked already. A known node keeps its number unless its region has changed.
     pub fn add(&mut self, node: &NodeName, region: &RegionName) -> Option<PeerId> {
         match self.find(node) {
             Some((id, member)) if member.region == *region => return Some(id),
@@ -86,7 +86,7 @@ impl Tracker {
         Some(id)
     }
 
-    /// Forgets a peer. What is still reported of it is ignored.
+    /// Removes a peer. Later events of this peer are ignored.
     pub fn remove(&mut self, id: PeerId) {
         if self.members.remove(&id).is_some() {
             self.ids_free.push_back(id);
@@ -94,7 +94,7 @@ impl Tracker {
         }
     }
 
-    /// This node's own load; counts in its region's.
+    /// Sets this node's own load, which counts towards the load of its region.
     pub fn set_own_load(&mut self, load: f32) {
         self.own_load = load;
     }
@@ -124,12 +124,13 @@ impl Tracker {
         self.with(id, now, |peer| peer.set_exceptions(exceptions));
     }
 
-    /// See [`Peer::unanswered`].
-    pub fn unanswered(&mut self, id: PeerId, sent_at: Moment, now: Moment) {
-        self.with(id, now, |peer| peer.unanswered(sent_at, now));
+    /// See [`Peer::request_timed_out`].
+    pub fn request_timed_out(&mut self, id: PeerId, sent_at: Moment, now: Moment) {
+        self.with(id, now, |peer| peer.request_timed_out(sent_at, now));
     }
 
-    /// A peer has refused a request because it has no healthy backend for the tenant: for a second, it gets no more.
+    /// Handles a refusal for lack of a healthy backend. The peer gets no requests of the tenant for a
+    /// second.
     pub fn refused(&mut self, id: PeerId, tenant: &TenantId, now: Moment) {
         if let Some(member) = self.members.get_mut(&id) {
             member.refused(tenant, now);
@@ -137,7 +138,7 @@ impl Tracker {
         }
     }
 
-    /// Time has passed. `lag` is by how much the caller's timer was late, see [`Peer::handle_timeout`].
+    /// Handles expired timeouts. `lag` is the delay of the caller's timer, see [`Peer::handle_timeout`].
     pub fn handle_timeout(&mut self, now: Moment, lag: Duration) {
         for member in self.members.values_mut() {
             self.changed |= member.forget_refusals(now);
@@ -148,18 +149,18 @@ impl Tracker {
         }
     }
 
-    /// When [`Tracker::handle_timeout`] is to be called, if nothing happens before.
+    /// Returns when to call [`Tracker::handle_timeout`] unless another event comes first.
     pub fn poll_timeout(&self) -> Option<Moment> {
         let members = self.members.values().filter_map(Member::poll_timeout);
         members.chain([self.next_update]).min()
     }
 
-    /// Whether there is a new state or an event to take.
-    pub fn has_news(&self) -> bool {
+    /// Returns whether there is a new state or an event to poll.
+    pub fn has_updates(&self) -> bool {
         self.changed || !self.events.is_empty()
     }
 
-    /// The state that decisions are to use from now on, if it is not the one that was taken last.
+    /// Returns the new state for routing decisions; `None` if it has not changed since the last call.
     pub fn poll_state(&mut self) -> Option<Arc<MeshState>> {
         if !std::mem::take(&mut self.changed) {
             return None;
@@ -170,23 +171,23 @@ impl Tracker {
         Some(Arc::clone(&self.state))
     }
 
-    /// The state that was taken last.
+    /// Returns the state that was polled last.
     pub fn state(&self) -> &Arc<MeshState> {
         &self.state
     }
 
-    /// What happened, in order; to be asked until there is no more.
+    /// Returns the next event; `None` if there are no more.
     pub fn poll_event(&mut self) -> Option<MeshEvent> {
         self.events.pop()
     }
 
-    /// What was seen of a peer.
+    /// Returns the state of a peer.
     pub fn peer(&self, id: PeerId) -> Option<&Peer> {
         self.members.get(&id).map(|member| &member.peer)
     }
 
-    /// Tables by number stay small however many names come and go; and a number is used again as late as can be, so that
-    /// nothing is still reported of the peer that had it.
+    /// Returns a number for a new peer. Numbers are reused, so that tables indexed by them stay small,
+    /// but as late as possible, so that no events of the previous peer are pending.
     fn free_id(&mut self) -> Option<PeerId> {
         if self.ids_given < PEERS_MAX {
             self.ids_given += 1;
@@ -205,16 +206,16 @@ impl Tracker {
         }
     }
 
-    /// Costs, loads and preferences anew.
+    /// Updates costs, loads and preferences.
     fn update(&mut self, now: Moment) {
-        let standings: Vec<Standing> = self.regions.standings(&self.members, self.own_load);
+        let standings: Vec<RegionMetrics> = self.regions.standings(&self.members, self.own_load);
         self.preference.update(&standings, now);
         self.next_update = now + UPDATE_INTERVAL;
         self.changed = true;
     }
 }
 
-/// How many peers are followed; their numbers are lower than this.
+/// Maximum number of tracked peers. All peer numbers are below this.
 const PEERS_MAX: u32 = 4_096;
 
 #[cfg(test)]

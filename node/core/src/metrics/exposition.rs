@@ -1,59 +1,60 @@
-//! Metrics at one moment, and how Prometheus reads them: in its text format, version 0.0.4.
+//! Encodes metrics in the text format of Prometheus, version 0.0.4.
 
 use std::fmt::Write;
 
-/// Metrics at one moment: families, each with its samples.
+/// A snapshot of all metrics: families, each with its samples.
 #[derive(Debug, Default)]
 pub struct Exposition {
     families: Vec<Family>,
 }
 
-/// Everything of one name.
+/// All samples with the same metric name.
 #[derive(Debug)]
 pub struct Family {
-    /// Its name.
+    /// The metric name.
     pub name: &'static str,
-    /// What kind it is.
+    /// The metric type.
     pub kind: Kind,
-    /// What it means.
+    /// The help text.
     pub help: &'static str,
-    /// Its samples.
+    /// The samples.
     pub samples: Vec<Sample>,
 }
 
-/// One value of a family.
+/// One sample of a family.
 #[derive(Debug)]
 pub struct Sample {
-    /// What sets it apart from others of the family.
+    /// The labels that distinguish the sample from others of the family.
     pub labels: Vec<(&'static str, String)>,
     /// The value.
     pub value: Value,
 }
 
-/// What a sample says.
+/// The value of a sample.
 #[derive(Debug)]
 pub enum Value {
     /// A number.
     Number(f64),
-    /// How often something was so long.
+    /// A distribution of durations.
     Histogram {
-        /// The bounds of the buckets, in milliseconds.
+        /// The upper bounds of the buckets, in milliseconds.
         bounds_ms: &'static [u64],
-        /// How many were at most each bound and above the one before; in the last those above all.
+        /// The number of durations in each bucket, not cumulative. The last bucket is for those above
+        /// all bounds.
         counts: Vec<u64>,
-        /// All together, in microseconds.
+        /// The sum of all durations, in microseconds.
         sum_us: u64,
     },
 }
 
-/// What kind of metric a family is.
+/// The type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It only rises, until the process ends. Its name ends in `_total`.
+    /// Only rises until the process ends. The name ends in `_total`.
     Counter,
-    /// It comes and goes.
+    /// Rises and falls.
     Gauge,
-    /// How often something took how long.
+    /// Counts durations by length.
     Histogram,
 }
 
@@ -61,26 +62,32 @@ pub enum Kind {
 pub type Label<'a> = (&'static str, &'a str);
 
 impl Exposition {
-    /// What the text is sent as.
+    /// The content type of the text format.
     pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-    /// Begins a family; samples belong to it until the next one begins.
+    /// Starts a family. Samples are added to it until the next family starts.
     pub fn family(&mut self, name: &'static str, kind: Kind, help: &'static str) {
         self.families.push(Family { name, kind, help, samples: Vec::new() });
     }
 
-    /// One sample of the family.
+    /// Adds a sample to the family.
     pub fn sample(&mut self, labels: &[Label<'_>], value: f64) {
         self.push(labels, Value::Number(value));
     }
 
-    /// A family of one sample.
+    /// Adds one sample for each value of a label.
+    pub fn samples(&mut self, label: &'static str, counts: impl IntoIterator<Item = (&'static str, u64)>) {
+        counts.into_iter().for_each(|(value, count)| self.sample(&[(label, value)], count as f64));
+    }
+
+    /// Adds a family with a single sample.
     pub fn single(&mut self, name: &'static str, kind: Kind, help: &'static str, value: f64) {
         self.family(name, kind, help);
         self.sample(&[], value);
     }
 
-    /// One histogram of the family: how many were at most each bound and above the one before, and in the end above all.
+    /// Adds a histogram to the family. The counts are those of [`Value::Histogram`], and the sum is in
+    /// microseconds.
     pub fn histogram(
         &mut self,
         labels: &[Label<'_>],
@@ -97,12 +104,12 @@ impl Exposition {
         }
     }
 
-    /// All families.
+    /// Returns all families.
     pub fn families(&self) -> &[Family] {
         &self.families
     }
 
-    /// As Prometheus reads it.
+    /// Returns the metrics in the text format.
     pub fn text(&self) -> String {
         let mut text = String::new();
         self.families.iter().for_each(|family| family.write(&mut text));
@@ -118,7 +125,7 @@ impl Family {
             Kind::Gauge => "gauge",
             Kind::Histogram => "histogram",
         };
-        // Strings can be written to, here and below.
+        // Writing to a string never fails, here and below.
         let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
         for Sample { labels, value } in &self.samples {
             match value {
@@ -138,7 +145,7 @@ impl Family {
     }
 }
 
-/// One sample's line; `bound` is that of a bucket.
+/// Writes the line of one sample. `bound` is the upper bound of a bucket.
 fn line(
     name: &str,
     suffix: &str,
@@ -178,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_has_each_family_once_and_its_samples_under_it() {
+    fn each_family_is_followed_by_its_samples() {
         let mut page = Exposition::default();
         page.family("requests_total", Kind::Counter, "Requests.");
         page.sample(&[("tenant", "a"), ("class", "2xx")], 3.0);
@@ -190,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_buckets_of_a_histogram_hold_those_before_them() {
+    fn histogram_buckets_are_cumulative() {
         let mut page = Exposition::default();
         page.family("took_seconds", Kind::Histogram, "Time.");
         page.histogram(&[("t", "a")], &[5, 1_000], (&[2, 3, 1], 1_500_000));
@@ -209,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_cannot_end_its_quotes() {
+    fn label_values_are_escaped() {
         let mut page = Exposition::default();
         page.family("x", Kind::Gauge, "X.");
         page.sample(&[("l", "a\"b\\c\nd")], 1.0);

@@ -1,4 +1,5 @@
-//! Which tenants have series of their own? The busiest, so many and no more; the rest is one series together.
+//! Limits the number of tenant labels: the busiest tenants have their own label, and all others share
+//! one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,14 +12,14 @@ use crate::shared::Totals;
 /// Counters of one tenant, by [`Role`].
 pub type ByRole = [Totals; Role::ALL.len()];
 
-/// Counters by label. Each only rises, whoever comes under which label: what a tenant had before it got its own stays
-/// with the rest.
+/// Counters by label, which never fall. What a tenant counts before it has its own label stays with the
+/// shared one.
 #[derive(Debug)]
 pub struct TenantSeries {
     labels_max: usize,
-    /// What each tenant had when it was looked at last; only tenants with requests.
+    /// The counters of each tenant at the last collection. Tenants without requests are left out.
     seen: BTreeMap<TenantId, ByRole>,
-    /// Those with labels of their own.
+    /// The tenants with their own label.
     labelled: BTreeMap<TenantId, ByRole>,
     rest: ByRole,
     /// Requests of each tenant since the last review.
@@ -27,12 +28,12 @@ pub struct TenantSeries {
 }
 
 impl TenantSeries {
-    /// The label of those without one.
-    pub const REST: &str = "(other)";
-    /// The label of requests of no known tenant.
-    pub const NOBODY: &str = "(none)";
+    /// The label that all other tenants share.
+    pub const OTHER: &str = "(other)";
+    /// The label of requests without a known tenant.
+    pub const UNKNOWN: &str = "(none)";
 
-    /// At most so many labels beside those two.
+    /// Creates series for at most `labels_max` tenants with their own label.
     pub fn new(labels_max: usize) -> Self {
         Self {
             labels_max,
@@ -44,7 +45,7 @@ impl TenantSeries {
         }
     }
 
-    /// Takes what all tenants have now. One that is not among them any more loses its label.
+    /// Collects the current counters of all tenants. Tenants that have been removed lose their label.
     pub fn collect(&mut self, totals: impl Iterator<Item = (TenantId, ByRole)>, now: Moment) {
         let totals: Vec<_> = totals.filter(|(_, totals)| totals.iter().any(|t| t.requests() > 0)).collect();
         for (id, totals) in &totals {
@@ -67,24 +68,25 @@ impl TenantSeries {
         }
     }
 
-    /// Every label with its counters; the rest is last.
+    /// Returns all labels with their counters. The shared label is last.
     pub fn series(&self) -> impl Iterator<Item = (&str, &ByRole)> {
         let own = self.labelled.iter().map(|(id, totals)| (id.as_str(), totals));
-        own.chain([(Self::REST, &self.rest)])
+        own.chain([(Self::OTHER, &self.rest)])
     }
 
-    /// Returns the maximum number of tenants with their own label, and how many of these labels are unused.
+    /// Returns the maximum number of tenants with their own label, and how many of these labels are
+    /// unused.
     pub fn label_capacity(&self) -> (usize, usize) {
         (self.labels_max, self.labels_max.saturating_sub(self.labelled.len()))
     }
 
-    /// The label of a tenant.
+    /// Returns the label of a tenant.
     pub fn label<'t>(&self, tenant: &'t TenantId) -> &'t str {
-        if self.labelled.contains_key(tenant) { tenant.as_str() } else { Self::REST }
+        if self.labelled.contains_key(tenant) { tenant.as_str() } else { Self::OTHER }
     }
 
-    /// Gives free labels away at once, and takes them from those that are no longer busy now and then: a series that
-    /// comes and goes with every look is of no use.
+    /// Assigns free labels immediately, but reassigns those of less busy tenants only every
+    /// [`REVIEW_INTERVAL`], because a series that comes and goes with every scrape is useless.
     fn relabel(&mut self, now: Moment) {
         let is_due = self.reviewed.is_none_or(|reviewed| now.since(reviewed) >= REVIEW_INTERVAL);
         let mut busiest: Vec<_> = self.recent.iter().map(|(id, recent)| (*recent, id)).collect();
@@ -110,7 +112,7 @@ fn requests(totals: &ByRole) -> u64 {
     totals.iter().map(Totals::requests).sum()
 }
 
-/// How long a tenant keeps a label that others would deserve more.
+/// The interval at which labels are reassigned to the busiest tenants.
 const REVIEW_INTERVAL: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
@@ -136,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_busiest_have_labels_and_the_others_share_one() {
+    fn busiest_tenants_have_labels_and_others_share_one() {
         let mut series = TenantSeries::new(2);
         let seen = collect(&mut series, 0, &[("a", 1), ("b", 5), ("c", 3), ("d", 0)]);
         assert_eq!(seen, labels(&[("b", 5), ("c", 3), ("(other)", 1)]));
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn after_an_hour_a_label_goes_to_who_is_busier_and_no_counter_falls() {
+    fn label_is_reassigned_after_an_hour_and_no_counter_falls() {
         let mut series = TenantSeries::new(1);
         collect(&mut series, 0, &[("a", 5), ("b", 1)]);
         collect(&mut series, 10, &[("a", 6), ("b", 50)]);
@@ -156,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_makes_room_and_may_begin_again_at_zero() {
+    fn removed_tenant_frees_its_label_and_may_restart_at_zero() {
         let mut series = TenantSeries::new(1);
         collect(&mut series, 0, &[("a", 5)]);
         assert_eq!(collect(&mut series, 1, &[("b", 2)]), labels(&[("b", 2), ("(other)", 0)]));
@@ -165,7 +167,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_request_is_under_one_label_and_labels_are_bounded(
+        fn every_request_is_counted_once_and_labels_are_bounded(
             rounds in prop::collection::vec(prop::collection::vec(0u64..50, 6), 1..20),
         ) {
             let mut series = TenantSeries::new(3);

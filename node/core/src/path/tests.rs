@@ -15,7 +15,7 @@ fn forms(path: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_path_that_has_the_form_is_borrowed() {
+fn normalized_path_is_borrowed() {
     for path in [
         "/",
         "/a",
@@ -34,7 +34,7 @@ fn a_path_that_has_the_form_is_borrowed() {
 }
 
 #[test]
-fn other_spellings_of_a_path_have_its_form() {
+fn equivalent_paths_have_the_same_form() {
     for path in [
         "/%65u-only/x",
         "//eu-only/x",
@@ -72,7 +72,7 @@ fn encoded_backslash_is_interpreted_as_slash_and_as_literal() {
 }
 
 #[test]
-fn what_cannot_be_plain_is_encoded_in_one_way() {
+fn characters_that_must_be_encoded_have_one_encoding() {
     assert_eq!(formed("/\u{e4}"), "/%C3%A4");
     assert_eq!(formed("/%c3%a4"), "/%C3%A4");
     assert_eq!(formed("/a%20b%7f"), "/a%20b%7F");
@@ -81,7 +81,7 @@ fn what_cannot_be_plain_is_encoded_in_one_way() {
 }
 
 #[test]
-fn the_end_of_a_path_stays_open_or_closed() {
+fn trailing_slash_is_kept() {
     assert_eq!(formed("/a//"), "/a/");
     assert_eq!(formed("/a/;x"), "/a/");
     assert_eq!(formed("//"), "/");
@@ -119,19 +119,20 @@ fn malformed_paths_are_refused() {
 }
 
 #[test]
-fn a_question_about_the_server_is_about_its_root() {
+fn asterisk_of_options_requests_becomes_the_root() {
     assert_eq!(formed("*"), "/");
 }
 
-/// How some kinds of backends read a path; `None` if they refuse it.
-#[expect(clippy::unnecessary_wraps, reason = "all of one form, so that they can be listed")]
+/// How several kinds of backends interpret a path; `None` if they refuse it.
+#[expect(clippy::unnecessary_wraps, reason = "all have the same signature, so that they can be listed")]
 mod backend {
-    /// Static file servers and most frameworks: decode, merge, resolve.
+    /// Static file servers and most frameworks: decode the path, merge slashes, and resolve dot
+    /// segments.
     pub(super) fn decoding(path: &str) -> Option<String> {
         Some(resolve(&merged(&unescape(path)?)))
     }
 
-    /// Servlet containers: parameters go first.
+    /// Servlet containers: remove parameters before decoding.
     pub(super) fn servlet(path: &str) -> Option<String> {
         let stripped: Vec<_> = path.split('/').map(|segment| segment.split(';').next().unwrap()).collect();
         decoding(&stripped.join("/"))
@@ -144,23 +145,23 @@ mod backend {
         Some(resolve(&merged(&stripped.join("/"))))
     }
 
-    /// Windows: a backslash separates segments too.
+    /// Windows: a backslash also separates segments.
     pub(super) fn windows(path: &str) -> Option<String> {
         Some(resolve(&merged(&unescape(path)?.replace('\\', "/"))))
     }
 
-    /// The URL standard: resolves dots, encoded ones too, and decodes nothing else.
+    /// The URL standard: resolves dot segments, including encoded ones, and decodes nothing else.
     pub(super) fn url_standard(path: &str) -> Option<String> {
         Some(resolve(&path.replace("%2e", ".").replace("%2E", ".").replace('\\', "/")))
     }
 
-    /// Decodes within segments only.
+    /// Decodes each segment by itself.
     pub(super) fn by_segment(path: &str) -> Option<String> {
         let segments: Option<Vec<_>> = merged(path).split('/').map(unescape).collect();
         Some(segments?.join("/"))
     }
 
-    /// Takes the path as it comes.
+    /// Uses the path unchanged.
     pub(super) fn literal(path: &str) -> Option<String> {
         Some(path.to_owned())
     }
@@ -207,7 +208,7 @@ fn tricky() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn the_form_of_a_form_is_itself(path in prop_oneof![tricky(), "/.{0,40}"]) {
+    fn normalization_is_idempotent(path in prop_oneof![tricky(), "/.{0,40}"]) {
         if let Ok(formed) = read(&path).map(|readings| readings.path.into_owned()) {
             let again = read(&formed).unwrap();
             prop_assert!(matches!(again.path, Cow::Borrowed(same) if same == formed));
@@ -216,7 +217,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_answered_within_three_times_its_length(path in ".{0,300}") {
+    fn any_path_has_a_limited_number_of_forms_of_limited_length(path in ".{0,300}") {
         let forms = if read(&path).is_ok() { forms(&path) } else { Vec::new() };
         prop_assert!(forms.len() <= 1 + ALTERNATIVES_MAX);
         for formed in forms {
@@ -226,9 +227,10 @@ proptest! {
         }
     }
 
-    /// Whichever way a backend interprets a forwarded path, the rules for that interpretation were applied.
+    /// Whichever way a backend interprets a forwarded path, the rules for that interpretation were
+    /// applied.
     #[test]
-    fn what_a_backend_reads_as_a_routes_path_matches_the_route(path in tricky()) {
+    fn path_that_a_backend_interprets_as_a_routes_path_matches_the_route(path in tricky()) {
         let Ok(readings) = read(&path) else { return Ok(()) };
         for prefix in ["/eu", "/eu/deep", "/public/eu"].map(|prefix| PathPrefix::new(prefix).unwrap()) {
             let matched = prefix.matches(&readings.path);
@@ -247,7 +249,7 @@ proptest! {
     }
 
     #[test]
-    fn how_a_character_is_written_makes_no_difference(text in "[a-z:@!$&=~{}|]{1,12}", at in any::<u16>()) {
+    fn percent_encoding_of_a_character_does_not_change_the_form(text in "[a-z:@!$&=~{}|]{1,12}", at in any::<u16>()) {
         let encoded: String = text
             .bytes()
             .enumerate()

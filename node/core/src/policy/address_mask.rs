@@ -1,24 +1,25 @@
-//! How much of a client's address may be written?
+//! Masks client addresses before they are recorded.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::text::Ipv4Text;
 
-/// How much of clients' addresses a tenant lets logs and traces have, where they may have anything of a request. In order,
-/// from the most.
+/// How much of client addresses a tenant permits in logs and traces, where its requests may be recorded
+/// at all. Ordered from most to least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum AddressMask {
-    /// All of it.
+    /// The full address.
     Full,
-    /// Its network, of 24 bits (IPv4) or 48 (IPv6): a site or a street, and not a subscriber.
+    /// The network of 24 bits (IPv4) or 48 bits (IPv6), which identifies a site or a street, but not a
+    /// subscriber.
     #[default]
     Network,
-    /// Nothing.
+    /// No address.
     Nothing,
 }
 
 impl AddressMask {
-    /// Appends what may be written of `address`; nothing if nothing may.
+    /// Appends the permitted part of `address`, if any.
     pub fn write(self, address: IpAddr, out: &mut Vec<u8>) {
         match (self, address.to_canonical()) {
             (Self::Nothing, _) => {}
@@ -56,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_tells_a_site_and_nobody_in_it() {
+    fn network_does_not_identify_a_host() {
         assert_eq!(written(AddressMask::Network, "203.0.113.77"), "203.0.113.0/24");
         assert_eq!(written(AddressMask::Network, "2001:db8:1:2:3:4:5:6"), "2001:db8:1::/48");
         assert_eq!(written(AddressMask::Network, "::ffff:203.0.113.77"), "203.0.113.0/24", "mapped is IPv4");
@@ -66,7 +67,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn addresses_of_one_network_are_written_alike(bits in any::<u32>(), host in any::<u8>()) {
+        fn addresses_of_one_network_have_the_same_mask(bits in any::<u32>(), host in any::<u8>()) {
             let other = bits & !0xff | u32::from(host);
             let [one, two] = [bits, other].map(|bits| Ipv4Addr::from_bits(bits).to_string());
             prop_assert_eq!(written(AddressMask::Network, &one), written(AddressMask::Network, &two));

@@ -1,15 +1,18 @@
-//! Which tenant is asked for: the hosts, paths and headers that tenants claim, indexed for lookup.
+//! Identifies the tenant of a request, with an index of the hosts, paths and headers that tenants claim.
 //!
-//! Of several claims that match a request the most special wins: an exact host before a wildcard, a longer wildcard
-//! before a shorter, any host before none; within that the longest path prefix; within that a claim with a header
-//! before one without. Two claims that would be equal are a conflict, found when the index is built.
+//! If several claims match a request, the most specific one wins: an exact host before a wildcard, a
+//! longer wildcard before a shorter one, any host before none; then the longest path prefix; then a
+//! claim with a header before one without. Equal claims are a conflict, which is detected when the index
+//! is built.
 
 use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
 
 use crate::headers::Headers;
 use http::{HeaderName, HeaderValue};
 
 use super::{PathPrefix, TenantIndex};
+use crate::text::TextHasher;
 
 mod host;
 mod scope;
@@ -17,18 +20,18 @@ mod scope;
 pub use host::{HostPattern, HostPatternError};
 use scope::Scope;
 
-/// One way to recognise a tenant: everything that is given must match.
+/// A condition that identifies requests for a tenant. All parts that are present must match.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// The `Host`.
+    /// The requested host.
     pub host: Option<HostPattern>,
-    /// The beginning of the path.
+    /// The path prefix.
     pub path_prefix: Option<PathPrefix>,
-    /// A header with a value.
+    /// A header and its value.
     pub header: Option<HeaderClaim>,
 }
 
-/// A header that must be there once, with exactly this value.
+/// A header with its required value. It identifies a tenant only if it occurs once in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeaderClaim {
     /// Its name.
@@ -37,46 +40,49 @@ pub struct HeaderClaim {
     pub value: HeaderValue,
 }
 
-/// Two claims that cannot be told apart.
+/// Two claims that cannot be distinguished.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimConflict {
-    /// Who claimed first.
+    /// The tenant with the first claim.
     pub first: TenantIndex,
-    /// Which of its claims, by position.
+    /// The position of the claim among this tenant's claims.
     pub first_claim: usize,
-    /// Who claimed the same; the first tenant itself, if it repeats itself.
+    /// The tenant with the second claim; the first tenant again if it repeats its own claim.
     pub second: TenantIndex,
-    /// Which of its claims, by position.
+    /// The position of the claim among this tenant's claims.
     pub second_claim: usize,
-    /// What both claim, for people.
+    /// The second claim as text, for messages.
     pub claim: String,
 }
 
 impl HeaderClaim {
-    /// Returns whether `sent` matches the claimed value. Surrounding whitespace is ignored, because HTTP/1.1 removes it
-    /// but HTTP/2 transmits it.
-    pub fn matches_value(&self, sent: &[u8]) -> bool {
+    /// Returns whether `sent` matches the claimed value. Surrounding whitespace is ignored, because
+    /// HTTP/1.1 removes it but HTTP/2 transmits it.
+    pub(crate) fn matches_value(&self, sent: &[u8]) -> bool {
         sent.trim_ascii() == self.value.as_bytes()
     }
 }
 
-/// All claims of all tenants. A lookup is a few hash lookups, and allocates nothing.
+/// The claims of each host, or of each suffix of hosts.
+type Hosts = HashMap<Box<str>, Scope, BuildHasherDefault<TextHasher>>;
+
+/// An index of all tenants' claims. A lookup takes a few hash lookups, and does not allocate.
 #[derive(Debug, Clone, Default)]
 pub struct Claims {
-    exact: HashMap<Box<str>, Scope>,
-    wildcard: HashMap<Box<str>, Scope>,
+    exact: Hosts,
+    wildcard: Hosts,
     any_host: Scope,
 }
 
-/// Whose a claim is: the tenant, and the claim's position among the tenant's.
+/// The owner of a claim: the tenant, and the position among the tenant's claims.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Owner {
+struct ClaimOwner {
     tenant: TenantIndex,
     claim: usize,
 }
 
 impl Claims {
-    /// Indexes every tenant's claims; or every conflict between them, in the order of the tenants.
+    /// Indexes all tenants' claims. Fails with every conflict between them, in the order of the tenants.
     pub fn build<C: AsRef<[Claim]>>(
         tenants: impl IntoIterator<Item = (TenantIndex, C)>,
     ) -> Result<Self, Vec<ClaimConflict>> {
@@ -84,7 +90,7 @@ impl Claims {
         let mut conflicts = Vec::new();
         for (tenant, claims) in tenants {
             for (at, claim) in claims.as_ref().iter().enumerate() {
-                let second = Owner { tenant, claim: at };
+                let second = ClaimOwner { tenant, claim: at };
                 if let Err(first) = index.scope(claim.host.as_ref()).insert(claim, second) {
                     conflicts.push(ClaimConflict::between(first, second, claim));
                 }
@@ -93,10 +99,12 @@ impl Claims {
         if conflicts.is_empty() { Ok(index) } else { Err(conflicts) }
     }
 
-    /// The tenant that claims a request for `host` (lower case, without port) and `path` (without query).
-    pub fn recognise(&self, host: &str, path: &str, headers: &Headers) -> Option<TenantIndex> {
+    /// Returns the tenant that claims a request for `host` (lower case, without port) and `path`
+    /// (without query).
+    pub(crate) fn recognise(&self, host: &str, path: &str, headers: &Headers) -> Option<TenantIndex> {
         let by_host = || {
-            // A longer or headless host can be claimed by nobody, and a short walk is a promise.
+            // No tenant can claim a longer host or one with an empty first label, and rejecting them
+            // limits the search.
             if host.len() > HostPattern::BYTES_MAX || host.starts_with('.') {
                 return None;
             }
@@ -106,8 +114,9 @@ impl Claims {
         by_host().or_else(|| self.any_host.find(path, headers))
     }
 
-    /// Whether a client that has named `host` (lower case) can mean `tenant`: the tenant is known by it, or nobody is.
-    pub fn can_mean(&self, host: &str, tenant: TenantIndex) -> bool {
+    /// Returns whether `host` (lower case), as named by a client, can mean `tenant`: it claims the host,
+    /// or none does.
+    pub(crate) fn allows_host(&self, host: &str, tenant: TenantIndex) -> bool {
         let wildcards = suffixes(host).filter_map(|suffix| self.wildcard.get(suffix));
         let mut claimed = self.exact.get(host).into_iter().chain(wildcards).peekable();
         claimed.peek().is_none()
@@ -125,7 +134,7 @@ impl Claims {
 }
 
 impl ClaimConflict {
-    fn between(first: Owner, second: Owner, claim: &Claim) -> Self {
+    fn between(first: ClaimOwner, second: ClaimOwner, claim: &Claim) -> Self {
         Self {
             first: first.tenant,
             first_claim: first.claim,
@@ -136,7 +145,7 @@ impl ClaimConflict {
     }
 }
 
-/// What is left of a host without its first label, without its first two, and so on.
+/// Returns the suffixes of a host: without its first label, without its first two, and so on.
 fn suffixes(host: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(host), |rest| rest.split_once('.').map(|(_, rest)| rest)).skip(1)
 }

@@ -1,36 +1,43 @@
-//! Which pools does a request go to: by its method, path, query and headers.
+//! Content rules, which select pools by the method, path, query and headers of a request.
 
 use crate::headers::Headers;
 use http::Method;
 
 use super::{HeaderClaim, PathPrefix, PoolIndex};
 
-/// What content rules look at.
+/// The properties of a request that content rules match.
 #[derive(Debug, Clone, Copy)]
 pub struct Content<'a> {
     /// The method.
     pub method: &'a Method,
-    /// The path, in the form of [`path`](crate::path).
+    /// The path, normalized as in [`path`](crate::path).
     pub path: &'a str,
-    /// What follows `?`, as it came; empty if there is nothing.
+    /// The part of the target after `?`, unchanged; empty if there is none.
     pub query: &'a str,
     /// The headers.
     pub headers: &'a Headers,
 }
 
-/// One rule: everything that it names must hold.
+/// A content rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentRule {
-    /// The paths it is about; `None` for all.
+    /// The requests that it matches.
+    pub condition: ContentCondition,
+    /// The pools for these requests.
+    pub split: TrafficSplit,
+}
+
+/// The requests that a content rule matches. The default matches all; otherwise, every part must match.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ContentCondition {
+    /// The paths; `None` for all.
     pub path_prefix: Option<PathPrefix>,
-    /// The methods it is about; empty for all.
+    /// The methods; empty for all.
     pub methods: Vec<Method>,
-    /// A header that must have a value, and which.
+    /// The required header, with a value.
     pub header: Option<HeaderClaim>,
-    /// A parameter of the query that must have a value, and which.
+    /// The required query parameter, with a value.
     pub query: Option<QueryClaim>,
-    /// Where such requests go.
-    pub split: Split,
 }
 
 /// A query parameter `name=value`, both percent-encoded.
@@ -42,41 +49,41 @@ pub struct QueryClaim {
     pub value: Box<str>,
 }
 
-/// Pools with their shares: at least one.
+/// One or more pools with their shares of the requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Split(Vec<PoolShare>);
+pub struct TrafficSplit(Vec<PoolShare>);
 
 /// One pool's share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PoolShare {
-    /// Which.
+    /// The pool.
     pub pool: PoolIndex,
-    /// Its part of the sum of all weights.
+    /// The weight, relative to the sum of all weights.
     pub weight: u32,
 }
 
-impl Split {
-    /// Everything to the pool without a name.
+impl TrafficSplit {
+    /// Sends all requests to the unnamed pool.
     pub const UNNAMED: &'static Self = &Self(Vec::new());
 
-    /// These pools; those without a share get nothing.
+    /// Creates a split among these pools. Those with a weight of 0 are omitted.
     pub fn new(shares: impl IntoIterator<Item = PoolShare>) -> Self {
         Self(shares.into_iter().filter(|share| share.weight > 0).collect())
     }
 
-    /// Everything to one pool.
+    /// Sends all requests to one pool.
     pub fn all_to(pool: PoolIndex) -> Self {
         Self(vec![PoolShare { pool, weight: 1 }])
     }
 
-    /// The shares.
+    /// Returns the shares.
     pub fn shares(&self) -> &[PoolShare] {
         const UNNAMED: &[PoolShare] = &[PoolShare { pool: PoolIndex::UNNAMED, weight: 1 }];
         if self.0.is_empty() { UNNAMED } else { &self.0 }
     }
 
-    /// One of the pools that are `able`, drawn by their shares: what an unable pool would have got goes to the others.
-    /// `chance` is uniform over all values.
+    /// Selects one of the pools that are `able`, in proportion to their weights; `None` if there is
+    /// none. The share of the others is distributed among them. `chance` is uniform over all values.
     pub fn draw(&self, able: impl Fn(PoolIndex) -> bool, chance: u32) -> Option<PoolIndex> {
         let shares = || self.shares().iter().filter(|share| able(share.pool));
         let total: u64 = shares().map(|share| u64::from(share.weight)).sum();
@@ -91,8 +98,8 @@ impl Split {
     }
 }
 
-impl ContentRule {
-    /// Whether it is about a request.
+impl ContentCondition {
+    /// Returns whether a request matches.
     pub fn matches(&self, content: &Content<'_>) -> bool {
         self.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(content.path))
             && (self.methods.is_empty() || self.methods.contains(content.method))
@@ -114,7 +121,8 @@ impl QueryClaim {
     }
 }
 
-/// Percent-decodes a name or value of a query, and `+` to a space. A `%` that does not begin an escape is kept.
+/// Decodes the percent-escapes of a part of a query, and `+` as a space. A `%` that does not begin an
+/// escape is kept.
 fn decoded(part: &str) -> impl Iterator<Item = u8> {
     let mut rest = part.as_bytes();
     std::iter::from_fn(move || {
@@ -137,8 +145,8 @@ mod tests {
 
     use super::*;
 
-    fn rule() -> ContentRule {
-        ContentRule {
+    fn condition() -> ContentCondition {
+        ContentCondition {
             path_prefix: PathPrefix::new("/api"),
             methods: vec![Method::GET, Method::POST],
             header: Some(HeaderClaim {
@@ -146,7 +154,6 @@ mod tests {
                 value: HeaderValue::from_static("1"),
             }),
             query: Some(QueryClaim { name: "v".into(), value: "2".into() }),
-            split: Split::all_to(PoolIndex(1)),
         }
     }
 
@@ -155,11 +162,11 @@ mod tests {
         for value in canary {
             headers.append("x-canary", value);
         }
-        rule().matches(&Content { method, path, query, headers: &headers })
+        condition().matches(&Content { method, path, query, headers: &headers })
     }
 
     #[test]
-    fn everything_that_a_rule_names_must_hold() {
+    fn all_conditions_of_a_rule_must_match() {
         assert!(matches(&Method::GET, "/api/x", "v=2", &["1"]));
         assert!(matches(&Method::POST, "/api", "a&v=2&b=1", &["0", "1"]));
         assert!(!matches(&Method::PUT, "/api/x", "v=2", &["1"]));
@@ -186,16 +193,16 @@ mod tests {
     }
 
     #[test]
-    fn without_a_rule_everything_goes_to_the_pool_without_a_name() {
-        assert_eq!(Split::UNNAMED.draw(|_| true, u32::MAX), Some(PoolIndex::UNNAMED));
-        assert_eq!(Split::UNNAMED.draw(|_| false, 0), None);
+    fn requests_without_a_rule_go_to_the_unnamed_pool() {
+        assert_eq!(TrafficSplit::UNNAMED.draw(|_| true, u32::MAX), Some(PoolIndex::UNNAMED));
+        assert_eq!(TrafficSplit::UNNAMED.draw(|_| false, 0), None);
     }
 
     proptest! {
         #[test]
-        fn shares_are_kept_among_those_that_are_able(weights in prop::collection::vec(0u32..1_000, 1..6), able: u8) {
+        fn shares_are_kept_among_able_pools(weights in prop::collection::vec(0u32..1_000, 1..6), able: u8) {
             let share = |(at, weight): (usize, &u32)| PoolShare { pool: PoolIndex(at as u8), weight: *weight };
-            let split = Split::new(weights.iter().enumerate().map(share));
+            let split = TrafficSplit::new(weights.iter().enumerate().map(share));
             let is_able = |pool: PoolIndex| able & (1 << pool.0) != 0;
             let draws = 10_000u32;
             let mut got = vec![0u32; weights.len()];
@@ -210,7 +217,8 @@ mod tests {
                 let total: u64 = (0..weights.len()).filter(usable).map(|at| u64::from(weights[at])).sum();
                 for at in 0..weights.len() {
                     let weight = if usable(&at) { u64::from(weights[at]) } else { 0 };
-                    // Within one draw of the share. In whole numbers: a fraction would be off by its rounding.
+                    // Within one draw of the exact share. Computed with integers, to avoid rounding
+                    // errors.
                     let (drawn, due) = (u64::from(got[at]) * total, weight * u64::from(draws));
                     prop_assert!(drawn.abs_diff(due) <= total);
                     prop_assert!(weight > 0 || got[at] == 0);

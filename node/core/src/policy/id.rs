@@ -1,4 +1,4 @@
-//! What a tenant is called.
+//! The ids of tenants.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,22 +11,15 @@ use serde::{Deserialize, Serialize};
 #[serde(try_from = "String", into = "String")]
 pub struct TenantId(Arc<str>);
 
-/// Why a text is no tenant id.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The error for a text that is not a tenant id.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("`{written}` is not a tenant id: expected 1 to 63 of a-z, 0-9, `-`, `_` and `.`")]
 pub struct TenantIdError {
     written: String,
 }
 
-impl fmt::Display for TenantIdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "`{}` is no tenant id: expected 1 to 63 of a-z, 0-9, `-`, `_` and `.`", self.written)
-    }
-}
-
-impl std::error::Error for TenantIdError {}
-
 impl TenantId {
-    /// The id as written.
+    /// Returns the id as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -72,3 +65,25 @@ impl fmt::Debug for TenantId {
 }
 
 const ID_BYTES_MAX: usize = 63;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_has_1_to_63_permitted_characters() {
+        let longest = "a".repeat(ID_BYTES_MAX);
+        for id in ["a", "shop-1_eu.v2", &longest] {
+            assert_eq!(id.parse::<TenantId>().unwrap().as_str(), id);
+        }
+        for text in ["", "Shop", "a b", "\u{e4}", &format!("{longest}a")] {
+            assert!(text.parse::<TenantId>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn error_quotes_only_the_beginning_of_a_long_text() {
+        let error = "A".repeat(1_000).parse::<TenantId>().unwrap_err().to_string();
+        assert!(error.starts_with("`AAAA") && error.len() < 200, "{error}");
+    }
+}

@@ -1,12 +1,13 @@
-//! How much one request of a tenant may be, and how long it may take.
+//! Limits for the requests of a tenant.
 
 use std::time::Duration;
 
-/// What every request of a tenant keeps to, beside the limits of nodes and pools.
+/// The limits for every request of a tenant, in addition to those of nodes and pools.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RequestLimits {
-    /// The longest body, in bytes; any if there is none.
+    /// Maximum size of a request body, in bytes; `None` for no limit.
     pub body_bytes_max: Option<u64>,
-    /// How long after its head a request may wait for the head of its answer, retries included; forever if there is none.
+    /// Maximum time from a request's head to the head of its response, including retries; `None` for no
+    /// limit.
     pub request_timeout: Option<Duration>,
 }

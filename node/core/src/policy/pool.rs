@@ -1,4 +1,4 @@
-//! What documents say of a tenant's servers: pools and backends, and how they are chosen, checked, spared and asked.
+//! The pools and backends of a tenant: load balancing, health checks, ejection, limits and retries.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,38 +8,39 @@ use std::time::Duration;
 
 use http::HeaderName;
 
-/// A tenant's servers in one region, under one name.
+/// The backends of a tenant in one region, under one name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pool {
-    /// The servers, at least one, at most [`Pool::BACKENDS_MAX`].
+    /// The backends, at least one, at most [`Pool::BACKENDS_MAX`].
     pub backends: Vec<Backend>,
-    /// How one is chosen.
+    /// The load balancing algorithm.
     pub balance: Balance,
-    /// How they are spoken to.
+    /// The protocol of the connections to backends.
     pub protocol: Protocol,
-    /// Whose certificate they show; `None` for backends without TLS.
+    /// The expected certificate of the backends; `None` for backends without TLS.
     pub tls: Option<BackendTls>,
-    /// How their health is checked; without it they count as healthy.
+    /// The active health check; without it, backends count as healthy.
     pub check: Option<HealthCheck>,
-    /// When requests that fail take a backend out for a while; `None` for never.
+    /// The conditions under which failed requests eject a backend; `None` to never eject one.
     pub ejection: Option<EjectionRule>,
-    /// How long a backend that comes, or comes back, takes to its full share; zero for no time.
+    /// How long a new or returning backend takes to reach its full share; zero to start with it.
     pub slow_start: Duration,
-    /// How much the pool is asked to do at once.
+    /// The limits on the load of the pool.
     pub limits: PoolLimits,
-    /// When a request is sent again.
+    /// The conditions under which a request is sent again.
     pub retry: RetryRule,
-    /// How long a connection to one may take, its TLS handshake included.
+    /// Timeout for establishing a connection, including the TLS handshake.
     pub connect_timeout: Duration,
-    /// How long one may take to begin its answer.
+    /// Timeout for the beginning of a response.
     pub response_timeout: Duration,
 }
 
 impl Pool {
-    /// How many backends a pool can have. A name counts as one here, and again with every address that it has.
+    /// Maximum number of backends in a pool. A name counts as one here, and again with each of its
+    /// addresses.
     pub const BACKENDS_MAX: usize = 1_024;
 
-    /// A pool of these backends with the defaults of documents, unchecked.
+    /// Creates a pool of these backends, with the defaults of documents and without health checks.
     pub fn of(backends: impl IntoIterator<Item = SocketAddr>) -> Self {
         Self {
             backends: backends.into_iter().map(Backend::from).collect(),
@@ -57,28 +58,29 @@ impl Pool {
     }
 }
 
-/// One server, or those behind one name.
+/// A server, or all servers behind one name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Backend {
-    /// Where.
+    /// The address or name.
     pub host: BackendHost,
-    /// Its port.
+    /// The port.
     pub port: u16,
-    /// Its share compared with others, 1 to [`Backend::WEIGHT_MAX`]; of a name, that of each address.
+    /// The share relative to other backends, 1 to [`Backend::WEIGHT_MAX`]; for a name, the share of each
+    /// address.
     pub weight: u32,
 }
 
-/// Where a backend is.
+/// The host of a backend.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackendHost {
-    /// At this address.
+    /// An IP address.
     Address(IpAddr),
-    /// At every address that DNS gives for this name.
+    /// All addresses that a DNS name resolves to.
     Name(Box<str>),
 }
 
 impl Backend {
-    /// The largest weight.
+    /// Maximum weight.
     pub const WEIGHT_MAX: u32 = 1_000;
 }
 
@@ -97,22 +99,56 @@ impl fmt::Display for Backend {
     }
 }
 
-/// How a backend of a pool is chosen.
+/// The load balancing algorithm of a pool.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Balance {
-    /// Of two drawn by chance the one that is expected to answer first.
+    /// Of two backends drawn at random, the one with the lower expected response time.
     PeakEwma,
-    /// Of two drawn by chance the one with fewer requests.
+    /// Of two backends drawn at random, the one with fewer requests in flight.
     LeastRequests,
-    /// One after the other.
+    /// Each backend in turn.
     RoundRobin,
-    /// One after the other, each as often as its weight says.
+    /// Each backend in turn, in proportion to its weight.
     Weighted,
-    /// The same for the same key, as far as none gets much more than its share.
+    /// The same backend for the same key, unless that has much more than its share of the requests.
     Maglev(HashKey),
 }
 
-/// What makes requests go to the same backend.
+impl Balance {
+    /// Every method with its name in documents. A method with a key has the client's address as its key
+    /// here.
+    pub const METHODS: &[(&str, Self)] = &[
+        ("peak-ewma", Self::PeakEwma),
+        ("least-requests", Self::LeastRequests),
+        ("round-robin", Self::RoundRobin),
+        ("weighted", Self::Weighted),
+        ("maglev", Self::Maglev(HashKey::Address)),
+    ];
+
+    /// Returns the number of the method in digests of documents. Numbers must not change between
+    /// releases.
+    pub const fn number(&self) -> u64 {
+        match self {
+            Self::PeakEwma => 0,
+            Self::LeastRequests => 1,
+            Self::RoundRobin => 2,
+            Self::Weighted => 3,
+            Self::Maglev(HashKey::Address) => 4,
+            Self::Maglev(HashKey::Header(_)) => 5,
+            Self::Maglev(HashKey::Cookie(_)) => 6,
+        }
+    }
+
+    /// Returns the key that determines the backend, if the method has one.
+    pub const fn hash_key(&self) -> Option<&HashKey> {
+        match self {
+            Self::Maglev(key) => Some(key),
+            _ => None,
+        }
+    }
+}
+
+/// The part of a request that determines its backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HashKey {
     /// The client's address.
@@ -123,67 +159,68 @@ pub enum HashKey {
     Cookie(Box<str>),
 }
 
-/// How a backend is spoken to.
+/// The protocol of the connections to a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Protocol {
     /// HTTP/1.1.
     #[default]
     Http1,
-    /// HTTP/2: by prior knowledge, or by ALPN under TLS.
+    /// HTTP/2: by prior knowledge, or by ALPN with TLS.
     Http2,
 }
 
-/// How a backend shows who it is.
+/// The expected certificate of a backend.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackendTls {
-    /// The name that its certificate must have.
+    /// The name that the certificate must contain.
     pub name: Box<str>,
-    /// The file of the authorities that may sign it, relative to the documents; `None` for those that browsers believe.
+    /// The file of trusted certificate authorities, relative to the documents; `None` for those that
+    /// browsers trust.
     pub authorities: Option<Box<str>>,
 }
 
-/// An active check of a backend.
+/// An active health check of a backend.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HealthCheck {
-    /// What is asked.
+    /// The kind of request.
     pub kind: CheckKind,
-    /// Whether it is asked under TLS.
+    /// The expected certificate; `None` to check without TLS.
     pub tls: Option<BackendTls>,
-    /// Time between two checks.
+    /// Interval between two checks.
     pub interval: Duration,
-    /// How long an answer may take.
+    /// Timeout for the response.
     pub timeout: Duration,
-    /// Failures in a row after which a healthy backend counts as failed.
+    /// Number of consecutive failures after which a healthy backend counts as failed.
     pub fall: u32,
-    /// Successes in a row after which a failed backend counts as healthy.
+    /// Number of consecutive successes after which a failed backend counts as healthy.
     pub rise: u32,
 }
 
-/// What a check asks.
+/// The kind of a health check.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckKind {
-    /// GET `path`; 2xx is a success.
+    /// An HTTP GET request; a 2xx response is a success.
     Http {
-        /// What to GET.
+        /// The path of the request.
         path: String,
-        /// Whom the request is for; the address if it is nobody in particular.
+        /// The requested host; `None` for the backend's address.
         host: Option<String>,
-        /// How it is sent.
+        /// The protocol of the request.
         protocol: Protocol,
     },
-    /// Whether a connection can be made.
+    /// A TCP connection, without a request.
     Tcp,
-    /// `grpc.health.v1.Health/Check`; `SERVING` is a success.
+    /// A gRPC request to `grpc.health.v1.Health/Check`; `SERVING` is a success.
     Grpc {
-        /// The service to ask about; empty for the server as a whole.
+        /// The service to check; empty for the whole server.
         service: String,
-        /// Whom the request is for; the address if it is nobody in particular.
+        /// The requested host; `None` for the backend's address.
         host: Option<String>,
     },
 }
 
 impl CheckKind {
-    /// Whom a check of `address` is for, if it says that.
+    /// Returns the host that a check of `address` requests; `None` for a TCP connection.
     pub fn host(&self, address: SocketAddr) -> Option<Cow<'_, str>> {
         match self {
             Self::Tcp => None,
@@ -195,7 +232,7 @@ impl CheckKind {
 }
 
 impl HealthCheck {
-    /// An HTTP/1.1 check with the defaults of documents.
+    /// Creates an HTTP/1.1 check with the defaults of documents.
     pub fn http(path: &str, host: &str) -> Self {
         let kind =
             CheckKind::Http { path: path.to_owned(), host: Some(host.to_owned()), protocol: Protocol::Http1 };
@@ -210,16 +247,16 @@ impl HealthCheck {
     }
 }
 
-/// When requests that fail take a backend out for a while.
+/// The conditions under which failed requests eject a backend temporarily.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EjectionRule {
-    /// How many have to fail in a row at one node.
+    /// Number of consecutive failures at one node that eject a backend.
     pub failures: u32,
-    /// How long the first time; doubled each time that follows soon.
+    /// The first duration of an ejection; doubled each time that another follows soon.
     pub base: Duration,
-    /// How long at most.
+    /// The longest duration of an ejection.
     pub max: Duration,
-    /// If fewer of the pool's backends than this are left, per cent, nobody is out.
+    /// If a lower percentage of the pool's backends is left, ejections are ignored.
     pub panic_percent: u32,
 }
 
@@ -229,12 +266,12 @@ impl Default for EjectionRule {
     }
 }
 
-/// How much one node asks a pool to do at once; over it requests are refused.
+/// The limits on the load that one node puts on a pool. Requests over a limit are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PoolLimits {
-    /// Requests from their choice of a backend to the end of the answer.
+    /// Maximum number of requests in flight, from the choice of a backend to the end of the response.
     pub requests_max: u32,
-    /// Requests that wait for a new connection.
+    /// Maximum number of requests that wait for a new connection.
     pub connecting_max: u32,
 }
 
@@ -244,12 +281,12 @@ impl Default for PoolLimits {
     }
 }
 
-/// When a request is sent to another backend of the pool.
+/// The conditions under which a request is sent to another backend of the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetryRule {
-    /// How often after the first time.
+    /// Maximum number of retries.
     pub retries_max: u32,
-    /// The longest pause before the first; doubled for each that follows, up to ten times this.
+    /// Maximum delay before the first retry; doubled for each further retry, up to ten times this value.
     pub backoff: Duration,
 }
 
@@ -259,15 +296,16 @@ impl Default for RetryRule {
     }
 }
 
-/// Which of a tenant's pools of one region: 0 is the one without a name, others follow in the order of their names.
+/// The position of a pool among a tenant's pools in one region: 0 is the unnamed one, the others are
+/// ordered by name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct PoolIndex(pub u8);
 
 impl PoolIndex {
-    /// The pool without a name.
+    /// The unnamed pool.
     pub const UNNAMED: Self = Self(0);
 
-    /// Its position among the named ones.
+    /// Returns the position among the named pools; `None` for the unnamed one.
     pub fn named(self) -> Option<usize> {
         usize::from(self.0).checked_sub(1)
     }
@@ -277,12 +315,13 @@ impl PoolIndex {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PoolName(Box<str>);
 
-/// A text that is no name of a pool.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The error for a text that is not the name of a pool.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct PoolNameError(String);
 
 impl PoolName {
-    /// The name as a text.
+    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -292,7 +331,7 @@ impl FromStr for PoolName {
     type Err = PoolNameError;
 
     fn from_str(text: &str) -> Result<Self, PoolNameError> {
-        // The same form as a region's, which the table of pools without a name is keyed by.
+        // Pool names have the form of region names, which are the keys of the table of unnamed pools.
         match text.parse::<graticule_gossip_core::RegionName>() {
             Ok(_) => Ok(Self(text.into())),
             Err(error) => Err(PoolNameError(error.to_string())),
@@ -305,11 +344,3 @@ impl fmt::Display for PoolName {
         f.write_str(&self.0)
     }
 }
-
-impl fmt::Display for PoolNameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for PoolNameError {}

@@ -1,4 +1,4 @@
-//! Which check is to be started next, and what do results change?
+//! Schedules health checks and tracks their results.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,24 +6,25 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::health::Belief;
+use super::health::HealthStatus;
 use super::{CheckTarget, Health, Plan, Transition};
 use crate::Moment;
 use crate::policy::CheckKind;
 
-/// The checks of one region's backends: when each is due, how often any may be started, and what they found.
+/// The health checks of one region's backends, with their schedule, rate limit and results.
 ///
-/// Over every window of length `w` at most [`CHECKS_PER_SECOND_MAX`](Self::CHECKS_PER_SECOND_MAX)` x w` +
-/// [`CHECKS_BURST_MAX`](Self::CHECKS_BURST_MAX) checks start. More targets than their intervals leave room for are
-/// checked in the order in which they became due, so all of them more seldom and none of them never.
+/// In every window of `w` seconds, at most `w` x [`CHECKS_PER_SECOND_MAX`](Self::CHECKS_PER_SECOND_MAX)
+/// checks start, plus [`CHECKS_BURST_MAX`](Self::CHECKS_BURST_MAX). If there are too many targets for
+/// their intervals, they are checked in the order in which they became due: all of them less often, but
+/// each of them eventually.
 #[derive(Debug, Clone, Default)]
 pub struct Checks {
     plan: Plan,
-    /// By position in the plan.
+    /// Indexed by position in the plan.
     healths: Vec<Health>,
     /// Every target that is not being checked, by time and position.
     due: BTreeSet<(Moment, usize)>,
-    /// When the checks started so far would have been started at exactly the highest rate.
+    /// When the last check would have started if all had been started at exactly the maximum rate.
     paced: Moment,
 }
 
@@ -32,28 +33,29 @@ pub struct Checks {
 pub enum CheckFailure {
     /// No connection could be made.
     Unreachable,
-    /// No answer came in time.
+    /// There was no response in time.
     TimedOut,
-    /// The connection broke, or the answer was not of the protocol.
+    /// The connection broke, or the response was malformed.
     Broken,
-    /// The server could not show that it is whom the pool names.
+    /// The server has no trusted certificate for the name that the pool specifies.
     Untrusted,
-    /// The answer had this status.
+    /// The response had this status.
     Status(u16),
-    /// The answer to a gRPC check was another than `SERVING`: this gRPC status, or none and not serving.
+    /// A gRPC check did not return `SERVING`, but this gRPC status, or another health status if `None`.
     Grpc(Option<u32>),
 }
 
 impl Checks {
-    /// How many checks may start in a second, in the long run.
+    /// Maximum number of checks that start per second, in the long run.
     pub const CHECKS_PER_SECOND_MAX: u32 = 1_000;
 
-    /// How many checks may start at once after a pause.
+    /// Maximum number of checks that start at once after a pause.
     pub const CHECKS_BURST_MAX: u32 = 20;
 
-    /// Replaces the plan. Targets of both plans keep their health and rhythm; a new target inherits the health of one
-    /// with the same address that asks the same and whose numbers were changed; others begin unknown. Those of a first
-    /// plan are spread over a second; those that come later are checked at once.
+    /// Replaces the plan. Targets in both plans keep their health and schedule. If only intervals or
+    /// thresholds of a check have changed, the new target inherits the health of the old one. All others
+    /// start as unknown. The targets of the first plan are checked within a second, and those that are
+    /// added later immediately.
     pub fn adopt(&mut self, plan: Plan, now: Moment) {
         let healths: Vec<_> = plan.targets().iter().map(|target| self.inherited(target, now)).collect();
         let due = |(position, health): (usize, &Health)| health.poll_timeout().map(|at| (at, position));
@@ -62,13 +64,14 @@ impl Checks {
         self.plan = plan;
     }
 
-    /// When [`poll_check`](Self::poll_check) will have a check; `None` if nothing is to be checked.
+    /// Returns when [`poll_check`](Self::poll_check) has the next check; `None` if there is nothing to
+    /// check.
     pub fn poll_timeout(&self) -> Option<Moment> {
         let (due, _) = self.due.first()?;
         Some((*due).max(self.paced - Self::BURST))
     }
 
-    /// The next check to start now. Its end must be told to [`handle_result`](Self::handle_result).
+    /// Returns the next check to start now. Pass its result to [`handle_result`](Self::handle_result).
     pub fn poll_check(&mut self, now: Moment) -> Option<Arc<CheckTarget>> {
         if self.poll_timeout()? > now {
             return None;
@@ -84,12 +87,13 @@ impl Checks {
     pub(super) fn changes_health(&self, target: &CheckTarget, result: Result<(), CheckFailure>) -> bool {
         let health = self.plan.position(target).and_then(|position| self.healths.get(position).copied());
         health.is_some_and(|mut health| {
-            health.belief() == Belief::Unknown
+            health.health_status() == HealthStatus::Unknown
                 || health.handle_result(&target.check, result.is_ok()).is_some()
         })
     }
 
-    /// A check has ended. Says whether the target has changed sides. One that the plan no longer has is ignored.
+    /// Handles the result of a check. Returns whether the target has failed or recovered. Removed
+    /// targets are ignored.
     pub fn handle_result(
         &mut self,
         target: &CheckTarget,
@@ -105,14 +109,14 @@ impl Checks {
         transition
     }
 
-    /// What is checked, and for whom.
+    /// Returns the current plan.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
 
-    /// What is believed of the target at a position of the plan.
-    pub(super) fn belief(&self, position: usize) -> Belief {
-        self.healths.get(position).map_or(Belief::Unknown, Health::belief)
+    /// Returns the health of the target at a position of the plan.
+    pub(super) fn health_status(&self, position: usize) -> HealthStatus {
+        self.healths.get(position).map_or(HealthStatus::Unknown, Health::health_status)
     }
 
     fn inherited(&self, target: &CheckTarget, now: Moment) -> Health {
@@ -126,7 +130,7 @@ impl Checks {
             known.is_some_and(|k| k.check.kind == target.check.kind && k.check.tls == target.check.tls)
         };
         let known = self.plan.positions_at(target.address).find(asks_the_same).and_then(health);
-        // Others may be waiting for it.
+        // An added backend may get no requests before its first check.
         let fresh = || Health::new(if self.plan.targets().is_empty() { first } else { now });
         known.map_or_else(fresh, |health| health.rescheduled(first))
     }
@@ -135,7 +139,8 @@ impl Checks {
     const BURST: Duration = Self::PACE.saturating_mul(Self::CHECKS_BURST_MAX - 1);
 }
 
-/// How long a new target waits for its first check: not all at once, and the same in every run.
+/// Returns the delay before the first check of a new target. It spreads the checks, and is the same in
+/// every run.
 fn phase(target: &CheckTarget) -> Duration {
     let mut hasher = DefaultHasher::new();
     target.address.hash(&mut hasher);
@@ -154,7 +159,7 @@ impl fmt::Display for CheckFailure {
             Self::Unreachable => f.write_str("no connection"),
             Self::TimedOut => f.write_str("no answer in time"),
             Self::Broken => f.write_str("connection broken or answer not of the protocol"),
-            Self::Untrusted => f.write_str("TLS failed: no certificate of that name by a trusted authority"),
+            Self::Untrusted => f.write_str("TLS failed: no trusted certificate for the expected name"),
             Self::Status(status) => write!(f, "status {status}"),
             Self::Grpc(Some(status)) => write!(f, "gRPC status {status}"),
             Self::Grpc(None) => f.write_str("gRPC health is not SERVING"),
@@ -162,7 +167,7 @@ impl fmt::Display for CheckFailure {
     }
 }
 
-/// How long a new target may wait for its first check, if all checks keep to their rate.
+/// Maximum delay before the first check of a new target, unless the rate limit adds to it.
 const FIRST_CHECK_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,24 +1,25 @@
-//! When is a backend that fails requests out, and when does it come back?
+//! Ejects backends that fail requests, for a limited time.
 
 use std::time::Duration;
 
 use crate::Moment;
 use crate::policy::EjectionRule;
 
-/// One backend of one pool, as the outcomes of its requests show it.
+/// The ejection state of one backend in one pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Ejection {
-    /// When it comes back; `None` while it is in.
+    /// When the ejection ends; `None` if the backend is not ejected.
     until: Option<Moment>,
-    /// How long it was out last.
+    /// The duration of the last ejection.
     last: Duration,
-    /// When it came back last.
+    /// When the last ejection ended.
     back: Moment,
 }
 
 impl Ejection {
-    /// A full row of failures: it is out now. The first time for as long as the rule says, then for twice as long as
-    /// the last, unless it has been in since then for as long as it was out.
+    /// Ejects the backend after too many consecutive failures. The first ejection lasts as long as the
+    /// rule says, and each further one twice as long as the last. This resets after a time without
+    /// ejection that is as long as the last one.
     pub(super) fn eject(&mut self, rule: &EjectionRule, now: Moment) {
         let again = !self.last.is_zero() && now.since(self.back) < self.last;
         let out = if again { self.last.saturating_mul(2) } else { rule.base };
@@ -26,17 +27,17 @@ impl Ejection {
         self.until = Some(now + self.last);
     }
 
-    /// Whether it is out.
+    /// Returns whether the backend is ejected.
     pub(super) fn is_out(&self) -> bool {
         self.until.is_some()
     }
 
-    /// When it comes back, if it is out.
+    /// Returns when the ejection ends, if the backend is ejected.
     pub(super) fn poll_timeout(&self) -> Option<Moment> {
         self.until
     }
 
-    /// Time has passed: whether it has come back with that.
+    /// Ends the ejection if it has expired. Returns whether it has.
     pub(super) fn handle_timeout(&mut self, now: Moment) -> bool {
         let over = self.until.is_some_and(|until| until <= now);
         if over {
@@ -46,12 +47,13 @@ impl Ejection {
     }
 }
 
-/// Whether one more of so many backends may be out: never more than half of them.
+/// Returns whether another backend may be ejected if `out` are already: never more than half of all.
 pub(super) fn may_eject(members: usize, out: usize) -> bool {
     out < members / 2
 }
 
-/// Whether too few backends are left to spare any: less than `panic_percent` of them, or none.
+/// Returns whether so few backends are left that ejections are ignored: less than `panic_percent` of
+/// all, or none.
 pub(super) fn is_panic(members: usize, left: usize, panic_percent: u32) -> bool {
     left == 0 || left * 100 < members * panic_percent as usize
 }
@@ -69,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn each_time_that_follows_soon_is_twice_as_long_up_to_the_maximum() {
+    fn repeated_ejections_double_up_to_maximum() {
         let (mut ejection, mut now, mut out) = (Ejection::default(), START, Vec::new());
         for _ in 0..6 {
             ejection.eject(&EjectionRule::default(), now);
@@ -82,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backend_that_was_well_for_as_long_as_it_was_out_begins_anew() {
+    fn duration_resets_after_equally_long_time_without_ejection() {
         let mut ejection = Ejection::default();
         ejection.eject(&EjectionRule::default(), START);
         let back = START + Duration::from_secs(30);
@@ -94,13 +96,13 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_of_one_is_never_emptied_and_half_of_others_stays() {
+    fn at_most_half_of_the_backends_may_be_ejected() {
         let out = |members: usize| (0..=members).find(|out| !may_eject(members, *out)).unwrap();
         assert_eq!([1, 2, 3, 4, 5, 100].map(out), [0, 1, 1, 2, 2, 50]);
     }
 
     #[test]
-    fn panic_begins_below_its_share() {
+    fn panic_begins_below_threshold() {
         assert!(!is_panic(4, 2, 50));
         assert!(is_panic(4, 1, 50));
         assert!(!is_panic(4, 1, 0));
@@ -109,7 +111,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nobody_is_out_for_longer_than_the_maximum(pauses in prop::collection::vec(0u64..900, 1..30)) {
+        fn ejection_never_exceeds_maximum(pauses in prop::collection::vec(0u64..900, 1..30)) {
             let (rule, mut ejection, mut now) = (EjectionRule::default(), Ejection::default(), START);
             for pause in pauses {
                 ejection.eject(&rule, now);

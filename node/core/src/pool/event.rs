@@ -1,4 +1,4 @@
-//! What happens to backends, for logs and whoever else wants to know.
+//! Events that report changes of backends.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -7,83 +7,110 @@ use std::time::Duration;
 
 use super::{CheckFailure, CheckTarget, Fault};
 use crate::policy::{PoolName, TenantId};
+use crate::shared::atomic::{AtomicU64, Ordering};
 
-/// Something has changed about a backend.
+/// A change of a backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PoolEvent {
-    /// It fails its check and is given no more requests.
+    /// The backend fails its health check and gets no more requests.
     BackendFailed {
-        /// Which, under which check.
+        /// The backend and its check.
         target: Arc<CheckTarget>,
-        /// Whose.
-        askers: Askers,
-        /// What the last check found.
+        /// The pools that use the check.
+        askers: AffectedPools,
+        /// Why the last check failed.
         failure: CheckFailure,
     },
-    /// It passes its check again.
+    /// The backend passes its health check again.
     BackendRecovered {
-        /// Which, under which check.
+        /// The backend and its check.
         target: Arc<CheckTarget>,
-        /// Whose.
-        askers: Askers,
+        /// The pools that use the check.
+        askers: AffectedPools,
     },
-    /// It has come to a pool that has others, and passes its first check.
+    /// The backend was added to a pool with healthy backends, and has passed its first health check.
     BackendAdmitted {
-        /// Which, under which check.
+        /// The backend and its check.
         target: Arc<CheckTarget>,
-        /// Whose.
-        askers: Askers,
+        /// The pools that use the check.
+        askers: AffectedPools,
     },
-    /// Requests fail there, for the first time for a while.
+    /// Requests to the backend fail. This is reported at most once per
+    /// [`Pools::FAILING_PAUSE`](super::Pools::FAILING_PAUSE).
     BackendFailing {
-        /// Of which pool.
+        /// The pool.
         pool: PoolId,
-        /// Which.
+        /// The address of the backend.
         address: SocketAddr,
-        /// Why the last did.
+        /// Why the last request failed.
         fault: Fault,
     },
-    /// Requests failed there too often in a row: it is out for a while.
+    /// The backend was ejected because too many consecutive requests failed.
     BackendEjected {
-        /// Of which pool.
+        /// The pool.
         pool: PoolId,
-        /// Which.
+        /// The address of the backend.
         address: SocketAddr,
-        /// For how long.
+        /// The duration of the ejection.
         out: Duration,
         /// Why the last request failed.
         fault: Option<Fault>,
     },
-    /// Its time out is over.
+    /// The ejection of the backend has ended.
     BackendReturned {
-        /// Of which pool.
+        /// The pool.
         pool: PoolId,
-        /// Which.
+        /// The address of the backend.
         address: SocketAddr,
     },
 }
 
-/// The pools that ask for a check.
+/// The number of events since the node's start, by kind.
+#[derive(Debug, Default)]
+pub struct PoolEventCounts([AtomicU64; LABELS.len()]);
+
+impl PoolEventCounts {
+    /// Counts an event.
+    pub fn count(&self, event: &PoolEvent) {
+        let at = match event {
+            PoolEvent::BackendFailed { .. } => 0,
+            PoolEvent::BackendRecovered { .. } => 1,
+            PoolEvent::BackendEjected { .. } => 2,
+            PoolEvent::BackendReturned { .. } => 3,
+            PoolEvent::BackendAdmitted { .. } => 4,
+            // Not counted, because the failed requests are.
+            PoolEvent::BackendFailing { .. } => return,
+        };
+        self.0[at].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the label of each kind of event with its count.
+    pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        LABELS.into_iter().zip(self.0.iter().map(|count| count.load(Ordering::Relaxed)))
+    }
+}
+
+/// The pools that use a health check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Askers {
-    /// One of them.
+pub struct AffectedPools {
+    /// One of the pools.
     pub first: PoolId,
-    /// How many they are.
+    /// The number of pools.
     pub count: usize,
 }
 
-/// One pool of this region.
+/// Identifies a pool of this region.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PoolId {
-    /// Whose.
+    /// The tenant.
     pub tenant: TenantId,
-    /// What it is called; `None` for the tenant's pool without a name.
+    /// The name of the pool; `None` for the tenant's unnamed pool.
     pub name: Option<PoolName>,
 }
 
 impl PoolId {
-    /// What it is called in documents: `default` without a name.
-    pub fn called(&self) -> &str {
+    /// Returns the name of the pool in documents, which is `default` for the unnamed pool.
+    pub fn document_name(&self) -> &str {
         self.name.as_ref().map_or("default", PoolName::as_str)
     }
 }
@@ -92,5 +119,31 @@ impl fmt::Display for PoolId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.tenant.fmt(f)?;
         self.name.iter().try_for_each(|name| write!(f, "/{name}"))
+    }
+}
+
+/// In the order of the counters of [`PoolEventCounts`].
+const LABELS: [&str; 5] = ["check-failed", "check-recovered", "ejected", "returned", "admitted"];
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unnamed_pool_is_called_default_in_documents_only() {
+        let unnamed = PoolId { tenant: "acme".parse().unwrap(), name: None };
+        assert_eq!((unnamed.to_string(), unnamed.document_name()), ("acme".to_owned(), "default"));
+        let named = PoolId { name: Some("v2".parse().unwrap()), ..unnamed };
+        assert_eq!((named.to_string(), named.document_name()), ("acme/v2".to_owned(), "v2"));
+    }
+
+    #[test]
+    fn changes_of_backends_are_counted_by_kind_and_failing_requests_are_not() {
+        let (counts, address) = (PoolEventCounts::default(), SocketAddr::from(([10, 0, 0, 1], 80)));
+        let pool = PoolId { tenant: "acme".parse().unwrap(), name: None };
+        counts.count(&PoolEvent::BackendFailing { pool: pool.clone(), address, fault: Fault::Unreachable });
+        counts.count(&PoolEvent::BackendReturned { pool, address });
+        let counted: Vec<_> = counts.counts().filter(|(_, count)| *count > 0).collect();
+        assert_eq!(counted, [("returned", 1)]);
     }
 }

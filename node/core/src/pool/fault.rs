@@ -1,27 +1,27 @@
-//! What went wrong with a request at a backend, in a number that workers can share.
+//! Reasons for failed requests at backends, with numbers that workers can share.
 
 use std::fmt;
 
 /// Why a request failed at a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Nobody listens there.
+    /// The connection was refused.
     Refused,
     /// There was no connection in time.
     ConnectTimedOut,
-    /// There was no connection for another reason.
+    /// The connection failed for another reason.
     Unreachable,
-    /// Whoever answers could not show that it is whom the pool names, or speaks another protocol.
+    /// The backend presented an unexpected certificate or protocol.
     Untrusted,
-    /// The connection broke, or the answer was not of the protocol.
+    /// The connection broke, or the response was malformed.
     Broken,
-    /// The answer did not begin in time.
+    /// The response did not start in time.
     Late,
-    /// The answer had this status.
+    /// The response had this status.
     Status(u16),
 }
 
-/// Without a status, by their place.
+/// All faults without a status. Their numbers are their positions plus one.
 const PLAIN: [Fault; 6] = [
     Fault::Refused,
     Fault::ConnectTimedOut,
@@ -37,7 +37,7 @@ impl Fault {
         (500..600).contains(&status).then_some(Self::Status(status))
     }
 
-    /// As a number other than 0.
+    /// Returns the fault as a number other than 0.
     pub fn number(self) -> u32 {
         match self {
             Self::Status(status) => STATUS + u32::from(status),
@@ -45,7 +45,7 @@ impl Fault {
         }
     }
 
-    /// The one with this number.
+    /// Returns the fault with this number.
     pub fn from_number(number: u32) -> Option<Self> {
         let status =
             || number.checked_sub(STATUS).and_then(|status| Some(Self::Status(status.try_into().ok()?)));
@@ -53,8 +53,8 @@ impl Fault {
         plain.or_else(status)
     }
 
-    /// Whether there was an answer.
-    pub fn is_answer(self) -> bool {
+    /// Returns whether there was a response.
+    pub(crate) fn is_answer(self) -> bool {
         matches!(self, Self::Status(_))
     }
 }
@@ -65,7 +65,7 @@ impl fmt::Display for Fault {
             Self::Refused => "connection refused",
             Self::ConnectTimedOut => "no connection in time",
             Self::Unreachable => "no connection",
-            Self::Untrusted => "TLS failed: no certificate of that name by a trusted authority",
+            Self::Untrusted => "TLS failed: no trusted certificate for the expected name",
             Self::Broken => "connection broken or answer not of the protocol",
             Self::Late => "no answer in time",
             Self::Status(status) => return write!(f, "status {status}"),
@@ -73,7 +73,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Above the numbers of the others.
+/// Added to a status; above the numbers of all other faults.
 const STATUS: u32 = 1 << 16;
 
 #[cfg(test)]
@@ -81,14 +81,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_of_the_client_does_not_speak_against_the_backend() {
+    fn client_error_is_not_a_fault_of_the_backend() {
         let is_failure = |status| Fault::of_status(status).is_some();
         assert!(is_failure(500) && is_failure(503) && is_failure(599));
         assert!(!is_failure(200) && !is_failure(404) && !is_failure(429));
     }
 
     #[test]
-    fn every_fault_has_a_number_of_its_own() {
+    fn every_fault_has_a_unique_number() {
         let all = PLAIN.into_iter().chain([0, 500, 503, u16::MAX].map(Fault::Status));
         for fault in all {
             assert_ne!(fault.number(), 0);

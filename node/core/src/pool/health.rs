@@ -1,88 +1,89 @@
-//! Is one backend healthy, as one check sees it, and when is it to be checked again?
+//! The health of one backend according to one check, and when the next check is due.
 
 use crate::Moment;
 use crate::policy::HealthCheck;
 
-/// The health of one check's target.
+/// The health of a check target.
 ///
-/// A target counts as healthy until its first result, and the first result decides at once: a node that has just
-/// started sends requests everywhere rather than nowhere, and believes a failure before it has seen a success.
-/// After that, [`HealthCheck::fall`] failures in a row make a healthy target fail, and [`HealthCheck::rise`] successes
-/// in a row make a failed one healthy.
+/// A target counts as healthy until its first result, so that a node that has just started sends
+/// requests to all backends rather than to none. The first result takes effect immediately. After that,
+/// [`HealthCheck::fall`] consecutive failures make a healthy target fail, and [`HealthCheck::rise`]
+/// consecutive successes make a failed target healthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Health {
-    belief: Belief,
-    /// Results in a row that speak against the belief.
+    belief: HealthStatus,
+    /// Consecutive results that contradict `belief`.
     against: u32,
     checking: bool,
     due: Moment,
 }
 
-/// A target has changed sides.
+/// A change of a target's health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transition {
-    /// It was healthy, or nobody knew.
+    /// The target has failed. It was healthy or unknown before.
     Failed,
-    /// It had failed.
+    /// The target is healthy again.
     Recovered,
 }
 
-/// What the results so far show.
+/// The health according to the results so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Belief {
-    /// There is none yet.
+pub(super) enum HealthStatus {
+    /// There is no result yet.
     Unknown,
     Healthy,
     Failed,
 }
 
 impl Health {
-    /// Nothing is known, and the first check is due at `first`.
+    /// Creates an unknown health. The first check is due at `first`.
     pub fn new(first: Moment) -> Self {
-        Self { belief: Belief::Unknown, against: 0, checking: false, due: first }
+        Self { belief: HealthStatus::Unknown, against: 0, checking: false, due: first }
     }
 
-    /// What this believes, carried over to a check with another rhythm, which is first due at `first`.
-    pub fn rescheduled(self, first: Moment) -> Self {
+    /// Carries the health over to a check with another schedule, which is first due at `first`.
+    pub(crate) fn rescheduled(self, first: Moment) -> Self {
         Self { against: 0, checking: false, due: first, ..self }
     }
 
-    /// Whether requests may be sent there.
+    /// Returns whether the target may receive requests.
     pub fn is_healthy(&self) -> bool {
-        self.belief != Belief::Failed
+        self.belief != HealthStatus::Failed
     }
 
-    /// What is believed.
-    pub(super) fn belief(&self) -> Belief {
+    /// Returns the health according to the results so far.
+    pub(super) fn health_status(&self) -> HealthStatus {
         self.belief
     }
 
-    /// When the next check is due; `None` while one is under way.
+    /// Returns when the next check is due; `None` while one is running.
     pub fn poll_timeout(&self) -> Option<Moment> {
         (!self.checking).then_some(self.due)
     }
 
-    /// A check has been started. The next is due an interval later, or when this one ends if that is later.
-    pub fn handle_start(&mut self, check: &HealthCheck, now: Moment) {
+    /// Handles the start of a check. The next one is due an interval later, or when this one ends if
+    /// that is later.
+    pub(crate) fn handle_start(&mut self, check: &HealthCheck, now: Moment) {
         self.checking = true;
         self.due = now + check.interval;
     }
 
-    /// A check has ended. Says whether that changes what is believed.
+    /// Handles the result of a check. Returns whether the target has failed or recovered.
     pub fn handle_result(&mut self, check: &HealthCheck, success: bool) -> Option<Transition> {
         self.checking = false;
         let (confirms, needed) = match self.belief {
-            Belief::Unknown => (false, 1),
-            Belief::Healthy => (success, check.fall),
-            Belief::Failed => (!success, check.rise),
+            HealthStatus::Unknown => (false, 1),
+            HealthStatus::Healthy => (success, check.fall),
+            HealthStatus::Failed => (!success, check.rise),
         };
         self.against = if confirms { 0 } else { self.against.saturating_add(1) };
-        if !confirms && self.against >= needed { self.believe(success) } else { None }
+        if !confirms && self.against >= needed { self.set_health_status(success) } else { None }
     }
 
-    fn believe(&mut self, healthy: bool) -> Option<Transition> {
+    fn set_health_status(&mut self, healthy: bool) -> Option<Transition> {
         let before = self.is_healthy();
-        self.belief = if healthy { Belief::Healthy } else { Belief::Failed };
+        self.belief = if healthy { HealthStatus::Healthy } else { HealthStatus::Failed };
         self.against = 0;
         match (before, healthy) {
             (true, false) => Some(Transition::Failed),
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_target_is_healthy_and_the_first_result_decides() {
+    fn unknown_target_is_healthy_until_first_result() {
         assert!(Health::new(START).is_healthy());
         assert!(after(&[true]).is_healthy());
         assert!(!after(&[false]).is_healthy());
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn it_falls_with_the_third_failure_in_a_row() {
+    fn target_fails_after_third_consecutive_failure() {
         let mut health = after(&[true, false, false]);
         assert!(health.is_healthy());
         assert_eq!(health.handle_result(&check(3, 2), false), Some(Transition::Failed));
@@ -137,13 +138,13 @@ mod tests {
     }
 
     #[test]
-    fn a_success_between_failures_starts_the_count_again() {
+    fn success_resets_count_of_failures() {
         assert!(after(&[true, false, false, true, false, false]).is_healthy());
         assert!(!after(&[true, false, false, true, false, false, false]).is_healthy());
     }
 
     #[test]
-    fn it_rises_with_the_second_success_in_a_row() {
+    fn target_recovers_after_second_consecutive_success() {
         let mut health = after(&[false, true, false, true]);
         assert!(!health.is_healthy());
         assert_eq!(health.handle_result(&check(3, 2), true), Some(Transition::Recovered));
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_outlasts_its_interval_is_not_started_twice() {
+    fn check_longer_than_interval_is_not_started_twice() {
         let mut health = Health::new(START);
         assert_eq!(health.poll_timeout(), Some(START));
         health.handle_start(&check(3, 2), START);
@@ -161,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn another_rhythm_keeps_the_belief_but_not_the_count() {
+    fn new_schedule_keeps_health_but_not_count() {
         let later = START + Duration::from_mins(1);
         let mut failed = after(&[false, true]).rescheduled(later);
         assert!(!failed.is_healthy());
@@ -171,10 +172,10 @@ mod tests {
     }
 
     proptest! {
-        /// The belief is a function of the history: the last run of `fall` failures or `rise` successes decides, and
-        /// before either the first result.
+        /// The health only depends on the results: the last run of `fall` failures or `rise` successes
+        /// decides, and before that the first result.
         #[test]
-        fn belief_follows_the_last_decisive_run(
+        fn health_follows_last_decisive_run(
             results in prop::collection::vec(any::<bool>(), 0..40),
             fall in 1_u32..5,
             rise in 1_u32..5,

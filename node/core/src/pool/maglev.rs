@@ -1,40 +1,44 @@
-//! Which backend belongs to a key? Maglev's table: even, and few keys move when backends come and go.
+//! Maglev consistent hashing: distributes keys evenly, and moves few of them when backends are added or
+//! removed.
 
 use std::net::SocketAddr;
 
-/// A table from keys to members: a prime number of places, about a hundred for each unit of weight.
+/// A lookup table from keys to members. The number of places is prime, and about a hundred per unit of
+/// weight.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Maglev {
     places: Box<[u16]>,
 }
 
-/// A member as a table sees it.
+/// A member to be placed in a table.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Placed {
+pub(super) struct TableMember {
     /// Its position in the pool.
     pub(super) member: u16,
-    /// What it is known by.
+    /// The address, which determines its places.
     pub(super) address: SocketAddr,
-    /// Its share, compared with others.
+    /// Its share, relative to other members.
     pub(super) weight: u32,
-    /// Whether it gets places now. The size of the table counts it in any case, so that keys stay where they are.
+    /// Whether it gets places. All members count towards the table's size, so that other keys do not
+    /// move.
     pub(super) usable: bool,
 }
 
 impl Maglev {
-    /// The table of these members; `None` if none is usable.
-    pub(super) fn new(members: &[Placed]) -> Option<Self> {
-        // Weights count in units of the smallest, so that equal ones cost nothing.
+    /// Creates the table of these members; `None` if none is usable.
+    pub(super) fn new(members: &[TableMember]) -> Option<Self> {
+        // The smallest weight is one unit, so that equal weights do not enlarge the table.
         let least = members.iter().map(|placed| placed.weight.max(1)).min()?;
-        let units = |placed: &Placed| placed.weight.div_ceil(least).min(UNITS_MAX);
+        let units = |placed: &TableMember| placed.weight.div_ceil(least).min(UNITS_MAX);
         let wanted = members.iter().map(units).sum::<u32>() as usize * PLACES_PER_UNIT;
         let size = SIZES.into_iter().find(|size| *size >= wanted).unwrap_or(PLACES_MAX);
         let usable = members.iter().filter(|placed| placed.usable);
-        let mut walks: Vec<_> = usable.map(|placed| (Walk::new(placed, size), units(placed))).collect();
+        let mut walks: Vec<_> =
+            usable.map(|placed| (Permutation::new(placed, size), units(placed))).collect();
         if walks.is_empty() {
             return None;
         }
-        let mut places = vec![NOBODY; size];
+        let mut places = vec![UNASSIGNED; size];
         let mut left = size;
         loop {
             for (walk, units) in &mut walks {
@@ -49,49 +53,51 @@ impl Maglev {
         }
     }
 
-    /// The members for `key` in the order in which they are to be asked: its own, then those of the places behind it.
-    /// A member may come more than once.
+    /// Returns the members for `key` in order of preference: that of its own place, then those of the
+    /// places behind it. A member may occur more than once.
     pub(super) fn members(&self, key: u64) -> impl Iterator<Item = usize> {
         let start = (mixed(key) % self.places.len() as u64) as usize;
         let (before, behind) = self.places.split_at(start);
-        behind.iter().chain(before).take(PLACES_ASKED_MAX).map(|member| usize::from(*member))
+        behind.iter().chain(before).take(PLACES_SEARCHED_MAX).map(|member| usize::from(*member))
     }
 }
 
 /// One member's permutation of all places.
-struct Walk {
+struct Permutation {
     member: u16,
     at: usize,
     skip: usize,
 }
 
-impl Walk {
-    fn new(placed: &Placed, size: usize) -> Self {
+impl Permutation {
+    fn new(placed: &TableMember, size: usize) -> Self {
         let hash = address_hash(placed.address);
         let skip = mixed(hash ^ SKIP) % (size as u64 - 1) + 1;
         Self { member: placed.member, at: (mixed(hash) % size as u64) as usize, skip: skip as usize }
     }
 
-    /// Takes the next free place of this walk. There must be one: a step prime to the size meets every place.
+    /// Takes the next free place. There must be one: the table's size is prime, so any step visits every
+    /// place.
     fn take(&mut self, places: &mut [u16]) {
-        while places[self.at] != NOBODY {
+        while places[self.at] != UNASSIGNED {
             self.at = (self.at + self.skip) % places.len();
         }
         places[self.at] = self.member;
     }
 }
 
-/// Whether a member with so many requests may have another: no more than 1.25 times its share of all, rounded up.
+/// Returns whether a member may get another request: not if it has 1.25 times its share of all requests,
+/// rounded up (consistent hashing with bounded loads).
 ///
-/// `weight` of `weights` is its share, `all` the requests of all members. (Consistent hashing with bounded loads.)
+/// Its share is `weight` of `weights`, and `all` is the number of requests of all members.
 pub(super) fn is_within_bound(requests: u32, all: u32, weight: u32, weights: u32) -> bool {
     let whole = u64::from(weights.max(1)) * 4;
     let bound = ((u64::from(all) + 1) * u64::from(weight) * 5).div_ceil(whole);
     u64::from(requests) < bound
 }
 
-/// What a key's bytes count as.
-pub fn key_hash(bytes: &[u8]) -> u64 {
+/// Returns the hash of a key (FNV-1a).
+pub(super) fn key_hash(bytes: &[u8]) -> u64 {
     let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, fnv)
 }
@@ -104,24 +110,25 @@ fn address_hash(address: SocketAddr) -> u64 {
     }
 }
 
-/// Spreads what is close: the finalizer of `SplitMix64`.
+/// Distributes similar keys evenly, with the finalizer of `SplitMix64`.
 fn mixed(key: u64) -> u64 {
     let key = (key ^ key >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let key = (key ^ key >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
     key ^ key >> 31
 }
 
-/// Primes just below powers of two: a pool can change within one without moving its keys.
+/// Primes just below powers of two. A pool can change its size within one of them without rehashing all
+/// of its keys.
 const SIZES: [usize; 10] = [251, 509, 1_021, 2_039, 4_093, 8_191, 16_381, 32_749, 65_521, PLACES_MAX];
-/// 256 KiB for each pool that asks for so much.
+/// The largest table, which takes 256 KiB.
 const PLACES_MAX: usize = 131_071;
 /// Keeps the shares of equal members within a few per cent of each other.
 const PLACES_PER_UNIT: usize = 100;
-/// How many units the heaviest member can count for.
+/// Maximum number of units of one member.
 const UNITS_MAX: u32 = 100;
-/// Places that one request looks at for a member within its bound.
-const PLACES_ASKED_MAX: usize = 1_024;
-const NOBODY: u16 = u16::MAX;
+/// Maximum number of places searched for a member within its bound.
+const PLACES_SEARCHED_MAX: usize = 1_024;
+const UNASSIGNED: u16 = u16::MAX;
 /// Makes the step of a walk independent of its start.
 const SKIP: u64 = 0x5851_f42d_4c95_7f2d;
 
@@ -133,9 +140,9 @@ mod tests {
 
     use super::*;
 
-    fn members(weights: &[u32]) -> Vec<Placed> {
+    fn members(weights: &[u32]) -> Vec<TableMember> {
         let address = |at: usize| SocketAddr::from(([10, 0, (at >> 8) as u8, at as u8], 80));
-        let placed = |(at, weight): (usize, &u32)| Placed {
+        let placed = |(at, weight): (usize, &u32)| TableMember {
             member: at as u16,
             address: address(at),
             weight: *weight,
@@ -144,8 +151,9 @@ mod tests {
         weights.iter().enumerate().map(placed).collect()
     }
 
-    fn without(members: &[Placed], gone: usize) -> Vec<Placed> {
-        let kept = |placed: &Placed| Placed { usable: usize::from(placed.member) != gone, ..*placed };
+    fn without(members: &[TableMember], gone: usize) -> Vec<TableMember> {
+        let kept =
+            |placed: &TableMember| TableMember { usable: usize::from(placed.member) != gone, ..*placed };
         members.iter().map(kept).collect()
     }
 
@@ -154,13 +162,13 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_no_table() {
+    fn there_is_no_table_without_usable_members() {
         assert_eq!(Maglev::new(&[]), None);
         assert_eq!(Maglev::new(&without(&members(&[1]), 0)), None);
     }
 
     #[test]
-    fn as_many_backends_as_a_pool_can_have_all_get_places() {
+    fn all_members_of_largest_pool_get_places() {
         let distinct = |table: &Maglev| table.places.iter().collect::<BTreeSet<_>>().len();
         let table = Maglev::new(&members(&[1; 1_024])).unwrap();
         assert_eq!(distinct(&table), 1_024);
@@ -176,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_is_a_quarter_above_the_share() {
+    fn bound_is_a_quarter_above_share() {
         assert!(is_within_bound(0, 0, 1, 10));
         assert!(is_within_bound(12, 99, 1, 10));
         assert!(!is_within_bound(13, 99, 1, 10));
@@ -186,7 +194,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn places_follow_the_weights(weights in prop::collection::vec(1u32..6, 1..20)) {
+        fn places_are_proportional_to_weights(weights in prop::collection::vec(1u32..6, 1..20)) {
             let table = Maglev::new(&members(&weights)).unwrap();
             let least = weights.iter().min().unwrap();
             let units: u32 = weights.iter().map(|weight| weight.div_ceil(*least)).sum();
@@ -198,7 +206,7 @@ mod tests {
         }
 
         #[test]
-        fn few_keys_move_when_a_backend_goes_beside_its_own(count in 2usize..30, gone: prop::sample::Index) {
+        fn few_keys_of_other_backends_move_when_one_is_removed(count in 2usize..30, gone: prop::sample::Index) {
             let all = members(&vec![1; count]);
             let gone = gone.index(count);
             let (before, after) = (Maglev::new(&all).unwrap(), Maglev::new(&without(&all, gone)).unwrap());
@@ -209,7 +217,7 @@ mod tests {
         }
 
         #[test]
-        fn somebody_is_always_within_the_bound(requests in prop::collection::vec(0u32..50, 1..20)) {
+        fn some_member_is_always_within_bound(requests in prop::collection::vec(0u32..50, 1..20)) {
             let all: u32 = requests.iter().sum();
             let count = requests.len() as u32;
             prop_assert!(requests.iter().any(|one| is_within_bound(*one, all, 1, count)));

@@ -1,5 +1,4 @@
-//! What are one region's pools under one policy, and what has to be checked for them, each target once however many
-//! tenants share it?
+//! The pools of one region under one policy, and the health checks of their backends without duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,10 +8,10 @@ use super::Names;
 use crate::policy::{Backend, BackendHost, HealthCheck, Pool, PoolIndex, Tenant, TenantIndex};
 use crate::{Policy, RegionIndex};
 
-/// One backend under one check.
+/// A backend and a health check for it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CheckTarget {
-    /// The backend.
+    /// The address of the backend.
     pub address: SocketAddr,
     /// The check.
     pub check: HealthCheck,
@@ -23,18 +22,18 @@ pub struct CheckTarget {
 pub struct Plan {
     targets: Vec<Arc<CheckTarget>>,
     pools: Vec<PlannedPool>,
-    /// By target: the pools that ask for it.
+    /// For each target, the positions of the pools that use it.
     askers: Vec<Vec<usize>>,
 }
 
-/// One pool that is here.
+/// A pool of the region.
 #[derive(Debug, Clone)]
 pub(super) struct PlannedPool {
-    /// Whose.
+    /// The tenant.
     pub(super) tenant: TenantIndex,
-    /// Which of the tenant's.
+    /// The index of the pool among those of the tenant.
     pub(super) index: PoolIndex,
-    /// Its backends, names by their addresses.
+    /// The backends, with host names replaced by their addresses.
     pub(super) members: Vec<PlannedMember>,
 }
 
@@ -43,12 +42,12 @@ pub(super) struct PlannedPool {
 pub(super) struct PlannedMember {
     pub(super) address: SocketAddr,
     pub(super) weight: u32,
-    /// Position of its target; `None` if its pool is not checked.
+    /// The position of its check target; `None` if the pool has no health check.
     pub(super) target: Option<usize>,
 }
 
 impl Plan {
-    /// What `policy` asks for in `region`, with the addresses that names have.
+    /// Creates the plan of `policy` for `region`, with the current addresses of host names.
     pub fn of(policy: &Policy, region: RegionIndex, names: &Names) -> Self {
         let here = |(at, tenant): (usize, &Arc<Tenant>)| {
             let tenant = Arc::clone(tenant);
@@ -81,35 +80,35 @@ impl Plan {
         Self { targets: askers.keys().map(target).collect(), askers: askers.into_values().collect(), pools }
     }
 
-    /// The distinct targets in their order.
+    /// Returns the distinct targets in sort order.
     pub fn targets(&self) -> &[Arc<CheckTarget>] {
         &self.targets
     }
 
-    /// The position of `target` in [`targets`](Self::targets).
+    /// Returns the position of `target` in [`targets`](Self::targets).
     pub fn position(&self, target: &CheckTarget) -> Option<usize> {
         self.targets.binary_search_by(|known| known.as_ref().cmp(target)).ok()
     }
 
-    /// The targets with this address in their order, whatever their check.
-    pub fn positions_at(&self, address: SocketAddr) -> impl Iterator<Item = usize> {
+    /// Returns the positions of all targets with this address, regardless of their checks.
+    pub(crate) fn positions_at(&self, address: SocketAddr) -> impl Iterator<Item = usize> {
         let first = self.targets.partition_point(|target| target.address < address);
         let at = move |position: &usize| self.targets.get(*position).is_some_and(|t| t.address == address);
         (first..).take_while(at)
     }
 
-    /// The pools that are here, by tenant and index.
+    /// Returns the pools of the region, ordered by tenant and index.
     pub(super) fn pools(&self) -> &[PlannedPool] {
         &self.pools
     }
 
-    /// The positions of the pools that ask for the target at a position.
+    /// Returns the positions of the pools that use the target at a position.
     pub(super) fn askers(&self, target: usize) -> &[usize] {
         self.askers.get(target).map_or(&[], |askers| askers)
     }
 }
 
-/// The backends of a pool, each address once.
+/// Returns the backends of a pool without duplicate addresses.
 fn members(pool: &Pool, names: &Names) -> Vec<PlannedMember> {
     let mut seen = BTreeSet::new();
     let members = pool.backends.iter().flat_map(|backend| {
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn tenants_that_share_a_backend_and_a_check_share_a_target() {
+    fn tenants_with_same_backend_and_check_share_a_target() {
         let shared = pool(&[1, 2], Some(check("/up")));
         let plan = plan(vec![Some(shared.clone()), Some(shared)]);
         let addresses: Vec<_> = plan.targets().iter().map(|target| target.address).collect();
@@ -169,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_pools_of_the_region_count() {
+    fn pools_of_other_regions_are_left_out() {
         let policy = policy(vec![Some(pool(&[1], Some(check("/"))))]);
         let plan = Plan::of(&policy, region(1), &Names::default());
         assert!(plan.targets().is_empty() && plan.pools().is_empty());
     }
 
     #[test]
-    fn names_stand_for_their_addresses_and_no_address_counts_twice() {
+    fn names_are_replaced_by_addresses_without_duplicates() {
         let by_name = Backend { host: BackendHost::Name("b.example".into()), port: 8_080, weight: 3 };
         let mut pool = pool(&[1], None);
         pool.backends.push(by_name);

@@ -1,50 +1,53 @@
-//! What is believed of every backend of this region: by its checks, by the outcomes of requests, and since when.
+//! The state of all backends of this region, according to their health checks and the outcomes of
+//! requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::health::Belief;
+use super::health::HealthStatus;
 use super::plan::{PlannedMember, PlannedPool};
-use super::{Askers, CheckFailure, CheckTarget, Checks, MemberId, Names, Plan, PoolEvent, PoolId};
+use super::{AffectedPools, CheckFailure, CheckTarget, Checks, MemberId, Names, Plan, PoolEvent, PoolId};
 use super::{PoolStates, TenantPools, Transition};
 use crate::policy::{Policy, Pool, PoolIndex, TenantId, TenantIndex};
-use crate::shared::Row;
+use crate::shared::StreakEvent;
 use crate::{Moment, RegionIndex};
 
 mod entry;
 
 use entry::Entry;
 
-/// Every pool of one region, under one policy.
+/// All pools of one region under one policy.
 ///
-/// Every change updates the states of the affected pools; [`states`](Self::states) returns the states of all pools.
+/// Every change updates the states of the affected pools; [`states`](Self::states) returns the states of
+/// all pools.
 ///
-/// The time to apply a policy is proportional to its number of pools, and the time to handle a health change of a check
-/// target to the number of pools that share the target: about 10 us per pool, and up to 5 ms for a pool with a large
-/// consistent-hashing table. The cost of all other operations does not depend on the number of pools.
+/// The time to apply a policy is proportional to its number of pools, and the time to handle a health
+/// change of a check target to the number of pools that share the target: about 10 us per pool, and up
+/// to 5 ms for a pool with a large consistent-hashing table. The cost of all other operations does not
+/// depend on the number of pools.
 #[derive(Debug, Default)]
 pub struct Pools {
     checks: Checks,
-    /// As the plan has them.
+    /// In the order of the plan.
     entries: Vec<Entry>,
     /// The pool states that requests use, derived from `entries`.
     states: PoolStates,
     ids: BTreeMap<PoolId, usize>,
     tenants: BTreeMap<TenantId, TenantIndex>,
     members: BTreeMap<MemberId, (usize, usize)>,
-    /// Backends that are out, by the time when they come back.
+    /// Ejected backends, ordered by the end of their ejection.
     out: BTreeSet<(Moment, MemberId)>,
-    /// The number that the next new backend gets.
+    /// The number of the backend that was added last.
     next: u64,
 }
 
 impl Pools {
-    /// How seldom it is said of one backend that requests without an answer fail there.
+    /// Minimum time between two [`PoolEvent::BackendFailing`] of the same backend.
     pub const FAILING_PAUSE: Duration = Duration::from_mins(1);
 
-    /// Replaces policy and addresses. Backends that stay keep what is believed of them; to a pool that stays, others come
-    /// as new ones.
+    /// Replaces policy and addresses. Remaining backends keep their state, and others count as new in
+    /// existing pools.
     pub fn adopt(&mut self, policy: &Policy, region: Option<RegionIndex>, names: &Names, now: Moment) {
         let plan = region.map_or_else(Plan::default, |region| Plan::of(policy, region, names));
         self.checks.adopt(plan, now);
@@ -56,8 +59,8 @@ impl Pools {
             let Some((id, pool)) = describe(policy, region, planned) else { continue };
             let before = known.get(&id).and_then(|at| old.get_mut(*at)).and_then(Option::take);
             let mut entry = Entry::new((id, pool.clone()), planned, before, &mut self.next, now);
-            entry.await_checks(|target| self.checks.belief(target));
-            entry.rebuild(|target| self.checks.belief(target), now);
+            entry.await_checks(|target| self.checks.health_status(target));
+            entry.rebuild(|target| self.checks.health_status(target), now);
             entries.push(entry);
         }
         self.entries = entries;
@@ -65,17 +68,17 @@ impl Pools {
         self.index(policy);
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) has something to do.
+    /// Returns when to call [`handle_timeout`](Self::handle_timeout).
     pub fn poll_return_timeout(&self) -> Option<Moment> {
         self.out.first().map(|(until, _)| *until)
     }
 
-    /// The next check to start now. Its end must be told to [`handle_result`](Self::handle_result).
+    /// Returns the next check to start now. Pass its result to [`handle_result`](Self::handle_result).
     pub fn poll_check(&mut self, now: Moment) -> Option<Arc<CheckTarget>> {
         self.checks.poll_check(now)
     }
 
-    /// When [`poll_check`](Self::poll_check) will have a check.
+    /// Returns when [`poll_check`](Self::poll_check) has the next check.
     pub fn poll_check_timeout(&self) -> Option<Moment> {
         self.checks.poll_timeout()
     }
@@ -86,7 +89,7 @@ impl Pools {
         self.checks.changes_health(target, result)
     }
 
-    /// A check has ended.
+    /// Handles the result of a check.
     pub fn handle_result(
         &mut self,
         target: &Arc<CheckTarget>,
@@ -94,7 +97,7 @@ impl Pools {
         now: Moment,
     ) -> Option<PoolEvent> {
         let position = self.checks.plan().position(target)?;
-        let is_first = self.checks.belief(position) == Belief::Unknown;
+        let is_first = self.checks.health_status(position) == HealthStatus::Unknown;
         let transition = self.checks.handle_result(target, result);
         if transition.is_none() && !is_first {
             return None;
@@ -104,7 +107,7 @@ impl Pools {
             let Some(entry) = self.entries.get_mut(asker) else { continue };
             waited |= is_first && entry.handle_first_check(position, now);
             if transition == Some(Transition::Recovered) {
-                entry.came(|member| member.target == Some(position), now);
+                entry.mark_usable(|member| member.target == Some(position), now);
             }
             self.rebuild(asker, now);
         }
@@ -118,28 +121,33 @@ impl Pools {
         }
     }
 
-    /// A row of requests that fail at a backend has begun or is full. With that, it is out for a while, unless as many are
-    /// as may be; that it fails at all is said once in [`FAILING_PAUSE`](Self::FAILING_PAUSE). One that is gone is ignored.
-    pub fn handle_failures(&mut self, id: MemberId, row: Row, now: Moment) -> Option<PoolEvent> {
+    /// Handles consecutive failures of requests at a backend, which have begun or reached their limit.
+    /// At the limit, the backend is ejected, unless too many are already. Otherwise, the failures are
+    /// reported once per [`FAILING_PAUSE`](Self::FAILING_PAUSE). Removed backends are ignored.
+    pub fn handle_failures(&mut self, id: MemberId, row: StreakEvent, now: Moment) -> Option<PoolEvent> {
         let (at, member) = *self.members.get(&id)?;
         let entry = self.entries.get_mut(at)?;
         let (pool, address) = (entry.id().clone(), entry.address(member)?);
         let fault = entry.fault(member);
-        let Some(until) = (row == Row::Full).then(|| entry.eject(member, now)).flatten() else {
+        let Some(until) = (row == StreakEvent::Full).then(|| entry.eject(member, now)).flatten() else {
             let fault = fault.filter(|fault| !fault.is_answer())?;
-            return entry.tells(member, now).then_some(PoolEvent::BackendFailing { pool, address, fault });
+            return entry.should_report_failures(member, now).then_some(PoolEvent::BackendFailing {
+                pool,
+                address,
+                fault,
+            });
         };
         self.out.insert((until, id));
         self.rebuild(at, now);
         Some(PoolEvent::BackendEjected { pool, address, out: until.since(now), fault })
     }
 
-    /// Time has passed: backends whose time out is over come back.
+    /// Ends expired ejections.
     pub fn handle_timeout(&mut self, now: Moment) -> Vec<PoolEvent> {
         let mut events = Vec::new();
         while let Some((_, id)) = self.out.first().copied().filter(|(until, _)| *until <= now) {
             self.out.pop_first();
-            events.extend(self.bring_back(id, now));
+            events.extend(self.end_ejection(id, now));
         }
         events
     }
@@ -160,17 +168,17 @@ impl Pools {
         else {
             return;
         };
-        entry.rebuild(|target| self.checks.belief(target), now);
+        entry.rebuild(|target| self.checks.health_status(target), now);
         self.states.replace(planned.tenant, planned.index, Arc::clone(entry.state()));
     }
 
-    fn askers(&self, target: usize) -> Option<Askers> {
+    fn askers(&self, target: usize) -> Option<AffectedPools> {
         let askers = self.checks.plan().askers(target);
         let first = self.entries.get(*askers.first()?)?.id().clone();
-        Some(Askers { first, count: askers.len() })
+        Some(AffectedPools { first, count: askers.len() })
     }
 
-    fn bring_back(&mut self, id: MemberId, now: Moment) -> Option<PoolEvent> {
+    fn end_ejection(&mut self, id: MemberId, now: Moment) -> Option<PoolEvent> {
         let (at, member) = *self.members.get(&id)?;
         let entry = self.entries.get_mut(at)?;
         if !entry.handle_timeout(member, now) {
@@ -182,7 +190,8 @@ impl Pools {
         Some(returned)
     }
 
-    /// Builds the states of all pools under `policy`. Tenants that already exist keep their retry budgets.
+    /// Builds the states of all pools under `policy`. Tenants that already exist keep their retry
+    /// budgets.
     fn build_states(&self, policy: &Policy) -> PoolStates {
         let mut pools: Vec<Vec<_>> = vec![Vec::new(); policy.tenants.len()];
         for (planned, entry) in self.checks.plan().pools().iter().zip(&self.entries) {

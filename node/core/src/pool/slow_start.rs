@@ -1,11 +1,12 @@
-//! What part of its share does a backend get that has just come, or come back?
+//! Slow start: limits the requests of a backend that was added or has recovered.
 
 use std::time::Duration;
 
-use super::draw::scale;
+use super::weighted_selection::scale;
 use crate::Moment;
 
-/// The part of its share in thousandths: a tenth at first, all of it after `window`, evenly between.
+/// Returns a backend's part of its share in thousandths, which rises evenly from a tenth to all within
+/// `window`.
 fn share(since: Moment, window: Duration, now: Moment) -> u32 {
     let passed = now.since(since).as_micros();
     let window = window.as_micros();
@@ -15,7 +16,7 @@ fn share(since: Moment, window: Duration, now: Moment) -> u32 {
     FIRST + (u128::from(WHOLE - FIRST) * passed / window) as u32
 }
 
-/// Whether a backend that has been there since then and was drawn takes the request, as `chance` wants it.
+/// Returns whether a backend usable since `since` takes a request. `chance` is uniform over all values.
 pub(super) fn takes(since: Moment, window: Duration, now: Moment, chance: u32) -> bool {
     scale(chance, WHOLE).0 < share(since, window, now)
 }
@@ -33,7 +34,7 @@ mod tests {
     const WINDOW: Duration = Duration::from_secs(30);
 
     #[test]
-    fn a_tenth_at_first_all_at_the_end() {
+    fn share_rises_from_a_tenth_to_all() {
         assert_eq!(share(START, WINDOW, START), 100);
         assert_eq!(share(START, WINDOW, START + WINDOW / 2), 550);
         assert_eq!(share(START, WINDOW, START + WINDOW), 1_000);
@@ -42,7 +43,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_share_only_grows_and_is_what_is_taken(at in 0u64..40_000, later in 0u64..10_000, chance: u32) {
+        fn share_never_falls_and_is_what_is_taken(at in 0u64..40_000, later in 0u64..10_000, chance: u32) {
             let (now, then) = (START + Duration::from_millis(at), START + Duration::from_millis(at + later));
             prop_assert!(share(START, WINDOW, now) <= share(START, WINDOW, then));
             if takes(START, WINDOW, now, chance) {

@@ -1,4 +1,4 @@
-//! One pool of this region as requests find it: its backends, which of them are given requests, and which is chosen.
+//! The state of one pool that requests use, and the selection of a backend.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::draw::{Lots, another};
-use super::maglev::{self, Maglev, Placed};
+use super::maglev::{self, Maglev, TableMember};
+use super::weighted_selection::{WeightedMembers, derive_chance};
 use super::{peak_ewma, slow_start};
 use crate::Moment;
 use crate::policy::{Balance, Pool};
 use crate::shared::{Breaker, Streak};
 
-/// One pool of this region: part of a snapshot, replaced whole.
+/// The state of one pool of this region. Part of a snapshot, which is replaced as a whole.
 #[derive(Debug)]
 pub struct PoolState {
     members: Vec<Member>,
@@ -22,11 +22,11 @@ pub struct PoolState {
     panic: bool,
     counts: Arc<PoolCounts>,
     balance: Balance,
-    usable: Lots,
-    /// The weights of all usable members together.
+    usable: WeightedMembers,
+    /// The sum of the weights of all usable members.
     weights: u32,
     table: Option<Maglev>,
-    /// Members that have come lately, with the time since when.
+    /// Members in slow start, with the time when they became usable.
     warming: Vec<(u16, Moment)>,
     slow_start: Duration,
 }
@@ -34,41 +34,41 @@ pub struct PoolState {
 /// One backend of a pool.
 #[derive(Debug, Clone)]
 pub struct Member {
-    /// Where it is.
+    /// The address of the backend.
     pub address: SocketAddr,
-    /// Its share, compared with others.
+    /// Its share, relative to other backends.
     pub weight: u32,
-    /// Whether it is given requests.
+    /// Whether it receives requests.
     pub condition: Condition,
-    /// Since when it has been usable, if it was not at the pool's beginning.
+    /// When it became usable; `None` if it has been since the pool was created.
     pub since: Option<Moment>,
     /// Its number in this process.
     pub id: MemberId,
-    /// Its failures in a row.
+    /// Its consecutive failures.
     pub streak: Arc<Streak>,
 }
 
-/// The number of a backend of one pool; no other has it in the life of the process.
+/// Identifies a backend of one pool. Numbers are not reused within a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u64);
 
-/// What is believed of a backend.
+/// The condition of a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// It is given requests.
+    /// The backend receives requests.
     Usable,
-    /// It fails its check.
+    /// The backend fails its health check.
     Failed,
-    /// It has just come, and waits for its first check, because others are known to be well.
+    /// The backend was added while others were known to be healthy, and waits for its first check.
     Unchecked,
-    /// Requests failed there too often; it comes back then.
+    /// The backend was ejected because too many requests failed. The ejection ends at this time.
     Ejected(Moment),
 }
 
-/// What all workers together have under way at one pool.
+/// Counts what all workers have in flight at one pool.
 #[derive(Debug, Default)]
 pub struct PoolCounts {
-    /// Requests, from their choice of a backend to the end of the answer.
+    /// Requests, from the selection of a backend to the end of the response.
     pub requests: Breaker,
     /// Requests that wait for a new connection.
     pub connecting: Breaker,
@@ -84,58 +84,58 @@ impl PoolCounts {
     }
 }
 
-/// What a choice depends on beside the pool.
+/// The properties of a request that the selection of a backend depends on.
 #[derive(Debug, Clone, Copy)]
-pub struct Ask<'a> {
-    /// Members that this request has failed at.
+pub struct SelectionContext<'a> {
+    /// Members at which this request has failed.
     pub tried: &'a [u16],
-    /// What the pool's key is for this request, hashed; `None` if it has none.
+    /// The hash of the request's key for consistent hashing; `None` if it has none.
     pub key: Option<u64>,
-    /// Counts this worker's requests to the pool.
+    /// The number of this worker's requests to the pool so far.
     pub turn: u32,
-    /// Chance, uniform over all values.
+    /// A random number, uniform over all values.
     pub chance: u32,
-    /// The time.
+    /// The current time.
     pub now: Moment,
 }
 
-/// What one worker knows of the members, by their position.
+/// One worker's requests and latency estimates, by position of the member.
 pub trait Loads {
-    /// Its requests at a member.
+    /// Returns the number of the worker's requests in flight at a member.
     fn requests(&self, member: usize) -> u32;
 
-    /// Its requests at all members.
+    /// Returns the number of the worker's requests in flight at all members.
     fn all_requests(&self) -> u32;
 
-    /// How long an answer of a member is expected to take, in microseconds; `None` if nobody knows.
+    /// Returns the estimated latency of a member in microseconds; `None` if it is unknown.
     fn expected_micros(&self, member: usize, now: Moment) -> Option<f32>;
 }
 
 impl PoolState {
-    /// The pool with these members as they are `now`.
+    /// Creates the state of a pool with these members at the time `now`.
     pub fn new(pool: &Pool, members: Vec<Member>, panic: bool, counts: Arc<PoolCounts>, now: Moment) -> Self {
         let is_usable = |member: &Member| match member.condition {
             Condition::Usable => true,
             Condition::Failed | Condition::Unchecked => false,
             Condition::Ejected(_) => panic,
         };
-        let numbered = members.iter().enumerate().map(|(at, member)| (at as u16, member));
-        let usable = numbered.clone().filter(|(_, member)| is_usable(member));
+        let numbered = || members.iter().enumerate().map(|(at, member)| (at as u16, member));
+        let usable = || numbered().filter(|(_, member)| is_usable(member));
         let warming = |since: &Moment| *since + pool.slow_start > now;
-        let placed = |(at, member): (u16, &Member)| Placed {
+        let placed = |(at, member): (u16, &Member)| TableMember {
             member: at,
             address: member.address,
             weight: member.weight,
             usable: is_usable(member),
         };
         let table = matches!(pool.balance, Balance::Maglev(_))
-            .then(|| Maglev::new(&numbered.clone().map(placed).collect::<Vec<_>>()));
+            .then(|| Maglev::new(&numbered().map(placed).collect::<Vec<_>>()));
         Self {
             balance: pool.balance.clone(),
-            usable: Lots::new(usable.clone().map(|(at, member)| (at, member.weight))),
-            weights: usable.clone().map(|(_, member)| member.weight).sum(),
+            usable: WeightedMembers::new(usable().map(|(at, member)| (at, member.weight))),
+            weights: usable().map(|(_, member)| member.weight).sum(),
             table: table.flatten(),
-            warming: usable.filter_map(|(at, m)| Some((at, m.since.filter(warming)?))).collect(),
+            warming: usable().filter_map(|(at, m)| Some((at, m.since.filter(warming)?))).collect(),
             slow_start: pool.slow_start,
             panic,
             counts,
@@ -143,61 +143,69 @@ impl PoolState {
         }
     }
 
-    /// Every backend, in the order of the document and of its names' addresses.
+    /// Returns all backends, in the order of the document and of the addresses of host names.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// What is under way there.
+    /// Returns the counts of what is in flight.
     pub fn counts(&self) -> &Arc<PoolCounts> {
         &self.counts
     }
 
-    /// Whether ejections are ignored, because too few backends are left.
+    /// Returns whether ejections are ignored, because too few backends are left.
     pub fn is_panic(&self) -> bool {
         self.panic
     }
 
-    /// Whether any backend is given requests.
-    pub fn is_able(&self) -> bool {
+    /// Returns whether any backend receives requests.
+    pub(crate) fn has_usable_backend(&self) -> bool {
         !self.usable.members().is_empty()
     }
 
-    /// Whether this backend is given requests.
+    /// Returns whether this backend receives requests.
     pub fn is_usable(&self, member: usize) -> bool {
         self.usable.members().binary_search(&(member as u16)).is_ok()
     }
 
-    /// The backend for a request, by its position; `None` if there is none that the request has not tried.
-    pub fn choose(&self, ask: &Ask<'_>, loads: &impl Loads) -> Option<usize> {
+    /// Selects a backend for a request. Returns its position; `None` if the request has tried all usable
+    /// ones.
+    pub fn choose(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
         if !ask.tried.is_empty() {
             return self.choose_another(ask, loads);
         }
         match self.balance {
-            Balance::PeakEwma => self.expected_first(ask, loads),
-            Balance::LeastRequests => self.less_busy(ask, loads),
+            Balance::PeakEwma => self.lowest_latency(ask, loads),
+            Balance::LeastRequests => self.least_requests(ask, loads),
             Balance::RoundRobin => self.in_turn(ask, |turn| self.usable.in_turn(turn)),
             Balance::Weighted => self.in_turn(ask, |turn| self.usable.in_weighted_turn(turn)),
-            Balance::Maglev(_) => self.own_of_key(ask, loads).or_else(|| self.expected_first(ask, loads)),
+            Balance::Maglev(_) => {
+                self.consistent_hash_member(ask, loads).or_else(|| self.lowest_latency(ask, loads))
+            }
         }
     }
 
-    fn expected_first(&self, ask: &Ask<'_>, loads: &impl Loads) -> Option<usize> {
+    fn lowest_latency(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
         let (one, other) = self.usable.draw_two(ask.chance)?;
         let seen = |member| (loads.expected_micros(member, ask.now), loads.requests(member));
         Some(self.better(ask, (one, other), || peak_ewma::first_is_better(seen(one), seen(other))))
     }
 
-    fn less_busy(&self, ask: &Ask<'_>, loads: &impl Loads) -> Option<usize> {
+    fn least_requests(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
         let (one, other) = self.usable.draw_two(ask.chance)?;
         Some(self.better(ask, (one, other), || loads.requests(one) <= loads.requests(other)))
     }
 
-    /// Of two that were drawn the better one, unless only one of them takes the request.
-    fn better(&self, ask: &Ask<'_>, (one, other): (usize, usize), first: impl Fn() -> bool) -> usize {
+    /// Returns the better one of two selected members, unless only one of them takes the request.
+    fn better(
+        &self,
+        ask: &SelectionContext<'_>,
+        (one, other): (usize, usize),
+        first: impl Fn() -> bool,
+    ) -> usize {
         if !self.warming.is_empty() {
-            let chance = another(ask.chance);
-            match (self.takes(one, ask.now, chance), self.takes(other, ask.now, another(chance))) {
+            let chance = derive_chance(ask.chance);
+            match (self.takes(one, ask.now, chance), self.takes(other, ask.now, derive_chance(chance))) {
                 (true, false) => return one,
                 (false, true) => return other,
                 _ => {}
@@ -206,13 +214,13 @@ impl PoolState {
         if first() { one } else { other }
     }
 
-    /// Whether a member takes what it was drawn for: all that are not new do.
+    /// Returns whether a selected member takes the request. Only those in slow start may not.
     fn takes(&self, member: usize, now: Moment, chance: u32) -> bool {
         let new = self.warming.iter().find(|(warming, _)| usize::from(*warming) == member);
         new.is_none_or(|(_, since)| slow_start::takes(*since, self.slow_start, now, chance))
     }
 
-    fn in_turn(&self, ask: &Ask<'_>, member: impl Fn(u32) -> Option<usize>) -> Option<usize> {
+    fn in_turn(&self, ask: &SelectionContext<'_>, member: impl Fn(u32) -> Option<usize>) -> Option<usize> {
         let own = member(ask.turn)?;
         if self.warming.is_empty() {
             return Some(own);
@@ -220,14 +228,14 @@ impl PoolState {
         let mut chance = ask.chance;
         let turns = (ask.turn..).take(self.members.len()).filter_map(member);
         let taking = turns.into_iter().find(|member| {
-            chance = another(chance);
+            chance = derive_chance(chance);
             self.takes(*member, ask.now, chance)
         });
         taking.or(Some(own))
     }
 
-    /// The first member of the key's places that is not over its bound; `None` without a key.
-    fn own_of_key(&self, ask: &Ask<'_>, loads: &impl Loads) -> Option<usize> {
+    /// Returns the first member for the request's key that is within its bound; `None` without a key.
+    fn consistent_hash_member(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
         let mut places = self.table.as_ref()?.members(ask.key?);
         let all = loads.all_requests();
         places.find(|member| {
@@ -236,11 +244,12 @@ impl PoolState {
         })
     }
 
-    /// For a request that failed elsewhere: the less busy of two that it has not tried.
-    fn choose_another(&self, ask: &Ask<'_>, loads: &impl Loads) -> Option<usize> {
+    /// Selects a backend for a retry: the less busy of two that the request has not tried.
+    fn choose_another(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
         let untried = self.usable.members().iter().filter(|member| !ask.tried.contains(member));
         let untried: SmallVec<[u16; 16]> = untried.copied().collect();
-        let (one, other) = Lots::new(untried.iter().map(|member| (*member, 1))).draw_two(ask.chance)?;
+        let (one, other) =
+            WeightedMembers::new(untried.iter().map(|member| (*member, 1))).draw_two(ask.chance)?;
         Some(if loads.requests(one) <= loads.requests(other) { one } else { other })
     }
 }

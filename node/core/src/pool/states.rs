@@ -1,15 +1,16 @@
-//! The states of all pools of this region: a copy-on-write table that shares unchanged pages with its clones.
+//! The states of all pools of this region: a copy-on-write table that shares unchanged pages with its
+//! clones.
 
 use std::sync::Arc;
 
-use super::{PoolState, draw};
-use crate::policy::{PoolIndex, Split, TenantIndex};
+use super::{PoolState, weighted_selection};
+use crate::policy::{PoolIndex, TenantIndex, TrafficSplit};
 use crate::shared::RetryBudget;
 
 /// The states of all pools in this node's region. Part of a snapshot, which is replaced as a whole.
 ///
-/// Tenants are stored in pages. Clones share all pages, and a change copies only one of them, so that publishing a
-/// change of one backend costs the same for ten tenants as for a hundred thousand.
+/// Tenants are stored in pages. Clones share all pages, and a change copies only one of them, so that
+/// publishing a change of one backend costs the same for ten tenants as for a hundred thousand.
 #[derive(Debug, Clone, Default)]
 pub struct PoolStates {
     /// Indexed by [`TenantIndex`], with [`PAGE_TENANTS`] tenants on each page but the last.
@@ -26,7 +27,8 @@ struct Page {
 /// One tenant's pools in this region.
 #[derive(Debug, Clone, Default)]
 pub struct TenantPools {
-    /// Indexed by [`PoolIndex`], up to the last pool in this region; `None` if the region has no pool of that name.
+    /// Indexed by [`PoolIndex`], up to the last pool in this region; `None` if the region has no pool of
+    /// that name.
     pub pools: Box<[Option<Arc<PoolState>>]>,
     /// The tenant's retry budget.
     pub budget: Arc<RetryBudget>,
@@ -34,7 +36,7 @@ pub struct TenantPools {
 
 /// Whether a region can serve a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ability {
+pub enum Availability {
     /// The region has none of the pools that the request may use.
     NoPool,
     /// The region has such pools, but none of them has a usable backend.
@@ -66,23 +68,26 @@ impl PoolStates {
     }
 
     /// Returns whether this region can serve a request of `tenant` that is distributed by `split`.
-    pub fn ability(&self, tenant: TenantIndex, split: &Split) -> Ability {
-        let Some(pools) = self.of(tenant) else { return Ability::NoPool };
+    pub fn availability(&self, tenant: TenantIndex, split: &TrafficSplit) -> Availability {
+        let Some(pools) = self.of(tenant) else { return Availability::NoPool };
         let mut here = split.shares().iter().filter_map(|share| pools.pool(share.pool)).peekable();
         if here.peek().is_none() {
-            Ability::NoPool
-        } else if here.any(|pool| pool.is_able()) {
-            Ability::Able
+            Availability::NoPool
+        } else if here.any(|pool| pool.has_usable_backend()) {
+            Availability::Able
         } else {
-            Ability::NoBackend
+            Availability::NoBackend
         }
     }
 
-    /// Selects a pool for a request by the shares of `split`, among the pools that have a usable backend. `chance` is
-    /// uniform over all values.
-    pub fn draw(&self, tenant: TenantIndex, split: &Split, chance: u32) -> Option<PoolIndex> {
+    /// Selects a pool for a request by the shares of `split`, among the pools that have a usable
+    /// backend. `chance` is uniform over all values.
+    pub fn draw(&self, tenant: TenantIndex, split: &TrafficSplit, chance: u32) -> Option<PoolIndex> {
         let pools = self.of(tenant)?;
-        split.draw(|index| pools.pool(index).is_some_and(|pool| pool.is_able()), draw::another(chance))
+        split.draw(
+            |index| pools.pool(index).is_some_and(|pool| pool.has_usable_backend()),
+            weighted_selection::derive_chance(chance),
+        )
     }
 
     /// Returns the tenants that have pools in this region but no usable backend, in ascending order.
@@ -93,8 +98,8 @@ impl PoolStates {
         })
     }
 
-    /// Returns the tenants whose pools may differ from those in `before`, in ascending order. The granularity is a
-    /// page, and `before` must have the same tenants.
+    /// Returns the tenants whose pools may differ from those in `before`, in ascending order. The
+    /// granularity is a page, and `before` must have the same tenants.
     pub fn changed_since(&self, before: &Self) -> impl Iterator<Item = TenantIndex> {
         let same = |page: usize, now| before.pages.get(page).is_some_and(|before| Arc::ptr_eq(before, now));
         let changed = self.pages.iter().enumerate().filter(move |(page, now)| !same(*page, now));
@@ -131,7 +136,7 @@ impl TenantPools {
     /// Returns whether the tenant has pools in this region, but no usable backend in any of them.
     pub fn is_exhausted(&self) -> bool {
         let mut here = self.pools.iter().flatten().peekable();
-        here.peek().is_some() && !here.any(|pool| pool.is_able())
+        here.peek().is_some() && !here.any(|pool| pool.has_usable_backend())
     }
 }
 
@@ -179,8 +184,8 @@ mod tests {
         assert_eq!(after.changed_since(&before).count(), 0);
         let changed = TenantIndex(PAGE_TENANTS as u32 + 3);
         after.replace(changed, PoolIndex::UNNAMED, state(Condition::Failed));
-        assert!(before.pool(changed, PoolIndex::UNNAMED).unwrap().is_able());
-        assert!(!after.pool(changed, PoolIndex::UNNAMED).unwrap().is_able());
+        assert!(before.pool(changed, PoolIndex::UNNAMED).unwrap().has_usable_backend());
+        assert!(!after.pool(changed, PoolIndex::UNNAMED).unwrap().has_usable_backend());
         let second_page = PAGE_TENANTS as u32..2 * PAGE_TENANTS as u32;
         let expected: Vec<_> = second_page.map(TenantIndex).collect();
         assert_eq!(after.changed_since(&before).collect::<Vec<_>>(), expected);

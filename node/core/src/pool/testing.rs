@@ -8,10 +8,7 @@ use std::time::Duration;
 use graticule_geo::Coordinates;
 
 use super::{Condition, Member, MemberId, PoolState, PoolStates, TenantPools};
-use crate::policy::{
-    Claims, Digest, DocumentVersion, Fleet, HealthCheck, Permission, Pool, Receive, Region, RequestLimits,
-    Residency, Tenant, UnknownLocation,
-};
+use crate::policy::{Claims, Digest, DocumentVersion, Fleet, HealthCheck, Permission, Pool, Region, Tenant};
 use crate::{Moment, Policy, RegionIndex, RegionSet};
 
 pub(super) fn address(last: u8) -> SocketAddr {
@@ -44,6 +41,7 @@ pub(super) fn policy(pools: Vec<Option<Pool>>) -> Policy {
             mesh: "test".parse().unwrap(),
             regions: regions.into(),
             revoked: BTreeSet::new(),
+            signers: Vec::new(),
         },
         tenants: pools.into_iter().enumerate().map(|(at, pool)| Arc::new(tenant(at, pool))).collect(),
         claims: Claims::default(),
@@ -54,29 +52,14 @@ pub(super) fn policy(pools: Vec<Option<Pool>>) -> Policy {
 fn tenant(number: usize, pool: Option<Pool>) -> Tenant {
     let here = RegionSet::from_iter([region(0)]);
     Tenant {
-        claims: Vec::new(),
-        id: format!("tenant-{number:05}").parse().unwrap(),
-        version: DocumentVersion(1),
-        residency: Residency {
-            permission: Permission { tiers: vec![here], all: here },
-            by_client: Vec::new(),
-            unknown: UnknownLocation::Refuse,
-            receive: Receive::Any,
-        },
-        routes: Vec::new(),
         pool_regions: if pool.is_some() { here } else { RegionSet::EMPTY },
         pools: pool.into_iter().map(|pool| (region(0), pool)).collect(),
-        named: Vec::new(),
-        content: Vec::new(),
-        expose_region: false,
-        redirect_http: false,
-        informational: false,
-        limits: RequestLimits::default(),
-        addresses: crate::policy::AddressMask::Network,
+        ..Tenant::of(format!("tenant-{number:05}").parse().unwrap(), Permission::new([here]))
     }
 }
 
-/// Unnamed pools of these backends, all usable, by tenant; `None` for tenants without one here.
+/// Creates one unnamed pool per tenant with these usable backends; `None` for tenants without a pool
+/// here.
 pub(crate) fn states(pools: impl IntoIterator<Item = Option<Vec<SocketAddr>>>) -> PoolStates {
     let state = |backends: Vec<SocketAddr>| {
         let members = backends.into_iter().enumerate().map(|(at, address)| member(at, address)).collect();

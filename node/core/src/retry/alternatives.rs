@@ -1,14 +1,16 @@
-//! Which backends, nodes or regions may serve a request that got no response: one table over all reasons.
+//! Which backends, nodes or regions may serve a request that got no response, by the cause.
 
 use crate::Reason;
 use crate::pool::Fault;
+use crate::refusal::Cause;
 
 /// What a request may be sent to after an attempt that has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Alternative {
     /// A backend of the same pool that the request was not sent to.
     OtherBackend,
-    /// The same, or the same backend again if there is no other: it may only have closed an idle connection.
+    /// The same, or the same backend again if there is no other: it may only have closed an idle
+    /// connection.
     AnyBackend,
     /// Another node of the same region, or another region.
     OtherNode,
@@ -31,38 +33,24 @@ pub(super) struct Alternatives {
 
 /// Returns the alternatives for requests that fail for `reason`.
 pub(super) const fn to_failure(reason: Reason) -> Alternatives {
-    match reason {
-        // The request or its client is the cause, or there is no time left.
-        Reason::BadRequest
-        | Reason::RequestTimeout
-        | Reason::HeadersTooLarge
-        | Reason::BodyTooLarge
-        | Reason::NtlmNotSupported
-        | Reason::DeadlineExceeded => NONE,
-        // The backends of a pool are alike. Those of another region may support more.
-        Reason::NotSupported => Alternatives { to_pool: Some(Alternative::OtherRegion), ..NONE },
-        // All nodes of a region have the same documents and pools.
-        Reason::UnknownTenant
-        | Reason::Misdirected
-        | Reason::ReceiveNotAllowed
-        | Reason::UnknownLocation
-        | Reason::NotPermitted
-        | Reason::NoCompliantRegion
-        | Reason::PolicySkew => OTHER_REGION,
-        // Other nodes of the region may be well.
-        Reason::Draining | Reason::Overloaded | Reason::TunnelLost | Reason::TunnelTimeout => OTHER_NODE,
-        Reason::BackendUnreachable => Alternatives {
+    match reason.row().cause {
+        Cause::Request => NONE,
+        // Backends of another region may support more.
+        Cause::Pool => Alternatives { to_pool: Some(Alternative::OtherRegion), ..NONE },
+        Cause::Region => OTHER_REGION,
+        Cause::Node => OTHER_NODE,
+        Cause::BackendConnection => Alternatives {
             to_backend: Some(Alternative::OtherBackend),
             fault: Some(Fault::Unreachable),
             ..OTHER_REGION
         },
-        Reason::BackendFailed => Alternatives {
+        Cause::Backend => Alternatives {
             to_backend: Some(Alternative::AnyBackend),
             fault: Some(Fault::Broken),
             ..OTHER_NODE
         },
         // Another backend of the pool would take as long, and the client has waited long enough.
-        Reason::BackendTimeout => Alternatives { fault: Some(Fault::Late), ..OTHER_REGION },
+        Cause::BackendTime => Alternatives { fault: Some(Fault::Late), ..OTHER_REGION },
     }
 }
 

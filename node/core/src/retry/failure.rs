@@ -40,35 +40,14 @@ impl Failure {
         Self { reason, reach: Reach::Sent }
     }
 
-    /// Returns the failure of a request that a node refuses after it has accepted it. The node accepts a request before it
-    /// contacts a backend.
+    /// Returns the failure of a request that a node refuses after it has accepted it. The node accepts a
+    /// request before it contacts a backend.
     pub const fn after_acceptance(reason: Reason) -> Self {
-        match reason {
-            Reason::NoCompliantRegion
-            | Reason::PolicySkew
-            | Reason::Overloaded
-            | Reason::BackendUnreachable => Self::unprocessed(reason),
-            Reason::UnknownTenant
-            | Reason::Misdirected
-            | Reason::ReceiveNotAllowed
-            | Reason::UnknownLocation
-            | Reason::NotPermitted
-            | Reason::Draining
-            | Reason::BadRequest
-            | Reason::RequestTimeout
-            | Reason::HeadersTooLarge
-            | Reason::BodyTooLarge
-            | Reason::NotSupported
-            | Reason::BackendFailed
-            | Reason::BackendTimeout
-            | Reason::DeadlineExceeded
-            | Reason::TunnelLost
-            | Reason::TunnelTimeout
-            | Reason::NtlmNotSupported => Self::sent(reason),
-        }
+        if reason.row().unprocessed { Self::unprocessed(reason) } else { Self::sent(reason) }
     }
 
-    /// Returns the fault that a backend is blamed for; `None` if the client, a limit or a node is the cause.
+    /// Returns the fault that a backend is blamed for; `None` if the client, a limit or a node is the
+    /// cause.
     pub const fn fault(self) -> Option<Fault> {
         alternatives::to_failure(self.reason).fault
     }
@@ -76,5 +55,22 @@ impl Failure {
     /// Returns whether no backend can have processed the request.
     pub const fn is_unprocessed(self) -> bool {
         matches!(self.reach, Reach::NotSent | Reach::Unprocessed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_after_acceptance_is_unprocessed_only_if_its_reason_says_so() {
+        assert!(Failure::after_acceptance(Reason::BackendUnreachable).is_unprocessed());
+        assert!(!Failure::after_acceptance(Reason::BackendFailed).is_unprocessed());
+    }
+
+    #[test]
+    fn backends_are_blamed_for_their_own_failures_only() {
+        assert!(Failure::sent(Reason::BackendFailed).fault().is_some());
+        assert_eq!(Failure::not_sent(Reason::Overloaded).fault(), None);
     }
 }

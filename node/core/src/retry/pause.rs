@@ -5,15 +5,15 @@ use std::time::Duration;
 use crate::policy::RetryRule;
 use crate::pool::scale;
 
-/// A random pause, so that clients whose requests failed together do not come back together.
+/// A random pause, so that requests that failed together are not retried together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pause {
     longest: Duration,
 }
 
 impl Pause {
-    /// Returns the pause before the retry that follows `retries` others. The longest pause is that of the rule, doubled
-    /// with each retry up to ten times that of the rule.
+    /// Returns the pause before the retry that follows `retries` others. The longest pause is that of
+    /// the rule, doubled with each retry up to ten times that of the rule.
     pub(super) fn before_retry(rule: &RetryRule, retries: u8) -> Self {
         let longest = rule.backoff.saturating_mul(1 << retries.min(4)).min(rule.backoff.saturating_mul(10));
         Self { longest }
@@ -42,7 +42,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pauses_are_anything_up_to_the_longest(chance: u32, retries in 0u8..10) {
+        fn pauses_are_random_up_to_the_longest(chance: u32, retries in 0u8..10) {
             let pause = Pause::before_retry(&RULE, retries);
             prop_assert!(pause.draw(chance) < Duration::from_millis(250));
             prop_assert_eq!(pause.draw(0), Duration::ZERO);

@@ -31,8 +31,8 @@ fn after_first(attempt: Attempt<'_>) -> Option<(Alternative, Cost)> {
     next.map(|(to, cost, _)| (to, cost))
 }
 
-/// The step after the first attempt, by the target, and by how far the request has come: not sent, unprocessed, sent.
-/// `other` and `any` are backends of the pool; a retry with `+` is paid.
+/// The step after the first attempt, by the target, and by how far the request has come: not sent,
+/// unprocessed, sent. `other` and `any` are backends of the pool; a retry with `+` is paid.
 const STEPS: &str = "
     reason                backend               pool                      node
     unknown-tenant        -      -     -        region  region  region+   region  region  region

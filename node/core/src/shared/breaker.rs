@@ -1,10 +1,10 @@
-//! Is a pool asked to do more at once than it may be?
+//! Limits what is in flight at a pool.
 
 use std::ops::Deref;
 
 use super::atomic::{AtomicU32, AtomicU64, Ordering};
 
-/// Counts what all workers of a node have under way at one pool, up to a limit.
+/// Counts what all workers of a node have in flight at one pool, up to a limit.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct Breaker {
@@ -12,21 +12,21 @@ pub struct Breaker {
     refused: AtomicU64,
 }
 
-/// One thing under way: it is until this is dropped. Holds its breaker by a handle of the caller's kind, so that a
-/// worker need not count references in shared memory.
+/// One item in flight, until the guard is dropped. It holds its breaker by a pointer type that the
+/// caller chooses, so that workers do not have to update reference counts in shared memory.
 #[derive(Debug)]
-#[must_use = "it ends as soon as this is dropped"]
+#[must_use = "the item is released as soon as this is dropped"]
 pub struct BreakerGuard<B: Deref<Target = Breaker>> {
     of: B,
 }
 
 impl Breaker {
-    /// Nothing under way.
+    /// Creates a breaker with nothing in flight.
     pub fn new() -> Self {
         Self { under_way: AtomicU32::new(0), refused: AtomicU64::new(0) }
     }
 
-    /// Counts one more, unless `limit` are under way.
+    /// Adds one item. Returns `None` and counts a refusal if `limit` items are in flight already.
     pub fn enter<B: Deref<Target = Self>>(of: B, limit: u32) -> Option<BreakerGuard<B>> {
         let below = |count: u32| (count < limit).then(|| count + 1);
         if of.under_way.fetch_update(Ordering::AcqRel, Ordering::Relaxed, below).is_err() {
@@ -41,19 +41,19 @@ impl Breaker {
         self.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How often the limit has said no.
+    /// Returns the number of refusals.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// How many are under way.
+    /// Returns the number of items in flight.
     pub fn under_way(&self) -> u32 {
         self.under_way.load(Ordering::Acquire)
     }
 }
 
 impl<B: Deref<Target = Breaker>> BreakerGuard<B> {
-    /// What holds the breaker.
+    /// Returns the pointer to the breaker.
     pub fn holder(&self) -> &B {
         &self.of
     }
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_is_exact_and_what_ends_makes_room() {
+    fn limit_is_exact_and_released_items_make_room() {
         let breaker = Breaker::new();
         let first = Breaker::enter(&breaker, 2).unwrap();
         let second = Breaker::enter(&breaker, 2).unwrap();
@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_count_is_what_is_held(steps in prop::collection::vec((any::<bool>(), 0u32..6), 0..100)) {
+        fn count_is_number_of_guards(steps in prop::collection::vec((any::<bool>(), 0u32..6), 0..100)) {
             let breaker = Breaker::new();
             let mut held = Vec::new();
             for (enter, limit) in steps {

@@ -1,12 +1,13 @@
-//! Whether the node is leaving, and whether it still takes new requests.
+//! Whether the node is draining, and whether it still accepts new requests.
 
 use super::atomic::{AtomicU32, Ordering, fence};
 
-/// Set by whoever drains the node, seen by every worker.
+/// The drain state of a node, which all workers read.
 ///
-/// A worker counts a relayed request in ([`InFlight::try_enter`](super::InFlight::try_enter)) and only then asks
-/// [`admits`](Self::admits), giving up its place if the answer is no. In that order, once [`close`](Self::close) has
-/// returned and the gauges' total was zero after it, no request is being served and none will be.
+/// A worker first counts a relayed request ([`InFlight::try_enter`](super::InFlight::try_enter)) and
+/// only then calls [`admits`](Self::admits), and releases the request if the result is `false`. With
+/// this order, once [`close`](Self::close) has returned and the gauges' total was zero after it, no
+/// request is being served and none will be.
 #[derive(Debug)]
 pub struct Drain {
     stage: AtomicU32,
@@ -19,45 +20,48 @@ impl Default for Drain {
 }
 
 impl Drain {
-    /// Not draining.
+    /// Creates the state of a node that is not draining.
     pub fn new() -> Self {
         Self { stage: AtomicU32::new(STAYING) }
     }
 
-    /// The node says that it leaves, and still admits requests. Whether this call changed that.
+    /// Announces the drain, while requests are still admitted. Returns whether this call has changed the
+    /// state.
     pub fn begin(&self) -> bool {
         self.stage.compare_exchange(STAYING, ANNOUNCED, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// The node stays after all. Whether this call changed that; it changes nothing once it has closed.
+    /// Cancels the drain. Returns whether this call has changed the state. Has no effect after
+    /// [`close`](Self::close).
     pub fn end(&self) -> bool {
         self.stage.compare_exchange(ANNOUNCED, STAYING, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// From now on no new requests are admitted.
+    /// Stops admitting new requests.
     pub fn close(&self) {
         self.stage.store(CLOSED, Ordering::Release);
-        // Together with the fence in `admits`: either the worker sees the stage, or the caller sees the worker's request.
+        // Together with the fence in `admits`: either the worker sees the stage, or the caller sees the
+        // worker's request.
         fence(Ordering::SeqCst);
     }
 
-    /// The node ends now, whether it has drained or not.
+    /// Marks the node as stopping, whether it has drained or not.
     pub fn finish(&self) {
         self.stage.store(FINISHED, Ordering::Release);
     }
 
-    /// Whether a request that has just been counted in may go on.
+    /// Returns whether a request that has just been counted may proceed.
     pub fn admits(&self) -> bool {
         fence(Ordering::SeqCst);
         self.stage.load(Ordering::Acquire) < CLOSED
     }
 
-    /// Whether the node ends now: what breaks is broken on purpose.
+    /// Returns whether the node is stopping, in which case broken connections are intended.
     pub fn is_finished(&self) -> bool {
         self.stage.load(Ordering::Acquire) == FINISHED
     }
 
-    /// Whether the node is leaving, for reports.
+    /// Returns whether the node is draining, for reports.
     pub fn is_draining(&self) -> bool {
         self.stage.load(Ordering::Acquire) != STAYING
     }
@@ -73,19 +77,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn begins_and_ends_once_each() {
+    fn drain_begins_and_ends_once() {
         let drain = Drain::new();
         assert!(drain.admits());
         assert!(!drain.end());
         assert!(drain.begin());
         assert!(!drain.begin());
-        assert!(drain.is_draining() && drain.admits(), "it says so, and still serves");
+        assert!(
+            drain.is_draining() && drain.admits(),
+            "the drain is announced, and requests are still served"
+        );
         assert!(drain.end());
         assert!(!drain.is_draining());
     }
 
     #[test]
-    fn what_has_closed_does_not_open_again() {
+    fn closed_node_does_not_reopen() {
         let drain = Drain::new();
         assert!(drain.begin());
         drain.close();

@@ -1,4 +1,4 @@
-//! How many requests are in flight at each worker and at the node.
+//! Counts the requests in flight at each worker and at the node.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ pub struct InFlightGauges {
     workers: Box<[Gauge]>,
 }
 
-/// Alone in its cache lines (two, because processors fetch pairs), so that workers do not slow each other.
+/// Occupies two cache lines alone, because processors fetch them in pairs, so that workers do not
+/// contend for them.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Gauge(AtomicU32);
@@ -22,53 +23,53 @@ pub struct InFlight {
     worker: usize,
 }
 
-/// One request in flight: it is until this is dropped, wherever that happens.
+/// One request in flight, until the guard is dropped on any thread.
 #[derive(Debug)]
-#[must_use = "the request leaves as soon as this is dropped"]
+#[must_use = "the request is released as soon as this is dropped"]
 pub struct InFlightGuard {
     of: InFlight,
 }
 
 impl InFlightGauges {
-    /// Gauges of that many workers, at zero.
+    /// Creates the gauges of `workers` workers.
     pub fn new(workers: usize) -> Arc<Self> {
         Arc::new(Self { workers: (0..workers).map(|_| Gauge::default()).collect() })
     }
 
-    /// The gauge of one worker, from 0; `None` if there are not so many.
+    /// Returns the gauge of one worker, numbered from 0; `None` if there is no such worker.
     pub fn worker(self: &Arc<Self>, worker: usize) -> Option<InFlight> {
         (worker < self.workers.len()).then(|| InFlight { gauges: Arc::clone(self), worker })
     }
 
-    /// Requests in flight at all workers. While they come and go, a number that was true of each worker at some moment
-    /// during the call.
+    /// Returns the number of requests in flight at all workers. Each worker's number is read at a
+    /// different moment during the call.
     pub fn total(&self) -> u64 {
         self.workers.iter().map(|gauge| u64::from(gauge.0.load(Ordering::Acquire))).sum()
     }
 }
 
 impl InFlight {
-    /// Counts one more request, unless `limit` are in flight at this worker.
+    /// Adds a request. Returns `None` if `limit` requests are in flight at this worker already.
     pub fn try_enter(&self, limit: u32) -> Option<InFlightGuard> {
         let below = |count: u32| (count < limit).then(|| count + 1);
         self.gauge().fetch_update(Ordering::AcqRel, Ordering::Relaxed, below).ok()?;
         Some(InFlightGuard { of: self.clone() })
     }
 
-    /// Requests in flight at this worker.
+    /// Returns the number of requests in flight at this worker.
     pub fn count(&self) -> u32 {
         self.gauge().load(Ordering::Acquire)
     }
 
     fn gauge(&self) -> &AtomicU32 {
-        // The index was checked when this was made.
+        // The index was checked when this handle was created.
         &self.gauges.workers[self.worker].0
     }
 }
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        // Release: whoever sees the gauge fall sees what the request did before.
+        // Release: a thread that sees the lower count also sees what the request did before.
         self.of.gauge().fetch_sub(1, Ordering::AcqRel);
     }
 }
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_is_exact_for_one_worker_and_not_shared() {
+    fn limit_applies_to_each_worker() {
         let gauges = InFlightGauges::new(2);
         let (first, second) = (gauges.worker(0).unwrap(), gauges.worker(1).unwrap());
         let held: Vec<_> = (0..3).filter_map(|_| first.try_enter(2)).collect();
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_so_many_workers_and_no_more() {
+    fn only_existing_workers_have_a_gauge() {
         let gauges = InFlightGauges::new(2);
         assert!(gauges.worker(1).is_some());
         assert!(gauges.worker(2).is_none());
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_ends_in_a_panic_leaves_too() {
+    fn panic_releases_request() {
         let gauges = InFlightGauges::new(1);
         let worker = gauges.worker(0).unwrap();
         let panicked = std::panic::catch_unwind(|| {
@@ -121,7 +122,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_total_is_what_is_held(steps in prop::collection::vec((0usize..3, any::<bool>()), 0..100)) {
+        fn total_is_number_of_guards(steps in prop::collection::vec((0usize..3, any::<bool>()), 0..100)) {
             let gauges = InFlightGauges::new(3);
             let mut held: [Vec<InFlightGuard>; 3] = Default::default();
             for (worker, enter) in steps {

@@ -1,4 +1,4 @@
-//! Every interleaving of what workers and the control runtime do with shared state. Run by `.ci/loom`.
+//! Checks every interleaving of workers and the control runtime on shared state. Run by `.ci/loom`.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::Moment;
 use crate::mesh::PeerId;
 
 #[test]
-fn a_limit_holds_for_two_threads_and_nothing_leaks() {
+fn limit_holds_for_two_threads_and_no_count_leaks() {
     loom::model(|| {
         let gauges = InFlightGauges::new(1);
         let worker = gauges.worker(0).unwrap();
@@ -21,12 +21,12 @@ fn a_limit_holds_for_two_threads_and_nothing_leaks() {
         };
         let here = enter_alone(&worker, &inside);
         let there = other.join().unwrap();
-        assert!(here || there, "somebody always gets in");
+        assert!(here || there, "at least one thread enters");
         assert_eq!(gauges.total(), 0);
     });
 }
 
-/// Whether this thread got in; with a limit of one it is alone then.
+/// Returns whether this thread has entered. With a limit of one, it must be the only one then.
 fn enter_alone(worker: &InFlight, inside: &AtomicBool) -> bool {
     let Some(guard) = worker.try_enter(1) else { return false };
     assert!(!inside.swap(true, Ordering::Relaxed), "two at once");
@@ -36,7 +36,7 @@ fn enter_alone(worker: &InFlight, inside: &AtomicBool) -> bool {
 }
 
 #[test]
-fn a_total_is_never_more_than_what_can_be_in_flight_nor_below_zero() {
+fn total_stays_between_zero_and_limit() {
     loom::model(|| {
         let gauges = InFlightGauges::new(2);
         let threads: Vec<_> = (0..2)
@@ -52,7 +52,7 @@ fn a_total_is_never_more_than_what_can_be_in_flight_nor_below_zero() {
 }
 
 #[test]
-fn a_guard_dropped_on_another_thread_leaves() {
+fn guard_dropped_on_another_thread_releases_request() {
     loom::model(|| {
         let gauges = InFlightGauges::new(1);
         let worker = gauges.worker(0).unwrap();
@@ -66,7 +66,7 @@ fn a_guard_dropped_on_another_thread_leaves() {
 }
 
 #[test]
-fn after_a_drain_that_saw_nothing_in_flight_nothing_is_served() {
+fn no_request_is_served_after_drain_without_requests_in_flight() {
     loom::model(|| {
         let gauges = InFlightGauges::new(1);
         let drain = Arc::new(Drain::new());
@@ -75,7 +75,7 @@ fn after_a_drain_that_saw_nothing_in_flight_nothing_is_served() {
             let drain = Arc::clone(&drain);
             thread::spawn(move || {
                 let guard = worker.try_enter(1).unwrap();
-                // The place is kept, so that being served can be told from having been.
+                // Keeps the guard, so that the request counts as in flight until the end of the check.
                 (drain.admits(), guard)
             })
         };
@@ -88,7 +88,7 @@ fn after_a_drain_that_saw_nothing_in_flight_nothing_is_served() {
 }
 
 #[test]
-fn a_drain_that_saw_the_last_request_leave_sees_what_it_did() {
+fn drain_that_sees_no_request_in_flight_sees_their_effects() {
     loom::model(|| {
         let gauges = InFlightGauges::new(1);
         let done = Arc::new(AtomicBool::new(false));
@@ -108,7 +108,7 @@ fn a_drain_that_saw_the_last_request_leave_sees_what_it_did() {
 }
 
 #[test]
-fn of_two_that_begin_a_drain_one_is_the_first() {
+fn only_one_of_two_threads_begins_a_drain() {
     loom::model(|| {
         let drain = Arc::new(Drain::new());
         let other = {
@@ -143,7 +143,7 @@ fn no_mark_is_lost_or_taken_twice() {
 }
 
 #[test]
-fn of_two_marks_for_one_peer_the_latest_is_always_learnt() {
+fn latest_of_two_marks_for_one_peer_is_always_taken() {
     loom::model(|| {
         let suspects = Arc::new(Suspects::new(1));
         let other = {
@@ -159,7 +159,7 @@ fn of_two_marks_for_one_peer_the_latest_is_always_learnt() {
 }
 
 #[test]
-fn a_breaker_lets_no_more_in_than_its_limit_and_forgets_nobody() {
+fn breaker_limit_holds_for_two_threads_and_no_count_leaks() {
     loom::model(|| {
         let breaker = Arc::new(Breaker::new());
         let inside = Arc::new(AtomicBool::new(false));
@@ -176,27 +176,27 @@ fn a_breaker_lets_no_more_in_than_its_limit_and_forgets_nobody() {
         };
         let here = enter(Arc::clone(&breaker), inside);
         let there = other.join().unwrap();
-        assert!(here || there, "somebody always gets in");
+        assert!(here || there, "at least one thread enters");
         assert_eq!(breaker.under_way(), 0);
     });
 }
 
 #[test]
-fn of_a_full_row_of_failures_at_two_workers_one_is_the_last() {
+fn only_one_of_two_workers_reaches_the_failure_limit() {
     loom::model(|| {
         let streak = Arc::new(Streak::new());
         let other = {
             let streak = Arc::clone(&streak);
-            thread::spawn(move || u32::from(streak.failed(3, 1) == Some(Row::Full)))
+            thread::spawn(move || u32::from(streak.failed(3, 1) == Some(StreakEvent::Full)))
         };
-        let full = || u32::from(streak.failed(3, 1) == Some(Row::Full));
+        let full = || u32::from(streak.failed(3, 1) == Some(StreakEvent::Full));
         let here = full() + full();
         assert_eq!(here + other.join().unwrap(), 1);
     });
 }
 
 #[test]
-fn no_saved_retry_is_taken_twice_and_none_is_paid_twice() {
+fn last_saved_retry_is_taken_by_only_one_of_two_threads() {
     loom::model(|| {
         let budget = Arc::new(RetryBudget::new());
         (1..RetryBudget::RETRIES_SAVED_MAX).for_each(|_| assert!(budget.take()));
@@ -208,19 +208,22 @@ fn no_saved_retry_is_taken_twice_and_none_is_paid_twice() {
             })
         };
         let here = budget.take();
-        assert!(here != other.join().unwrap(), "one was left, and one success pays for none");
+        assert!(
+            here != other.join().unwrap(),
+            "one retry was left, and one success does not pay for another"
+        );
     });
 }
 
 #[test]
-fn a_pace_holds_for_two_threads() {
+fn rate_limit_holds_for_two_threads() {
     loom::model(|| {
-        let pace = Arc::new(Pace::new(1));
+        let pace = Arc::new(RateLimit::new(1));
         let other = {
             let pace = Arc::clone(&pace);
             thread::spawn(move || pace.take(Moment::from_millis(5)))
         };
         let here = pace.take(Moment::from_millis(5));
-        assert!(here != other.join().unwrap(), "one of both is enough");
+        assert!(here != other.join().unwrap(), "exactly one of the threads may proceed");
     });
 }

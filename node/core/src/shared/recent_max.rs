@@ -5,27 +5,31 @@ use std::time::Duration;
 use super::atomic::{AtomicU64, Ordering};
 use crate::Moment;
 
-/// The longest duration of the last minute. One thread records durations, and any thread can read the maximum.
+/// The longest duration of the last minute. One thread records durations, and any thread can read the
+/// maximum.
 ///
-/// Reading does not reset the maximum, so several readers get the same value. A duration is included for 60 to 70 s.
+/// Reading does not reset the maximum, so several readers get the same value. A duration is included for
+/// 60 to 70 s.
 #[derive(Debug)]
 pub struct RecentMax {
-    /// The longest duration of each period: the period's number in the upper 32 bits, and microseconds in the lower.
+    /// The longest duration of each period: the period's number in the upper 32 bits, and microseconds
+    /// in the lower.
     periods: [AtomicU64; PERIODS],
 }
 
 impl RecentMax {
     /// The minimum time for which a duration is included.
-    pub const WINDOW: Duration = Duration::from_mins(1);
+    pub(crate) const WINDOW: Duration = Duration::from_mins(1);
 
-    /// Records a duration that ended at `now`. Returns whether it is the longest of its 10 s period so far.
+    /// Records a duration that ended at `now`. Returns whether it is the longest of its 10 s period so
+    /// far.
     pub fn record(&self, duration: Duration, now: Moment) -> bool {
         let period = number(now);
         let Some(slot) = self.periods.get((period % PERIODS as u64) as usize) else { return false };
         let micros = (duration.as_micros() as u64).min(MICROS_MAX);
         let longest = period << MICROS_BITS | micros;
-        // Only one thread writes, so load and store need not be atomic together. A later period always compares
-        // greater.
+        // Only one thread writes, so load and store need not be atomic together. A later period always
+        // compares greater.
         let is_longest = longest > slot.load(Ordering::Relaxed);
         if is_longest {
             slot.store(longest, Ordering::Relaxed);

@@ -1,13 +1,13 @@
-//! May a request be sent again? At most one retry for every five requests that succeed.
+//! Limits retries to one for every five successful requests.
 
 use super::atomic::{AtomicU32, AtomicU64, Ordering};
 
-/// One tenant's retries at one node.
+/// The retry budget of one tenant at one node.
 ///
-/// Requests that succeed pay for retries, a fifth of one each, up to [`RETRIES_SAVED_MAX`](Self::RETRIES_SAVED_MAX),
-/// which are there from the beginning. So over any time, retries that are not given back <= successes / 5 +
-/// `RETRIES_SAVED_MAX`; and while nothing succeeds, nothing is paid in, and an outage sees that many retries in all,
-/// however long it lasts.
+/// Each successful request adds a fifth of a retry, up to [`RETRIES_SAVED_MAX`](Self::RETRIES_SAVED_MAX)
+/// retries, which are available from the beginning. So in any period, retries that are not given back <=
+/// successes / 5 + `RETRIES_SAVED_MAX`. During an outage, nothing is added, so there are only that many
+/// retries in total, however long it lasts.
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct RetryBudget {
@@ -24,34 +24,35 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// Retries that can be saved up.
+    /// Maximum number of saved retries.
     pub const RETRIES_SAVED_MAX: u32 = 10;
 
-    /// Successes that pay for one retry.
-    pub const SUCCESSES_PER_RETRY: u32 = 5;
+    /// The number of successful requests that pay for one retry.
+    pub(crate) const SUCCESSES_PER_RETRY: u32 = 5;
 
-    /// Everything saved that can be.
+    /// Creates a full budget.
     pub fn new() -> Self {
         Self { saved: AtomicU32::new(FULL), taken: AtomicU64::new(0), denied: AtomicU64::new(0) }
     }
 
-    /// A request succeeded. Costs one read while nothing has been spent.
+    /// Records a successful request. This only takes one read while the budget is full.
     pub fn succeeded(&self) {
         if self.saved.load(Ordering::Relaxed) < FULL {
             let more = |saved: u32| (saved < FULL).then(|| saved + 1);
-            // Full again in the meantime is as good.
+            // Fails only if the budget is full again, which is fine.
             let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
         }
     }
 
-    /// A retry that was taken has succeeded elsewhere: it took load from where it failed first, and is paid back.
+    /// Returns a retry that has succeeded elsewhere, because it has relieved the backends that failed
+    /// first.
     pub fn give_back(&self) {
         let more = |saved: u32| (saved < FULL).then(|| FULL.min(saved + Self::SUCCESSES_PER_RETRY));
-        // Full again in the meantime is as good.
+        // Fails only if the budget is full again, which is fine.
         let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
-    /// Takes one retry, if one is saved.
+    /// Takes one retry. Returns `false` if none is saved.
     pub fn take(&self) -> bool {
         let less = |saved: u32| saved.checked_sub(Self::SUCCESSES_PER_RETRY);
         let taken = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok();
@@ -60,17 +61,17 @@ impl RetryBudget {
         taken
     }
 
-    /// Retries that are saved now.
+    /// Returns the number of saved retries.
     pub fn saved(&self) -> u32 {
         self.saved.load(Ordering::Relaxed) / Self::SUCCESSES_PER_RETRY
     }
 
-    /// Retries that were taken so far.
+    /// Returns the number of retries taken so far.
     pub fn taken(&self) -> u64 {
         self.taken.load(Ordering::Relaxed)
     }
 
-    /// Retries that were wanted and not paid for.
+    /// Returns the number of retries denied so far.
     pub fn denied(&self) -> u64 {
         self.denied.load(Ordering::Relaxed)
     }
@@ -85,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_sees_only_what_was_saved() {
+    fn outage_only_gets_saved_retries() {
         let budget = RetryBudget::new();
         let retries = (0..10_000).filter(|_| budget.take()).count();
         assert_eq!(retries, RetryBudget::RETRIES_SAVED_MAX as usize);
@@ -93,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn a_full_budget_saves_no_more() {
+    fn full_budget_saves_no_more() {
         let budget = RetryBudget::new();
         (0..10_000).for_each(|_| budget.succeeded());
         assert_eq!((0..100).filter(|_| budget.take()).count(), 10);
     }
 
     #[test]
-    fn what_is_given_back_can_be_taken_again_and_is_never_more_than_was_saved() {
+    fn returned_retries_can_be_taken_again_up_to_maximum() {
         let budget = RetryBudget::new();
         for _ in 0..100 {
             assert!(budget.take());
@@ -112,7 +113,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn retries_never_pass_a_fifth_of_successes_and_what_was_saved(steps in prop::collection::vec(any::<bool>(), 0..500)) {
+        fn retries_never_exceed_a_fifth_of_successes_plus_saved(steps in prop::collection::vec(any::<bool>(), 0..500)) {
             let budget = RetryBudget::new();
             let (mut successes, mut retries) = (0, 0);
             for success in steps {

@@ -1,12 +1,12 @@
-//! Lets a request that waits for a slot of a pool ask all workers to free one.
+//! Lets a request that waits for a slot of a pool get one that any of the workers frees.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use super::atomic::{AtomicU64, Ordering};
 
-/// The requests of all workers that wait for a slot of a pool. Any worker can free a slot for a waiting request, and
-/// exactly one does.
+/// The requests of all workers that wait for a slot of a pool. Any worker can free a slot for a waiting
+/// request, and exactly one does.
 #[derive(Debug)]
 pub struct SlotWaiters {
     waiters: [Cell; WAITERS_MAX],
@@ -38,7 +38,8 @@ impl Default for SlotWaiters {
 }
 
 impl SlotWaiters {
-    /// Registers a request that waits for a slot of the pool with this key; `None` if too many are registered.
+    /// Registers a request that waits for a slot of the pool with this key; `None` if too many are
+    /// registered.
     pub fn register(self: &Arc<Self>, pool: NonZeroU64) -> Option<SlotWaiter> {
         let at = self.waiters.iter().position(|cell| cell.replace(FREE, RESERVED))?;
         let number = self.count.fetch_add(1, Ordering::Relaxed) + 1;
@@ -49,8 +50,8 @@ impl SlotWaiters {
         Some(SlotWaiter { waiters: Arc::clone(self), at, number })
     }
 
-    /// Frees one slot for each waiter, where possible. `find` returns a holder of a slot of the pool, and `free` evicts
-    /// that holder. Served waiters are removed.
+    /// Frees one slot for each waiter, where possible. `find` returns a holder of a slot of the pool,
+    /// and `free` evicts that holder. Served waiters are removed.
     pub fn serve<T>(&self, find: impl Fn(NonZeroU64) -> Option<T>, mut free: impl FnMut(T)) {
         for cell in &self.waiters {
             let number = cell.waiter.load(Ordering::Acquire);

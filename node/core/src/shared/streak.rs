@@ -1,55 +1,56 @@
-//! How many requests to one backend have failed in a row, at all workers together.
+//! Counts the consecutive failures of requests to one backend, at all workers together.
 
 use super::atomic::{AtomicU32, Ordering};
 
-/// Failures since the last success. A success costs one read while there are none.
+/// The number of failures since the last success. While it is zero, a success only takes one read.
 #[derive(Debug, Default)]
 pub struct Streak {
     failures: AtomicU32,
-    /// What the last of them was, in the words of whoever counts.
+    /// The reason for the last failure, as a number defined by the caller.
     last: AtomicU32,
 }
 
-/// What one more failure makes of a row.
+/// The effect of a failure on the count of consecutive failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Row {
-    /// It is the first.
+pub enum StreakEvent {
+    /// The failure is the first one.
     Begun,
-    /// It completes another full row.
+    /// The count has reached the limit, or a multiple of it.
     Full,
 }
 
 impl Streak {
-    /// No failures.
+    /// Creates a count without failures.
     pub fn new() -> Self {
         Self { failures: AtomicU32::new(0), last: AtomicU32::new(0) }
     }
 
-    /// A request succeeded.
+    /// Records a successful request.
     pub fn succeeded(&self) {
         if self.failures.load(Ordering::Relaxed) != 0 {
             self.failures.store(0, Ordering::Relaxed);
         }
     }
 
-    /// A request failed, `why`. What that makes of the row: of `limit` failures with no success between them, at whatever
-    /// workers, exactly one completes it, and exactly one begins it.
-    pub fn failed(&self, limit: u32, why: u32) -> Option<Row> {
+    /// Records a request that failed for the reason `why`. Of `limit` consecutive failures, at whatever
+    /// workers, exactly one returns [`StreakEvent::Full`]. If `limit` is greater than 1, exactly one
+    /// returns [`StreakEvent::Begun`].
+    pub fn failed(&self, limit: u32, why: u32) -> Option<StreakEvent> {
         self.last.store(why, Ordering::Relaxed);
         let failures = self.failures.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
         if failures.is_multiple_of(limit.max(1)) {
-            Some(Row::Full)
+            Some(StreakEvent::Full)
         } else {
-            (failures == 1).then_some(Row::Begun)
+            (failures == 1).then_some(StreakEvent::Begun)
         }
     }
 
-    /// Failures since the last success, for reports.
+    /// Returns the number of failures since the last success, for reports.
     pub fn failures(&self) -> u32 {
         self.failures.load(Ordering::Relaxed)
     }
 
-    /// Why the last request failed that did; 0 if none has.
+    /// Returns the reason for the last failure; 0 if there was none.
     pub fn last(&self) -> u32 {
         self.last.load(Ordering::Relaxed)
     }
@@ -63,7 +64,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_full_row_is_told_once(outcomes in prop::collection::vec(any::<bool>(), 0..100), limit in 1u32..8) {
+        fn limit_is_returned_once(outcomes in prop::collection::vec(any::<bool>(), 0..100), limit in 1u32..8) {
             let streak = Streak::new();
             let mut row = 0;
             for success in outcomes {
@@ -72,7 +73,7 @@ mod tests {
                     row = 0;
                 } else {
                     row += 1;
-                    let expected = if row % limit == 0 { Some(Row::Full) } else { (row == 1).then_some(Row::Begun) };
+                    let expected = if row % limit == 0 { Some(StreakEvent::Full) } else { (row == 1).then_some(StreakEvent::Begun) };
                     prop_assert_eq!(streak.failed(limit, row), expected);
                     prop_assert_eq!(streak.last(), row);
                 }

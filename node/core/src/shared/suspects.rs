@@ -1,37 +1,40 @@
-//! Which peers left a worker's sending unanswered, and since when.
+//! Reports peers that have not responded to a worker in time.
 
 use super::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::Moment;
 use crate::mesh::PeerId;
 
-/// A slot for each peer: marked by workers, taken by the control runtime.
+/// One slot per peer, which workers mark, and which the control runtime reads and clears.
 #[derive(Debug)]
 pub struct Suspects {
-    /// By [`PeerId`]: microseconds of the sending, plus one; 0 for none.
+    /// Indexed by [`PeerId`]: when the unanswered request was sent, in microseconds plus one; 0 if there
+    /// is none.
     slots: Box<[AtomicU64]>,
-    /// Whether a slot may have been marked since the last taking.
+    /// Whether a slot may have been marked since [`Suspects::take`] was last called.
     marked: AtomicBool,
 }
 
 impl Suspects {
-    /// Slots for peers with numbers below `peers`.
+    /// Creates slots for peers with numbers below `peers`.
     pub fn new(peers: usize) -> Self {
         Self { slots: (0..peers).map(|_| AtomicU64::new(NONE)).collect(), marked: AtomicBool::new(false) }
     }
 
-    /// Says that what was sent to `peer` at `sent` has not been answered; of several sendings the latest stays. `false`
-    /// if there is no slot for the peer, and nothing was noted.
+    /// Reports that a request sent to `peer` at `sent` has not been answered. Of several requests, the
+    /// latest is kept. Returns `false` if there is no slot for the peer.
     pub fn mark(&self, peer: PeerId, sent: Moment) -> bool {
         let Some(slot) = self.slots.get(peer.0 as usize) else { return false };
         slot.fetch_max(sent.as_micros().saturating_add(1), Ordering::AcqRel);
-        // After the slot, so that whoever sees the flag finds the slot. A swap and not a store: a store would hide the flag
-        // of another worker, and with it that worker's slot, from a taker who then clears both.
+        // Set after the slot, so that a thread that sees the flag also sees the slot. This is a swap and
+        // not a store, because a store could hide the flag and the slot of another worker from the
+        // thread that clears both.
         self.marked.swap(true, Ordering::AcqRel);
         true
     }
 
-    /// Takes what has been marked since the last taking, by number: each mark is given once, and none is lost. Costs one
-    /// read while nothing is marked. Only one thread takes.
+    /// Returns and clears the marks set since the last call, ordered by peer. Each mark is returned
+    /// once, and none is lost. Takes a single atomic operation if nothing is marked. Only one thread may
+    /// call this.
     pub fn take(&self) -> impl Iterator<Item = (PeerId, Moment)> {
         let slots = if self.marked.swap(false, Ordering::AcqRel) { &self.slots[..] } else { &[] };
         slots.iter().enumerate().filter_map(|(peer, slot)| match slot.load(Ordering::Relaxed) {
@@ -59,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_sending_stays_and_is_taken_once() {
+    fn latest_mark_is_kept_and_taken_once() {
         let suspects = Suspects::new(3);
         assert!(suspects.mark(PeerId(1), at(7)));
         assert!(suspects.mark(PeerId(1), at(5)));
@@ -69,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_without_a_slot_is_not_noted() {
+    fn peer_without_slot_is_not_marked() {
         let suspects = Suspects::new(3);
         assert!(!suspects.mark(PeerId(3), at(7)));
         assert!(!suspects.mark(PeerId(u32::MAX), at(7)));
@@ -78,7 +81,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_taken_is_the_latest_of_what_was_marked(
+        fn latest_mark_of_each_peer_is_taken(
             marks in prop::collection::vec((0u32..5, any::<u32>()), 0..50), taken_at in any::<prop::sample::Index>(),
         ) {
             let suspects = Suspects::new(5);

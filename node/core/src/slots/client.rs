@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Identifies a client by its IPv4 address, or by the /64 prefix of its IPv6 address, because one host can use a whole
-/// /64.
+/// Identifies a client by its IPv4 address, or by the /64 prefix of its IPv6 address, because one host
+/// can use a whole /64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientKey(u64);
 
@@ -11,10 +11,10 @@ impl ClientKey {
     /// Returns the key of the client at `address`.
     pub fn of(address: IpAddr) -> Self {
         match address.to_canonical() {
-            // These keys do not collide with those of IPv6 clients: only local addresses have a /64 prefix that fits
-            // into 32 bits.
+            // These keys do not collide with those of IPv6 clients: only local addresses have a /64
+            // prefix that fits into 32 bits.
             IpAddr::V4(address) => Self(address.to_bits().into()),
-            IpAddr::V6(address) if address.segments()[..6] == TRANSLATED => {
+            IpAddr::V6(address) if address.segments()[..6] == NAT64_PREFIX => {
                 Self((address.to_bits() as u32).into())
             }
             IpAddr::V6(address) => Self((address.to_bits() >> u64::BITS) as u64),
@@ -27,8 +27,9 @@ impl ClientKey {
     }
 }
 
-/// The NAT64 prefix `64:ff9b::/96` (RFC 6052). Clients behind such a translator are identified by their IPv4 addresses.
-const TRANSLATED: [u16; 6] = {
+/// The NAT64 prefix `64:ff9b::/96` (RFC 6052). Clients behind such a translator are identified by their
+/// IPv4 addresses.
+const NAT64_PREFIX: [u16; 6] = {
     let [a, b, c, d, e, f, ..] = Ipv6Addr::new(0x64, 0xff9b, 0, 0, 0, 0, 0, 0).segments();
     [a, b, c, d, e, f]
 };

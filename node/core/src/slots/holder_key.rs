@@ -13,7 +13,8 @@ pub enum Resource {
     Pool(NonZeroU64),
 }
 
-/// The key of one client's slots at one resource. Different pairs have different keys, except for hash collisions.
+/// The key of one client's slots at one resource. Different pairs have different keys, except for hash
+/// collisions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HolderKey(NonZeroU64);
 
@@ -27,7 +28,8 @@ impl HolderKey {
         Self::of(mix(client.number() ^ mix(resource)))
     }
 
-    /// Returns the key for the client's queued requests for these slots, which are counted in the same tables.
+    /// Returns the key for the client's queued requests for these slots, which are counted in the same
+    /// tables.
     pub fn queued(self) -> Self {
         Self::of(mix(self.number().wrapping_add(1)))
     }
@@ -42,9 +44,33 @@ impl HolderKey {
     }
 }
 
-/// The finalizer of splitmix64: one-to-one, and every bit of the result depends on every bit of `number`.
+/// The finalizer of splitmix64: one-to-one, and every bit of the result depends on every bit of
+/// `number`.
 fn mix(number: u64) -> u64 {
     let mixed = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ mixed >> 31
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::net::IpAddr;
+
+    use super::*;
+
+    #[test]
+    fn clients_resources_and_queues_have_keys_of_their_own() {
+        let mut keys = BTreeSet::new();
+        for last in 0..100 {
+            let client = ClientKey::of(IpAddr::from([192, 0, 2, last]));
+            for resource in
+                [Resource::Worker, Resource::Pool(NonZeroU64::MIN), Resource::Pool(NonZeroU64::MAX)]
+            {
+                let key = HolderKey::new(resource, client);
+                assert_eq!(key, HolderKey::new(resource, client));
+                assert!(keys.insert(key.number()) && keys.insert(key.queued().number()));
+            }
+        }
+    }
 }

@@ -1,7 +1,8 @@
 //! Detects requests that are stalled by their client.
 //!
-//! To keep the data path free of measurements, requests are sampled every [`SAMPLE_INTERVAL`]. A request is stalled if it
-//! was waiting for its client at several consecutive samples, and hardly any bytes were transferred between them.
+//! To keep the data path free of measurements, requests are sampled every [`SAMPLE_INTERVAL`]. A request
+//! is stalled if it was waiting for its client at several consecutive samples, and hardly any bytes were
+//! transferred between them.
 
 use std::time::Duration;
 
@@ -46,14 +47,15 @@ impl Progress {
         (self.moved, self.turn) = (sample.moved, sample.turn);
     }
 
-    /// Returns the number of consecutive samples without progress. It is always 0 while this node or a backend must
-    /// act.
-    pub fn idle_samples(&self) -> u32 {
+    /// Returns the number of consecutive samples without progress. It is always 0 while this node or a
+    /// backend must act.
+    pub(crate) fn idle_samples(&self) -> u32 {
         self.idle_samples
     }
 
-    /// Returns whether the request made no progress between the last two samples because it was waiting for its client.
-    pub fn waits_for_client(&self) -> bool {
+    /// Returns whether the request made no progress between the last two samples because it was waiting
+    /// for its client.
+    pub(crate) fn waits_for_client(&self) -> bool {
         matches!(self.turn, Turn::Client | Turn::Reader) && self.idle_samples > 0
     }
 
@@ -68,7 +70,7 @@ impl Progress {
     }
 
     /// Returns whether the request may be evicted regardless of how many slots its client holds.
-    pub fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         matches!(self.turn, Turn::Client | Turn::Reader) && self.idle_samples >= STALLED_SAMPLES
     }
 }
@@ -77,11 +79,12 @@ impl Progress {
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// Idle samples until a request whose client sends nothing is slow: 1 s.
 const SLOW_UPLOAD_SAMPLES: u32 = 4;
-/// Idle samples until a request whose client reads nothing is slow: 3 s. Operating systems and HTTP/2 clients announce
-/// free buffer space in steps of up to a megabyte, so a client that reads 500 kB/s can seem idle for 2 s.
+/// Idle samples until a request whose client reads nothing is slow: 3 s. Operating systems and HTTP/2
+/// clients announce free buffer space in steps of up to a megabyte, so a client that reads 500 kB/s can
+/// seem idle for 2 s.
 const SLOW_RESPONSE_SAMPLES: u32 = 12;
-/// Idle samples until a request is stalled: 15 s. A client that reads 20 kB/s can take that long to free space in the
-/// socket buffer.
+/// Idle samples until a request is stalled: 15 s. A client that reads 20 kB/s can take that long to free
+/// space in the socket buffer.
 const STALLED_SAMPLES: u32 = 60;
 /// The minimum number of bytes between two samples that counts as progress; equals 256 bytes per second.
 const BYTES_PER_SAMPLE_MIN: u64 = 64;
@@ -90,7 +93,8 @@ const BYTES_PER_SAMPLE_MIN: u64 = 64;
 mod tests {
     use super::*;
 
-    /// Returns the progress after `samples` samples with the same `turn`, and `bytes` transferred between each two.
+    /// Returns the progress after `samples` samples with the same `turn`, and `bytes` transferred
+    /// between each two.
     fn sampled(samples: u32, turn: Turn, bytes: u64) -> Progress {
         let mut progress = Progress::default();
         // One more sample is needed, because the first one only establishes the turn.

@@ -2,10 +2,10 @@
 
 use std::num::NonZeroU64;
 
-use super::{ClientKey, HolderKey, Progress, Resource, Sample};
-use crate::shared::WorkerSlotHolders;
+use super::{ClientKey, HolderKey, Progress, Resource, Sample, WorkerSlotHolders};
 
-/// One worker's requests in flight. `T` is the worker's own state of a request, which it needs to sample and to end it.
+/// One worker's requests in flight. `T` is the worker's own state of a request, which it needs to sample
+/// and to end it.
 #[derive(Debug)]
 pub struct Requests<T> {
     slots: Vec<Option<Request<T>>>,
@@ -62,7 +62,8 @@ impl<T> Requests<T> {
         pool.map(holding).iter().for_each(|holding| self.holders.enter(*holding));
     }
 
-    /// Removes a finished request and releases its slots. Returns its state; `None` if there is no such request.
+    /// Removes a finished request and releases its slots. Returns its state; `None` if there is no such
+    /// request.
     pub fn leave(&mut self, id: RequestId) -> Option<T> {
         self.set_pool(id, None);
         let request = self.slots.get_mut(id.0 as usize)?.take()?;
@@ -82,7 +83,8 @@ impl<T> Requests<T> {
         self.free.len() == self.slots.len()
     }
 
-    /// Samples the progress of all requests. Must be called every [`SAMPLE_INTERVAL`](super::SAMPLE_INTERVAL).
+    /// Samples the progress of all requests. Must be called every
+    /// [`SAMPLE_INTERVAL`](super::SAMPLE_INTERVAL).
     pub fn sample(&mut self, sample: impl Fn(&T) -> Sample) {
         self.any_slow = false;
         for request in self.slots.iter_mut().flatten() {
@@ -93,9 +95,9 @@ impl<T> Requests<T> {
 
     /// Returns whether queueing for one of the `slots_max` slots of `resource` can help.
     ///
-    /// This is the case if a slot is held by a request that waits for its client, if one client holds most of the
-    /// slots, or if most of a pool's slots are held at other workers, which only see their own requests. Otherwise the
-    /// resource is simply overloaded, and queueing would only add latency.
+    /// This is the case if a slot is held by a request that waits for its client, if one client holds
+    /// most of the slots, or if most of a pool's slots are held at other workers, which only see their
+    /// own requests. Otherwise the resource is simply overloaded, and queueing would only add latency.
     pub fn is_blocked_by_clients(&self, resource: Resource, slots_max: u32) -> bool {
         let (mut slots, mut most) = (0_u32, 0);
         for request in self.slots.iter().flatten().filter(|request| request.holds(resource)) {
@@ -105,8 +107,9 @@ impl<T> Requests<T> {
             slots += 1;
             most = most.max(self.holders.on_this_worker(HolderKey::new(resource, request.client)));
         }
-        // If this worker has less than half of its share of the pool's slots, the requests that block them are at other
-        // workers. Only large numbers of connections are distributed evenly over the workers.
+        // If this worker has less than half of its share of the pool's slots, the requests that block
+        // them are at other workers. Only large numbers of connections are distributed evenly over the
+        // workers.
         let is_elsewhere = match resource {
             Resource::Worker => false,
             Resource::Pool(_) => slots.saturating_mul(2 * self.holders.workers()) < slots_max,
@@ -114,12 +117,12 @@ impl<T> Requests<T> {
         is_elsewhere || most > slots / 2
     }
 
-    /// Returns the request to evict from `resource` for a client that already holds `held` of its slots; `None` if
-    /// there is no candidate.
+    /// Returns the request to evict from `resource` for a client that already holds `held` of its slots;
+    /// `None` if there is no candidate.
     ///
-    /// The first choice is the slowest request of the client with the most slots here. That client must hold more slots
-    /// than the requesting one, and at least a sixteenth of the slots taken at this worker. Otherwise, a stalled
-    /// request of any client is returned.
+    /// The first choice is the slowest request of the client with the most slots here. That client must
+    /// hold more slots than the requesting one, and at least a sixteenth of the slots taken at this
+    /// worker. Otherwise, a stalled request of any client is returned.
     pub fn eviction_candidate(&self, resource: Resource, held: u32) -> Option<RequestId> {
         if !self.any_slow {
             return None;

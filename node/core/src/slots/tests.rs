@@ -1,4 +1,4 @@
-//! Admission of requests that ask for a slot.
+//! Admission of requests that need a slot.
 
 use super::*;
 

@@ -1,6 +1,6 @@
-//! Who is told to leave, by whom, and what is said then.
+//! Tests of drain and undrain calls.
 
-use graticule_node_core::leaving::{LeavingOutput, LeavingStage};
+use graticule_node_core::shutdown::{ShutdownOutput, ShutdownStage};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
@@ -16,25 +16,26 @@ impl Server {
     }
 }
 
-/// Answers calls to other nodes as those would, until nobody asks any more.
+/// Responds to calls to other nodes until the channel is closed.
 async fn answer_as_others(calls: &mut mpsc::Receiver<RemoteCall>) {
     let (other, _calls) = state();
+    let other = Arc::new(other);
     while let Some(RemoteCall { call, answer, .. }) = calls.recv().await {
-        answer.send(Ok(answer_remote(&other, &call))).unwrap();
+        answer.send(Ok(answer_remote(Arc::clone(&other), call).await)).unwrap();
     }
 }
 
 #[test]
-fn the_node_that_answers_drains_and_stays_again() {
+fn drain_and_undrain_apply_to_this_node_by_default() {
     run(async {
         let server = start();
         let warning = "no other node of region `eu` is left: its backends get no requests until one is back";
         let drained = json!([{"node": "node-1", "stage": "draining", "error": null, "warning": warning}]);
         assert_eq!(server.post("/v1/drain").await, (200, drained));
-        assert_eq!(server.state.departure.next().await, LeavingOutput::Announce);
+        assert_eq!(server.state.departure.next().await, ShutdownOutput::Announce);
         let stays = json!([{"node": "node-1", "stage": "serving", "error": null}]);
         assert_eq!(server.post("/v1/undrain?node=node-1").await, (200, stays));
-        assert_eq!(server.state.departure.next().await, LeavingOutput::Retract);
+        assert_eq!(server.state.departure.next().await, ShutdownOutput::Retract);
     });
 }
 
@@ -57,10 +58,10 @@ fn drain_warns_only_if_no_other_node_stays_in_region() {
 }
 
 #[test]
-fn what_cannot_be_taken_back_says_why() {
+fn undrain_after_signal_fails_with_reason() {
     run(async {
         let server = start();
-        server.state.departure.tell(LeavingInput::Signal).unwrap();
+        server.state.departure.tell(ShutdownInput::Signal).unwrap();
         let (status, told) = server.post("/v1/undrain").await;
         assert_eq!((status, &told[0]["stage"]), (200, &"draining".into()));
         assert!(told[0]["error"].as_str().unwrap().contains("a signal told the process to end"), "{told}");
@@ -68,7 +69,7 @@ fn what_cannot_be_taken_back_says_why() {
 }
 
 #[test]
-fn another_node_is_told_through_its_tunnel() {
+fn drain_of_another_node_is_forwarded() {
     run(async {
         let mut server = start();
         let (address, here) = (server.address, server.state.departure.clone());
@@ -81,12 +82,12 @@ fn another_node_is_told_through_its_tunnel() {
             () = answer_as_others(&mut server.calls) => unreachable!(),
         };
         assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"stage\":\"draining\""), "{answer}");
-        assert_eq!(here.stage(), LeavingStage::Staying);
+        assert_eq!(here.stage(), ShutdownStage::Staying);
     });
 }
 
 #[test]
-fn of_a_region_every_live_node_is_told() {
+fn drain_of_region_applies_to_every_live_node() {
     run(async {
         let mut server = start();
         let region = "POST /v1/drain?region=us HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
@@ -101,12 +102,12 @@ fn of_a_region_every_live_node_is_told() {
             answer.starts_with("HTTP/1.1 200") && answer.contains("there is no tunnel to it"),
             "{answer}"
         );
-        assert!(server.calls.try_recv().is_err(), "nobody else is told");
+        assert!(server.calls.try_recv().is_err(), "no other node is called");
     });
 }
 
 #[test]
-fn what_makes_no_sense_drains_nobody() {
+fn invalid_query_drains_no_node() {
     run(async {
         let server = start();
         for (path, status, kind) in [
@@ -127,6 +128,6 @@ fn what_makes_no_sense_drains_nobody() {
         let page = "POST /v1/drain HTTP/1.1\r\nhost: localhost\r\norigin: https://evil.example\r\nconnection: close\r\n\r\n";
         let answer = raw(server.address, page).await;
         assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
-        assert_eq!(server.state.departure.stage(), LeavingStage::Staying);
+        assert_eq!(server.state.departure.stage(), ShutdownStage::Staying);
     });
 }

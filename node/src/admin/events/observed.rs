@@ -11,11 +11,11 @@ use graticule_node_core::Policy;
 use graticule_node_core::policy::{PoolName, TenantIndex};
 use graticule_node_core::pool::PoolStates;
 
-use super::super::{AdminState, answers};
+use super::super::{AdminState, responses};
 
 /// The node state that events report, at one moment.
 #[derive(Debug)]
-pub(super) struct ObservedState {
+pub(in crate::admin) struct ObservedState {
     /// Everything except the backends.
     state: State,
     policy: Arc<Policy>,
@@ -28,24 +28,24 @@ type State = BTreeMap<(&'static str, String), String>;
 
 impl ObservedState {
     /// Captures the current state.
-    pub(super) fn now(state: &AdminState) -> Self {
+    pub(in crate::admin) fn now(state: &AdminState) -> Self {
         let snapshot = state.shared.snapshot();
         let mut conditions = State::new();
-        let ready = answers::ready(state);
+        let ready = responses::ready(state);
         let ready = if ready.ready { "ready".to_owned() } else { ready.reasons.join(",") };
         conditions.insert(("ready", state.node.to_string()), ready);
         conditions.insert(("documents", state.node.to_string()), snapshot.policy.digest.to_string());
         for (name, member) in &state.view.borrow().members {
             conditions.insert(("node", name.to_string()), member.state().label().to_owned());
         }
-        for tunnel in answers::tunnels(state) {
+        for tunnel in responses::tunnels(state) {
             conditions.insert(("peer", tunnel.node.to_string()), tunnel.condition);
         }
         Self { state: conditions, policy: Arc::clone(&snapshot.policy), pools: Arc::clone(&snapshot.pools) }
     }
 
     /// Returns whether nothing can have changed since `before`.
-    pub(super) fn is_same(&self, before: &Self) -> bool {
+    pub(in crate::admin) fn is_same(&self, before: &Self) -> bool {
         self.state == before.state
             && Arc::ptr_eq(&self.policy, &before.policy)
             && Arc::ptr_eq(&self.pools, &before.pools)
@@ -53,13 +53,18 @@ impl ObservedState {
 
     /// Returns what has changed since `before`, as server-sent events.
     pub(super) fn events_since(&self, before: &Self) -> Bytes {
+        self.changes_since(before).iter().map(event).collect::<String>().into()
+    }
+
+    /// Returns what has changed since `before`.
+    pub(in crate::admin) fn changes_since(&self, before: &Self) -> Vec<Change> {
         let (was, is) = if Arc::ptr_eq(&self.policy, &before.policy) {
             let changed: Vec<_> = self.pools.changed_since(&before.pools).collect();
             (before.with_backends(changed.iter().copied()), self.with_backends(changed.iter().copied()))
         } else {
             (before.with_backends(before.tenants()), self.with_backends(self.tenants()))
         };
-        events(&was, &is)
+        changes(&was, &is)
     }
 
     fn tenants(&self) -> impl Iterator<Item = TenantIndex> {
@@ -75,7 +80,7 @@ impl ObservedState {
                 let name = tenant.pool_name(index).map_or("default", PoolName::as_str);
                 for member in pool.members() {
                     let subject = format!("{}/{name}/{}", tenant.id, member.address);
-                    state.insert(("backend", subject), answers::backend_condition(member).to_owned());
+                    state.insert(("backend", subject), responses::backend_condition(member).to_owned());
                 }
             }
         }
@@ -93,11 +98,6 @@ fn changes(before: &State, after: &State) -> Vec<Change> {
     removed.chain(changed.map(|(key, is)| change(key, before.get(key), Some(is)))).collect()
 }
 
-/// Returns the differences between `before` and `after` as server-sent events.
-fn events(before: &State, after: &State) -> Bytes {
-    changes(before, after).iter().map(event).collect::<String>().into()
-}
-
 fn event(change: &Change) -> String {
     let data = serde_json::to_string(change).unwrap_or_default();
     format!("event: {}\ndata: {data}\n\n", change.topic)
@@ -110,7 +110,7 @@ mod tests {
     use graticule_node_core::Moment;
     use graticule_node_core::policy::PoolIndex;
     use graticule_node_core::pool::{Names, Pools};
-    use graticule_node_core::shared::Row;
+    use graticule_node_core::shared::StreakEvent;
 
     use super::*;
     use crate::testing::{policy, tenant};
@@ -165,7 +165,7 @@ mod tests {
         pools.adopt(&one, region, &Names::default(), Moment::default());
         let first = observe(&pools, &one);
         let failing = first.pools.pool(TenantIndex(1), PoolIndex::UNNAMED).unwrap().members()[0].id;
-        pools.handle_failures(failing, Row::Full, Moment::default()).unwrap();
+        pools.handle_failures(failing, StreakEvent::Full, Moment::default()).unwrap();
         let second = observe(&pools, &one);
         let reported = lines(&second, &first);
         assert_eq!(reported.len(), 1, "{reported:?}");

@@ -1,8 +1,9 @@
-//! The description of the API against the API: every path, every answer.
+//! Compares the responses of the admin API with its description.
 
 use super::*;
 
-/// What is wrong with `value` by `schema`; as much of JSON Schema as the types of the API use.
+/// Returns why `value` does not match `schema`. Supports only the parts of JSON Schema that the API's
+/// types use.
 fn wrong(document: &Value, schema: &Value, value: &Value) -> Option<String> {
     if let Some(reference) = schema["$ref"].as_str() {
         let name = reference.rsplit('/').next().unwrap();
@@ -21,7 +22,7 @@ fn wrong(document: &Value, schema: &Value, value: &Value) -> Option<String> {
         "string" => value.is_string(),
         "array" => value.is_array(),
         "object" => value.is_object(),
-        other => panic!("a schema says {other}"),
+        other => panic!("unsupported type in a schema: {other}"),
     };
     if !kinds.iter().any(|kind| is(kind)) {
         return Some(format!("{value} is none of {kinds:?}"));
@@ -41,7 +42,7 @@ fn wrong(document: &Value, schema: &Value, value: &Value) -> Option<String> {
 }
 
 #[test]
-fn the_description_is_served_and_every_answer_is_as_it_says() {
+fn every_response_matches_api_description() {
     run(async {
         let server = start();
         let (status, document) = server.get("/openapi.json").await;
@@ -49,6 +50,11 @@ fn the_description_is_served_and_every_answer_is_as_it_says() {
         let mut checked = 0;
         for (path, operations) in document["paths"].as_object().unwrap() {
             let (method, operation) = operations.as_object().unwrap().iter().next().unwrap();
+            if method == "post" && path.starts_with("/v1/history/") {
+                let (status, problem) = server.ask("POST", path).await;
+                assert_eq!((status, &problem["title"]), (409, &"No history".into()), "{path}");
+                continue;
+            }
             let content = &operation["responses"]["200"]["content"];
             let Some(schema) = content.get("application/json").map(|json| &json["schema"]) else { continue };
             let query = if path == "/v1/why" { "?tenant=acme" } else { "" };
@@ -62,19 +68,19 @@ fn the_description_is_served_and_every_answer_is_as_it_says() {
 }
 
 #[test]
-fn errors_are_as_described_too() {
+fn error_response_matches_api_description() {
     run(async {
         let server = start();
         let (_, document) = server.get("/openapi.json").await;
         let described = &document["paths"]["/v1/why"]["get"]["responses"]["default"]["content"];
         let schema = &described["application/problem+json"]["schema"];
-        let (status, problem) = server.get("/v1/why?tenant=nobody").await;
+        let (status, problem) = server.get("/v1/why?tenant=unknown").await;
         assert_eq!((status, wrong(&document, schema, &problem)), (404, None));
     });
 }
 
 #[test]
-fn the_judge_of_this_test_finds_what_is_wrong() {
+fn schema_check_finds_mismatches() {
     let document = serde_json::json!({});
     let schema = serde_json::json!({
         "type": "object", "required": ["a"],
@@ -93,7 +99,7 @@ fn the_judge_of_this_test_finds_what_is_wrong() {
 }
 
 #[test]
-fn metrics_are_a_page_for_prometheus() {
+fn metrics_are_served_in_prometheus_format() {
     run(async {
         let server = start();
         let answer =

@@ -1,4 +1,4 @@
-//! Events as a subscriber reads them.
+//! Tests of events, as subscribers receive them.
 
 use super::*;
 
@@ -8,7 +8,7 @@ async fn subscribe(server: &Server) -> TcpStream {
     stream
 }
 
-/// Reads until `wanted` has come.
+/// Reads until `wanted` has been received.
 async fn until(stream: &mut TcpStream, wanted: &str) -> String {
     let mut text = String::new();
     let reading = async {
@@ -24,7 +24,7 @@ async fn until(stream: &mut TcpStream, wanted: &str) -> String {
 }
 
 #[test]
-fn what_changes_is_told_as_it_changes() {
+fn change_is_sent_to_subscriber() {
     run(async {
         let server = start();
         let mut stream = subscribe(&server).await;
@@ -41,7 +41,7 @@ fn what_changes_is_told_as_it_changes() {
 }
 
 #[test]
-fn whoever_listens_is_told_the_same_and_who_comes_later_nothing_old() {
+fn all_subscribers_get_same_events_and_none_from_the_past() {
     run(async {
         let server = start();
         let (mut one, mut other) = (subscribe(&server).await, subscribe(&server).await);
@@ -54,7 +54,7 @@ fn whoever_listens_is_told_the_same_and_who_comes_later_nothing_old() {
         assert_eq!(told.0, told.1);
         drop((one, other));
         server.state.shared.drain.end();
-        // Longer than those who have left are looked for.
+        // Longer than it takes to detect that the subscribers have disconnected.
         tokio::time::sleep(Duration::from_millis(600)).await;
         let mut late = subscribe(&server).await;
         until(&mut late, ": from now on").await;
@@ -66,7 +66,7 @@ fn whoever_listens_is_told_the_same_and_who_comes_later_nothing_old() {
 }
 
 #[test]
-fn subscribers_are_limited_and_those_that_leave_make_room() {
+fn subscriber_limit_counts_only_connected_clients() {
     run(async {
         let server = start();
         let mut streams = Vec::new();
@@ -91,7 +91,7 @@ fn subscribers_are_limited_and_those_that_leave_make_room() {
 }
 
 #[test]
-fn a_planned_leave_is_told_as_that_and_a_death_as_a_death() {
+fn drained_node_is_reported_as_left_and_failed_node_as_dead() {
     run(async {
         let (state, _calls) = state();
         let (views, view) = watch::channel(Arc::new(View::clone(&state.view.borrow())));

@@ -1,4 +1,4 @@
-//! Who may ask what, over the socket and through another node.
+//! Tests of tokens and roles, over the socket and through another node.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use graticule_node_core::config::{AdminRole, AdminToken};
@@ -25,7 +25,7 @@ async fn status(server: &Server, method: &str, path: &str, token: &str) -> u16 {
 }
 
 #[test]
-fn probes_need_no_token_all_else_does_and_changes_need_an_operators() {
+fn only_probes_need_no_token_and_changes_need_operator_role() {
     run(async {
         let server = start_with(LIMITS, |state| state.access = access());
         for route in api::Route::ALL {
@@ -38,29 +38,32 @@ fn probes_need_no_token_all_else_does_and_changes_need_an_operators() {
         assert_eq!(status(&server, "POST", "/v1/drain", "see").await, 403);
         assert!(!server.state.shared.drain.is_draining());
         assert_eq!(status(&server, "POST", "/v1/drain", "do").await, 200);
-        assert_eq!(status(&server, "GET", "/v1/other", "").await, 401, "nor is it told what there is");
+        assert_eq!(status(&server, "GET", "/v1/other", "").await, 401, "unknown paths are not revealed");
     });
 }
 
 #[test]
-fn the_node_that_is_asked_through_another_judges_the_token_itself() {
+fn forwarded_call_is_authorized_by_its_target() {
     run(async {
         let (mut there, _calls) = state();
         there.access = access();
-        let ask = |path: &str, token: Option<&str>| {
+        let there = Arc::new(there);
+        let ask = async |path: &str, token: Option<&str>| {
             let call = AdminCall { path: path.to_owned(), token: token.map(str::to_owned) };
-            answer_remote(&there, &call).status
+            answer_remote(Arc::clone(&there), call).await.status
         };
-        assert_eq!(ask("/v1/why?tenant=acme", None), 401);
-        assert_eq!(ask("/v1/why?tenant=acme", Some("see")), 200);
-        assert_eq!(ask("/v1/drain", Some("see")), 403);
+        assert_eq!(ask("/v1/why?tenant=acme", None).await, 401);
+        assert_eq!(ask("/v1/why?tenant=acme", Some("see")).await, 200);
+        assert_eq!(ask("/v1/report?lists=status", None).await, 401);
+        assert_eq!(ask("/v1/report?lists=status", Some("see")).await, 200);
+        assert_eq!(ask("/v1/drain", Some("see")).await, 403);
         assert!(!there.shared.drain.is_draining());
-        assert_eq!(ask("/v1/drain", Some("do")), 200);
+        assert_eq!(ask("/v1/drain", Some("do")).await, 200);
     });
 }
 
 #[test]
-fn a_token_is_passed_on_with_the_call() {
+fn token_is_forwarded_with_call() {
     run(async {
         let mut server = start();
         let address = server.address;

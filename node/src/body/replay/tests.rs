@@ -1,14 +1,14 @@
-//! Whether a body can be sent again, by every course it can take.
+//! Tests whether a body can be sent again, for every order of events.
 
 use std::io;
 
 use http_body_util::BodyExt;
 
 use super::*;
-use crate::pool::testing::channel;
 use crate::testing::{collect, fields, frames, run};
+use crate::upstream::testing::channel;
 
-#[expect(clippy::unnecessary_wraps, reason = "a frame among those that may fail")]
+#[expect(clippy::unnecessary_wraps, reason = "the other frames of a body may be errors")]
 fn data(bytes: usize) -> Result<Frame<Bytes>, io::Error> {
     Ok(Frame::data(Bytes::from(vec![b'x'; bytes])))
 }
@@ -20,7 +20,7 @@ fn body(chunks: &[usize], is_idempotent: bool) -> (RequestBody, Reader) {
 }
 
 fn begun(body: RequestBody) -> (RequestBody, Reader) {
-    let reader = body.reader(Keep::UntilAccepted).unwrap();
+    let reader = body.reader(ReplayRetention::UntilAccepted).unwrap();
     (body, reader)
 }
 
@@ -37,7 +37,7 @@ async fn send(reader: &mut Reader, count: usize) -> usize {
 
 /// Returns the length of the body in another attempt; `None` if there can be none.
 async fn again(body: &RequestBody) -> Option<usize> {
-    let mut reader = body.reader(Keep::Repeatable).filter(|_| body.is_whole())?;
+    let mut reader = body.reader(ReplayRetention::Repeatable).filter(|_| body.is_whole())?;
     Some(collect(&mut reader).await.unwrap().0.len())
 }
 
@@ -68,7 +68,7 @@ fn trailers_are_sent_again_with_the_body() {
         let all = || frames(vec![data(3), Ok(Frame::trailers(fields(&[("x-sum", "9")])))]);
         let (body, mut reader) = begun(RequestBody::test(all(), true));
         assert_eq!(send(&mut reader, 2).await, 2);
-        let mut reader = body.reader(Keep::Repeatable).unwrap();
+        let mut reader = body.reader(ReplayRetention::Repeatable).unwrap();
         assert!(!reader.is_end_stream());
         assert_eq!(collect(&mut reader).await.unwrap(), (b"xxx".to_vec(), Some(fields(&[("x-sum", "9")]))));
 
@@ -81,7 +81,7 @@ fn trailers_are_sent_again_with_the_body() {
 }
 
 #[test]
-fn a_body_that_failed_is_never_whole_again() {
+fn failed_body_cannot_be_sent_again() {
     run(async {
         let (body, mut reader) =
             begun(RequestBody::test(frames(vec![data(3), Err(io::ErrorKind::ConnectionReset.into())]), true));
@@ -92,11 +92,11 @@ fn a_body_that_failed_is_never_whole_again() {
 }
 
 #[test]
-fn a_body_can_be_sent_several_times_and_only_to_the_last_recipient() {
+fn body_can_be_sent_several_times_but_only_to_the_last_recipient() {
     run(async {
         let (body, mut earlier) = body(&[CHUNK; 3], false);
         for sent in 0..=3 {
-            let mut reader = body.reader(Keep::UntilAccepted).unwrap();
+            let mut reader = body.reader(ReplayRetention::UntilAccepted).unwrap();
             assert_eq!(send(&mut reader, sent).await, sent);
             assert_eq!(send(&mut earlier, 1).await, 0);
             earlier = reader;
@@ -110,11 +110,11 @@ fn length_and_emptiness_are_those_of_the_whole_body() {
     run(async {
         let known = RequestBody::test(http_body_util::Full::new(Bytes::from("four")), true);
         assert_eq!((known.length(), known.is_empty()), (Some(4), false));
-        collect(&mut known.reader(Keep::Repeatable).unwrap()).await.unwrap();
+        collect(&mut known.reader(ReplayRetention::Repeatable).unwrap()).await.unwrap();
         assert_eq!((known.length(), known.is_empty()), (Some(4), false));
         let empty = RequestBody::default();
         assert_eq!(
-            (empty.length(), empty.is_empty(), empty.reader(Keep::Nothing).is_none()),
+            (empty.length(), empty.is_empty(), empty.reader(ReplayRetention::Nothing).is_none()),
             (Some(0), true, true)
         );
     });
@@ -130,7 +130,7 @@ fn upload_is_not_awaited_while_data_waits_to_be_sent() {
             let frame = reader.frame().await.unwrap().unwrap();
             (frame.into_data().unwrap(), traffic.is_upload_awaited())
         };
-        let mut reader = body.reader(Keep::Repeatable).unwrap();
+        let mut reader = body.reader(ReplayRetention::Repeatable).unwrap();
         sender.send(Ok(Frame::data(Bytes::from("tiny")))).await.unwrap();
         assert_eq!(read(&mut reader).await, (Bytes::from("tiny"), false));
         let is_pending = |reader: &mut Reader| {
@@ -138,15 +138,15 @@ fn upload_is_not_awaited_while_data_waits_to_be_sent() {
         };
         assert!(is_pending(&mut reader) && traffic.is_upload_awaited());
         // Another connection is tried, and has to send what was already read.
-        let mut reader = body.reader(Keep::Repeatable).unwrap();
+        let mut reader = body.reader(ReplayRetention::Repeatable).unwrap();
         assert_eq!(read(&mut reader).await, (Bytes::from("tiny"), false));
         assert_eq!(traffic.up(), 4, "bytes are counted once");
     });
 }
 
-/// Every mix of chunk sizes, acceptance and end: the rules, stated once more without buffers.
+/// Compares the rules with a model without buffers, for every mix of chunk sizes, acceptance and end.
 #[test]
-fn the_replay_rules_hold_for_every_course() {
+fn replay_rules_hold_for_every_order_of_events() {
     let sizes = [CHUNK, REPLAY_BYTES_MAX / 2, REPLAY_BYTES_MAX - 1, REPLAY_BYTES_MAX, REPLAY_BYTES_MAX + 1];
     run(async {
         for (first, second) in sizes.into_iter().flat_map(|a| sizes.map(|b| (a, b))) {

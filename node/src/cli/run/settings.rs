@@ -1,4 +1,4 @@
-//! What a running node takes over from its configuration when that changes: the log level.
+//! Reloads the configuration of a running node. Only a change of the log level takes effect.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,38 +7,38 @@ use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Diagnostic;
 
 use crate::cli::{Failure, source};
-use crate::shared::{Refusal, Reloadable, Reloads};
+use crate::node_state::{ReloadRefusal, Reloadable, Reloads};
 use crate::telemetry::LogControl;
 use crate::world::World;
 
-/// A node's configuration, with where it is from.
+/// The sources of a node's configuration.
 #[derive(Debug)]
 pub(super) struct Settings {
     world: World,
     file: PathBuf,
-    /// What the environment and flags say, which stands above the file.
+    /// Settings from the environment and flags, which override the file.
     overrides: Vec<(String, String)>,
-    /// Of the file as it was read last.
+    /// The stamp of the file when it was last read.
     stamp: Option<u64>,
 }
 
-/// The configuration of a running node, which is looked after.
+/// The configuration of a running node, which is checked for changes.
 #[derive(Debug)]
-pub(super) struct Watching {
+pub(super) struct ConfigWatcher {
     settings: Settings,
     running: NodeConfig,
     log: LogControl,
 }
 
 impl Settings {
-    /// Those in `file`; nothing is read yet.
+    /// Creates the settings in `file`, without reading them.
     pub(super) fn new(world: World, file: PathBuf, overrides: Vec<(String, String)>) -> Self {
         Self { world, file, overrides, stamp: None }
     }
 
-    /// Reads them: the configuration if nothing is wrong with it, and everything that is wrong or hardly meant.
+    /// Reads the configuration. Returns it if it is valid, and all errors and warnings.
     pub(super) fn read(&mut self) -> Result<(Option<NodeConfig>, Vec<Diagnostic>), Failure> {
-        // Before it is read, so that a change while it is read is found later.
+        // Taken before the file is read, so that a concurrent change is detected later.
         self.stamp = self.stamp_now();
         let source = source(&self.file)?;
         let (config, diagnostics) = NodeConfig::parse(&source, &self.overrides);
@@ -46,7 +46,8 @@ impl Settings {
         Ok((config.map(|config| config.relative_to(directory)), diagnostics))
     }
 
-    /// The new configuration or what is wrong with it, which is logged, if the file has changed.
+    /// Returns the new configuration or its errors if the file has changed. Logs all errors and
+    /// warnings.
     fn changed(&mut self) -> Option<Result<NodeConfig, Vec<String>>> {
         if self.stamp_now() == self.stamp {
             return None;
@@ -66,26 +67,27 @@ impl Settings {
     }
 
     fn stamp_now(&self) -> Option<u64> {
-        // A pipe from another command is read once.
+        // A pipe from another command can be read only once.
         self.file.is_file().then(|| self.world.disk.stamp(&self.file).ok()).flatten()
     }
 }
 
-impl Watching {
-    /// Of a node that runs with `running`, and logs through `log`.
+impl ConfigWatcher {
+    /// Watches the configuration of a node that runs with `running`, and logs through `log`.
     pub(super) fn new(settings: Settings, running: NodeConfig, log: LogControl) -> Self {
         Self { settings, running, log }
     }
 
-    /// Waits until it is time for another look.
+    /// Waits until the next check is due.
     pub(super) async fn due(&self) {
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
 
-    /// Takes over the log level if the file has changed, and tells `reloads` whether it is right.
-    pub(super) fn look(&mut self, reloads: &Reloads) {
+    /// Applies the log level if the file has changed, and records in `reloads` whether the file is
+    /// valid.
+    pub(super) fn reload_if_changed(&mut self, reloads: &Reloads) {
         let Some(changed) = self.settings.changed() else { return };
-        let refusal = changed.as_ref().err().map(Refusal::of);
+        let refusal = changed.as_ref().err().map(ReloadRefusal::of);
         reloads.record(Reloadable::Configuration, self.settings.world.clock.now(), refusal);
         let Ok(config) = changed else { return };
         self.running.log_level = config.log_level;
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_found_once_and_what_is_wrong_changes_nothing() {
+    fn change_is_detected_once_and_errors_are_returned() {
         let directory = tempfile::tempdir().unwrap();
         let write = |text: &str| std::fs::write(directory.path().join("node.toml"), text).unwrap();
         write(LEAST);
@@ -135,16 +137,16 @@ mod tests {
         let found = settings.changed().unwrap().unwrap_err();
         assert!(found[0].contains("cannot read"), "{found:?}");
         write(LEAST);
-        assert!(settings.changed().unwrap().is_ok(), "mended");
+        assert!(settings.changed().unwrap().is_ok(), "the file is valid again");
     }
 
     #[test]
-    fn flags_stand_above_the_file_after_a_change_too() {
+    fn flags_override_file_after_reload() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("node.toml"), LEAST).unwrap();
         let mut settings = settings(directory.path(), &[("log.level", "error")]);
         let config = settings.changed().unwrap().unwrap();
         assert_eq!(config.log_level, graticule_node_core::config::LogLevel::Error);
-        assert_eq!(config.documents, directory.path().join("."), "and paths are from the file's directory");
+        assert_eq!(config.documents, directory.path().join("."), "paths are relative to the file");
     }
 }

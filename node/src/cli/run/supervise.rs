@@ -1,31 +1,31 @@
-//! What the supervisor of a node's process is told, and when.
+//! Notifies the process supervisor of the state of the node.
 
 use std::time::Duration;
 
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::node::Node;
-use crate::world::{Notice, Supervisor};
+use crate::world::{Supervisor, SupervisorNotification};
 
-/// Tells `supervisor` that the node is ready, that it lives, and that it ends. Never ends itself.
+/// Notifies `supervisor` that the node is ready, alive, and stopping. Never returns.
 pub(super) async fn run(node: &Node, supervisor: &Supervisor) {
     let alive = async {
         node.joined().await;
-        tell(supervisor, Notice::Ready);
+        tell(supervisor, SupervisorNotification::Ready);
         match supervisor.watchdog_interval() {
             Some(interval) => keep_alive(node, supervisor, interval).await,
             None => std::future::pending().await,
         }
     };
     let stopping = async {
-        // Not before there is no way back: a supervisor takes it as final.
+        // Sent only when the shutdown cannot be cancelled, because supervisors treat it as final.
         node.closing().await;
-        tell(supervisor, Notice::Stopping);
+        tell(supervisor, SupervisorNotification::Stopping);
     };
     tokio::join!(alive, stopping);
 }
 
-/// Says that the node lives as long as all of it answers.
+/// Notifies the supervisor that the node is alive, as long as all of its parts respond.
 async fn keep_alive(node: &Node, supervisor: &Supervisor, every: Duration) {
     let mut ticks = interval(every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -33,23 +33,24 @@ async fn keep_alive(node: &Node, supervisor: &Supervisor, every: Duration) {
         ticks.tick().await;
         let ailments = node.ailments(every / 2).await;
         if ailments.is_empty() {
-            tell(supervisor, Notice::Alive);
+            tell(supervisor, SupervisorNotification::Alive);
         } else {
-            tracing::error!(?ailments, "not well: the supervisor is not told that this node lives");
+            tracing::error!(?ailments, "node is unhealthy; not notifying the watchdog");
         }
     }
 }
 
-/// A supervisor that cannot be reached says so by what it does; the log says why.
-pub(super) fn tell(supervisor: &Supervisor, notice: Notice) {
-    if let Err(error) = supervisor.say(notice) {
-        tracing::warn!(?notice, %error, "cannot tell the supervisor");
+/// Sends a notification. A failure is only logged, because the supervisor acts on missing notifications.
+pub(super) fn tell(supervisor: &Supervisor, notice: SupervisorNotification) {
+    if let Err(error) = supervisor.notify(notice) {
+        tracing::warn!(?notice, %error, "cannot notify the supervisor");
     }
 }
 
 #[cfg(test)]
 mod tests {
-    /// By default, systemd gives up after five starts within ten seconds, until an operator starts the unit again.
+    /// By default, systemd gives up after five starts within ten seconds, until an operator starts the
+    /// unit again.
     #[test]
     fn systemd_unit_has_no_restart_limit() {
         let unit = include_str!("../../../../docs/graticule.service");

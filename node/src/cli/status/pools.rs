@@ -1,4 +1,5 @@
-//! Renders the table of pools in `graticule status`: pools that are down first, and no more rows than fit a screen.
+//! Renders the table of pools in `graticule status`: pools that are down first, and no more rows than
+//! fit a screen.
 
 use graticule_node_api::Pool;
 
@@ -7,8 +8,8 @@ use crate::cli::output::table;
 /// Returns the table, or `None` if the region has no pool.
 pub(super) fn summary(pools: &[Pool]) -> Option<String> {
     let mut sorted: Vec<_> = pools.iter().map(|pool| (usable(pool), pool)).collect();
-    // Pools without usable backends come first, then those with some, then those with all; each group in order of
-    // tenants.
+    // Pools without usable backends come first, then those with some, then those with all; each group in
+    // order of tenants.
     sorted.sort_by_key(|(usable, pool)| (*usable > 0, *usable == pool.backends.len()));
     let rows: Vec<_> = sorted.iter().take(POOLS_MAX).map(|(usable, pool)| row(*usable, pool)).collect();
     let more = match pools.len().saturating_sub(POOLS_MAX) {

@@ -18,7 +18,8 @@ pub(in crate::gateway) struct Eviction {
 }
 
 pin_project! {
-    /// The future of [`Eviction::unless_evicted`]. Not an async block, which would hold `response` twice.
+    /// The future of [`Eviction::unless_evicted`]. Not an async block, which would hold `response`
+    /// twice.
     pub(in crate::gateway) struct UnlessEvicted<'e, F> {
         eviction: &'e Eviction,
         #[pin]

@@ -2,10 +2,9 @@
 
 use std::task::Waker;
 
-use graticule_node_core::slots::{Sample, Turn};
+use graticule_node_core::slots::{Sample, Stalled, Turn};
 
 use crate::body::Traffic;
-use crate::shared::Stalled;
 
 /// The progress of one request in flight.
 #[derive(Debug, Default)]
@@ -21,8 +20,8 @@ pub(super) struct Flow {
 #[derive(Debug, Default)]
 struct ResponseProgress {
     bytes: u64,
-    /// Whether the body has been polled since it last returned data, which means that the client's side has room for
-    /// more.
+    /// Whether the body has been polled since it last returned data, which means that the client's side
+    /// has room for more.
     is_polled: bool,
 }
 

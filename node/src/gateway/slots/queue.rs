@@ -1,5 +1,5 @@
-//! Queues for request slots: which requests wait for a free slot and for how long, and which requests are evicted for
-//! them.
+//! Queues for request slots: which requests wait for a free slot and for how long, and which requests
+//! are evicted for them.
 
 use std::time::Duration;
 
@@ -11,13 +11,14 @@ use graticule_node_core::slots::{
 };
 
 use super::{Slot, Slots};
-use crate::pool::Asked;
+use crate::upstream::TargetPool;
 
 /// How a request waits for a slot.
 struct Wait {
     resource: Resource,
     client: ClientKey,
-    /// Whether another request has already been evicted for this one. Its slot becomes free when it has ended.
+    /// Whether another request has already been evicted for this one. Its slot becomes free when it has
+    /// ended.
     has_evicted: bool,
     /// The number of sampling intervals for which the request waits.
     intervals: u32,
@@ -30,8 +31,9 @@ struct QueuePlace<'s> {
 }
 
 impl Slot {
-    /// Takes one of a pool's slots if one is free and no other request waits for it. Returns whether it did.
-    pub(in crate::gateway) fn try_enter_pool(&self, asked: &Asked<'_>) -> bool {
+    /// Takes one of a pool's slots if one is free and no other request waits for it. Returns whether it
+    /// did.
+    pub(in crate::gateway) fn try_enter_pool(&self, asked: &TargetPool<'_>) -> bool {
         let counts = asked.state.counts();
         let is_free = has_free_slot(asked) && counts.waiting.under_way() == 0;
         if is_free {
@@ -40,13 +42,13 @@ impl Slot {
         is_free
     }
 
-    /// Waits for one of a pool's slots when [`try_enter_pool`](Self::try_enter_pool) found none. If the pool has a
-    /// stalled request that can be evicted, the request waits for its slot. Otherwise it waits for the next free slot,
-    /// but only if its client holds less than its share and `may_wait` is true. Fails with `Reason::Overloaded` if no
-    /// slot becomes free in time.
+    /// Waits for one of a pool's slots when [`try_enter_pool`](Self::try_enter_pool) found none. If the
+    /// pool has a stalled request that can be evicted, the request waits for its slot. Otherwise it
+    /// waits for the next free slot, but only if its client holds less than its share and `may_wait` is
+    /// true. Fails with `Reason::Overloaded` if no slot becomes free in time.
     pub(in crate::gateway) async fn queue_for_pool(
         &self,
-        asked: &Asked<'_>,
+        asked: &TargetPool<'_>,
         may_wait: bool,
     ) -> Result<(), Reason> {
         let counts = asked.state.counts();
@@ -83,13 +85,14 @@ impl Slot {
     }
 }
 
-fn has_free_slot(asked: &Asked<'_>) -> bool {
+fn has_free_slot(asked: &TargetPool<'_>) -> bool {
     asked.state.counts().requests.under_way() < asked.pool.limits.requests_max
 }
 
 impl Slots {
-    /// Decides about a request of `client` that finds all `slots_max` slots of the worker taken, or other requests
-    /// waiting. An admitted request may start before the requests that were evicted for it have ended.
+    /// Decides about a request of `client` that finds all `slots_max` slots of the worker taken, or
+    /// other requests waiting. An admitted request may start before the requests that were evicted for
+    /// it have ended.
     pub(in crate::gateway) fn admit(&self, client: ClientKey, slots_max: u32, is_full: bool) -> Admission {
         if is_full && self.evict(Resource::Worker, client) {
             return Admission::Enter;
@@ -100,8 +103,8 @@ impl Slots {
         admit(SlotUsage { held, slots_max, is_full, others_wait, is_blocked_by_clients })
     }
 
-    /// Returns whether waiting for a slot may help. The result is cached until the next sample, because many requests
-    /// may ask.
+    /// Returns whether waiting for a slot may help. The result is cached until the next sample, because
+    /// many requests may need it.
     fn is_blocked_by_clients(&self, resource: Resource, slots_max: u32) -> bool {
         let known = self.blocked_by_clients.get().filter(|(of, _)| *of == resource);
         let compute = || (resource, self.requests.borrow().is_blocked_by_clients(resource, slots_max));
@@ -132,8 +135,8 @@ impl Slots {
         queued.is_some() && self.wait(wait, has_free_slot).await
     }
 
-    /// Waits until a slot is free, and returns whether one became free in time. In each interval, a stalled request is
-    /// evicted if there is one; for a slot of a pool, any worker may evict it.
+    /// Waits until a slot is free, and returns whether one became free in time. In each interval, a
+    /// stalled request is evicted if there is one; for a slot of a pool, any worker may evict it.
     async fn wait(&self, wait: Wait, has_free_slot: impl Fn() -> bool) -> bool {
         let Wait { resource, client, mut has_evicted, intervals } = wait;
         let Some(_place) = QueuePlace::take(self, HolderKey::new(resource, client).queued()) else {
@@ -176,8 +179,8 @@ impl Drop for QueuePlace<'_> {
 const QUEUE_MAX: u32 = 256;
 /// The largest number of requests of one client among them, at one worker.
 const CLIENT_QUEUE_MAX: u32 = 32;
-/// The number of sampling intervals for which a request waits: 4 s. In that time, a request that stalls from its start
-/// becomes slow enough to be evicted.
+/// The number of sampling intervals for which a request waits: 4 s. In that time, a request that stalls
+/// from its start becomes slow enough to be evicted.
 const QUEUE_INTERVALS_MAX: u32 = 16;
 const POLLS_PER_INTERVAL: u32 = 25;
 const POLL_INTERVAL: Duration =

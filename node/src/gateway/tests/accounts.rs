@@ -1,4 +1,5 @@
-//! What is told of requests when they are over: counters everywhere, lines only where rules allow.
+//! Tests of the records of finished requests: counters for all, log lines and spans only where rules
+//! allow.
 
 use std::cell::RefCell;
 
@@ -9,19 +10,19 @@ use serde_json::Value;
 use tokio::sync::mpsc::{self, Receiver};
 
 use super::*;
-use crate::shared::{LogMessage, Span};
+use crate::node_state::{LogMessage, Span};
 
-/// Of a site here; more than one test makes.
+/// The span limit of a node here, which most tests do not reach.
 const SPANS_PER_SECOND_MAX: u32 = 5;
 
-/// A site whose access log a test reads.
-struct Logged {
-    site: Site,
+/// A node whose access log and spans a test reads.
+struct LoggingNode {
+    site: TestNode,
     lines: RefCell<Receiver<LogMessage>>,
     spans: Receiver<Span>,
 }
 
-impl Logged {
+impl LoggingNode {
     fn new(snapshot: Snapshot) -> Self {
         Self::with(snapshot, 100)
     }
@@ -29,13 +30,13 @@ impl Logged {
     /// Starts a node that accepts at most `requests_max` requests at once.
     fn with(snapshot: Snapshot, requests_max: u32) -> Self {
         let (sender, lines) = mpsc::channel(100);
-        let (traces, spans) = TraceLane::new(0.0, SPANS_PER_SECOND_MAX);
-        let access_log = Some(AccessLane::new(sender, Arc::default()));
+        let (traces, spans) = SpanSender::new(0.0, SPANS_PER_SECOND_MAX);
+        let access_log = Some(AccessLogBuffer::new(sender, Arc::default()));
         let recorders = Recorders { access_log, traces: Some(traces) };
-        Self { site: Site::with(snapshot, requests_max, recorders), lines: RefCell::new(lines), spans }
+        Self { site: TestNode::with(snapshot, requests_max, recorders), lines: RefCell::new(lines), spans }
     }
 
-    /// Everything that was written since the last call.
+    /// Returns the lines that were logged since the last call.
     fn lines(&self) -> Vec<Value> {
         self.site.gateway.flush();
         let mut lines = Vec::new();
@@ -61,11 +62,11 @@ impl Logged {
 }
 
 /// An edge in `us` and a node in `eu`, both with access logs.
-async fn fleet(policy: Policy) -> (Logged, Logged, Pair) {
+async fn fleet(policy: Policy) -> (LoggingNode, LoggingNode, Pair) {
     let pair = pair().await;
     let peer = target(0, "node-1", "eu", pair.node.endpoint.local_addr().unwrap());
-    let edge = Logged::new(snapshot(policy.clone(), ("edge-1", "us"), std::slice::from_ref(&peer)));
-    let mut node = Logged::new(snapshot(policy, ("node-1", "eu"), &[]));
+    let edge = LoggingNode::new(snapshot(policy.clone(), ("edge-1", "us"), std::slice::from_ref(&peer)));
+    let mut node = LoggingNode::new(snapshot(policy, ("node-1", "eu"), &[]));
     keep(&edge.site, &[peer], &pair);
     let serving = serve_connection(
         pair.node.connection.clone(),
@@ -77,7 +78,7 @@ async fn fleet(policy: Policy) -> (Logged, Logged, Pair) {
 }
 
 #[test]
-fn a_line_tells_what_became_of_a_request_at_both_ends_of_a_tunnel() {
+fn relayed_request_is_logged_at_both_nodes() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let (edge, node, _pair) = fleet(acme(&["DE", "US"], &[("eu", backend.address)])).await;
@@ -108,16 +109,16 @@ fn a_line_tells_what_became_of_a_request_at_both_ends_of_a_tunnel() {
     });
 }
 
-/// What is written of a request during which other documents become active.
+/// Returns the log lines of a request during which another policy becomes active.
 async fn overtaken_by(next: impl FnOnce(SocketAddr) -> Policy) -> Vec<Value> {
     let backend = Backend::on_loopback(echo).await;
     let policy = acme(&["US"], &[("us", backend.address)]);
-    let edge = Logged::new(snapshot(policy, ("edge-1", "us"), &[]));
+    let edge = LoggingNode::new(snapshot(policy, ("edge-1", "us"), &[]));
     let mut client = tokio::net::TcpStream::connect(edge.site.address).await.unwrap();
     let begun = "POST /a HTTP/1.1\r\nhost: acme.example\r\nconnection: close\r\ncontent-length: 3\r\n\r\na";
     client.write_all(begun.as_bytes()).await.unwrap();
     let shared = Arc::clone(&edge.site.gateway.shared);
-    eventually("it is under way", || shared.in_flight.total() == 1).await;
+    eventually("the request is in flight", || shared.in_flight.total() == 1).await;
     let next = Arc::new(next(backend.address));
     shared.update(|snapshot| {
         snapshot.tallies = Arc::new(snapshot.tallies.follow(&snapshot.policy, &next));
@@ -127,27 +128,23 @@ async fn overtaken_by(next: impl FnOnce(SocketAddr) -> Policy) -> Vec<Value> {
     let mut answer = String::new();
     client.read_to_string(&mut answer).await.unwrap();
     assert_eq!(status(&answer), 200, "{answer}");
-    eventually("it is over", || shared.in_flight.total() == 0).await;
+    eventually("the request ends", || shared.in_flight.total() == 0).await;
     edge.lines()
 }
 
 #[test]
-fn a_request_that_outlives_its_tenants_rules_is_recorded_by_the_old_and_the_new() {
+fn request_is_logged_only_if_the_old_and_the_new_policy_allow_it() {
     run(async {
         let lines = overtaken_by(|backend| acme(&["US", "DE"], &[("us", backend)])).await;
         assert_eq!((lines.len(), &lines[0]["path"]), (1, &"/a".into()), "both allow it");
         let lines = overtaken_by(|backend| acme(&["DE"], &[("eu", backend)])).await;
         assert_eq!(lines, Vec::<Value>::new(), "it may not be recorded here any more");
-        assert_eq!(
-            overtaken_by(|_| policy(&[])).await,
-            Vec::<Value>::new(),
-            "nobody knows the tenant any more"
-        );
+        assert_eq!(overtaken_by(|_| policy(&[])).await, Vec::<Value>::new(), "the tenant is unknown");
     });
 }
 
 #[test]
-fn an_edge_where_a_tenant_may_not_be_recorded_only_counts() {
+fn edge_that_may_not_record_a_tenant_only_counts_requests() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let (edge, node, _pair) = fleet(acme(&["DE"], &[("eu", backend.address)])).await;
@@ -160,9 +157,9 @@ fn an_edge_where_a_tenant_may_not_be_recorded_only_counts() {
 }
 
 #[test]
-fn of_nobodys_request_a_line_has_neither_address_nor_path() {
+fn request_without_tenant_is_logged_without_address_and_path() {
     run(async {
-        let logged = Logged::new(snapshot(acme(&["DE"], &[("eu", nowhere())]), ("node-1", "eu"), &[]));
+        let logged = LoggingNode::new(snapshot(acme(&["DE"], &[("eu", nowhere())]), ("node-1", "eu"), &[]));
         let request = "GET /private HTTP/1.1\r\nhost: other.example\r\nconnection: close\r\n\r\n";
         assert_refused(&raw(logged.site.address, request).await, Reason::UnknownTenant);
         logged.until_counted(None, Role::Edge, 1).await;
@@ -174,11 +171,11 @@ fn of_nobodys_request_a_line_has_neither_address_nor_path() {
 }
 
 #[test]
-fn the_node_that_asks_a_backend_says_which_and_after_how_many() {
+fn node_that_sends_request_to_backend_logs_backend_and_attempts() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let document = tenant("acme", &["DE", "US"], &[("eu", backend.address)]);
-        // Taken until the fleet has its ports.
+        // The port stays bound until the nodes have theirs.
         let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let one = format!("\"{}\"", backend.address);
         let both = format!("{one}, \"{}\"", dead.local_addr().unwrap());
@@ -186,7 +183,8 @@ fn the_node_that_asks_a_backend_says_which_and_after_how_many() {
         assert!(document.contains(&both), "{document}");
         let (edge, node, _pair) = fleet(policy(&[document])).await;
         drop(dead);
-        // The dead one is tried first once, whatever chance says: nothing is known of either.
+        // The closed port is tried first exactly once, whatever the random selection, because no latency
+        // is known yet.
         for _ in 0..2 {
             assert_eq!(status(&edge.site.get("/", "").await), 200);
         }
@@ -207,14 +205,14 @@ fn the_node_that_asks_a_backend_says_which_and_after_how_many() {
 }
 
 #[test]
-fn a_tenant_says_how_much_of_an_address_is_kept() {
+fn tenant_configures_how_much_of_an_address_is_logged() {
     run(async {
         for (mask, written) in [("full", Value::from("127.0.0.1")), ("none", Value::Null)] {
             let backend = Backend::on_loopback(echo).await;
             let document = tenant("acme", &["DE"], &[("eu", backend.address)]);
             let record = format!("record = {{ address = \"{mask}\" }}\n[[match]]");
             let policy = policy(&[document.replace("[[match]]", &record)]);
-            let logged = Logged::new(snapshot(policy, ("node-1", "eu"), &[]));
+            let logged = LoggingNode::new(snapshot(policy, ("node-1", "eu"), &[]));
             logged.site.get("/", "").await;
             logged.until_counted(Some(0), Role::Edge, 1).await;
             assert_eq!(logged.lines().remove(0).get("client").cloned().unwrap_or_default(), written);
@@ -223,17 +221,18 @@ fn a_tenant_says_how_much_of_an_address_is_kept() {
 }
 
 #[test]
-fn a_client_that_leaves_early_is_told_of_and_an_answer_cut_short_too() {
+fn early_disconnect_and_truncated_response_are_logged() {
     run(async {
         let backend = Backend::on_loopback(|request: Request<Incoming>| async move {
             if request.uri().path() == "/never" {
                 std::future::pending::<()>().await;
             }
-            let endless = crate::pool::testing::Endless(Arc::default());
+            let endless = crate::upstream::testing::Endless(Arc::default());
             Response::new(endless.map_err(Into::into).boxed_unsync())
         })
         .await;
-        let logged = Logged::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+        let logged =
+            LoggingNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         for (path, requests) in [("/never", 1), ("/cut", 2)] {
             let mut stream = tokio::net::TcpStream::connect(logged.site.address).await.unwrap();
             let request = format!("GET {path} HTTP/1.1\r\nhost: acme.example\r\n\r\n");
@@ -242,7 +241,7 @@ fn a_client_that_leaves_early_is_told_of_and_an_answer_cut_short_too() {
                 let mut some = [0; 16];
                 stream.read_exact(&mut some).await.unwrap();
             } else {
-                eventually("the backend is asked", || backend.seen.requests.get() == 1).await;
+                eventually("the backend gets the request", || backend.seen.requests.get() == 1).await;
             }
             drop(stream);
             logged.until_counted(Some(0), Role::Edge, requests).await;
@@ -256,11 +255,11 @@ fn a_client_that_leaves_early_is_told_of_and_an_answer_cut_short_too() {
 }
 
 #[test]
-fn what_is_refused_before_it_is_anybodys_is_told_of_too() {
+fn request_refused_before_routing_is_logged() {
     run(async {
         let site = |requests_max| {
             let snapshot = snapshot(acme(&["DE"], &[("eu", nowhere())]), ("node-1", "eu"), &[]);
-            Logged::with(snapshot, requests_max)
+            LoggingNode::with(snapshot, requests_max)
         };
         for (requests_max, request, reason) in [
             (
@@ -289,7 +288,7 @@ fn what_is_refused_before_it_is_anybodys_is_told_of_too() {
 }
 
 #[test]
-fn a_relayed_request_that_is_refused_at_once_is_told_of_without_saying_whose() {
+fn relayed_request_refused_at_admission_is_logged_without_tenant() {
     run(async {
         let (edge, node, _pair) = fleet(acme(&["DE", "US"], &[("eu", nowhere())])).await;
         node.site.gateway.shared.drain.close();
@@ -303,7 +302,7 @@ fn a_relayed_request_that_is_refused_at_once_is_told_of_without_saying_whose() {
 }
 
 #[test]
-fn a_refusal_after_acceptance_is_no_broken_answer() {
+fn refusal_after_acceptance_is_a_complete_response() {
     run(async {
         let (edge, node, _pair) = fleet(acme(&["DE", "US"], &[("eu", nowhere())])).await;
         assert_refused(&edge.site.get("/", "").await, Reason::BackendUnreachable);
@@ -320,7 +319,7 @@ fn a_refusal_after_acceptance_is_no_broken_answer() {
     });
 }
 
-/// A client's executor.
+/// The executor of an HTTP/2 client.
 #[derive(Debug, Clone, Copy)]
 struct Beside;
 
@@ -331,10 +330,11 @@ impl<F: Future<Output = ()> + 'static> hyper::rt::Executor<F> for Beside {
 }
 
 #[test]
-fn a_line_tells_by_which_protocol_a_request_came() {
+fn protocol_of_a_request_is_logged() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
-        let logged = Logged::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+        let logged =
+            LoggingNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         let stream = TokioIo::new(tokio::net::TcpStream::connect(logged.site.address).await.unwrap());
         let (mut sender, connection) = hyper::client::conn::http2::handshake(Beside, stream).await.unwrap();
         let _driver = task::spawn("client", async move { drop(connection.await) });
@@ -355,7 +355,7 @@ fn a_line_tells_by_which_protocol_a_request_came() {
     });
 }
 
-/// A backend that answers with an upgrade, and then every byte with the same one.
+/// Starts a backend that accepts an upgrade, and then echoes every byte.
 async fn upgrading() -> (SocketAddr, Task) {
     let listener = tokio::net::TcpListener::bind(LOOPBACK).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -375,7 +375,7 @@ async fn upgrading() -> (SocketAddr, Task) {
 }
 
 #[test]
-fn an_upgraded_connection_is_told_of_at_its_end_with_all_that_it_has_carried() {
+fn upgraded_connection_is_logged_at_its_end_with_all_its_bytes() {
     run(async {
         let (backend, _serving) = upgrading().await;
         let (edge, node, _pair) = fleet(acme(&["DE", "US"], &[("eu", backend)])).await;
@@ -402,7 +402,7 @@ fn an_upgraded_connection_is_told_of_at_its_end_with_all_that_it_has_carried() {
 }
 
 #[test]
-fn what_a_tenants_own_wishes_end_at_the_edge_was_sent_nowhere() {
+fn request_ended_by_tenant_settings_has_no_attempt() {
     run(async {
         for (wish, status, decision, reason) in [
             ("limits = { body_bytes_max = 2 }", 413, "refuse", "body-too-large".into()),
@@ -410,7 +410,7 @@ fn what_a_tenants_own_wishes_end_at_the_edge_was_sent_nowhere() {
         ] {
             let document = tenant("acme", &["DE"], &[("eu", nowhere())]);
             let policy = policy(&[document.replace("[[match]]", &format!("{wish}\n[[match]]"))]);
-            let logged = Logged::new(snapshot(policy, ("node-1", "eu"), &[]));
+            let logged = LoggingNode::new(snapshot(policy, ("node-1", "eu"), &[]));
             logged.site.ask("POST", "/", "content-length: 3\r\n\r\nabc").await;
             logged.until_counted(Some(0), Role::Edge, 1).await;
             let line = logged.lines().remove(0);
@@ -422,11 +422,11 @@ fn what_a_tenants_own_wishes_end_at_the_edge_was_sent_nowhere() {
 }
 
 #[test]
-fn clients_who_want_every_request_traced_get_so_many_spans_and_no_gap_in_the_others() {
+fn request_over_the_span_limit_keeps_the_clients_span_as_parent() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let mut logged =
-            Logged::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+            LoggingNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         let (mut spans, mut passed_on) = (0, 0);
         while passed_on == 0 && spans < 100 {
             let answer = logged.site.get("/", TRACE).await;
@@ -447,7 +447,7 @@ fn clients_who_want_every_request_traced_get_so_many_spans_and_no_gap_in_the_oth
 
 const TRACE: &str = "traceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01\r\n";
 
-/// The `traceparent` that a backend got.
+/// Returns the parent in the `traceparent` header that a backend received.
 fn parent_at_backend(answer: &str) -> u64 {
     let line = answer.lines().find_map(|line| line.strip_prefix("traceparent: ")).unwrap();
     assert!(line.starts_with("00-0af7651916cd43dd8448eb211c80319c-") && line.ends_with("-01"), "{line}");
@@ -455,7 +455,7 @@ fn parent_at_backend(answer: &str) -> u64 {
 }
 
 #[test]
-fn a_request_through_two_nodes_is_one_trace_under_the_clients_span() {
+fn request_through_two_nodes_is_one_trace_under_the_clients_span() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let (mut edge, mut node, _pair) = fleet(acme(&["DE", "US"], &[("eu", backend.address)])).await;
@@ -476,7 +476,7 @@ fn a_request_through_two_nodes_is_one_trace_under_the_clients_span() {
 }
 
 #[test]
-fn an_edge_that_may_not_record_leaves_no_gap_in_the_trace() {
+fn edge_that_may_not_record_leaves_no_gap_in_the_trace() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let (mut edge, mut node, _pair) = fleet(acme(&["DE"], &[("eu", backend.address)])).await;
@@ -489,11 +489,11 @@ fn an_edge_that_may_not_record_leaves_no_gap_in_the_trace() {
 }
 
 #[test]
-fn what_nobody_records_is_passed_on_as_it_came() {
+fn trace_context_is_forwarded_unchanged_if_not_sampled() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let mut logged =
-            Logged::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
+            LoggingNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
         let answer = logged.site.get("/", &TRACE.replace("-01\r", "-00\r")).await;
         assert!(answer.contains("-b7ad6b7169203331-00\n"), "{answer}");
         logged.site.get("/", "").await;

@@ -1,4 +1,4 @@
-//! Clients with stalled requests take all slots while another client needs one.
+//! Tests that a client gets a slot while another one holds all slots with stalled requests.
 
 use std::net::Ipv4Addr;
 
@@ -20,9 +20,9 @@ fn policy_with_few_slots(backend: SocketAddr) -> Policy {
     policy
 }
 
-fn site(policy: Policy, requests_in_flight_max: u32) -> Site {
+fn site(policy: Policy, requests_in_flight_max: u32) -> TestNode {
     let snapshot = snapshot(policy, ("node-1", "eu"), &[]);
-    Site::with_body_timeout(snapshot, requests_in_flight_max, Recorders::default(), LONG_TIMEOUT)
+    TestNode::with_body_timeout(snapshot, requests_in_flight_max, Recorders::default(), LONG_TIMEOUT)
 }
 
 /// Connects from the loopback address `127.0.0.<host>` and sends `bytes`.
@@ -43,7 +43,7 @@ async fn request_from_other_client(to: SocketAddr) -> String {
 }
 
 /// Takes all slots with stalled requests of one client.
-async fn take_all_slots(site: &Site, backend: &Backend, bytes: &str) -> Vec<TcpStream> {
+async fn take_all_slots(site: &TestNode, backend: &Backend, bytes: &str) -> Vec<TcpStream> {
     let mut stalled = Vec::new();
     for at in 1..=SLOTS as usize {
         stalled.push(send(1, site.address, bytes).await);
@@ -52,11 +52,11 @@ async fn take_all_slots(site: &Site, backend: &Backend, bytes: &str) -> Vec<TcpS
     stalled
 }
 
-fn evicted(site: &Site) -> Vec<u64> {
+fn evicted(site: &TestNode) -> Vec<u64> {
     site.gateway.shared.slots.evictions.counts().map(|(_, count)| count).collect()
 }
 
-fn refused(site: &Site, role: Role, reason: Reason) -> u64 {
+fn refused(site: &TestNode, role: Role, reason: Reason) -> u64 {
     site.gateway.snapshot().tallies.totals(Some(TenantIndex(0)), role).reasons[reason as usize]
 }
 
@@ -64,7 +64,7 @@ fn refused(site: &Site, role: Role, reason: Reason) -> u64 {
 async fn endless_backend() -> Backend {
     Backend::on_loopback(|request: Request<Incoming>| async {
         if request.uri().path() == "/endless" {
-            let body = crate::pool::testing::Endless(Arc::default());
+            let body = crate::upstream::testing::Endless(Arc::default());
             return Response::new(body.map_err(Into::into).boxed_unsync());
         }
         echo(request).await

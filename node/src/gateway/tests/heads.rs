@@ -1,7 +1,7 @@
 //! Request heads that servers interpret in different ways.
 
 use super::*;
-use crate::gateway::answer::Manner;
+use crate::gateway::answer::ErrorFormat;
 
 #[test]
 fn path_parameters_and_escapes_are_forwarded_unchanged() {
@@ -32,7 +32,7 @@ fn http_1_0_request_without_host_matches_tenant_by_path() {
         assert_ne!(by_host, by_path);
         let ask = async |document: &String, request| {
             let documents = std::slice::from_ref(document);
-            let site = Site::new(snapshot(policy(documents), ("node-1", "eu"), &[]));
+            let site = TestNode::new(snapshot(policy(documents), ("node-1", "eu"), &[]));
             raw(site.address, request).await
         };
         let response = ask(&by_path, "GET /acme/x HTTP/1.0\r\n\r\n").await;
@@ -47,11 +47,11 @@ fn http_1_0_request_without_host_matches_tenant_by_path() {
 
 #[test]
 fn grpc_content_type_is_case_insensitive() {
-    let manner = |kind: &'static str| Manner::of(&Headers::from_iter([("content-type", kind)]));
+    let manner = |kind: &'static str| ErrorFormat::of(&Headers::from_iter([("content-type", kind)]));
     for kind in ["application/grpc", "Application/GRPC+proto", "application/grpc; x=y"] {
-        assert_eq!(manner(kind), Manner::Grpc, "{kind}");
+        assert_eq!(manner(kind), ErrorFormat::Grpc, "{kind}");
     }
     for kind in ["application/grpc-web", "application/grp", "text/plain"] {
-        assert_eq!(manner(kind), Manner::Http, "{kind}");
+        assert_eq!(manner(kind), ErrorFormat::Http, "{kind}");
     }
 }

@@ -9,15 +9,15 @@ fn policy_with_unreachable_backend() -> Policy {
 
 const PATH: &str = "/.graticule/ready";
 
-async fn get(site: &Site, request: &str) -> String {
+async fn get(site: &TestNode, request: &str) -> String {
     raw(site.address, &format!("{request}connection: close\r\n\r\n")).await
 }
 
 #[test]
 fn readiness_check_reports_joining_and_draining() {
     run(async {
-        let site = Site::new(snapshot(policy_with_unreachable_backend(), ("node-1", "eu"), &[]));
-        let check = || get(&site, "GET /.graticule/ready HTTP/1.1\r\nhost: nobody.example\r\n");
+        let site = TestNode::new(snapshot(policy_with_unreachable_backend(), ("node-1", "eu"), &[]));
+        let check = || get(&site, "GET /.graticule/ready HTTP/1.1\r\nhost: unknown.example\r\n");
         let ready = check().await;
         assert_eq!((status(&ready), body(&ready)), (200, "ready\n"));
         site.gateway.shared.joining.send_replace(true);
@@ -35,7 +35,8 @@ fn readiness_check_reports_joining_and_draining() {
 #[test]
 fn readiness_check_needs_no_host_and_no_free_request_slot() {
     run(async {
-        let site = Site::with_limit(snapshot(policy_with_unreachable_backend(), ("node-1", "eu"), &[]), 0);
+        let site =
+            TestNode::with_limit(snapshot(policy_with_unreachable_backend(), ("node-1", "eu"), &[]), 0);
         for request in [
             format!("GET {PATH} HTTP/1.0\r\n"),
             format!("GET {PATH}?from=balancer HTTP/1.1\r\nhost: acme.example\r\n"),
@@ -53,7 +54,7 @@ fn only_exact_readiness_path_is_not_forwarded() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let tenant = tenant("acme", &["DE"], &[("eu", backend.address)]);
-        let site = Site::new(snapshot(policy(&[tenant]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(policy(&[tenant]), ("node-1", "eu"), &[]));
         for path in ["/.graticule/ready/", "/.graticule/ready/a", "/.graticule//ready", "/.graticule/READY"] {
             let response = site.get(path, "").await;
             assert!(body(&response).starts_with(&format!("GET {path}\n")), "{response}");
@@ -68,7 +69,7 @@ fn only_exact_readiness_path_is_not_forwarded() {
 fn readiness_check_is_not_redirected_to_https() {
     run(async {
         let tenant = format!("redirect_http = true\n{}", tenant("acme", &["DE"], &[("eu", nowhere())]));
-        let site = Site::new(snapshot(policy(&[tenant]), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(policy(&[tenant]), ("node-1", "eu"), &[]));
         assert_eq!(status(&site.get("/", "").await), 308);
         assert_eq!(status(&site.get(PATH, "").await), 200);
     });

@@ -1,4 +1,4 @@
-//! Requests that another region serves, and what becomes of them when it does not.
+//! Tests of requests that another region serves, or refuses.
 
 use std::cell::Cell;
 
@@ -9,7 +9,7 @@ use graticule_node_core::pool::{CheckFailure, CheckTarget, Names, PoolStates, Po
 use super::*;
 
 #[test]
-fn a_request_is_relayed_to_the_region_that_may_serve_it() {
+fn request_is_relayed_to_the_region_that_may_serve_it() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let policy = || acme(&["DE"], &[("eu", backend.address)]);
@@ -22,12 +22,12 @@ fn a_request_is_relayed_to_the_region_that_may_serve_it() {
         assert!(seen.starts_with("POST /x?y\n") && seen.ends_with("\n\nbody"), "{seen}");
         assert!(seen.contains("host: acme.example\n"));
         assert!(seen.contains("via: 1.1 edge-1\nvia: 1.1 node-1\n"), "{seen}");
-        eventually("nothing is counted", || fleet.node.gateway.in_flight.count() == 0).await;
+        eventually("no request is in flight", || fleet.node.gateway.in_flight.count() == 0).await;
     });
 }
 
 #[test]
-fn a_chunked_body_and_an_answer_to_head_cross_a_tunnel() {
+fn chunked_body_and_response_to_head_cross_a_tunnel() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let policy = || acme(&["DE"], &[("eu", backend.address)]);
@@ -42,24 +42,24 @@ fn a_chunked_body_and_an_answer_to_head_cross_a_tunnel() {
 }
 
 #[test]
-fn the_serving_nodes_own_rules_are_asked_and_their_refusal_passes_through_the_edges() {
+fn serving_node_applies_its_own_rules_and_the_edge_passes_on_its_refusal() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let at_edge = acme(&["DE"], &[("eu", backend.address)]);
         let at_node = acme(&["SG"], &[("eu", backend.address), ("asia", nowhere())]);
         let fleet = Fleet::new(at_edge, at_node).await;
         let answer = fleet.edge.ask("POST", "/", "content-length: 4\r\n\r\nbody").await;
-        // No other region may serve it, so that is what is left to say.
+        // No other region may serve the request, so the client receives this refusal.
         assert_refused(&answer, Reason::NoCompliantRegion);
         assert_eq!(backend.seen.requests.get(), 0);
     });
 }
 
 #[test]
-fn after_a_refusal_the_next_region_is_asked_with_the_whole_body() {
+fn refused_request_is_sent_to_the_next_region_with_its_whole_body() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
-        // The node would not serve it, and the edge's own region is the second choice.
+        // The node refuses the request, and the edge's own region is the fallback.
         let document = tenant("acme", &["DE"], &[("eu", nowhere()), ("us", backend.address)]);
         let document = document.replace("allow = ", "fallback = [[\"country:US\"]]\nallow = ");
         let at_node = acme(&["SG"], &[("asia", nowhere())]);
@@ -71,7 +71,7 @@ fn after_a_refusal_the_next_region_is_asked_with_the_whole_body() {
     });
 }
 
-/// The pools of a node all of whose backends have failed their checks.
+/// Returns the pools of a node whose backends have all failed their checks.
 fn failed(snapshot: &Snapshot) -> PoolStates {
     let (mut policy, now) = (Policy::clone(&snapshot.policy), Moment::default());
     let pool = &mut Arc::make_mut(&mut policy.tenants[0]).pools[0].1;
@@ -85,7 +85,7 @@ fn failed(snapshot: &Snapshot) -> PoolStates {
 }
 
 #[test]
-fn a_backend_that_cannot_be_reached_over_there_is_remembered_only_if_it_says_so() {
+fn peer_without_backend_is_remembered_only_if_it_reports_that() {
     run(async {
         let policy = || acme(&["DE"], &[("eu", nowhere())]);
         let mut fleet = Fleet::new(policy(), policy()).await;
@@ -103,7 +103,7 @@ fn a_backend_that_cannot_be_reached_over_there_is_remembered_only_if_it_says_so(
 }
 
 #[test]
-fn a_request_that_only_a_full_pool_could_serve_is_told_of_the_limit() {
+fn request_to_a_full_pool_is_refused_as_overloaded() {
     run(async {
         let (backend, waiting) = patient().await;
         let narrow = || {
@@ -113,7 +113,7 @@ fn a_request_that_only_a_full_pool_could_serve_is_told_of_the_limit() {
         };
         let fleet = Fleet::new(narrow(), narrow()).await;
         let refused = async {
-            eventually("the first is there", || backend.seen.requests.get() == 1).await;
+            eventually("the first request arrives", || backend.seen.requests.get() == 1).await;
             assert_refused(&fleet.edge.get("/", "").await, Reason::Overloaded);
             assert_refused(&fleet.node.get("/", "").await, Reason::Overloaded);
             waiting.notify_one();
@@ -130,7 +130,7 @@ fn attempts_are_bounded() {
         let pair = pair().await;
         let base = pair.node.endpoint.local_addr().unwrap();
         let peers: Vec<_> = (0..20).map(|id| target(id, &format!("node-{id}"), "eu", base)).collect();
-        let edge = Site::new(snapshot(policy, ("edge-1", "us"), &peers));
+        let edge = TestNode::new(snapshot(policy, ("edge-1", "us"), &peers));
         keep(&edge, &peers, &pair);
         let streams = Rc::new(Cell::new(0));
         let (seen, connection) = (Rc::clone(&streams), pair.node.connection.clone());
@@ -147,7 +147,7 @@ fn attempts_are_bounded() {
 }
 
 #[test]
-fn a_pool_that_lets_its_time_pass_is_not_asked_again_through_a_peer_of_its_region() {
+fn timed_out_request_is_not_sent_to_another_node_of_the_region() {
     run(async {
         let backend = Backend::on_loopback(|_| std::future::pending()).await;
         let document = tenant("acme", &["DE"], &[("eu", backend.address)]);
@@ -157,8 +157,8 @@ fn a_pool_that_lets_its_time_pass_is_not_asked_again_through_a_peer_of_its_regio
         let pair = pair().await;
         let base = pair.node.endpoint.local_addr().unwrap();
         let peers = ["node-1", "node-2"].map(|name| target(u32::from(name == "node-2"), name, "eu", base));
-        let edge = Site::new(snapshot(policy(), ("edge-1", "us"), &peers));
-        let node = Site::new(snapshot(policy(), ("node-1", "eu"), &[]));
+        let edge = TestNode::new(snapshot(policy(), ("edge-1", "us"), &peers));
+        let node = TestNode::new(snapshot(policy(), ("node-1", "eu"), &[]));
         keep(&edge, &peers, &pair);
         let serving = serve_connection(
             pair.node.connection.clone(),
@@ -174,13 +174,13 @@ fn a_pool_that_lets_its_time_pass_is_not_asked_again_through_a_peer_of_its_regio
 }
 
 #[test]
-fn rules_for_a_path_hold_however_it_is_spelt() {
+fn path_rules_apply_to_every_spelling_of_a_path() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
-        // Everything may be served here, but what is below /sg only in Singapore.
+        // This region may serve all paths, except those below /sg, which only Singapore may serve.
         let document = tenant("acme", &["DE", "SG"], &[("eu", backend.address)])
             + "[[route]]\npath_prefix = \"/sg\"\nresidency = { allow = [\"country:SG\"] }\n";
-        let site = Site::new(snapshot(policy(std::slice::from_ref(&document)), ("node-1", "eu"), &[]));
+        let site = TestNode::new(snapshot(policy(std::slice::from_ref(&document)), ("node-1", "eu"), &[]));
         assert_eq!(status(&site.get("/public/x", "").await), 200);
         for path in ["/sg/x", "/%73g/x", "//sg/x", "/sg%2fx", "/sg/x;v=1"] {
             assert_refused(&site.get(path, "").await, Reason::NoCompliantRegion);
@@ -189,7 +189,7 @@ fn rules_for_a_path_hold_however_it_is_spelt() {
         for path in ["/sg;v=1/x", "/;/s%67", "/sg%5Cx"] {
             assert_refused(&site.get(path, "").await, Reason::BadRequest);
         }
-        // An edge with older rules is not believed either.
+        // The serving node also checks requests from an edge with older rules.
         let plain = tenant("acme", &["DE"], &[("eu", backend.address)]);
         let fleet = Fleet::new(policy(&[plain]), policy(&[document])).await;
         let before = backend.seen.requests.get();
@@ -201,10 +201,10 @@ fn rules_for_a_path_hold_however_it_is_spelt() {
 }
 
 #[test]
-fn a_backend_that_breaks_off_breaks_the_answer_off_across_a_tunnel() {
+fn truncated_backend_response_is_truncated_for_the_client() {
     run(async {
         let backend = Backend::on_loopback(|_| async {
-            let (sender, body) = crate::pool::testing::channel();
+            let (sender, body) = crate::upstream::testing::channel();
             sender.try_send(Ok(http_body::Frame::data(Bytes::from_static(b"some")))).unwrap();
             task::spawn_detached("breaking", async move {
                 let error = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
@@ -223,13 +223,13 @@ fn a_backend_that_breaks_off_breaks_the_answer_off_across_a_tunnel() {
 }
 
 #[test]
-fn a_lost_tunnel_is_502_for_what_may_not_be_repeated() {
+fn lost_tunnel_fails_a_request_that_may_not_be_repeated() {
     run(async {
         let backend = Backend::on_loopback(|_| std::future::pending()).await;
         let policy = || acme(&["DE"], &[("eu", backend.address)]);
         let fleet = Fleet::new(policy(), policy()).await;
         let losing = async {
-            eventually("it is at the backend", || backend.seen.requests.get() == 1).await;
+            eventually("the backend gets the request", || backend.seen.requests.get() == 1).await;
             tokio::time::sleep(Duration::from_millis(20)).await;
             fleet.pair.node.connection.close(0u32.into(), b"bye");
         };

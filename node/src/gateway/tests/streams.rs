@@ -1,10 +1,10 @@
-//! Headers that HTTP/1.1 backends receive, and requests that move data in only one direction, with and without a
-//! tunnel.
+//! Headers that HTTP/1.1 backends receive, and requests that move data in only one direction, with and
+//! without a tunnel.
 
 use std::io;
 
 use super::*;
-use crate::pool::testing::channel;
+use crate::upstream::testing::channel;
 
 /// Starts a node that reaches the backend directly, and an edge that reaches it through a tunnel.
 async fn direct_and_relayed(backend: SocketAddr) -> Fleet {

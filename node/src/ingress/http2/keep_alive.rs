@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_core::config::Http2Limits;
 use h2::{Ping, PingPong};
 
-use crate::ingress::watching::Watch;
+use crate::ingress::connection_monitor::ConnectionMonitor;
 use crate::ticker::{Alarm, Ticks};
 
 /// How long a connection is idle before a PING is sent, and how long the client then has to respond.
@@ -23,10 +23,10 @@ impl PingTimes {
     }
 }
 
-/// Sends a PING when nothing has been read for the configured interval. Any bytes that are read afterwards prove that
-/// the client is alive.
+/// Sends a PING when nothing has been read for the configured interval. Any bytes that are read
+/// afterwards prove that the client is alive.
 pub(in crate::ingress) struct KeepAlive {
-    watch: Rc<Watch>,
+    watch: Rc<ConnectionMonitor>,
     times: PingTimes,
     alarm: Alarm,
     pings: Option<PingPong>,
@@ -37,7 +37,7 @@ pub(in crate::ingress) struct KeepAlive {
 impl KeepAlive {
     /// Starts the keep-alive of a connection whose reads are recorded in `watch`.
     pub(in crate::ingress) fn new(
-        watch: &Rc<Watch>,
+        watch: &Rc<ConnectionMonitor>,
         times: PingTimes,
         alarm: Alarm,
         pings: Option<PingPong>,
@@ -65,7 +65,7 @@ impl KeepAlive {
 
     fn send_ping(&mut self, cx: &mut Context<'_>, now: u32) {
         let Some(pings) = &mut self.pings else { return };
-        // h2 sends another PING only after the PONG to the last one has been taken.
+        // h2 sends another PING only after the PONG to the last one has been read.
         let _ = pings.poll_pong(cx);
         // Sending fails only on a closed connection, which is noticed when the connection is polled.
         if pings.send_ping(Ping::opaque()).is_ok() {

@@ -12,19 +12,20 @@ use http::{HeaderMap, HeaderValue, header};
 use http_body::{Body, Frame};
 use tokio::time::sleep;
 
-use super::Responder;
-use super::duplex::Duplex;
-use crate::ingress::answering::Attended;
+use super::duplex::{Duplex, poll_send_capacity};
+use crate::ingress::pending_response::TrackedBody;
+use crate::ingress::responder::Responder;
 use crate::ingress::upload::UploadEnd;
 use crate::message::Response;
 
-/// Awaits `response` and sends it, unless the client resets the stream first. `input` is what the client sends after an
-/// upgrade; an upgraded stream may be idle for `idle_max`. `upload` is the end of the request's body, if it has one.
+/// Awaits `response` and sends it, unless the client resets the stream first. `input` is what the client
+/// sends after an upgrade; an upgraded stream may be idle for `idle_max`. `upload` is the end of the
+/// request's body, if it has one.
 ///
-/// When the stream is dropped before that end, the library resets it. Some clients lose a response that arrives together with
-/// the reset, so they get some time to send the rest.
+/// When the stream is dropped before that end, the library resets it. Some clients lose a response that
+/// arrives together with the reset, so they get some time to send the rest.
 pub(in crate::ingress) async fn respond(
-    response: impl Future<Output = Response<Attended>>,
+    response: impl Future<Output = Response<TrackedBody>>,
     responder: Responder,
     input: Option<RecvStream>,
     upload: Option<UploadEnd>,
@@ -70,7 +71,7 @@ pub(in crate::ingress) async fn respond(
 /// Sends a response body to the client.
 struct SendBody<'a> {
     stream: &'a mut SendStream<Bytes>,
-    body: Attended,
+    body: TrackedBody,
     /// The next piece of the body, which waits for flow-control capacity, and whether it is the last.
     pending: Option<(Bytes, bool)>,
 }
@@ -100,8 +101,8 @@ impl Future for SendBody<'_> {
                 Ok(Ok(piece)) if piece.is_empty() && !body.is_end_stream() => {}
                 Ok(Ok(piece)) if piece.is_empty() => return Poll::Ready(stream.send_data(piece, true)),
                 Ok(Ok(piece)) => {
-                    // Capacity is reserved only when there is data to send, because all streams share the connection's
-                    // window. h2 reserves the rest of the piece itself.
+                    // Capacity is reserved only when there is data to send, because all streams share
+                    // the connection's window. h2 reserves the rest of the piece itself.
                     stream.reserve_capacity(1);
                     *pending = Some((piece, body.is_end_stream()));
                 }
@@ -123,8 +124,8 @@ impl Future for SendBody<'_> {
 /// How long after a complete response a stream is reset whose request is not complete.
 const RESET_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns the reason with which an HTTP/2 backend reset its stream if that caused `error`, and `INTERNAL_ERROR` if
-/// not.
+/// Returns the reason with which an HTTP/2 backend reset its stream if that caused `error`, and
+/// `INTERNAL_ERROR` if not.
 fn reset_reason(error: &(dyn Error + 'static)) -> Reason {
     let mut cause = Some(error);
     while let Some(error) = cause {
@@ -134,18 +135,4 @@ fn reset_reason(error: &(dyn Error + 'static)) -> Reason {
         cause = error.source();
     }
     Reason::INTERNAL_ERROR
-}
-
-/// Ready when flow control permits more data on the stream. Fails if the stream is closed.
-pub(super) fn poll_send_capacity(
-    stream: &mut SendStream<Bytes>,
-    cx: &mut Context<'_>,
-) -> Poll<Result<(), h2::Error>> {
-    while stream.capacity() == 0 {
-        match ready!(stream.poll_capacity(cx)) {
-            Some(room) => drop(room?),
-            None => return Poll::Ready(Err(Reason::STREAM_CLOSED.into())),
-        }
-    }
-    Poll::Ready(Ok(()))
 }

@@ -1,19 +1,19 @@
-//! Clients that go away while nobody reads what they send.
+//! Tests of clients that disconnect while nothing reads their uploads.
 
 use std::time::Duration;
 
 use super::*;
 
-/// Takes nothing of its requests, and answers none.
+/// Reads no request body, and never responds.
 #[derive(Default)]
-struct Deaf {
+struct StalledHandler {
     under_way: Rc<Cell<usize>>,
 }
 
-impl Handler for Deaf {
+impl Handler for StalledHandler {
     fn handle(
         self: Rc<Self>,
-        request: ClientRequest<Upload>,
+        request: Box<ClientRequest<Upload>>,
         _: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
         let under_way = UnderWay::begin(&self.under_way);
@@ -36,35 +36,35 @@ impl Handler for Deaf {
     }
 }
 
-/// Sends a request and some of its body.
-async fn upload(address: SocketAddr, deaf: &Deaf) -> TcpStream {
+/// Sends a request and a part of its body.
+async fn upload(address: SocketAddr, deaf: &StalledHandler) -> TcpStream {
     let before = deaf.under_way.get();
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 1000000000\r\n\r\n").await.unwrap();
-    eventually("it is there", || deaf.under_way.get() == before + 1).await;
+    eventually("the handler gets the request", || deaf.under_way.get() == before + 1).await;
     // More than the library reads ahead, and less than the kernel holds.
     stream.write_all(&vec![7; 128 * 1024]).await.unwrap();
     stream
 }
 
 #[test]
-fn a_client_that_resets_a_blocked_upload_ends_its_request() {
+fn reset_cancels_request_with_blocked_upload() {
     run(async {
-        let deaf = Rc::new(Deaf::default());
+        let deaf = Rc::new(StalledHandler::default());
         let (address, running) = serve(&deaf, limits(), &[]);
         let (gone, _stays) = (upload(address, &deaf).await, upload(address, &deaf).await);
-        // What has been sent and was not taken is given up.
+        // Closing then resets the connection, and discards data that was not delivered.
         gone.set_zero_linger().unwrap();
         drop(gone);
-        eventually("it is over", || deaf.under_way.get() == 1).await;
-        eventually("the connection has gone", || running.open.count() == 2).await;
+        eventually("the request is cancelled", || deaf.under_way.get() == 1).await;
+        eventually("the connection is closed", || running.open.count() == 2).await;
     });
 }
 
 #[test]
-fn a_client_that_only_sends_no_more_than_is_unread_keeps_its_request() {
+fn half_close_does_not_cancel_request_with_unread_upload() {
     run(async {
-        let deaf = Rc::new(Deaf::default());
+        let deaf = Rc::new(StalledHandler::default());
         let (address, _running) = serve(&deaf, limits(), &[]);
         let mut stream = upload(address, &deaf).await;
         stream.shutdown().await.unwrap();

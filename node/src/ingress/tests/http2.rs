@@ -1,4 +1,4 @@
-//! What clients may do over HTTP/2, and what cuts them off.
+//! Tests of HTTP/2 clients and their limits.
 
 use http::StatusCode;
 use hyper::client::conn::http2::{SendRequest, handshake};
@@ -6,7 +6,7 @@ use hyper_util::rt::TokioIo;
 use tokio::sync::mpsc::Sender;
 
 use super::*;
-use crate::pool::testing::{AnyBody, channel, full};
+use crate::upstream::testing::{AnyBody, channel, full};
 
 /// Spawns the tasks that hyper needs for the client's streams.
 #[derive(Debug, Clone, Copy)]
@@ -18,12 +18,12 @@ impl<F: Future<Output = ()> + 'static> hyper::rt::Executor<F> for StreamExecutor
     }
 }
 
-/// A client that keeps the rules.
+/// Connects a client that conforms to the protocol.
 async fn client(address: SocketAddr) -> (SendRequest<AnyBody>, Task) {
     let stream = TcpStream::connect(address).await.unwrap();
     let (sender, connection) = handshake(StreamExecutor, TokioIo::new(stream)).await.unwrap();
     let driver = task::spawn("client", async move {
-        // How it ends is seen by whoever waits for an answer.
+        // A connection error also fails the request that waits for a response.
         let _ = connection.await;
     });
     (sender, driver)
@@ -33,13 +33,13 @@ fn request(body: AnyBody) -> http::Request<AnyBody> {
     http::Request::post("http://a.example/").body(body).unwrap()
 }
 
-/// A request whose body is sent later.
+/// Returns a request whose body is sent later.
 fn open_request() -> (Sender<Result<Frame<Bytes>, std::io::Error>>, http::Request<AnyBody>) {
     let (sender, body) = channel();
     (sender, request(body.map_err(Into::into).boxed_unsync()))
 }
 
-/// One frame on one stream.
+/// Encodes a frame of one stream.
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let mut frame = (payload.len() as u32).to_be_bytes()[1..].to_vec();
     frame.extend_from_slice(&[kind, flags]);
@@ -48,17 +48,18 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// `GET http://a/`, by the static table but for the host.
+/// Encodes the headers of `GET http://a/`. All but the host are in the static table.
 fn headers(stream: u32, flags: u8) -> Vec<u8> {
     frame(1, flags, stream, &[0x82, 0x84, 0x86, 0x41, 0x01, b'a'])
 }
 
-/// Opens a connection and sends frames until the other end has had enough; how many of them it took.
+/// Opens a connection and sends frames until the server closes it. Returns the number of frames that
+/// were sent.
 async fn flood(address: SocketAddr, frames: impl Iterator<Item = Vec<u8>>) -> usize {
     let stream = TcpStream::connect(address).await.unwrap();
     let (mut reader, mut writer) = stream.into_split();
     let reading = task::spawn("reader", async move {
-        // Only so that nothing stands in the way.
+        // Unread responses would block the connection.
         let _ = tokio::io::copy(&mut reader, &mut tokio::io::sink()).await;
     });
     writer.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
@@ -76,14 +77,14 @@ async fn flood(address: SocketAddr, frames: impl Iterator<Item = Vec<u8>>) -> us
 }
 
 #[test]
-fn requests_of_one_connection_are_answered_beside_each_other() {
+fn requests_on_one_connection_are_handled_concurrently() {
     run(async {
         let (address, handler, _running) = start(limits());
         let (mut sender, _driver) = client(address).await;
         let (send, slow) = open_request();
         let slow = sender.send_request(slow);
         let slow = tokio::task::spawn_local(slow);
-        eventually("the slow one is there", || handler.under_way.get() == 1).await;
+        eventually("the handler gets the slow request", || handler.under_way.get() == 1).await;
         let fast = request(full("ab"));
         let fast = sender.send_request(fast).await.unwrap();
         assert_eq!(fast.into_body().collect().await.unwrap().to_bytes(), "127.0.0.1 Ok(2)");
@@ -95,23 +96,23 @@ fn requests_of_one_connection_are_answered_beside_each_other() {
 }
 
 #[test]
-fn a_stream_that_the_client_resets_ends_its_request_alone() {
+fn stream_reset_cancels_only_its_own_request() {
     run(async {
         let (address, handler, _running) = start(limits());
         let (mut sender, _driver) = client(address).await;
         let (_send, first) = open_request();
         let first = sender.send_request(first);
         let first = tokio::task::spawn_local(first);
-        eventually("it is there", || handler.under_way.get() == 1).await;
+        eventually("the handler gets the request", || handler.under_way.get() == 1).await;
         first.abort();
-        eventually("it is over", || handler.under_way.get() == 0).await;
+        eventually("the request is cancelled", || handler.under_way.get() == 0).await;
         let second = request(full(""));
         assert_eq!(sender.send_request(second).await.unwrap().status(), StatusCode::OK);
     });
 }
 
 #[test]
-fn heads_over_their_limits_are_refused_and_the_connection_goes_on() {
+fn request_head_over_limit_is_refused_and_connection_stays_open() {
     run(async {
         let (address, handler, _running) = start(limits());
         let (mut sender, _driver) = client(address).await;
@@ -124,14 +125,14 @@ fn heads_over_their_limits_are_refused_and_the_connection_goes_on() {
         assert_eq!(handler.refused.take(), [(Version::HTTP_2, Reason::HeadersTooLarge)]);
         let mut long = request(full(""));
         long.headers_mut().insert("x-long", http::HeaderValue::try_from("x".repeat(9_000)).unwrap());
-        // The client knows the limit from the settings, and may keep it by itself.
+        // The client knows the limit from the settings, and may enforce it by itself.
         assert!(sender.send_request(long).await.map_or(true, |answer| answer.status() == 431));
         assert_eq!(sender.send_request(request(full(""))).await.unwrap().status(), 200);
     });
 }
 
 #[test]
-fn a_connection_without_requests_is_told_to_go_and_closed() {
+fn idle_connection_gets_goaway_and_is_closed() {
     run(async {
         let (address, _handler, _running) = start(limits());
         let begun = tokio::time::Instant::now();
@@ -146,7 +147,7 @@ fn a_connection_without_requests_is_told_to_go_and_closed() {
 }
 
 #[test]
-fn a_preface_that_takes_too_long_ends_the_connection() {
+fn slow_preface_times_out() {
     run(async {
         let (address, _handler, _running) = start(limits());
         let begun = tokio::time::Instant::now();
@@ -283,7 +284,7 @@ fn client_that_only_sends_ping_is_idle() {
 type Frames = Box<dyn Iterator<Item = Vec<u8>>>;
 
 #[test]
-fn floods_are_cut_off_at_their_limits_and_nobody_else_is() {
+fn only_flooding_clients_are_disconnected() {
     run(async {
         let limits = limits_with(|limits| {
             limits.connections_max = 100;
@@ -327,7 +328,7 @@ fn floods_are_cut_off_at_their_limits_and_nobody_else_is() {
             assert!(taken < 20_000, "{name}: {taken} frames were taken");
             let answer = bystander.send_request(request(full(""))).await.unwrap();
             assert_eq!(answer.status(), 200, "{name}");
-            eventually("the limit is told", || !handler.floods.borrow().is_empty()).await;
+            eventually("the flood is reported", || !handler.floods.borrow().is_empty()).await;
             let told = handler.floods.take();
             assert!(matches!(told[..], [flood] if limits.contains(&flood)), "{name}: {told:?}");
         }
@@ -335,7 +336,7 @@ fn floods_are_cut_off_at_their_limits_and_nobody_else_is() {
 }
 
 #[test]
-fn a_client_below_the_limits_is_not_cut_off() {
+fn client_below_flood_limits_stays_connected() {
     run(async {
         let limits = limits_with(|limits| limits.idle_timeout = Duration::from_secs(20));
         let (address, _handler, _running) = start(limits);
@@ -345,23 +346,23 @@ fn a_client_below_the_limits_is_not_cut_off() {
 }
 
 #[test]
-fn a_closing_node_lets_requests_finish_and_takes_no_others() {
+fn shutdown_completes_open_requests_and_refuses_new_ones() {
     run(async {
         let (address, handler, running) = start(limits());
         let (mut sender, _driver) = client(address).await;
         let (send, slow) = open_request();
         let slow = sender.send_request(slow);
         let slow = tokio::task::spawn_local(slow);
-        eventually("it is there", || handler.under_way.get() == 1).await;
+        eventually("the handler gets the request", || handler.under_way.get() == 1).await;
         running.phase.send_replace(Phase::Closing);
         tokio::time::sleep(Duration::from_millis(500)).await;
-        assert!(sender.send_request(request(full(""))).await.is_err(), "the client was told to go elsewhere");
+        assert!(sender.send_request(request(full(""))).await.is_err(), "the client has received GOAWAY");
         send.send(Ok(Frame::data(Bytes::from_static(b"abc")))).await.unwrap();
         drop(send);
         let answer = slow.await.unwrap().unwrap();
         assert!(!answer.headers().contains_key("connection"));
         assert_eq!(answer.into_body().collect().await.unwrap().to_bytes(), "127.0.0.1 Ok(3)");
-        eventually("the connection ends", || running.open.count() == 0).await;
+        eventually("the connection is closed", || running.open.count() == 0).await;
     });
 }
 

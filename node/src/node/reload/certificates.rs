@@ -1,4 +1,5 @@
-//! Reloads the node's own certificate with its trusted authorities, and the certificates that clients are served.
+//! Reloads the node's own certificate with its trusted authorities, and the certificates that clients
+//! are served.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -6,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use super::{FileWatcher, LogDedup, Updates};
 use crate::certificates::Certificates;
 use crate::identity::{Identity, IdentityFiles, Reloaded};
-use crate::shared::{Refusal, Reloadable};
+use crate::node_state::{ReloadRefusal, Reloadable};
 use crate::world::{Clock, World};
 
 /// Reloads the node's own certificate, and warns before it expires.
@@ -19,10 +20,15 @@ pub(super) struct OwnCertificate {
 }
 
 /// Reloads the certificates that clients are served.
-pub(super) struct ClientCertificates {
+pub(super) struct ClientCertificates(Vec<CertificateDirectory>);
+
+/// One directory of such certificates.
+struct CertificateDirectory {
     certificates: Certificates,
     watcher: FileWatcher,
     log_dedup: LogDedup,
+    /// The current problems of the directory.
+    refusal: Option<ReloadRefusal>,
 }
 
 impl OwnCertificate {
@@ -50,12 +56,12 @@ impl OwnCertificate {
             tracing::warn!(
                 days,
                 hours,
-                "this node's certificate expires soon: issue a new one (graticule ca issue)"
+                "this node's certificate expires soon; issue a new one (graticule ca issue)"
             );
         }
     }
 
-    fn reload(&mut self) -> Option<Refusal> {
+    fn reload(&mut self) -> Option<ReloadRefusal> {
         match self.identity.reload() {
             Ok(Reloaded::Unchanged) => None,
             Ok(Reloaded::Changed) => {
@@ -66,54 +72,81 @@ impl OwnCertificate {
                 if self.log_dedup.is_new(&error) {
                     tracing::error!(%error, "cannot reload the certificates; the old ones stay");
                 }
-                Some(Refusal::of([error]))
+                Some(ReloadRefusal::of([error]))
             }
         }
     }
 }
 
 impl ClientCertificates {
-    pub(super) fn new(world: &World, certificates: Certificates) -> Self {
+    pub(super) fn new(world: &World, certificates: Vec<Certificates>) -> Self {
+        let mut directories: Vec<CertificateDirectory> = Vec::new();
+        for certificates in certificates {
+            if !directories.iter().any(|known| known.certificates.directory() == certificates.directory()) {
+                directories.push(CertificateDirectory::new(world, certificates));
+            }
+        }
+        Self(directories)
+    }
+
+    /// Reloads the certificates whose files are due to be read.
+    pub(super) fn poll(&mut self, is_requested: bool, updates: &mut Updates) {
+        let read = self
+            .0
+            .iter_mut()
+            .map(|directory| directory.poll(is_requested))
+            .filter(|has_read| *has_read)
+            .count();
+        if read > 0 {
+            let errors: Vec<_> = self.0.iter().filter_map(|directory| directory.refusal.as_ref()).collect();
+            let refusal = ReloadRefusal::of(errors.iter().flat_map(|refusal| &refusal.errors));
+            updates.results.push((Reloadable::Certificates, (!errors.is_empty()).then_some(refusal)));
+        }
+    }
+}
+
+impl CertificateDirectory {
+    fn new(world: &World, certificates: Certificates) -> Self {
         let directory = certificates.directory().to_owned();
         let watcher = FileWatcher::directory(&world.disk, Vec::new(), directory, Certificates::EXTENSIONS);
-        Self { certificates, watcher, log_dedup: LogDedup::default() }
+        Self { certificates, watcher, log_dedup: LogDedup::default(), refusal: None }
     }
 
-    /// Reloads the certificates if their files are due to be read.
-    pub(super) fn poll(&mut self, is_requested: bool, updates: &mut Updates) {
+    /// Reloads the certificates if their files are due to be read, and returns whether they were.
+    fn poll(&mut self, is_requested: bool) -> bool {
         if self.watcher.poll(is_requested).is_none() {
-            return;
+            return false;
         }
-        let refusal = self.reload();
+        self.refusal = self.reload();
         self.log_dedup.finish_pass();
         self.watcher.finish_read();
-        if refusal.is_some() {
+        if self.refusal.is_some() {
             self.watcher.retry_soon();
         }
-        updates.results.push((Reloadable::Certificates, refusal));
+        true
     }
 
-    fn reload(&mut self) -> Option<Refusal> {
+    fn reload(&mut self) -> Option<ReloadRefusal> {
         let files = match self.watcher.directory_files() {
             Ok(files) => files,
             Err(fault) => {
                 let error = format!("{}: {fault}", self.certificates.directory().display());
                 if self.log_dedup.is_new(&error) {
-                    tracing::error!(%error, "cannot list the certificates; the old ones stay");
+                    tracing::error!(%error, "cannot list the certificates; keeping the previous ones");
                 }
-                return Some(Refusal::of([error]));
+                return Some(ReloadRefusal::of([error]));
             }
         };
         if let Some(problems) = self.certificates.reload(files) {
             if problems.is_empty() {
-                tracing::info!("clients' certificates reloaded");
+                tracing::info!("client certificates reloaded");
             }
             for problem in problems {
-                tracing::error!(%problem, "a certificate cannot be used; what was good before stays");
+                tracing::error!(%problem, "cannot load a certificate; keeping the previous one");
             }
         }
         let problems = self.certificates.problems();
-        (!problems.is_empty()).then(|| Refusal::of(problems))
+        (!problems.is_empty()).then(|| ReloadRefusal::of(problems))
     }
 }
 
@@ -126,7 +159,8 @@ struct Expiry {
 impl Expiry {
     /// Returns `left`, the time until the certificate expires, if a warning is due at `now`.
     fn due(&mut self, left: Duration, now: SystemTime) -> Option<Duration> {
-        // After the clock was set back, the last warning can lie in the future. It does not suppress the next one.
+        // After the clock was set back, the last warning can lie in the future. It does not suppress the
+        // next one.
         let recently = |warned| now.duration_since(warned).is_ok_and(|since: Duration| since < DAY);
         if left > EXPIRY_WARNING || self.warned.is_some_and(recently) {
             return None;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use graticule_gossip_core::RefusedDocuments;
 use graticule_node_core::Policy;
-use graticule_node_core::document::{self, DocumentCache, Reloaded, Severity};
+use graticule_node_core::document::{self, DocumentCache, ReloadedDocuments, Severity};
 
 use super::{DropQueue, FileWatcher, LogDedup, Updates, place, removed};
 use crate::documents::Documents;
 use crate::identity::Identity;
-use crate::pool::{Trust, authority_files};
-use crate::shared::{Refusal, Reloadable};
+use crate::node_state::{ReloadRefusal, Reloadable};
+use crate::upstream::{Trust, authority_files};
 use crate::world::World;
 
 /// Reloads the documents and the authority files that their pools name.
@@ -33,7 +33,8 @@ pub(super) struct DocumentFiles {
 }
 
 impl DocumentFiles {
-    /// Starts to watch the files of `documents`. Authority files are added when the documents that name them are read.
+    /// Starts to watch the files of `documents`. Authority files are added when the documents that name
+    /// them are read.
     pub(super) fn watcher(documents: &Documents, world: &World) -> FileWatcher {
         FileWatcher::directory(
             &world.disk,
@@ -71,14 +72,20 @@ impl DocumentFiles {
         updates.results.push((Reloadable::Documents, refusal));
     }
 
-    /// Accepts the valid documents. Returns the new policy, if it differs, and which documents are refused, if any are.
-    fn accept(&mut self, reloaded: Reloaded) -> (Option<Arc<Policy>>, Option<Refusal>) {
+    /// Accepts the valid documents. Returns the new policy, if it differs, and which documents are
+    /// refused, if any are.
+    fn accept(&mut self, reloaded: ReloadedDocuments) -> (Option<Arc<Policy>>, Option<ReloadRefusal>) {
         let errors: Vec<_> = reloaded.diagnostics.iter().filter(|diagnostic| diagnostic.is_error()).collect();
         let is_refused = !(errors.is_empty() && reloaded.kept.is_empty() && reloaded.absent.is_empty());
         let files: BTreeSet<_> =
             errors.iter().map(|error| self.documents.relative_name(&error.file)).collect();
         let files = RefusedDocuments::new(files);
-        let refusal = Refusal { kept: reloaded.kept, absent: reloaded.absent, files, ..Refusal::of(errors) };
+        let refusal = ReloadRefusal {
+            kept: reloaded.kept,
+            absent: reloaded.absent,
+            files,
+            ..ReloadRefusal::of(errors)
+        };
         let Some(loaded) = reloaded.loaded else {
             if self.log_dedup.is_new("documents not reloaded") {
                 tracing::error!("documents not reloaded; the old ones stay");
@@ -91,7 +98,7 @@ impl DocumentFiles {
             }
             let kept = self.loaded.tenants.iter().map(|tenant| tenant.id().clone()).collect();
             let files = RefusedDocuments::new(["fleet.toml"]);
-            return (None, Some(Refusal { kept, files, ..Refusal::of([reason]) }));
+            return (None, Some(ReloadRefusal { kept, files, ..ReloadRefusal::of([reason]) }));
         }
         removed::log(&self.policy, &loaded.policy);
         self.loaded = loaded.documents;
@@ -99,7 +106,8 @@ impl DocumentFiles {
         (policy, is_refused.then_some(refusal))
     }
 
-    /// Reads the authority files that pools name, so that requests need not. Returns an error for each unusable file.
+    /// Reads the authority files that pools name, so that requests need not. Returns an error for each
+    /// unusable file.
     fn read_authorities(&mut self, new: Option<&Policy>) -> Vec<String> {
         let (fleet, directory) = (self.documents.fleet(), self.documents.directory());
         let named = authority_files(directory, new.unwrap_or(&self.policy));
@@ -112,7 +120,7 @@ impl DocumentFiles {
         errors
     }
 
-    fn log(&mut self, reloaded: &Reloaded) {
+    fn log(&mut self, reloaded: &ReloadedDocuments) {
         for diagnostic in reloaded.diagnostics.iter().filter(|diagnostic| self.log_dedup.is_new(diagnostic)) {
             match diagnostic.severity {
                 Severity::Error => tracing::error!(%diagnostic, "documents"),

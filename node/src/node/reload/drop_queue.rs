@@ -1,4 +1,5 @@
-//! Drops large values on a background thread, not on the thread that happens to release the last reference.
+//! Drops large values on a background thread, not on the thread that happens to release the last
+//! reference.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -9,7 +10,8 @@ use std::sync::Arc;
 pub(in crate::node) struct DropQueue(VecDeque<Arc<dyn Any + Send + Sync>>);
 
 impl DropQueue {
-    /// Adds a value. If the queue is full, drops its reference to the oldest one, which is then freed by its last user.
+    /// Adds a value. If the queue is full, drops its reference to the oldest one, which is then freed by
+    /// its last user.
     pub(in crate::node) fn push(&mut self, value: Arc<dyn Any + Send + Sync>) {
         self.0.push_back(value);
         if self.0.len() > VALUES_MAX {

@@ -20,8 +20,8 @@ pub(in crate::node) struct FileWatcher {
     next: usize,
     /// Whether anything has changed since the files were read.
     has_changed: bool,
-    /// The number of polls after which files are read again even if no change was detected. The first read is due at
-    /// the first poll.
+    /// The number of polls after which files are read again even if no change was detected. The first
+    /// read is due at the first poll.
     polls_between_reads: u32,
     polls_left: u32,
 }
@@ -49,13 +49,14 @@ struct Directory {
 }
 
 impl FileWatcher {
-    /// Starts to watch the `named` files, which need not exist. Read them after this call, so that no change is missed.
+    /// Starts to watch the `named` files, which need not exist. Read them after this call, so that no
+    /// change is missed.
     pub(in crate::node) fn files(disk: &Arc<dyn Disk>, named: Vec<PathBuf>) -> Self {
         Self::new(disk, named, None)
     }
 
-    /// Starts to watch the `named` files, and those in the directory at `path` that have one of the `extensions`. Read
-    /// them after this call, so that no change is missed.
+    /// Starts to watch the `named` files, and those in the directory at `path` that have one of the
+    /// `extensions`. Read them after this call, so that no change is missed.
     pub(in crate::node) fn directory(
         disk: &Arc<dyn Disk>,
         named: Vec<PathBuf>,
@@ -89,9 +90,10 @@ impl FileWatcher {
 
     /// Returns why the files are due to be read, or `None` if they are not.
     ///
-    /// Changed files are due once they have been stable since the last poll. A file that is still being written can be
-    /// valid but incomplete: a document that lacks its `deny` permits more than its author intends. If `is_requested`
-    /// is set, the operator vouches for complete files and they are due immediately.
+    /// Changed files are due once they have been stable since the last poll. A file that is still being
+    /// written can be valid but incomplete: a document that lacks its `deny` permits more than its
+    /// author intends. If `is_requested` is set, the operator vouches for complete files and they are
+    /// due immediately.
     pub(in crate::node) fn poll(&mut self, is_requested: bool) -> Option<ReadReason> {
         self.polls_left = self.polls_left.saturating_sub(1);
         let is_recheck = is_requested || self.polls_left == 0;
@@ -104,20 +106,22 @@ impl FileWatcher {
         }
     }
 
-    /// Must be called after the files were read. Returns whether they were stable meanwhile. If not, their contents can
-    /// be a mixture of two versions, and they are due again at one of the next polls.
+    /// Must be called after the files were read. Returns whether they were stable meanwhile. If not,
+    /// their contents can be a mixture of two versions, and they are due again at one of the next polls.
     pub(in crate::node) fn finish_read(&mut self) -> bool {
         self.has_changed = self.detect_changes(true);
         self.polls_left = self.polls_between_reads;
         !self.has_changed
     }
 
-    /// Makes the files due again soon even if they do not change. To be called if some could not be read or used.
+    /// Makes the files due again soon even if they do not change. To be called if some could not be read
+    /// or used.
     pub(in crate::node) fn retry_soon(&mut self) {
         self.polls_left = self.polls_left.min(POLLS_UNTIL_RETRY);
     }
 
-    /// Replaces the files that are watched by name. Read them after this call, so that no change is missed.
+    /// Replaces the files that are watched by name. Read them after this call, so that no change is
+    /// missed.
     pub(in crate::node) fn set_named_files(&mut self, named: Vec<PathBuf>) {
         if self.files[..self.named] != named {
             self.stamps.splice(..self.named, named.iter().map(|path| stamp(&*self.disk, path)));
@@ -127,8 +131,9 @@ impl FileWatcher {
         }
     }
 
-    /// Returns the files of the directory at the last poll, or why they are unknown. Unreadable files are included: a
-    /// file counts as removed only if the directory can be listed and no longer has an entry for it.
+    /// Returns the files of the directory at the last poll, or why they are unknown. Unreadable files
+    /// are included: a file counts as removed only if the directory can be listed and no longer has an
+    /// entry for it.
     pub(in crate::node) fn directory_files(&self) -> Result<&[PathBuf], &str> {
         match self.directory.as_ref().and_then(|directory| directory.fault.as_deref()) {
             Some(fault) => Err(fault),
@@ -136,8 +141,8 @@ impl FileWatcher {
         }
     }
 
-    /// Returns whether anything has changed since the last poll. Unless `all` is set, checks only the directory and the
-    /// next few files, and all files if one of those has changed.
+    /// Returns whether anything has changed since the last poll. Unless `all` is set, checks only the
+    /// directory and the next few files, and all files if one of those has changed.
     fn detect_changes(&mut self, all: bool) -> bool {
         let has_directory_changed =
             self.directory.as_mut().is_some_and(|directory| directory.has_changed(&*self.disk));
@@ -151,8 +156,8 @@ impl FileWatcher {
         has_changed
     }
 
-    /// Returns whether the first file or one of the next few has changed. The first one is checked at every poll
-    /// because the others can depend on it, as tenants depend on the fleet document.
+    /// Returns whether the first file or one of the next few has changed. The first one is checked at
+    /// every poll because the others can depend on it, as tenants depend on the fleet document.
     fn has_next_changed(&mut self) -> bool {
         let count = self.files.len();
         let from = self.next;
@@ -164,7 +169,8 @@ impl FileWatcher {
             .any(|at| self.stamps[at] != stamp(&*self.disk, &self.files[at]))
     }
 
-    /// Lists the directory. Returns whether its files or its fault differ from those of the last listing.
+    /// Lists the directory. Returns whether its files or its fault differ from those of the last
+    /// listing.
     fn list(&mut self) -> bool {
         let Some(directory) = &mut self.directory else { return false };
         let (found, fault) = match directory.files(&*self.disk) {
@@ -207,14 +213,15 @@ impl Directory {
     }
 }
 
-/// Returns the stamp of a file. Each error has a stamp of its own, so that a file counts as changed when it becomes
-/// unreadable.
+/// Returns the stamp of a file. Each error has a stamp of its own, so that a file counts as changed when
+/// it becomes unreadable.
 fn stamp(disk: &dyn Disk, path: &Path) -> u64 {
     let code = |error: std::io::Error| u64::from(error.raw_os_error().unwrap_or_default().unsigned_abs());
     disk.stamp(path).unwrap_or_else(|error| u64::MAX - code(error))
 }
 
-/// Reported instead of removing all files, because an empty directory can be the mount point of a missing file system.
+/// Reported instead of removing all files, because an empty directory can be the mount point of a
+/// missing file system.
 const REPLACED_BY_EMPTY: &str = "is empty and not the directory whose files were read before; mount or restore that \
      directory, or delete the last file there";
 /// The number of files that a poll checks if no change is detected. This takes 6 ms of CPU time.

@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 
 use graticule_node_core::config::GeoConfig;
-use graticule_node_core::document::{self, DocumentCache};
+use graticule_node_core::document::{DocumentCache, LoadedDocuments};
 use tokio::sync::{mpsc, oneshot};
 
+use super::geo::DatabaseFiles;
 use super::{
     ClientCertificates, DocumentFiles, DropQueue, FileWatcher, LogDedup, OwnCertificate, Publisher, Updates,
     watch,
@@ -14,54 +15,50 @@ use super::{
 use crate::certificates::Certificates;
 use crate::documents::Documents;
 use crate::identity::Identity;
-use crate::node::geo::DatabaseFiles;
-use crate::pool::Trust;
 use crate::task::{self, Background, Task, Threads};
+use crate::upstream::Trust;
 use crate::world::World;
 
-/// What the node has loaded from its files at the start, and needs to reload them.
+/// The documents and geo databases that the node has read at its start.
+pub(in crate::node) struct LoadedFiles {
+    /// The reader of the documents.
+    pub(in crate::node) documents: Documents,
+    pub(in crate::node) loaded: LoadedDocuments,
+    pub(in crate::node) cache: DocumentCache,
+    /// Created before the geo databases were read, so that no later change is missed. All other files
+    /// are read once more and compared with what the node has loaded.
+    pub(in crate::node) databases: FileWatcher,
+}
+
+/// The files that the node has loaded at its start, and the state that is needed to reload them.
 pub(in crate::node) struct ReloadSetup {
     pub(in crate::node) world: World,
     pub(in crate::node) identity: Identity,
-    pub(in crate::node) certificates: Option<Certificates>,
-    pub(in crate::node) documents: Documents,
-    pub(in crate::node) loaded: document::Documents,
-    pub(in crate::node) cache: DocumentCache,
-    pub(in crate::node) trust: Trust,
-    pub(in crate::node) geo: GeoConfig,
-    /// Created before the geo databases were read, so that no later change is missed. All other files are read once
-    /// more and compared with what the node has loaded.
-    pub(in crate::node) databases: FileWatcher,
+    pub(in crate::node) files: LoadedFiles,
     /// The thread that has read certificates and documents, and reloads them.
     pub(in crate::node) file_thread: Background,
+    /// The certificates for clients and those of the admin API, which can be the same.
+    pub(in crate::node) certificates: Vec<Certificates>,
+    pub(in crate::node) trust: Trust,
+    pub(in crate::node) geo: GeoConfig,
 }
 
-/// Requests to reload, each confirmed once the files have been read: first those for certificates and documents, then
-/// those for geo databases.
+/// Requests to reload, each confirmed once the files have been read: first those for certificates and
+/// documents, then those for geo databases.
 pub(in crate::node) type ReloadRequests = [mpsc::Receiver<oneshot::Sender<()>>; 2];
 
-/// Starts one task for certificates and documents, and one for geo databases: a large database takes long to read and
-/// must not delay a document.
+/// Starts one task for certificates and documents, and one for geo databases: a large database takes
+/// long to read and must not delay a document.
 pub(in crate::node) fn start(
     setup: ReloadSetup,
     publisher: &Publisher,
     [requests, database_requests]: ReloadRequests,
     threads: Threads,
 ) -> io::Result<[Task; 2]> {
-    let ReloadSetup {
-        world,
-        identity,
-        certificates,
-        documents,
-        loaded,
-        cache,
-        trust,
-        geo,
-        databases,
-        file_thread,
-    } = setup;
+    let ReloadSetup { world, identity, files, file_thread, certificates, trust, geo } = setup;
+    let LoadedFiles { documents, loaded, cache, databases } = files;
     let snapshot = publisher.shared.snapshot();
-    let mut clients = certificates.map(|certificates| ClientCertificates::new(&world, certificates));
+    let mut clients = ClientCertificates::new(&world, certificates);
     let mut databases = DatabaseFiles::new(&world, geo, databases, Arc::clone(&snapshot.locator));
     let mut drop_queue = DropQueue::default();
     drop_queue.push(snapshot.policy.clone());
@@ -71,7 +68,7 @@ pub(in crate::node) fn start(
         watcher: DocumentFiles::watcher(&documents, &world),
         documents,
         cache,
-        loaded,
+        loaded: loaded.documents,
         policy: Arc::clone(&snapshot.policy),
         trust,
         log_dedup: LogDedup::default(),
@@ -80,9 +77,7 @@ pub(in crate::node) fn start(
     let mut own = OwnCertificate::new(&world, identity);
     let poll_files = move |is_requested: bool, updates: &mut Updates| {
         own.poll(is_requested, updates);
-        if let Some(clients) = &mut clients {
-            clients.poll(is_requested, updates);
-        }
+        clients.poll(is_requested, updates);
         documents.poll(is_requested, updates);
     };
     let poll_databases =

@@ -9,7 +9,7 @@ use crate::world::World;
 fn reading_files_does_not_block_control_runtime() {
     run(async {
         let policy = policy(&[]);
-        let (shared, _refusals) = Shared::new(snapshot(policy.clone(), ("node-1", "eu"), &[]), 1);
+        let (shared, _refusals) = NodeState::new(snapshot(policy.clone(), ("node-1", "eu"), &[]), 1);
         let (shared, policies) = (Arc::new(shared), watch::Sender::new(Arc::new(policy)));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: World::system().clock };
         let (reading, mut is_reading) = mpsc::channel(1);
@@ -18,7 +18,7 @@ fn reading_files_does_not_block_control_runtime() {
             if is_requested {
                 reading.blocking_send(()).unwrap();
                 until_finished.recv().unwrap();
-                updates.results.push((Reloadable::Geo, Some(Refusal::of(["broken"]))));
+                updates.results.push((Reloadable::Geo, Some(ReloadRefusal::of(["broken"]))));
             }
         };
         let (request, requests) = mpsc::channel(1);
@@ -26,7 +26,8 @@ fn reading_files_does_not_block_control_runtime() {
         let _task = task::spawn("reloads", watch(poll, background, publisher, requests));
         let (done, mut is_done) = oneshot::channel();
         request.send(done).await.unwrap();
-        // This test runs on the control runtime, and continues while the background thread is still reading.
+        // This test runs on the control runtime, and continues while the background thread is still
+        // reading.
         is_reading.recv().await.unwrap();
         assert!(is_done.try_recv().is_err() && shared.reloads.refused().is_empty());
         finish.send(()).unwrap();

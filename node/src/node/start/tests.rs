@@ -1,22 +1,26 @@
-//! Nodes on this machine, with files, certificates and sockets as in production.
+//! Tests with nodes that use files, certificates and sockets as in production.
 
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use graticule_node_core::document::Source;
-use graticule_node_core::leaving::LeavingInput;
 use graticule_node_core::mesh::Condition;
+use graticule_node_core::shutdown::ShutdownInput;
+use tokio::sync::oneshot;
 
+use super::workers::{limits, settings};
 use super::*;
 use crate::identity::ca::{self, Issue};
-use crate::pool::testing::{Backend, full};
+use crate::node::check::faults;
+use crate::node::worker::workers;
 use crate::testing::{FLEET, eventually, raw, run, target, tenant};
-use crate::tunnel::Farewell;
+use crate::tunnel::ShutdownReason;
+use crate::upstream::testing::{Backend, full};
 
 mod boot;
 mod redirect;
 
-/// A directory with documents and an authority.
+/// A temporary directory with documents and a certificate authority.
 struct Home(tempfile::TempDir);
 
 impl Home {
@@ -51,7 +55,7 @@ impl Home {
         ca::issue(&self.path("ca"), &self.path(node), &issue, World::system().clock.wall()).unwrap();
     }
 
-    /// A configuration of `node` on free ports, with seeds.
+    /// Returns a configuration of `node` on free ports, with seeds.
     fn config(&self, node: &str, seeds: &[SocketAddr]) -> NodeConfig {
         self.config_on(free_ports(), node, seeds)
     }
@@ -83,7 +87,7 @@ listen = "127.0.0.1:0"
     }
 }
 
-/// Two neighbouring UDP ports that are free now.
+/// Returns the first of two consecutive UDP ports that are free.
 fn free_ports() -> u16 {
     for _ in 0..100 {
         let first = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -99,7 +103,7 @@ async fn start_node(config: NodeConfig) -> Result<Node, StartError> {
     Node::start_in(World::system(), config, Threads::This, GossipCodec::Bytes).await
 }
 
-/// The text of the error with which a node does not start.
+/// Returns the error with which a node fails to start.
 async fn failure(config: NodeConfig) -> String {
     start_node(config).await.expect_err("it must not start").to_string()
 }
@@ -109,7 +113,7 @@ async fn get(address: SocketAddr, host: &str, path: &str) -> String {
 }
 
 #[test]
-fn what_is_wrong_with_certificate_or_documents_is_said_before_anything_is_bound() {
+fn invalid_certificate_or_documents_prevent_start() {
     run(async {
         let home = Home::new(&[]);
         home.issue("node-1", "eu");
@@ -143,7 +147,7 @@ fn what_is_wrong_with_certificate_or_documents_is_said_before_anything_is_bound(
 }
 
 #[test]
-fn an_address_that_is_taken_is_named() {
+fn address_in_use_is_reported() {
     run(async {
         let home = Home::new(&[]);
         home.issue("node-1", "eu");
@@ -153,7 +157,8 @@ fn an_address_that_is_taken_is_named() {
         assert!(text.contains(&format!("cannot bind UDP {}", config.mesh.listen)), "{text}");
         drop(control);
 
-        // Each on ports of its own: an endpoint is closed by its driver, a moment after it was dropped.
+        // Each start uses new ports, because the socket of an endpoint is closed shortly after the
+        // endpoint is dropped.
         let config = home.config("node-1", &[]);
         let worker = SocketAddr::new(config.mesh.listen.ip(), config.mesh.listen.port() + 1);
         let taken = UdpSocket::bind(worker).unwrap();
@@ -164,7 +169,11 @@ fn an_address_that_is_taken_is_named() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = listener.local_addr().unwrap();
         let text = failure(NodeConfig {
-            admin: graticule_node_core::config::AdminConfig { listen: taken, tokens: Vec::new() },
+            admin: graticule_node_core::config::AdminConfig {
+                listen: taken,
+                certificates: None,
+                tokens: Vec::new(),
+            },
             ..home.config("node-1", &[])
         })
         .await;
@@ -179,17 +188,7 @@ fn an_address_that_is_taken_is_named() {
 }
 
 #[test]
-fn a_control_endpoint_needs_a_port_with_free_ones_behind_it() {
-    let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
-    assert_eq!(worker_address(at(7_400), 1).unwrap(), at(7_402));
-    for (port, index) in [(0, 0), (u16::MAX, 0), (u16::MAX - 1, 1), (7_400, usize::from(u16::MAX))] {
-        let text = worker_address(at(port), index).unwrap_err().to_string();
-        assert!(text.contains("one more free after it for each worker"), "{text}");
-    }
-}
-
-#[test]
-fn limits_are_shared_among_workers_and_never_nothing() {
+fn limits_are_divided_among_workers_and_never_zero() {
     let home = Home::new(&[]);
     let mut config = home.config("node-1", &[]);
     config.workers = Some(4);
@@ -204,7 +203,7 @@ fn limits_are_shared_among_workers_and_never_nothing() {
 }
 
 #[test]
-fn two_nodes_find_each_other_relay_and_part_when_one_is_revoked() {
+fn nodes_connect_relay_and_disconnect_after_revocation() {
     run(async {
         let backend = Backend::on_loopback(|_| async { http::Response::new(full("from the backend")) }).await;
         let home = Home::new(&[tenant("acme", &["DE"], &[("eu", backend.address)])]);
@@ -225,7 +224,7 @@ fn two_nodes_find_each_other_relay_and_part_when_one_is_revoked() {
             if answer.starts_with("HTTP/1.1 200") {
                 break;
             }
-            // The worker's own tunnel may come after the control tunnel.
+            // The worker's tunnel can be established later than the control tunnel.
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert!(answer.ends_with("from the backend"), "{answer}");
@@ -275,14 +274,16 @@ fn stop_waits_for_worker_with_unreachable_peer() {
         let config = home.config("node-1", &[]);
         let worker = SocketAddr::new(config.mesh.listen.ip(), config.mesh.listen.port() + 1);
         let node = Node::start(config).await.unwrap();
-        // A handshake without a response times out after several round trips, and this peer has a long one.
+        // A handshake without a response times out after several round trips, and this peer has a long
+        // one.
         let port = free_ports();
         let gone = tokio::net::UdpSocket::bind(("127.0.0.1", port + 1)).await.unwrap();
         let mut target = target(0, "node-2", "us", SocketAddr::new(worker.ip(), port));
         target.expected_rtt = Duration::from_millis(300);
         let until_dialed = async {
             let mut datagram = [0; 2_048];
-            // The node has no peers and publishes an empty target list to its workers, which removes this target again.
+            // The node has no peers and publishes an empty target list to its workers, which removes
+            // this target again.
             while tokio::time::timeout(Duration::from_millis(50), gone.recv_from(&mut datagram))
                 .await
                 .is_err()
@@ -291,19 +292,19 @@ fn stop_waits_for_worker_with_unreachable_peer() {
             }
         };
         until_dialed.await;
-        node.stop(Farewell::Stopped).await;
+        node.stop(ShutdownReason::Stopped).await;
         assert!(UdpSocket::bind(worker).is_ok(), "the worker still runs");
     });
 }
 
 #[test]
-fn a_node_with_threads_of_its_own_stops_when_it_is_dropped() {
+fn dropped_node_stops_its_threads() {
     run(async {
         let home = Home::new(&[]);
         home.issue("node-1", "eu");
         let config = home.config("node-1", &[]);
         let node = Node::start(config.clone()).await.unwrap();
-        let answer = get(node.addresses().http, "nobody.example", "/").await;
+        let answer = get(node.addresses().http, "unknown.example", "/").await;
         assert!(answer.contains("unknown-tenant"), "{answer}");
         let mesh = node.addresses().mesh;
         drop(node);
@@ -313,7 +314,7 @@ fn a_node_with_threads_of_its_own_stops_when_it_is_dropped() {
 }
 
 #[test]
-fn clients_are_not_shared_with_another_node_on_the_same_address() {
+fn client_address_of_other_node_is_refused() {
     run(async {
         let home = Home::new(&[]);
         home.issue("node-1", "eu");
@@ -330,7 +331,7 @@ fn clients_are_not_shared_with_another_node_on_the_same_address() {
 }
 
 #[test]
-fn documents_are_reloaded_and_broken_ones_change_nothing() {
+fn documents_are_reloaded_and_invalid_ones_ignored() {
     run(async {
         let backend = Backend::on_loopback(|_| async { http::Response::new(full("ok")) }).await;
         let good = tenant("acme", &["DE"], &[("eu", backend.address)]);
@@ -373,7 +374,7 @@ async fn nodes_report(node: &Node, expected: &str) {
 }
 
 #[test]
-fn files_are_looked_at_when_somebody_asks_and_not_only_every_second() {
+fn requested_reload_reads_documents_immediately() {
     run(async {
         let home = Home::new(&[]);
         home.issue("node-1", "eu");
@@ -388,7 +389,7 @@ fn files_are_looked_at_when_somebody_asks_and_not_only_every_second() {
     });
 }
 
-/// Two nodes that have met: `node-1` of the tenant's region, and `edge-1`.
+/// Starts two nodes and waits until they are connected: `node-1` in the tenant's region, and `edge-1`.
 async fn fleet(home: &Home) -> (Node, Node) {
     home.issue("node-1", "eu");
     home.issue("edge-1", "us");
@@ -398,21 +399,21 @@ async fn fleet(home: &Home) -> (Node, Node) {
     };
     let node = start_node(with_drain(home.config("node-1", &[]))).await.unwrap();
     let edge = start_node(with_drain(home.config("edge-1", &[node.addresses().mesh]))).await.unwrap();
-    eventually("they have met", || {
+    eventually("the nodes are connected", || {
         sees(&edge) == Some(Condition::Usable) && sees(&node) == Some(Condition::Usable)
     })
     .await;
     (node, edge)
 }
 
-/// What a node thinks of the only other one.
+/// Returns the condition of the only other node according to `node`.
 fn sees(node: &Node) -> Option<Condition> {
     let snapshot = node.shared().snapshot();
     snapshot.mesh.regions.iter().flat_map(|region| &region.peers).next().map(|peer| peer.condition)
 }
 
 #[test]
-fn a_drained_node_says_so_serves_on_and_leaves_when_all_is_done() {
+fn drained_node_finishes_requests_before_it_stops() {
     run(async {
         let backend = Backend::on_loopback(|_| async {
             tokio::time::sleep(Duration::from_millis(800)).await;
@@ -421,7 +422,8 @@ fn a_drained_node_says_so_serves_on_and_leaves_when_all_is_done() {
         let backend = backend.await;
         let home = Home::new(&[tenant("acme", &["DE"], &[("eu", backend.address)])]);
         let (node, edge) = fleet(&home).await;
-        // Until the worker's own tunnel stands; then one request is still under way when the node closes.
+        // This request waits for the worker's tunnel. The next one is still in flight when the node
+        // stops accepting.
         let warm = get(edge.addresses().http, "acme.example", "/").await;
         assert!(warm.ends_with("at last"), "{warm}");
 
@@ -432,26 +434,26 @@ fn a_drained_node_says_so_serves_on_and_leaves_when_all_is_done() {
         assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("draining"), "{ready}");
         eventually("the edge knows within some probes", || sees(&edge) == Some(Condition::Draining)).await;
         let begun = tokio::time::Instant::now();
-        let farewell = node.left().await;
-        assert_eq!(farewell, Farewell::Left);
+        let shutdown_reason = node.left().await;
+        assert_eq!(shutdown_reason, ShutdownReason::Left);
         assert!(begun.elapsed() >= Duration::from_millis(400), "it waits for its last request");
         let last = slow.await.unwrap();
         assert!(last.ends_with("at last"), "{last}");
         let http = node.addresses().http;
-        node.stop(farewell).await;
+        node.stop(shutdown_reason).await;
         assert!(tokio::net::TcpStream::connect(http).await.is_err());
         eventually("the edge knows that it is gone", || sees(&edge) == Some(Condition::Unreachable)).await;
     });
 }
 
 #[test]
-fn a_node_that_is_told_to_stay_is_used_as_before() {
+fn cancelled_drain_makes_node_usable_again() {
     run(async {
         let home = Home::new(&[]);
         let (node, edge) = fleet(&home).await;
-        node.departure().tell(LeavingInput::Drain).unwrap();
+        node.drain_control().tell(ShutdownInput::Drain).unwrap();
         eventually("it drains", || sees(&edge) == Some(Condition::Draining)).await;
-        node.departure().tell(LeavingInput::Undrain).unwrap();
+        node.drain_control().tell(ShutdownInput::Undrain).unwrap();
         eventually("it stays", || sees(&edge) == Some(Condition::Usable)).await;
         let left = tokio::time::timeout(Duration::from_millis(600), node.left()).await;
         assert!(left.is_err(), "the delay no longer runs");
@@ -459,23 +461,23 @@ fn a_node_that_is_told_to_stay_is_used_as_before() {
 }
 
 #[test]
-fn a_node_that_stops_without_draining_closes_its_tunnels_all_the_same() {
+fn stopped_node_closes_tunnels_without_drain() {
     run(async {
         let home = Home::new(&[]);
         let (node, edge) = fleet(&home).await;
-        node.stop(Farewell::Stopped).await;
-        eventually("the edge knows", || sees(&edge) == Some(Condition::Unreachable)).await;
+        node.stop(ShutdownReason::Stopped).await;
+        eventually("the edge is notified", || sees(&edge) == Some(Condition::Unreachable)).await;
     });
 }
 
 #[test]
-fn a_node_is_not_ready_before_it_has_met_every_region_or_waited_for_them() {
+fn node_is_not_ready_until_it_has_joined_or_timed_out() {
     run(async {
         let home = Home::new(&[]);
         home.issue("node-1", "eu");
         let alone = start_node(home.config("node-1", &[])).await.unwrap();
         let ready = get(alone.addresses().admin, "localhost", "/v1/ready").await;
-        assert!(ready.starts_with("HTTP/1.1 200"), "the first of a mesh has nobody to meet: {ready}");
+        assert!(ready.starts_with("HTTP/1.1 200"), "the first node has no peers to wait for: {ready}");
         home.issue("edge-1", "us");
         let edge = start_node(home.config("edge-1", &[alone.addresses().mesh])).await.unwrap();
         let begun = tokio::time::Instant::now();
@@ -493,20 +495,20 @@ async fn get_with(method: &str, address: SocketAddr, path: &str) -> String {
     raw(address, &format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")).await
 }
 
-/// Runs beside the test.
+/// Runs `future` concurrently with the test.
 fn task_of(future: impl Future<Output = String> + 'static) -> oneshot::Receiver<String> {
     let (answer, answered) = oneshot::channel();
     task::spawn_detached("request", async move { drop(answer.send(future.await)) });
     answered
 }
 
-/// What is found of a configuration with these changes, as it is printed.
+/// Returns the diagnostics of a configuration as they are printed.
 fn found(config: &NodeConfig) -> Vec<String> {
     faults(&World::system(), config).iter().map(ToString::to_string).collect()
 }
 
 #[test]
-fn hosts_without_certificate_are_a_warning_where_they_are_matched_and_no_reason_not_to_start() {
+fn host_without_certificate_causes_a_warning_and_does_not_prevent_start() {
     run(async {
         let backend = [("eu", "127.0.0.1:1".parse().unwrap())];
         let alone = tenant("alone", &["DE"], &backend)
@@ -534,7 +536,7 @@ fn hosts_without_certificate_are_a_warning_where_they_are_matched_and_no_reason_
 }
 
 #[test]
-fn what_keeps_a_node_from_starting_is_found_before_with_its_place_in_the_configuration() {
+fn start_errors_are_found_by_check_with_their_location() {
     run(async {
         let home = Home::new(&[]);
         home.issue("node-1", "eu");
@@ -550,7 +552,7 @@ fn what_keeps_a_node_from_starting_is_found_before_with_its_place_in_the_configu
                 config.ingress.https = Some(("127.0.0.1:0".parse().unwrap(), path));
             }),
         ] {
-            // On ports of its own: those of a start that failed late are free only a little later.
+            // Each start uses new ports, because those of a failed start are released with a delay.
             let mut config = home.config("node-1", &[]);
             change(&mut config, home.path("nowhere/at-all"));
             let found = faults(&World::system(), &config);
@@ -573,7 +575,7 @@ fn what_keeps_a_node_from_starting_is_found_before_with_its_place_in_the_configu
 }
 
 #[test]
-fn an_address_that_is_taken_is_told_with_the_key_that_names_it() {
+fn address_in_use_is_reported_with_its_configuration_key() {
     run(async {
         let home = Home::new(&[]);
         home.issue("node-1", "eu");

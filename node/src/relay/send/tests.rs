@@ -1,4 +1,4 @@
-//! Requests through a real tunnel: sent by `send`, served by `serve_connection`.
+//! Tests of requests through a real tunnel, sent by `send` and served by `serve_connection`.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -19,25 +19,26 @@ use http_body::{Body, Frame};
 use http_body_util::{BodyExt, Full};
 
 use super::*;
-use crate::body::{BodyError, ResponseBody};
-use crate::early::Listener;
-use crate::pool::testing::{Endless, channel};
-use crate::relay::{Server, serve_connection};
+use crate::informational::InformationalSender;
+use crate::message::BodyError;
+use crate::relay::{RelayHandler, serve_connection};
+use crate::response_body::ResponseBody;
 use crate::testing::{Pair, as_http, collect, eventually, fields, frames, pair, run, target};
 use crate::tunnel::Backlog;
+use crate::upstream::testing::{Endless, channel};
 
 type Answer = Result<Response<ResponseBody>, Reason>;
 type Forward = Box<dyn Fn(RequestHead, RequestBody) -> Pin<Box<dyn Future<Output = Answer>>>>;
 
 /// Reads the whole body of a request.
 async fn read(body: &RequestBody) -> Result<(Vec<u8>, Option<HeaderMap>), BodyError> {
-    match body.reader(Keep::Nothing) {
+    match body.reader(ReplayRetention::Nothing) {
         Some(mut reader) => collect(&mut reader).await,
         None => Ok((Vec::new(), None)),
     }
 }
 
-/// A serving node that does what a test wants.
+/// A serving node whose behaviour a test defines.
 struct Script {
     admit: Result<(), Reason>,
     forward: Forward,
@@ -53,7 +54,7 @@ impl Drop for Forwarding<'_> {
     }
 }
 
-impl Server for Script {
+impl RelayHandler for Script {
     type Admission = ();
 
     fn admit(self: &Rc<Self>, _head: &RequestHead, _edge: IpAddr) -> Result<(), Reason> {
@@ -77,7 +78,7 @@ impl Server for Script {
         (): (),
         head: RequestHead,
         body: RequestBody,
-        _heard: Option<Listener>,
+        _heard: Option<InformationalSender>,
     ) -> Result<crate::message::Response<ResponseBody>, Reason> {
         self.forwarding.set(self.forwarding.get() + 1);
         let _forwarding = Forwarding(&self.forwarding);
@@ -93,7 +94,7 @@ fn script<F: Future<Output = Answer> + 'static>(
     Rc::new(Script { admit: Ok(()), forward, forwarding: Cell::new(0) })
 }
 
-/// An edge with a tunnel to a node that is served by a script, or by nobody.
+/// An edge with a tunnel to a node that runs a script, or does not respond.
 struct Edge {
     pair: Pair,
     tunnel: Rc<Tunnel>,
@@ -107,7 +108,7 @@ impl Edge {
         Self::with(server, [(); 2].map(|()| Backlog::new(Arc::default()))).await
     }
 
-    /// With these backlogs of the edge and of the node.
+    /// Creates an edge with these backlogs of the edge and of the node.
     async fn with(server: Option<Rc<Script>>, [backlog, at_node]: [Backlog; 2]) -> Self {
         let pair = pair().await;
         let node = target(0, "node-1", "eu", pair.node.endpoint.local_addr().unwrap());
@@ -150,7 +151,7 @@ impl Edge {
             body: if upload.is_empty() { BodyLength::None } else { length() },
             upgrade: false,
         };
-        let request = Relayed {
+        let request = TunnelRequest {
             head,
             body: upload,
             may_leave: || self.may_leave,
@@ -176,7 +177,7 @@ fn nothing() -> RequestBody {
     RequestBody::default()
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "a frame among those that may fail")]
+#[expect(clippy::unnecessary_wraps, reason = "the other frames of a body may be errors")]
 fn chunk(bytes: usize) -> Result<Frame<Bytes>, io::Error> {
     Ok(Frame::data(Bytes::from(vec![b'u'; bytes])))
 }
@@ -189,7 +190,7 @@ fn is_sent_elsewhere(failure: Failure) -> bool {
 }
 
 #[test]
-fn the_head_arrives_as_it_was_sent() {
+fn head_is_relayed_unchanged() {
     run(async {
         let seen = Rc::new(RefCell::new(None));
         let seen_there = Rc::clone(&seen);
@@ -221,7 +222,7 @@ fn the_head_arrives_as_it_was_sent() {
 }
 
 #[test]
-fn bodies_and_trailers_cross_both_ways_in_every_size() {
+fn bodies_and_trailers_of_every_size_are_relayed_in_both_directions() {
     run(async {
         let edge = Edge::of(Some(script(|_, body| async move {
             let (data, trailers) = read(&body).await.map_err(|_| Reason::BackendFailed)?;
@@ -242,12 +243,12 @@ fn bodies_and_trailers_cross_both_ways_in_every_size() {
             assert_eq!(collect(answer.body_mut()).await.unwrap(), (vec![b'u'; size], None));
         }
         drop(nothing());
-        eventually("no request is counted", || edge.tunnel.in_flight() == 0).await;
+        eventually("no request is in flight", || edge.tunnel.in_flight() == 0).await;
     });
 }
 
 #[test]
-fn lengths_cross_where_they_are_known() {
+fn known_lengths_of_bodies_are_relayed() {
     run(async {
         let edge = Edge::of(Some(script(|head, body| async move {
             let said = match head.body {
@@ -268,7 +269,7 @@ fn lengths_cross_where_they_are_known() {
 }
 
 #[test]
-fn an_answer_to_head_says_how_long_it_would_be() {
+fn response_to_head_keeps_its_content_length() {
     run(async {
         let edge = Edge::of(Some(script(|_, _| async {
             let empty = ResponseBody::own(Bytes::new());
@@ -282,7 +283,7 @@ fn an_answer_to_head_says_how_long_it_would_be() {
 }
 
 #[test]
-fn a_client_that_goes_away_stops_the_serving_side() {
+fn client_disconnect_stops_the_serving_node() {
     run(async {
         let server = script(|_, _| std::future::pending());
         let edge = Edge::of(Some(Rc::clone(&server))).await;
@@ -290,17 +291,17 @@ fn a_client_that_goes_away_stops_the_serving_side() {
             {
                 let sending = edge.send(&Method::POST, &upload);
                 tokio::select! {
-                    _ = sending => panic!("there is no answer"),
-                    () = eventually("it is forwarded", || server.forwarding.get() == 1) => {}
+                    _ = sending => panic!("there is no response"),
+                    () = eventually("the request is forwarded", || server.forwarding.get() == 1) => {}
                 }
             }
-            eventually("it is dropped there", || server.forwarding.get() == 0).await;
+            eventually("forwarding ends", || server.forwarding.get() == 0).await;
             assert_eq!(edge.tunnel.in_flight(), 0);
         }
     });
 }
 
-/// A body that says when it is dropped.
+/// An endless body that records when it is dropped.
 struct Watched(Endless, Arc<Mutex<bool>>);
 
 impl Body for Watched {
@@ -322,7 +323,7 @@ impl Drop for Watched {
 }
 
 #[test]
-fn a_reader_that_stops_stops_the_backend_and_one_that_leaves_drops_it() {
+fn slow_reader_pauses_the_backend_and_disconnect_drops_the_response() {
     run(async {
         let (polled, dropped) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(false)));
         let (polls, drops) = (Arc::clone(&polled), Arc::clone(&dropped));
@@ -334,18 +335,18 @@ fn a_reader_that_stops_stops_the_backend_and_one_that_leaves_drops_it() {
         let mut answer = edge.send(&Method::GET, &nothing()).await.unwrap();
         assert_eq!(answer.body_mut().frame().await.unwrap().unwrap().into_data().unwrap()[0], 7);
         let stopped = until_still(&polled).await;
-        assert!(stopped * 16 * 1024 < 4 * 1024 * 1024, "{stopped} pieces for nobody");
+        assert!(stopped * 16 * 1024 < 4 * 1024 * 1024, "{stopped} unread chunks");
         for _ in 0..4 * stopped {
             answer.body_mut().frame().await.unwrap().unwrap();
         }
         assert!(until_still(&polled).await > stopped, "it goes on with its reader");
         assert!(!*dropped.lock().unwrap());
         drop(answer);
-        eventually("the backend's answer is dropped", || *dropped.lock().unwrap()).await;
+        eventually("the backend's response is dropped", || *dropped.lock().unwrap()).await;
     });
 }
 
-/// The count once it has not changed for a while.
+/// Waits until the count has not changed for 200 ms, and returns it.
 async fn until_still(count: &Mutex<usize>) -> usize {
     loop {
         let before = *count.lock().unwrap();
@@ -357,7 +358,7 @@ async fn until_still(count: &Mutex<usize>) -> usize {
 }
 
 #[test]
-fn a_backend_that_stops_reading_stops_the_client() {
+fn backend_that_stops_reading_pauses_the_client() {
     run(async {
         let edge = Edge::of(Some(script(|_, body| async move {
             std::future::pending::<()>().await;
@@ -369,10 +370,10 @@ fn a_backend_that_stops_reading_stops_the_client() {
         let upload = upload(Endless(Arc::clone(&polled)));
         let sending = edge.send(&Method::PUT, &upload);
         tokio::select! {
-            _ = sending => panic!("there is no answer"),
+            _ = sending => panic!("there is no response"),
             stopped = until_still(&polled) => {
                 assert!(stopped > 4, "the window is used");
-                assert!(stopped * 16 * 1024 < 4 * 1024 * 1024, "{stopped} pieces for nobody");
+                assert!(stopped * 16 * 1024 < 4 * 1024 * 1024, "{stopped} unread chunks");
             }
         }
         assert!(!upload.is_whole());
@@ -380,10 +381,10 @@ fn a_backend_that_stops_reading_stops_the_client() {
 }
 
 #[test]
-fn an_early_answer_ends_a_request_that_is_still_being_sent() {
+fn early_response_ends_the_upload() {
     run(async {
         let edge = Edge::of(Some(script(|_, body| async move {
-            body.reader(Keep::Nothing).unwrap().frame().await.unwrap().unwrap();
+            body.reader(ReplayRetention::Nothing).unwrap().frame().await.unwrap().unwrap();
             Ok(Response::builder().status(413).body(ResponseBody::own("too much".into())).unwrap())
         })))
         .await;
@@ -400,14 +401,14 @@ fn an_early_answer_ends_a_request_that_is_still_being_sent() {
 }
 
 #[test]
-fn an_answer_that_breaks_off_is_an_error_and_no_short_body() {
+fn truncated_response_is_an_error() {
     run(async {
         let edge = Edge::of(Some(script(|_, _| async {
             let broken = frames(vec![chunk(5_000), Err(io::ErrorKind::ConnectionReset.into())]);
             Ok(Response::new(ResponseBody::test(broken)))
         })))
         .await;
-        // The reset can overtake the head, and `accepted` too: that must not look as if nothing had happened.
+        // The reset can overtake the head and even `accepted`, but the request still counts as sent.
         match edge.send(&Method::POST, &nothing()).await {
             Err(failure) => assert_eq!(failure, Failure::sent(Reason::BackendFailed)),
             Ok(mut answer) => {
@@ -419,7 +420,7 @@ fn an_answer_that_breaks_off_is_an_error_and_no_short_body() {
 }
 
 #[test]
-fn a_tunnel_that_is_lost_breaks_an_answer_off() {
+fn lost_tunnel_truncates_the_response() {
     run(async {
         let (sender, body) = channel();
         let body = Cell::new(Some(body));
@@ -437,7 +438,7 @@ fn a_tunnel_that_is_lost_breaks_an_answer_off() {
 }
 
 #[test]
-fn a_request_that_breaks_off_is_an_error_at_the_serving_node_whatever_its_length() {
+fn truncated_request_body_is_an_error_at_the_serving_node() {
     run(async {
         let broken = Rc::new(RefCell::new(Vec::new()));
         let broken_there = Rc::clone(&broken);
@@ -455,7 +456,7 @@ fn a_request_that_breaks_off_is_an_error_at_the_serving_node_whatever_its_length
         let upload = upload(body);
         let breaking = async {
             sender.send(chunk(5_000)).await.unwrap();
-            eventually("it is forwarded", || forwarding.forwarding.get() == 1).await;
+            eventually("the request is forwarded", || forwarding.forwarding.get() == 1).await;
             sender.send(Err(io::ErrorKind::ConnectionReset.into())).await.unwrap();
         };
         let (failure, ()) = tokio::join!(edge.send(&Method::PUT, &upload), breaking);
@@ -479,7 +480,7 @@ fn upload_of_error() -> RequestBody {
 }
 
 #[test]
-fn a_stream_of_another_kind_is_not_served() {
+fn stream_of_another_kind_is_reset() {
     run(async {
         let edge = Edge::of(Some(script(|_, _| async { panic!("nothing is forwarded") }))).await;
         for opening in [&StreamKind::Exceptions.preface()[..], b"GET / HTTP/1.1\r\n\r\n", b""] {

@@ -1,4 +1,4 @@
-//! The access log as a file.
+//! Tests of the access log's file.
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -9,7 +9,7 @@ use graticule_node_core::outcome::{Outcome, Protocol, Role};
 use super::*;
 use crate::testing::{eventually, run};
 
-fn line(lane: &AccessLane, node: &str) {
+fn line(lane: &AccessLogBuffer, node: &str) {
     let outcome = Outcome::refused(Role::Edge, graticule_node_core::Reason::Draining);
     lane.write(&Entry {
         ended_us: 0,
@@ -28,7 +28,7 @@ fn line(lane: &AccessLane, node: &str) {
 }
 
 #[test]
-fn a_moved_file_is_followed_until_it_is_reopened_and_nothing_is_lost() {
+fn moved_file_is_written_until_reopened_and_no_line_is_lost() {
     run(async {
         let directory = tempfile::tempdir().unwrap();
         let (path, moved) = (directory.path().join("access.log"), directory.path().join("access.log.1"));
@@ -51,14 +51,14 @@ fn a_moved_file_is_followed_until_it_is_reopened_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_file_that_cannot_be_opened_is_told_at_the_start() {
+fn start_fails_if_file_cannot_be_opened() {
     let directory = tempfile::tempdir().unwrap();
     let missing = directory.path().join("missing/access.log");
     let error = AccessLog::start(&World::system(), missing, Threads::Own).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::NotFound);
 }
 
-/// A disk with one file, and room for so many bytes in it.
+/// A disk with one file, and a limited capacity in bytes.
 #[derive(Debug, Clone, Default)]
 struct Small(Arc<Mutex<(Vec<u8>, usize)>>);
 
@@ -107,7 +107,7 @@ impl Disk for Small {
 }
 
 #[test]
-fn a_line_that_a_full_disk_has_torn_is_the_only_one_lost() {
+fn incomplete_line_on_full_disk_does_not_corrupt_others() {
     run(async {
         let disk = Small::default();
         let room = |bytes| disk.0.lock().unwrap().1 = bytes;

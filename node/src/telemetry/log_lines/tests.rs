@@ -1,11 +1,11 @@
-//! Log lines and a reader that stalls.
+//! Tests of log lines with a stalled reader.
 
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 
 use super::*;
 
-/// What a reader has got; it takes a line whenever it is told to.
+/// Stores the lines that were written. Accepts one line for each message in `turns`.
 #[derive(Debug, Clone)]
 struct Reader {
     got: Arc<Mutex<Vec<u8>>>,
@@ -25,14 +25,14 @@ impl Write for Reader {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a test's turns are few")]
+#[expect(clippy::disallowed_methods, reason = "a test sends few messages")]
 fn reader() -> (Reader, Sender<()>) {
     let (turn, turns) = std::sync::mpsc::channel();
     (Reader { got: Arc::default(), turns: Arc::new(Mutex::new(turns)) }, turn)
 }
 
 #[test]
-fn a_reader_that_stalls_stops_nobody_and_what_it_misses_is_counted() {
+fn stalled_reader_does_not_block_writes_and_lost_lines_are_counted() {
     static LOST: AtomicU64 = AtomicU64::new(0);
     let (reader, turn) = reader();
     let mut lines = LogLines::start(reader.clone(), &LOST).unwrap();
@@ -41,7 +41,7 @@ fn a_reader_that_stalls_stops_nobody_and_what_it_misses_is_counted() {
         lines.write_all(format!("{line}\n").as_bytes()).unwrap();
     }
     let lost = LOST.load(Ordering::Relaxed);
-    // One more than fit may be on its way.
+    // The writer may hold one more line than the queue.
     assert!((99..=100).contains(&lost), "{lost}");
     (0..all).for_each(|_| turn.send(()).unwrap());
     lines.finish();
@@ -52,7 +52,7 @@ fn a_reader_that_stalls_stops_nobody_and_what_it_misses_is_counted() {
 }
 
 #[test]
-fn the_last_lines_are_waited_for_but_not_for_ever() {
+fn finish_waits_for_last_lines_for_limited_time() {
     static LOST: AtomicU64 = AtomicU64::new(0);
     let (reader, turn) = reader();
     let mut lines = LogLines::start(reader.clone(), &LOST).unwrap();
@@ -62,8 +62,8 @@ fn the_last_lines_are_waited_for_but_not_for_ever() {
     assert_eq!(*reader.got.lock().unwrap(), b"one\n");
     writeln!(lines, "two").unwrap();
     lines.finish();
-    assert_eq!(*reader.got.lock().unwrap(), b"one\n", "nobody reads it");
+    assert_eq!(*reader.got.lock().unwrap(), b"one\n", "the reader is stalled");
     drop(turn);
     lines.finish();
-    assert_eq!(LOST.load(Ordering::Relaxed), 1, "now nobody will");
+    assert_eq!(LOST.load(Ordering::Relaxed), 1, "the reader is gone");
 }

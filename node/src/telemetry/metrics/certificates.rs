@@ -1,4 +1,4 @@
-//! The certificates that clients see, as metrics.
+//! Metrics of the certificates for clients.
 
 use std::time::UNIX_EPOCH;
 
@@ -6,12 +6,12 @@ use graticule_node_core::metrics::{Exposition, Kind};
 
 use crate::certificates::Certificates;
 
-/// Writes the families: without samples where there is no TLS.
+/// Adds the metric families, without samples if there is no HTTPS listener.
 pub(super) fn write(certificates: Option<&Certificates>, page: &mut Exposition) {
     page.family(
         "graticule_ingress_certificate_expiry_timestamp_seconds",
         Kind::Gauge,
-        "When certificates for clients end, in seconds since 1970: of those that end soonest, by the name of the pair.",
+        "When certificates for clients expire, in seconds since 1970, by name of the pair; only those that expire soonest.",
     );
     let mut expiries = certificates.map(Certificates::expiries).unwrap_or_default();
     expiries.sort_by_key(|(_, end)| *end);
@@ -22,14 +22,15 @@ pub(super) fn write(certificates: Option<&Certificates>, page: &mut Exposition) 
     page.family(
         "graticule_ingress_certificates_faulty",
         Kind::Gauge,
-        "Pairs of certificate and key with which something is wrong; the log says what.",
+        "Faulty pairs of certificate and key; the log has the reasons.",
     );
     if let Some(certificates) = certificates {
         page.sample(&[], certificates.faulty() as f64);
     }
 }
 
-/// Certificates with series of their own: whoever has ten thousand wants to hear of those that end.
+/// The maximum number of certificates with series of their own. Of ten thousand, only those that expire
+/// soonest are of interest.
 const EXPIRIES_MAX: usize = 100;
 
 #[cfg(test)]
@@ -42,7 +43,7 @@ mod tests {
     use crate::world::World;
 
     #[test]
-    fn those_that_end_soonest_are_told_and_those_that_are_broken_counted() {
+    fn only_soonest_expiries_are_exported_and_faulty_pairs_are_counted() {
         let directory = tempfile::tempdir().unwrap();
         for number in 0..=EXPIRIES_MAX {
             let mut params = CertificateParams::new([format!("host-{number}.example")]).unwrap();
@@ -62,7 +63,7 @@ mod tests {
             "graticule_ingress_certificate_expiry_timestamp_seconds{pair=\"pair-50\"} 2524608000\n";
         assert!(text.contains(expected), "{text}");
         assert_eq!(text.matches("{pair=").count(), EXPIRIES_MAX);
-        assert!(!text.contains("\"pair-0\""), "it ends last: {text}");
+        assert!(!text.contains("\"pair-0\""), "it expires last: {text}");
         assert!(text.contains("\ngraticule_ingress_certificates_faulty 1\n"), "{text}");
     }
 }

@@ -1,16 +1,16 @@
-//! Whether what a node has read again is in force, as metrics.
+//! Metrics of reloads: whether the files that a node has read last are in force.
 
 use graticule_node_core::metrics::{Exposition, Kind};
 
-use crate::shared::{Reloadable, Reloads};
+use crate::node_state::{Reloadable, Reloads};
 
-/// Writes the families.
+/// Adds the metric family.
 pub(super) fn write(reloads: &Reloads, page: &mut Exposition) {
     let refused = reloads.refused();
     page.family(
         "graticule_reload_successful",
         Kind::Gauge,
-        "Whether files are in force as they were read last: 1, or 0 if some are broken and what was before them stays.",
+        "Whether the files that were read last are in force: 1, or 0 if some are invalid and the previous version is kept.",
     );
     for what in Reloadable::ALL {
         page.sample(&[("what", what.label())], f64::from(u8::from(!refused.contains_key(&what))));
@@ -22,10 +22,10 @@ mod tests {
     use graticule_node_core::Moment;
 
     use super::*;
-    use crate::shared::Refusal;
+    use crate::node_state::ReloadRefusal;
 
     #[test]
-    fn what_is_refused_is_zero_until_it_is_taken() {
+    fn refused_reload_is_zero_until_next_success() {
         let reloads = Reloads::default();
         let text = || {
             let mut page = Exposition::default();
@@ -34,7 +34,7 @@ mod tests {
         };
         let sample = |value: u8| format!("graticule_reload_successful{{what=\"documents\"}} {value}\n");
         assert!(text().contains(&sample(1)), "{}", text());
-        reloads.record(Reloadable::Documents, Moment::from_millis(1), Some(Refusal::of(["broken"])));
+        reloads.record(Reloadable::Documents, Moment::from_millis(1), Some(ReloadRefusal::of(["broken"])));
         assert!(text().contains(&sample(0)), "{}", text());
         assert!(text().contains("{what=\"geo\"} 1\n"), "{}", text());
         reloads.record(Reloadable::Documents, Moment::from_millis(2), None);

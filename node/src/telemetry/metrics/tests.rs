@@ -1,4 +1,4 @@
-//! The page as Prometheus reads it.
+//! Tests of the metrics, as Prometheus reads them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use graticule_node_core::outcome::Outcome;
 use graticule_node_core::policy::Pool;
 use graticule_node_core::pool::{Condition, Member, PoolState, PoolStates, TenantPools};
-use graticule_node_core::shared::{Breaker, Tallies};
+use graticule_node_core::shared::{Breaker, RequestCounters};
 use graticule_node_core::{Moment, Reason, Snapshot};
 
 use super::*;
@@ -22,14 +22,15 @@ async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Metrics {
     let address = "127.0.0.1:9".parse().unwrap();
     let policy = policy(&["acme", "beta"].map(|id| tenant(id, &["DE"], &[("eu", address)])));
     let mut snapshot = snapshot(policy, ("node-1", "eu"), &[]);
-    snapshot.tallies = Arc::new(Tallies::new(&snapshot.policy, 1));
-    let (shared, _) = Shared::new(snapshot, 1);
+    snapshot.tallies = Arc::new(RequestCounters::new(&snapshot.policy, 1));
+    let (shared, _) = NodeState::new(snapshot, 1);
     Metrics::new(MetricsSources {
         shared: Arc::new(shared),
         view: watch::channel(Arc::default()).1,
         tunnels: watch::channel(Arc::default()).1,
         identity: pair().await.node.identity.clone(),
         certificates: None,
+        history: None,
         access_log: Some(Arc::default()),
         spans: Some(Arc::default()),
         polls: Arc::new(Polls::new(Arc::clone(&clock))),
@@ -38,7 +39,7 @@ async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Metrics {
     })
 }
 
-/// Every sample by its name with labels; fails on two of one name.
+/// Returns every sample by its name with labels. Panics if a name occurs twice.
 fn samples(page: &str) -> BTreeMap<String, f64> {
     let mut samples = BTreeMap::new();
     for line in page.lines().filter(|line| !line.starts_with('#')) {
@@ -54,7 +55,7 @@ fn count(metrics: &Metrics, tenant: Option<u32>, outcome: &Outcome) {
 }
 
 #[test]
-fn requests_are_told_by_tenant_role_and_class_and_refusals_by_reason() {
+fn requests_are_counted_by_tenant_role_and_class_and_refusals_by_reason() {
     run(async {
         let metrics = metrics(10).await;
         let refused = Outcome::refused(Role::Edge, Reason::NoCompliantRegion);
@@ -142,11 +143,11 @@ fn all_down(snapshot: &Snapshot) -> PoolStates {
     PoolStates::new(tenants.map(tenant).collect())
 }
 
-/// A clock that a test sets.
+/// A clock that is set by the test.
 #[derive(Debug, Default)]
-struct Hands(AtomicU64);
+struct ManualClock(AtomicU64);
 
-impl Clock for Hands {
+impl Clock for ManualClock {
     fn now(&self) -> Moment {
         Moment::from_millis(self.0.load(Ordering::Relaxed))
     }
@@ -163,7 +164,7 @@ impl Clock for Hands {
 #[test]
 fn no_counter_falls_when_a_tenant_loses_its_label() {
     run(async {
-        let hands = Arc::new(Hands::default());
+        let hands = Arc::new(ManualClock::default());
         let metrics = metrics_at(1, Arc::clone(&hands) as Arc<dyn Clock>).await;
         let outcome = Outcome::refused(Role::Edge, Reason::Overloaded);
         let snapshot = metrics.sources.shared.snapshot();
@@ -184,7 +185,8 @@ fn no_counter_falls_when_a_tenant_loses_its_label() {
             let page = samples(&metrics.now().text());
             names.map(|name| page.get(name).unwrap_or_else(|| panic!("{name} in {page:#?}")).to_string())
         };
-        // Of each tenant's 13 retries ten are saved for. `acme` is the busiest at first, and `beta` an hour later.
+        // The budget of each tenant permits ten of 13 retries. `acme` is the busiest at first, and
+        // `beta` an hour later.
         count(&metrics, Some(0), &outcome);
         retry(1, 13);
         refuse(1, 2);
@@ -193,6 +195,6 @@ fn no_counter_falls_when_a_tenant_loses_its_label() {
         (0..5).for_each(|_| count(&metrics, Some(1), &outcome));
         retry(0, 13);
         refuse(0, 1);
-        assert_eq!(rest(), ["20", "6", "3"], "what each had under it stays");
+        assert_eq!(rest(), ["20", "6", "3"], "counts stay with the shared label");
     });
 }

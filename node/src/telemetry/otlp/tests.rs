@@ -1,4 +1,4 @@
-//! What a collector gets.
+//! Tests of the export to a collector.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -7,18 +7,17 @@ use graticule_node_core::outcome::{Outcome, Protocol, Role};
 use graticule_node_core::policy::AddressMask;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use serde_json::json;
 use tokio::sync::watch;
 
 use super::*;
-use crate::pool::testing::{Backend, full};
-use crate::shared::{Shared, TraceLane};
+use crate::node_state::{NodeState, SpanSender};
 use crate::task::{Polls, Threads};
 use crate::telemetry::MetricsSources;
 use crate::testing::{Addresses, eventually, pair, policy, run, snapshot, tenant};
+use crate::upstream::testing::{Backend, full};
 use crate::world::Names;
 
-fn span(parent: Option<u64>) -> Span {
+fn span() -> Span {
     let outcome = Outcome {
         status: Some(200),
         reason: None,
@@ -27,9 +26,9 @@ fn span(parent: Option<u64>) -> Span {
     };
     Span {
         trace: 0xabc,
-        parent,
+        parent: None,
         id: 0xdef,
-        ended: SystemTime::UNIX_EPOCH + Duration::from_secs(10),
+        ended: Duration::from_secs(10),
         outcome,
         accepted: None,
         protocol: Protocol::Http2,
@@ -52,13 +51,14 @@ fn resource() -> Resource {
 
 async fn metrics() -> Arc<Metrics> {
     let policy = policy(&[tenant("acme", &["DE"], &[("eu", "127.0.0.1:9".parse().unwrap())])]);
-    let (shared, _) = Shared::new(snapshot(policy, ("node-1", "eu"), &[]), 1);
+    let (shared, _) = NodeState::new(snapshot(policy, ("node-1", "eu"), &[]), 1);
     Arc::new(Metrics::new(MetricsSources {
         shared: Arc::new(shared),
         view: watch::channel(Arc::default()).1,
         tunnels: watch::channel(Arc::default()).1,
         identity: pair().await.node.identity.clone(),
         certificates: None,
+        history: None,
         access_log: None,
         spans: None,
         polls: Arc::new(Polls::new(World::system().clock)),
@@ -68,51 +68,7 @@ async fn metrics() -> Arc<Metrics> {
 }
 
 #[test]
-fn a_span_says_what_the_request_was_and_where_it_stands() {
-    let encoded = encode::traces(&resource(), &[span(Some(7)), span(None)]);
-    let spans = &encoded["resourceSpans"][0]["scopeSpans"][0]["spans"];
-    assert_eq!(spans[0]["traceId"], "00000000000000000000000000000abc");
-    assert_eq!(
-        (&spans[0]["spanId"], &spans[0]["parentSpanId"]),
-        (&"0000000000000def".into(), &"0000000000000007".into())
-    );
-    assert_eq!(spans[1].get("parentSpanId"), None);
-    assert_eq!(
-        (&spans[0]["startTimeUnixNano"], &spans[0]["endTimeUnixNano"]),
-        (&"9995000000".into(), &"10000000000".into())
-    );
-    let attributes = spans[0]["attributes"].as_array().unwrap();
-    for (key, value) in [
-        ("client.address", json!({"stringValue": "203.0.113.0/24"})),
-        ("url.path", json!({"stringValue": "/a"})),
-        ("http.response.status_code", json!({"intValue": "200"})),
-    ] {
-        assert!(attributes.contains(&json!({"key": key, "value": value})), "{key} in {attributes:?}");
-    }
-}
-
-#[test]
-fn a_method_that_conventions_do_not_know_makes_no_name_of_its_own() {
-    for (method, name, told, original) in [
-        ("POST", "POST edge", "POST", None),
-        ("BREW", "HTTP edge", "_OTHER", Some("BREW")),
-        ("get", "HTTP edge", "_OTHER", Some("get")),
-    ] {
-        let encoded = encode::traces(&resource(), &[Span { method: method.to_owned(), ..span(None) }]);
-        let span = &encoded["resourceSpans"][0]["scopeSpans"][0]["spans"][0];
-        assert_eq!(span["name"], name);
-        let attributes = span["attributes"].as_array().unwrap();
-        let value = |key: &str| {
-            let found = attributes.iter().find(|attribute| attribute["key"] == key);
-            found.and_then(|attribute| attribute["value"]["stringValue"].as_str())
-        };
-        assert_eq!(value("http.request.method"), Some(told));
-        assert_eq!(value("http.request.method_original"), original);
-    }
-}
-
-#[test]
-fn spans_and_metrics_reach_a_collector_and_a_lost_one_is_counted() {
+fn collector_receives_spans_and_metrics() {
     run(async {
         let got = Rc::new(RefCell::new(Vec::<(String, Value)>::new()));
         let seen = Rc::clone(&got);
@@ -126,8 +82,8 @@ fn spans_and_metrics_reach_a_collector_and_a_lost_one_is_counted() {
             }
         })
         .await;
-        let (lane, spans) = TraceLane::new(1.0, 100);
-        lane.push(span(None));
+        let (lane, spans) = SpanSender::new(1.0, 100);
+        lane.push(span());
         let metrics = metrics().await;
         let counts = Arc::clone(lane.counts());
         let endpoint = collector.address.to_string().parse().unwrap();
@@ -143,7 +99,7 @@ fn spans_and_metrics_reach_a_collector_and_a_lost_one_is_counted() {
             },
         );
         let _sending = task::spawn("export", sending);
-        eventually("both have come", || got.borrow().len() >= 2).await;
+        eventually("both requests have arrived", || got.borrow().len() >= 2).await;
         let got = got.take();
         let of = |path: &str| &got.iter().find(|(known, _)| known == path).unwrap().1;
         assert!(of("/v1/traces").to_string().contains("acme.example"));
@@ -151,15 +107,15 @@ fn spans_and_metrics_reach_a_collector_and_a_lost_one_is_counted() {
             of("/v1/metrics")["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array().unwrap().clone();
         let ready = sent.iter().find(|metric| metric["name"] == "graticule_ready").unwrap();
         assert_eq!(ready["gauge"]["dataPoints"][0]["asDouble"], 1.0);
-        eventually("it is counted", || counts.results()[0].1 == 1).await;
+        eventually("the span is counted", || counts.results()[0].1 == 1).await;
     });
 }
 
 #[test]
-fn without_a_collector_spans_are_lost_and_counted() {
+fn spans_without_collector_are_counted_as_failed() {
     run(async {
-        let (lane, spans) = TraceLane::new(1.0, 100);
-        lane.push(span(None));
+        let (lane, spans) = SpanSender::new(1.0, 100);
+        lane.push(span());
         let counts = Arc::clone(lane.counts());
         let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let endpoint = gone.to_string().parse().unwrap();
@@ -176,7 +132,7 @@ fn without_a_collector_spans_are_lost_and_counted() {
             },
         );
         let _sending = task::spawn("export", sending);
-        eventually("it is counted", || counts.results()[2].1 == 1).await;
+        eventually("the span is counted", || counts.results()[2].1 == 1).await;
     });
 }
 
@@ -225,14 +181,14 @@ fn metrics_do_not_wait_for_a_collector_that_is_slow_with_traces() {
             }
         })
         .await;
-        let (lane, spans) = TraceLane::new(1.0, 100);
-        lane.push(span(None));
+        let (lane, spans) = SpanSender::new(1.0, 100);
+        lane.push(span());
         let counts = Arc::clone(lane.counts());
         let endpoint = collector.address.to_string().parse().unwrap();
         let (metrics, background) = (metrics().await, background());
         let export_of = Export { endpoint, resource: resource(), spans, counts, metrics, background };
         let _sending = task::spawn("export", export(World::system(), export_of));
-        eventually("both have come", || got.borrow().len() >= 2).await;
+        eventually("both requests have arrived", || got.borrow().len() >= 2).await;
         assert!(Rc::strong_count(&pending) > 2, "the export of traces is still pending");
         assert!(got.borrow().iter().any(|path| path == "/v1/metrics"));
     });

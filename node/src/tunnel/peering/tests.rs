@@ -1,6 +1,7 @@
-//! Who is let in, and what both ends say when somebody is not.
+//! Tests which peers are admitted, and which reasons both ends report for a refusal.
 
 use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
 use crate::identity::testing::{Machine, authority, identity, issued, node_of, today};
@@ -17,7 +18,7 @@ fn fleet() -> Fleet {
 }
 
 #[test]
-fn a_fleet_wants_its_own_nodes_for_as_long_as_their_certificates_last() {
+fn only_known_nodes_with_valid_certificates_are_admitted() {
     let (fleet, own) = (fleet(), "edge-1".parse().unwrap());
     let admitted = |node: &str, region: &str, now| admit(&fleet, &own, &peer(node, region), now);
     assert_eq!(admitted("node-1", "eu", today()), Ok(()));
@@ -27,8 +28,9 @@ fn a_fleet_wants_its_own_nodes_for_as_long_as_their_certificates_last() {
     assert_eq!(admitted("node-1", "eu", today() + DAY * 91), Err(refusal::EXPIRED));
 }
 
-/// What the dialling end and the accepting end say of one attempt.
-async fn refused_with(refusal: Refusal, by_dialler: bool) -> (String, Option<Refusal>) {
+/// Returns the error at one end, and the refusal that the other end receives, if one end refuses the
+/// peer.
+async fn refused_with(refusal: PeerRefusal, by_dialler: bool) -> (String, Option<PeerRefusal>) {
     let authority = authority("atlas");
     let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
     let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
@@ -39,7 +41,7 @@ async fn refused_with(refusal: Refusal, by_dialler: bool) -> (String, Option<Ref
         let admit = move |_: &PeerIdentity| if by_dialler { Ok(()) } else { Err(refusal) };
         accept(accepting, admit, move |connection, _| {
             let seen = Rc::clone(&seen);
-            async move { *seen.borrow_mut() = Refusal::of(&connection.closed().await) }
+            async move { *seen.borrow_mut() = PeerRefusal::of(&connection.closed().await) }
         })
         .await;
     });
@@ -47,7 +49,7 @@ async fn refused_with(refusal: Refusal, by_dialler: bool) -> (String, Option<Ref
     match dial(&at_edge, &edge, dial_to(&at_node), admit).await {
         Ok((connection, _)) => {
             let error = connection.closed().await;
-            (close_text(&error), Refusal::of(&error))
+            (close_text(&error), PeerRefusal::of(&error))
         }
         Err(error) => {
             for _ in 0..1_000 {
@@ -62,7 +64,7 @@ async fn refused_with(refusal: Refusal, by_dialler: bool) -> (String, Option<Ref
 }
 
 #[test]
-fn both_ends_know_why_a_peer_was_refused() {
+fn both_ends_report_reason_of_refusal() {
     run(async {
         for refusal in [refusal::REVOKED, refusal::UNKNOWN_REGION, refusal::SAME_NAME, refusal::OTHER_REGION]
         {
@@ -76,7 +78,7 @@ fn both_ends_know_why_a_peer_was_refused() {
 }
 
 #[test]
-fn a_standing_tunnel_ends_at_both_ends_when_its_peer_is_revoked() {
+fn tunnel_is_closed_when_peer_is_revoked() {
     run(async {
         let pair = crate::testing::pair().await;
         let revoked = Cell::new(false);
@@ -90,12 +92,12 @@ fn a_standing_tunnel_ends_at_both_ends_when_its_peer_is_revoked() {
         };
         let (reason, ()) = tokio::join!(standing, revoking);
         assert_eq!(reason, refusal::REVOKED.text());
-        assert_eq!(Refusal::of(&pair.edge.connection.closed().await), Some(refusal::REVOKED));
+        assert_eq!(PeerRefusal::of(&pair.edge.connection.closed().await), Some(refusal::REVOKED));
     });
 }
 
 #[test]
-fn a_standing_tunnel_ends_with_its_peers_certificate() {
+fn tunnel_is_closed_when_certificate_expires() {
     run(async {
         let pair = crate::testing::pair().await;
         let (fleet, own, peer) = (fleet(), pair.node.identity.own().node, pair.edge.identity.own());
@@ -113,7 +115,7 @@ fn a_standing_tunnel_ends_with_its_peers_certificate() {
 }
 
 #[test]
-fn the_peers_words_for_closing_are_passed_on() {
+fn close_reason_of_peer_is_returned() {
     run(async {
         let pair = crate::testing::pair().await;
         pair.node.connection.close(VarInt::from_u32(7), b"not today");
@@ -124,10 +126,11 @@ fn the_peers_words_for_closing_are_passed_on() {
 }
 
 #[test]
-fn a_peer_that_comes_back_is_dialled_afresh_unless_it_is_answering_already() {
+fn dial_is_restarted_for_returning_peer_unless_handshake_is_in_progress() {
     run(async {
         let dials = Cell::new(0);
-        // The first dial is answered never, or after so long; the second at once.
+        // The first dial completes after this time, or never if it is `None`. The second one completes
+        // immediately.
         let dialled = async |answered_ms: Option<u64>| {
             dials.set(0);
             let dial = || async {
@@ -140,40 +143,40 @@ fn a_peer_that_comes_back_is_dialled_afresh_unless_it_is_answering_already() {
                 dials.get()
             };
             let back = || tokio::time::sleep(Duration::from_millis(20));
-            dial_afresh(dial, back, Duration::from_millis(50)).await
+            dial_with_restart(dial, back, Duration::from_millis(50)).await
         };
         assert_eq!(dialled(None).await, 2);
-        assert_eq!(dialled(Some(1)).await, 1, "nobody came back");
+        assert_eq!(dialled(Some(1)).await, 1, "the peer did not come back");
         assert_eq!(dialled(Some(60)).await, 1, "its handshake was under way");
     });
 }
 
 #[test]
-fn a_peer_that_is_not_there_is_silent() {
+fn unreachable_peer_causes_timeout() {
     run(async {
         let edge = identity(&authority("atlas"), "us", "edge-1");
-        let nobody = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-        let dial_nobody = Dial {
-            address: nobody.local_addr().unwrap(),
+        let silent_socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let dial_silent = Dial {
+            address: silent_socket.local_addr().unwrap(),
             expected_rtt: Duration::ZERO,
-            carries: Carries::Control,
-            expect: Expect::ANY,
+            carries: TunnelPurpose::Control,
+            expect: ExpectedPeer::ANY,
         };
-        let error = dial(&endpoint(&edge), &edge, dial_nobody, |_| Ok(())).await.unwrap_err();
+        let error = dial(&endpoint(&edge), &edge, dial_silent, |_| Ok(())).await.unwrap_err();
         assert_eq!(error, PeeringError::Silent { waited: CONNECT_DEADLINE });
         assert!(error.to_string().contains("UDP is blocked"), "{error}");
     });
 }
 
 #[test]
-fn a_certificate_of_another_authority_or_node_is_refused_in_the_handshake() {
+fn certificate_of_other_authority_or_node_is_refused() {
     run(async {
         let authority = authority("atlas");
         let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
         let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
         let serving = at_node.clone();
         let _accepting = task::spawn("accepting", accept(serving, |_| Ok(()), |_, _| std::future::pending()));
-        let other = Expect::node("node-2".parse().unwrap(), "eu".parse().unwrap());
+        let other = ExpectedPeer::node("node-2".parse().unwrap(), "eu".parse().unwrap());
         let error = dial(&at_edge, &edge, Dial { expect: other, ..dial_to(&at_node) }, |_| Ok(()));
         assert!(matches!(error.await, Err(PeeringError::Refused(text)) if text.contains("node-2")));
 
@@ -190,31 +193,40 @@ fn a_certificate_of_another_authority_or_node_is_refused_in_the_handshake() {
     });
 }
 
-/// Passes the first packet of each of many dials on to `target`, each from a port of its own, and answers none.
-async fn strangers(target: std::net::SocketAddr, count: usize) -> Vec<tokio::net::UdpSocket> {
+/// Returns the first packets of `count` handshakes.
+async fn first_packets(count: usize) -> Vec<Vec<u8>> {
     let identity = identity(&authority("atlas"), "us", "stranger-1");
     let (silent, dialling) = (tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap(), endpoint(&identity));
     let dial = || {
-        let config = identity.client_config(Expect::ANY).unwrap();
+        let config = identity.client_config(ExpectedPeer::ANY).unwrap();
         dialling.connect_with(config, silent.local_addr().unwrap(), SERVER_NAME).unwrap()
     };
     let _dials: Vec<_> = (0..count).map(|_| dial()).collect();
-    let (mut seen, mut sockets) = (std::collections::BTreeSet::new(), Vec::new());
+    let (mut seen, mut packets) = (std::collections::BTreeSet::new(), Vec::new());
     let mut packet = [0; 2_048];
     while seen.len() < count {
         let length = silent.recv(&mut packet).await.unwrap();
         let id_end = 6 + usize::from(packet[5]);
         if seen.insert(packet[6..id_end].to_vec()) {
-            let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
-            socket.send_to(&packet[..length], target).await.unwrap();
-            sockets.push(socket);
+            packets.push(packet[..length].to_vec());
         }
+    }
+    packets
+}
+
+/// Starts `count` handshakes with `target`, each from a separate port, and never continues them.
+async fn strangers(target: std::net::SocketAddr, count: usize) -> Vec<tokio::net::UdpSocket> {
+    let mut sockets = Vec::new();
+    for packet in first_packets(count).await {
+        let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        socket.send_to(&packet, target).await.unwrap();
+        sockets.push(socket);
     }
     sockets
 }
 
 #[test]
-fn a_peer_gets_in_past_a_crowd_that_never_ends_its_handshakes() {
+fn unfinished_handshakes_do_not_block_peers() {
     run(async {
         let authority = authority("atlas");
         let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
@@ -235,4 +247,31 @@ fn a_peer_gets_in_past_a_crowd_that_never_ends_its_handshakes() {
         crate::testing::eventually("it is served", || served.get() == 1).await;
         drop((connection, crowd));
     });
+}
+
+#[test]
+fn unauthentic_packets_are_not_reported_as_refused_peers() {
+    static LINES: AtomicUsize = AtomicUsize::new(0);
+    let count_line = || {
+        LINES.fetch_add(1, Ordering::Relaxed);
+        std::io::stderr()
+    };
+    let _guard = tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(count_line).finish());
+    run(async {
+        let authority = authority("atlas");
+        let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
+        let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
+        let _accepting =
+            task::spawn("accepting", accept(at_node.clone(), |_| Ok(()), |_, _| std::future::pending()));
+        let packets = first_packets(40).await;
+        let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        for mut packet in packets {
+            // Changes the encrypted part. Header protection still yields a valid header for one in four
+            // packets.
+            packet.iter_mut().skip(64).for_each(|byte| *byte = !*byte);
+            socket.send_to(&packet, at_node.local_addr().unwrap()).await.unwrap();
+        }
+        dial(&at_edge, &edge, dial_to(&at_node), |_| Ok(())).await.unwrap();
+    });
+    assert_eq!(LINES.load(Ordering::Relaxed), 0, "lines in the log");
 }

@@ -1,4 +1,4 @@
-//! Frames over a real stream: whole, broken off and given up.
+//! Tests frames over QUIC streams, with regular ends and resets from both sides.
 
 use graticule_node_core::framing::{ResponseDecoder, ResponseFrame};
 use http::StatusCode;
@@ -6,7 +6,8 @@ use http::StatusCode;
 use super::*;
 use crate::testing::{Pair, eventually, fields, pair, run};
 
-/// A writer at the node, and a reader of its answer at the edge.
+/// Opens a stream. Returns a writer at the node, a reader of its response at the edge, and the other
+/// direction.
 async fn stream(pair: &Pair) -> (FrameWriter, FrameReader<framing::ResponseProtocol>, RecvStream) {
     let (mut sender, receiver) = pair.edge.connection.open_bi().await.unwrap();
     sender.write_all(b"x").await.unwrap();
@@ -24,7 +25,7 @@ fn begin(writer: &mut FrameWriter, body: BodyLength) {
     writer.head(ResponseHeadRef { status, headers: &headers, body }).unwrap();
 }
 
-/// Every frame to the end, and whether that was in order.
+/// Reads all frames. Returns them with the error, if the stream does not end regularly.
 async fn read(
     mut reader: FrameReader<framing::ResponseProtocol>,
 ) -> (Vec<ResponseFrame>, Result<(), ReadError>) {
@@ -44,7 +45,7 @@ fn bytes(frames: &[ResponseFrame]) -> usize {
 }
 
 #[test]
-fn an_answer_is_whole_when_it_is_finished() {
+fn finished_response_is_complete() {
     run(async {
         let pair = pair().await;
         for (body, size) in [
@@ -70,7 +71,7 @@ fn an_answer_is_whole_when_it_is_finished() {
 }
 
 #[test]
-fn a_writer_that_is_dropped_half_way_never_looks_complete() {
+fn dropped_writer_resets_stream() {
     run(async {
         let pair = pair().await;
         for body in [BodyLength::Known(3), BodyLength::Known(6), BodyLength::Unknown] {
@@ -91,7 +92,7 @@ fn a_writer_that_is_dropped_half_way_never_looks_complete() {
 }
 
 #[test]
-fn an_answer_shorter_or_longer_than_it_said_is_an_error() {
+fn wrong_body_length_is_an_error() {
     run(async {
         let pair = pair().await;
         for length in [2, 4] {
@@ -107,7 +108,7 @@ fn an_answer_shorter_or_longer_than_it_said_is_an_error() {
 }
 
 #[test]
-fn resets_say_why() {
+fn reset_code_contains_reason() {
     run(async {
         let pair = pair().await;
         for (reset, expected) in [
@@ -124,7 +125,7 @@ fn resets_say_why() {
 }
 
 #[test]
-fn trailers_end_a_body_and_unfit_ones_are_left_out() {
+fn trailers_end_body_and_invalid_ones_are_dropped() {
     run(async {
         let pair = pair().await;
         for (trailers, crosses) in
@@ -144,7 +145,7 @@ fn trailers_end_a_body_and_unfit_ones_are_left_out() {
 }
 
 #[test]
-fn a_writer_learns_that_its_reader_has_gone() {
+fn writer_detects_stopped_reader_and_closed_connection() {
     run(async {
         let pair = pair().await;
         let (writer, reader, _incoming) = stream(&pair).await;
@@ -160,7 +161,7 @@ fn a_writer_learns_that_its_reader_has_gone() {
 }
 
 #[test]
-fn a_preface_names_the_kind() {
+fn kind_is_read_from_preface() {
     run(async {
         let pair = pair().await;
         for (opening, expected) in [
@@ -178,7 +179,7 @@ fn a_preface_names_the_kind() {
 }
 
 #[test]
-fn a_stream_tells_its_kind_and_its_first_frame_in_pieces_of_any_size() {
+fn fragmented_preface_and_first_frame_are_read() {
     run(async {
         let pair = pair().await;
         let mut whole = BytesMut::from(&StreamKind::Request.preface()[..]);
@@ -188,7 +189,7 @@ fn a_stream_tells_its_kind_and_its_first_frame_in_pieces_of_any_size() {
             let (first, second) = whole.split_at(cut);
             let writing = async {
                 sender.write_all(first).await.unwrap();
-                // Long enough for the first piece to be read alone.
+                // Long enough for the first part to be read separately.
                 tokio::time::sleep(std::time::Duration::from_millis(2)).await;
                 sender.write_all(second).await.unwrap();
                 sender.finish().unwrap();
@@ -213,7 +214,7 @@ fn a_stream_tells_its_kind_and_its_first_frame_in_pieces_of_any_size() {
 }
 
 #[test]
-fn only_a_reader_that_leaves_before_the_end_tells_the_writer_to_stop() {
+fn stop_is_sent_only_if_reader_is_dropped_before_end() {
     run(async {
         let pair = pair().await;
         let stops = || pair.node.connection.stats().frame_rx.stop_sending;
@@ -230,19 +231,19 @@ fn only_a_reader_that_leaves_before_the_end_tells_the_writer_to_stop() {
         let (mut writer, reader, _incoming) = stream(&pair).await;
         writer.accepted().await.unwrap();
         drop(reader);
-        // The stream that was left last is heard of last.
+        // The frame for the last stream is received last.
         eventually("the writer is told to stop", || stops() > 0).await;
         assert_eq!(stops(), 1);
     });
 }
 
-/// Polls once, so that nothing else runs meanwhile and nothing is acknowledged.
+/// Polls `future` once. No other task runs in between, so no data is acknowledged.
 fn at_once<F: Future>(future: F) -> Poll<F::Output> {
     pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
 #[test]
-fn what_is_urgent_finds_room_where_long_bodies_wait_for_it() {
+fn urgent_data_is_sent_while_long_bodies_are_blocked() {
     run(async {
         let pair = pair().await;
         let mut streams = Vec::new();
@@ -268,7 +269,7 @@ fn what_is_urgent_finds_room_where_long_bodies_wait_for_it() {
 }
 
 #[test]
-fn long_bodies_go_after_what_is_short() {
+fn long_bodies_have_lower_priority() {
     run(async {
         let pair = pair().await;
         for (size, priority) in [(10, 0), (URGENT_BYTES_MAX - 1, 0), (URGENT_BYTES_MAX, BULK)] {

@@ -1,21 +1,23 @@
-//! What holds where several faults have replaced the same thing: what the youngest of those made of it that last.
+//! Determines the effective value where several faults have replaced the same thing: the latest active
+//! fault wins.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use crate::scenario::{GeoFault, Rules};
 
-/// What faults have made of each thing, by their numbers: they ascend as faults begin.
+/// The values that active faults have set for each key, by fault number. Later faults have higher
+/// numbers.
 pub(super) struct Layers<K, V>(RefCell<BTreeMap<K, BTreeMap<u64, V>>>);
 
-/// What the end of a fault uncovers.
+/// The effect of the end of a fault on a value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Uncovered<V> {
-    /// Nothing: a younger fault covers it, or it was undone before.
+    /// The value does not change, because a later fault overrides it or it has been reset.
     Nothing,
-    /// What an older fault made of it.
+    /// The value of an earlier fault becomes effective.
     Older(V),
-    /// What it is without any fault.
+    /// The original value becomes effective.
     Bottom,
 }
 
@@ -25,13 +27,13 @@ impl<K, V> Default for Layers<K, V> {
     }
 }
 
-impl<K: Ord, V: Clone> Layers<K, V> {
-    /// A fault begins to make this of a thing.
-    pub(super) fn cover(&self, key: K, fault: u64, with: V) {
-        self.0.borrow_mut().entry(key).or_default().insert(fault, with);
+impl<K: Ord + Clone, V: Clone> Layers<K, V> {
+    /// Sets the value for a key when a fault starts.
+    pub(super) fn cover(&self, key: &K, fault: u64, with: V) {
+        self.0.borrow_mut().entry(key.clone()).or_default().insert(fault, with);
     }
 
-    /// A fault ends.
+    /// Removes the value of a fault that ends.
     pub(super) fn uncover(&self, key: &K, fault: u64) -> Uncovered<V> {
         let mut all = self.0.borrow_mut();
         let Some(layers) = all.get_mut(key) else { return Uncovered::Nothing };
@@ -44,7 +46,7 @@ impl<K: Ord, V: Clone> Layers<K, V> {
         }
     }
 
-    /// Whatever faults made of a thing is undone.
+    /// Removes the values of all faults for a key.
     pub(super) fn clear(&self, key: &K) {
         self.0.borrow_mut().remove(key);
     }
@@ -53,26 +55,27 @@ impl<K: Ord, V: Clone> Layers<K, V> {
 /// Everything that faults replace.
 #[derive(Default)]
 pub(super) struct Replaced {
-    /// How many millionths too fast nodes' clocks run.
+    /// Clock drift of the nodes in parts per million.
     pub(super) clocks: Layers<String, i32>,
-    /// Whose addresses nodes' names have.
+    /// The nodes to whose addresses the nodes' names resolve.
     pub(super) names: Layers<String, Vec<String>>,
-    /// Nodes' geo databases.
+    /// The nodes' geo databases.
     pub(super) geo: Layers<String, GeoFault>,
-    /// What nodes find for a tenant.
+    /// The nodes' tenant documents, by node and tenant.
     pub(super) documents: Layers<(String, String), Rules>,
     published: Cell<u64>,
 }
 
 impl Replaced {
-    /// The version of the next document: newer than all before, as an operator's would be.
+    /// Returns the version of the next document, which is higher than all earlier ones, as an operator's
+    /// would be.
     pub(super) fn next_version(&self) -> u64 {
         self.published.set(self.published.get() + 1);
         FIRST_VERSION + self.published.get()
     }
 }
 
-/// What nodes find when they start.
+/// The version of the documents that nodes have when they start.
 const FIRST_VERSION: u64 = 1;
 
 #[cfg(test)]
@@ -80,10 +83,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_youngest_fault_that_lasts_holds_whatever_the_order_of_their_ends() {
+    fn the_latest_active_fault_wins_in_any_order_of_ends() {
         let layers = Layers::default();
         for (fault, value) in [(1, "a"), (2, "b"), (3, "c")] {
-            layers.cover("n", fault, value);
+            layers.cover(&"n", fault, value);
         }
         assert_eq!(layers.uncover(&"n", 2), Uncovered::Nothing);
         assert_eq!(layers.uncover(&"n", 3), Uncovered::Older("a"));
@@ -92,15 +95,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_undone_is_not_undone_again() {
+    fn a_reset_value_is_not_restored_again() {
         let layers = Layers::default();
-        layers.cover("n", 1, "a");
+        layers.cover(&"n", 1, "a");
         layers.clear(&"n");
         assert_eq!(layers.uncover(&"n", 1), Uncovered::Nothing);
     }
 
     #[test]
-    fn every_version_is_newer_than_all_before() {
+    fn every_version_is_higher_than_earlier_ones() {
         let replaced = Replaced::default();
         let versions = [(); 3].map(|()| replaced.next_version());
         assert!(FIRST_VERSION < versions[0] && versions.is_sorted() && versions[0] < versions[2]);

@@ -1,40 +1,40 @@
-//! What is the state of the ways between nodes: what geography says, with everything that faults add at the moment.
+//! The links between nodes, with the combined effects of all active faults.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::Link;
-use crate::run::Stage;
-use crate::scenario::Weather;
+use crate::run::RunContext;
+use crate::scenario::LinkImpairment;
 
-/// Every fault of links at the moment.
-pub(super) struct Ways {
-    stage: Rc<Stage>,
+/// All active faults of links.
+pub(super) struct LinkFaults {
+    stage: Rc<RunContext>,
     faults: RefCell<BTreeMap<u64, Fault>>,
 }
 
-/// Nodes from whom packets go to whom.
+/// Pairs of sending and receiving nodes.
 type Pairs = BTreeSet<(String, String)>;
 
 struct Fault {
     pairs: Pairs,
-    weather: Weather,
+    weather: LinkImpairment,
     cut: bool,
 }
 
-impl Ways {
-    pub(super) fn new(stage: &Rc<Stage>) -> Self {
+impl LinkFaults {
+    pub(super) fn new(stage: &Rc<RunContext>) -> Self {
         Self { stage: Rc::clone(stage), faults: RefCell::default() }
     }
 
-    /// The fault of this number begins.
-    pub(super) fn begin(&self, number: u64, pairs: &Pairs, weather: Weather, cut: bool) {
+    /// Starts the fault with this number.
+    pub(super) fn begin(&self, number: u64, pairs: &Pairs, weather: LinkImpairment, cut: bool) {
         self.faults.borrow_mut().insert(number, Fault { pairs: pairs.clone(), weather, cut });
         self.reshape(pairs);
     }
 
-    /// It ends.
+    /// Ends the fault with this number.
     pub(super) fn end(&self, number: u64) {
         let ended = self.faults.borrow_mut().remove(&number);
         if let Some(fault) = ended {
@@ -46,8 +46,8 @@ impl Ways {
         for (from, to) in pairs {
             let driver = &self.stage.driver;
             if let Some(base) = driver.base_link(from, to) {
-                // The scenario names only nodes that there are.
-                let _ = driver.shape(from, to, self.with_faults(base, (from, to)));
+                // This cannot fail, because scenarios can only name existing nodes.
+                let _ = driver.change_link(from, to, self.with_faults(base, (from, to)));
             }
         }
     }
@@ -56,7 +56,8 @@ impl Ways {
         let pair = (from.to_owned(), to.to_owned());
         let faults = self.faults.borrow();
         faults.values().filter(|fault| fault.pairs.contains(&pair)).fold(base, |link, fault| {
-            let Weather { latency, jitter, loss, duplicates, reordered, bytes_per_second } = fault.weather;
+            let LinkImpairment { latency, jitter, loss, duplicates, reordered, bytes_per_second } =
+                fault.weather;
             let narrower = [link.bytes_per_second, bytes_per_second].into_iter().flatten().min();
             Link {
                 latency: link.latency + latency,

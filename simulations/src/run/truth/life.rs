@@ -1,42 +1,44 @@
-//! In what state a node's process really is: held down, starting, standing still, leaving; and how much time it had.
+//! The expected state of a node's process: stopped, starting, stalled or draining, and its running time.
 
 use std::collections::BTreeSet;
 use std::mem;
 use std::time::Duration;
 
-/// One node's process. Faults are called by their numbers: what several do to it ends with the last of them.
+/// The process of one node. Faults are identified by number; if several have the same effect, it ends
+/// with the last of them.
 ///
-/// A process that ends takes with it what was done to it: the next one neither stands still nor leaves.
+/// The end of a process also ends its stalls and drains: the next process is neither stalled nor
+/// draining.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Life {
-    /// The faults that hold it down.
+pub(in crate::run) struct ProcessState {
+    /// The faults that keep it down.
     holds: BTreeSet<u64>,
-    /// Whether it has been ended, and has not started since.
+    /// Whether it has ended and has not been restarted.
     down: bool,
-    /// How often it was taken down.
+    /// How many times it was ended.
     deaths: u64,
-    /// The faults that let it stand still.
+    /// The faults that stall it.
     stalls: BTreeSet<u64>,
-    /// The faults that told it to leave.
+    /// The faults that drain it.
     leaves: BTreeSet<u64>,
-    /// Since when it leaves, and others can hear of it.
+    /// Since when it has been draining in a way that peers can observe.
     draining: Option<Duration>,
-    /// When it became well, or no longer so.
+    /// When it last became healthy or unhealthy.
     turned: Option<Duration>,
-    /// From when to when it stood still, in order.
+    /// The periods during which it was stalled, in order.
     standstills: Vec<(Duration, Option<Duration>)>,
-    /// From when on its clock ran so many millionths too fast, in order.
+    /// The changes of its clock's drift in parts per million, in order.
     paces: Vec<(Duration, i32)>,
 }
 
-/// Which way a node turned.
+/// A change of a node's health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::run) enum Turn {
+pub(in crate::run) enum HealthChange {
     Well,
     Ill,
 }
 
-impl Life {
+impl ProcessState {
     pub(in crate::run) fn runs(&self) -> bool {
         !self.down
     }
@@ -49,26 +51,28 @@ impl Life {
         self.draining
     }
 
-    /// Whether nothing is wrong with it at the moment.
+    /// Returns whether it is healthy at the moment.
     pub(in crate::run) fn is_well(&self) -> bool {
         self.runs() && !self.stands_still() && self.draining.is_none()
     }
 
-    /// Whether nothing has been wrong with it since a moment, nor is now.
+    /// Returns whether it has been healthy since the given time.
     pub(in crate::run) fn is_sound(&self, since: Option<Duration>) -> bool {
         self.is_well() && self.turned.is_none_or(|turned| since.is_some_and(|since| turned < since))
     }
 
-    /// Notes that something was done to it that was well before or not, and says which way it turned.
-    pub(in crate::run) fn turn(&mut self, was_well: bool, now: Duration) -> Option<Turn> {
+    /// Records a change, given whether the process was healthy before, and returns how its health has
+    /// changed.
+    pub(in crate::run) fn turn(&mut self, was_well: bool, now: Duration) -> Option<HealthChange> {
         if was_well == self.is_well() {
             return None;
         }
         self.turned = Some(now);
-        Some(if was_well { Turn::Ill } else { Turn::Well })
+        Some(if was_well { HealthChange::Ill } else { HealthChange::Well })
     }
 
-    /// A fault holds it down. Whether that ends it, or an attempt to start it.
+    /// Adds a fault that keeps it down. Returns whether that ends the process, or an attempt to start
+    /// it.
     pub(in crate::run) fn hold(&mut self, fault: u64, now: Duration) -> bool {
         let first = self.holds.is_empty();
         self.holds.insert(fault);
@@ -78,8 +82,8 @@ impl Life {
         first
     }
 
-    /// It has left by itself, as these faults told it: they hold it down from now on. Whether this one is the first to
-    /// see that.
+    /// Records that the process has ended after a drain. The faults that drained it keep it down from
+    /// now on. Returns whether `fault` is the first to report this.
     pub(in crate::run) fn leave_for_good(&mut self, fault: u64, now: Duration) -> bool {
         if !self.leaves.contains(&fault) {
             return false;
@@ -89,12 +93,13 @@ impl Life {
         true
     }
 
-    /// A fault holds it down no longer. If no other does, the number under which it may be started.
+    /// Removes a fault that keeps it down. If there is no other, returns a number that permits
+    /// restarting it.
     pub(in crate::run) fn release(&mut self, fault: u64) -> Option<u64> {
         (self.holds.remove(&fault) && self.holds.is_empty()).then_some(self.deaths)
     }
 
-    /// Whether it is still to be started by who released it and was given this number.
+    /// Returns whether the process should still be started by the holder of this number.
     pub(in crate::run) fn is_wanted(&self, number: u64) -> bool {
         self.holds.is_empty() && self.deaths == number
     }
@@ -112,7 +117,8 @@ impl Life {
         }
     }
 
-    /// A fault lets it stand still. Whether it went on until now; nothing if there is no process.
+    /// Adds a fault that stalls it. Returns whether it was running until now, or `None` if there is no
+    /// process.
     pub(in crate::run) fn stall(&mut self, fault: u64, now: Duration) -> Option<bool> {
         if !self.runs() {
             return None;
@@ -125,12 +131,12 @@ impl Life {
         Some(first)
     }
 
-    /// A fault lets it go on. Whether it does.
+    /// Removes a fault that stalls it. Returns whether it resumes.
     pub(in crate::run) fn unstall(&mut self, fault: u64, now: Duration) -> bool {
         let last = self.stalls.remove(&fault) && self.stalls.is_empty();
         if last {
             self.go_on(now);
-            // While it stood still, it told nobody.
+            // Peers could not learn about the drain during the stall.
             self.draining = self.draining.map(|_| now);
         }
         last
@@ -142,7 +148,7 @@ impl Life {
         }
     }
 
-    /// A fault tells it to leave. Whether there is a process to hear it.
+    /// Adds a fault that drains it. Returns whether there is a process to drain.
     pub(in crate::run) fn leave(&mut self, fault: u64, now: Duration) -> bool {
         if self.runs() {
             self.leaves.insert(fault);
@@ -151,17 +157,17 @@ impl Life {
         self.runs()
     }
 
-    /// Whether a fault told it to leave, and it has not left.
+    /// Returns whether this fault drains the process, which has not ended yet.
     pub(in crate::run) fn leaves_for(&self, fault: u64) -> bool {
         self.leaves.contains(&fault)
     }
 
-    /// Whether others did, too.
+    /// Returns whether other faults drain it too.
     pub(in crate::run) fn leaves_for_others(&self, fault: u64) -> bool {
         self.leaves_for(fault) && self.leaves.len() > 1
     }
 
-    /// A fault no longer wants it to leave. If no other does, it stays.
+    /// Removes a fault that drains it. If there is no other, the drain is cancelled.
     pub(in crate::run) fn keep(&mut self, fault: u64) {
         self.leaves.remove(&fault);
         if self.leaves.is_empty() {
@@ -169,12 +175,13 @@ impl Life {
         }
     }
 
-    /// Its clock runs so many millionths too fast from now on.
+    /// Sets the drift of its clock from now on, in parts per million.
     pub(in crate::run) fn drift(&mut self, ppm: i32, now: Duration) {
         self.paces.push((now, ppm));
     }
 
-    /// The moment since which it has had so much time until `at`: what it stood still does not count.
+    /// Returns the latest time from which the process has been running for `time` until `at`, not
+    /// counting stalls.
     pub(in crate::run) fn had(&self, time: Duration, at: Duration) -> Duration {
         let (mut until, mut left) = (at, time);
         for (from, to) in self.standstills.iter().rev().filter(|(from, _)| *from < at) {
@@ -187,7 +194,7 @@ impl Life {
         until.saturating_sub(left)
     }
 
-    /// How much time has passed by its own clock.
+    /// Returns the time that has passed according to the node's own clock.
     pub(in crate::run) fn own_time(&self, from: Duration, to: Duration) -> Duration {
         let ends = self.paces.iter().skip(1).map(|(at, _)| *at).chain([Duration::MAX]);
         let wrong = self.paces.iter().zip(ends).map(|(&(at, ppm), end)| {

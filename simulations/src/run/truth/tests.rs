@@ -1,4 +1,4 @@
-//! Does the judge read rules and faults as their authors mean them.
+//! Tests of the interpretation of residency rules and faults.
 
 use graticule_geo::Coordinates;
 
@@ -17,11 +17,12 @@ fn fleet() -> FleetPlan {
         tenants: Vec::new(),
         requests_in_flight_max: 1,
         jitter: Duration::ZERO,
+        history_voters: 0,
     }
 }
 
-fn reach(places: &[&str]) -> Reach {
-    Reach(places.iter().map(|&place| place.to_owned()).collect())
+fn reach(places: &[&str]) -> PlaceSet {
+    PlaceSet(places.iter().map(|&place| place.to_owned()).collect())
 }
 
 fn permission(allow: &[&str], deny: &[&str], fallback: &[&[&str]]) -> Permission {
@@ -41,66 +42,69 @@ fn names(regions: BTreeSet<String>) -> Vec<String> {
 }
 
 #[test]
-fn fallbacks_count_and_deny_wins() {
+fn fallbacks_are_included_and_deny_takes_precedence() {
     let rules = rules(permission(&["set:EU"], &["country:US"], &[&["country:CH"], &["any"]]));
-    assert_eq!(names(permitted(&rules, &fleet(), Whereabouts::Nowhere)), ["frankfurt", "zurich"]);
+    assert_eq!(names(permitted(&rules, &fleet(), ClientLocation::Nowhere)), ["frankfurt", "zurich"]);
 }
 
 #[test]
-fn the_clients_country_decides_where_rules_ask_for_it() {
+fn rules_by_client_depend_on_its_country() {
     let by_client = vec![(reach(&["set:EU"]), permission(&["set:EU"], &[], &[]))];
     let mut rules = Rules { by_client, ..rules(permission(&["country:US"], &[], &[])) };
     let of = |rules: &Rules, client| names(permitted(rules, &fleet(), client));
-    assert_eq!(of(&rules, Whereabouts::In("FR".parse().unwrap())), ["frankfurt"]);
-    assert_eq!(of(&rules, Whereabouts::In("JP".parse().unwrap())), ["boston"]);
-    assert_eq!(of(&rules, Whereabouts::Nowhere), [""; 0]);
+    assert_eq!(of(&rules, ClientLocation::In("FR".parse().unwrap())), ["frankfurt"]);
+    assert_eq!(of(&rules, ClientLocation::In("JP".parse().unwrap())), ["boston"]);
+    assert_eq!(of(&rules, ClientLocation::Nowhere), [""; 0]);
     (rules.unknown, rules.home) = (Unknown::Home, Some("zurich".to_owned()));
-    assert_eq!(of(&rules, Whereabouts::Nowhere), ["zurich"]);
+    assert_eq!(of(&rules, ClientLocation::Nowhere), ["zurich"]);
     assert_eq!(names(permitted_to_anybody(&rules, &fleet())), ["boston", "frankfurt", "zurich"]);
 }
 
 #[test]
-fn a_part_is_sound_once_its_last_wound_has_long_been_closed() {
-    let (mut truth, part) = (Truth::default(), [Part::Geo("n".to_owned())]);
+fn a_component_is_sound_some_time_after_its_last_fault() {
+    let (mut truth, part) = (GroundTruth::default(), [Component::Geo("n".to_owned())]);
     assert!(truth.is_sound(&part[0], None));
-    truth.hurt(&part, 1, SECOND);
-    truth.hurt(&part, 2, 2 * SECOND);
-    truth.heal(&part, 2, 3 * SECOND);
-    assert!(!truth.is_unhurt(&part[0]) && !truth.is_sound(&part[0], Some(9 * SECOND)), "one of two is open");
-    truth.heal(&part, 1, 4 * SECOND);
-    assert!(truth.is_unhurt(&part[0]));
+    truth.fault_started(&part, 1, SECOND);
+    truth.fault_started(&part, 2, 2 * SECOND);
+    truth.fault_ended(&part, 2, 3 * SECOND);
+    assert!(
+        !truth.is_healthy(&part[0]) && !truth.is_sound(&part[0], Some(9 * SECOND)),
+        "one of two faults is active"
+    );
+    truth.fault_ended(&part, 1, 4 * SECOND);
+    assert!(truth.is_healthy(&part[0]));
     assert!(!truth.is_sound(&part[0], None) && !truth.is_sound(&part[0], Some(4 * SECOND)));
     assert!(truth.is_sound(&part[0], Some(5 * SECOND)));
 }
 
 #[test]
-fn what_was_undone_before_its_fault_ended_is_not_healed_again_then() {
-    let (mut truth, part) = (Truth::default(), [Part::Geo("n".to_owned())]);
-    truth.hurt(&part, 1, SECOND);
-    truth.cure(&part[0], 2 * SECOND);
-    assert!(truth.is_unhurt(&part[0]));
-    truth.heal(&part, 1, 9 * SECOND);
+fn a_repaired_component_is_not_changed_by_the_end_of_its_fault() {
+    let (mut truth, part) = (GroundTruth::default(), [Component::Geo("n".to_owned())]);
+    truth.fault_started(&part, 1, SECOND);
+    truth.mark_repaired(&part[0], 2 * SECOND);
+    assert!(truth.is_healthy(&part[0]));
+    truth.fault_ended(&part, 1, 9 * SECOND);
     assert!(truth.is_sound(&part[0], Some(3 * SECOND)));
 }
 
 #[test]
-fn what_becomes_of_a_node_begins_and_ends_with_its_process_and_not_with_faults() {
-    let (mut truth, part) = (Truth::default(), Part::Node("n".to_owned()));
-    truth.befalls("n", SECOND, |life| life.leave(1, SECOND));
-    assert!(!truth.is_unhurt(&part) && truth.speaks("n"));
-    truth.befalls("n", 2 * SECOND, |life| life.hold(2, 2 * SECOND));
-    assert!(!truth.speaks("n"));
-    truth.befalls("n", 4 * SECOND, |life| life.release(2));
-    assert!(!truth.is_unhurt(&part), "it has not started yet");
-    truth.befalls("n", 5 * SECOND, Life::start);
-    assert!(truth.is_unhurt(&part) && !truth.is_sound(&part, Some(5 * SECOND)));
-    assert!(truth.is_sound(&part, Some(6 * SECOND)));
+fn a_nodes_health_follows_its_process() {
+    let mut truth = GroundTruth::default();
+    truth.update_process("n", SECOND, |life| life.leave(1, SECOND));
+    assert!(!truth.is_node_healthy("n") && truth.can_respond("n"));
+    truth.update_process("n", 2 * SECOND, |life| life.hold(2, 2 * SECOND));
+    assert!(!truth.can_respond("n"));
+    truth.update_process("n", 4 * SECOND, |life| life.release(2));
+    assert!(!truth.is_node_healthy("n"), "it has not started yet");
+    truth.update_process("n", 5 * SECOND, ProcessState::start);
+    assert!(truth.is_node_healthy("n") && !truth.is_node_sound("n", Some(5 * SECOND)));
+    assert!(truth.is_node_sound("n", Some(6 * SECOND)));
     assert_eq!(truth.last_changes(), (Some(SECOND), Some(5 * SECOND)));
 }
 
 #[test]
-fn a_document_counts_from_its_writing_and_the_one_before_until_then() {
-    let mut truth = Truth::default();
+fn a_document_applies_until_it_is_replaced() {
+    let mut truth = GroundTruth::default();
     for (at, allow) in [(0, "any"), (5, "set:EU"), (9, "country:DE")] {
         truth.set_rules("n", "t", rules(permission(&[allow], &[], &[])), at * SECOND);
     }
@@ -109,10 +113,10 @@ fn a_document_counts_from_its_writing_and_the_one_before_until_then() {
 }
 
 #[test]
-fn a_partition_hurts_both_directions_between_groups_and_none_within() {
+fn a_partition_affects_both_directions_between_groups_and_none_within() {
     let group = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
     let parts = parts_of(&Fault::Partition { groups: vec![group(&["a", "b"]), group(&["c"])] });
-    let way = |from: &str, to: &str| Part::Way(from.to_owned(), to.to_owned());
+    let way = |from: &str, to: &str| Component::Way(from.to_owned(), to.to_owned());
     let mut expected = vec![way("a", "c"), way("b", "c"), way("c", "a"), way("c", "b")];
     expected.sort();
     let mut parts = parts;

@@ -1,4 +1,4 @@
-//! Announcements round-trip through gossip values, tolerate additions of later releases, and reject malformed values.
+//! Tests of the encoding of announcements, also with untrusted values.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -53,7 +53,7 @@ fn example() -> BTreeMap<String, String> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read(written in announcement()) {
+    fn announcement_round_trips(written in announcement()) {
         let values = written.to_values();
         prop_assert!(values.len() <= VALUES_MAX);
         prop_assert!(values.iter().all(|(_, value)| value.len() <= VALUE_BYTES_MAX));
@@ -63,7 +63,7 @@ proptest! {
     }
 
     #[test]
-    fn an_announcement_with_illegal_texts_can_still_be_read(
+    fn announcement_with_invalid_texts_can_be_decoded(
         mut written in announcement(), software in ".{0,100}", policy_digest in ".{0,100}",
     ) {
         written.software = software;
@@ -73,7 +73,8 @@ proptest! {
         prop_assert!(Announcement::from_values(written.node, written.generation, lookup).is_ok());
     }
 
-    /// Encoding an accepted value again yields its leading words, because everything has exactly one encoding.
+    /// Encoding an accepted value again yields its leading words, because everything has exactly one
+    /// encoding.
     #[test]
     fn arbitrary_values_are_rejected_or_have_one_encoding(
         key in prop::sample::select(vec![REGION, MESH, SOFTWARE, DOCUMENTS, DRAINING]),
@@ -116,7 +117,7 @@ fn trailing_words_of_later_releases_are_ignored() {
 }
 
 #[test]
-fn the_example_is_read_and_unknown_keys_are_ignored() {
+fn unknown_keys_are_ignored() {
     let mut values = example();
     values.insert("from-the-future".to_owned(), "x".repeat(100_000));
     let read = read(&values).unwrap();
@@ -127,7 +128,7 @@ fn the_example_is_read_and_unknown_keys_are_ignored() {
 }
 
 #[test]
-fn a_missing_value_is_named() {
+fn missing_value_is_an_error() {
     for key in [REGION, MESH, SOFTWARE, DOCUMENTS, DRAINING] {
         let mut values = example();
         values.remove(key);
@@ -136,7 +137,7 @@ fn a_missing_value_is_named() {
 }
 
 #[test]
-fn addresses_that_nobody_can_dial_are_refused() {
+fn undialable_addresses_are_rejected() {
     let hostile = [
         "0.0.0.0:4400 1",
         "[::]:4400 1",
@@ -160,7 +161,7 @@ fn addresses_that_nobody_can_dial_are_refused() {
 }
 
 #[test]
-fn a_value_over_the_limit_is_refused_before_it_is_parsed() {
+fn oversized_value_is_rejected() {
     let mut values = example();
     values.insert("software".to_owned(), "9".repeat(VALUE_BYTES_MAX + 1));
     assert_eq!(read(&values), Err(AnnouncementError::Malformed("software")));
@@ -175,7 +176,7 @@ fn workers_listen_on_the_ports_after_the_base() {
 }
 
 #[test]
-fn errors_say_which_value_is_wrong() {
+fn errors_name_the_invalid_value() {
     assert_eq!(AnnouncementError::Missing("mesh").to_string(), "the announcement lacks `mesh`");
     let malformed = AnnouncementError::Malformed("region").to_string();
     assert_eq!(malformed, "the announcement's `region` is not of its form");

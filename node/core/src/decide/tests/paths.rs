@@ -2,9 +2,10 @@
 
 use super::*;
 use crate::path::read;
-use crate::policy::{Claim, Claims, ContentRule};
+use crate::policy::{Claim, Claims, ContentCondition, ContentRule};
 
-/// Returns a tenant that permits region 1 only for paths below `/eu`, and regions 0 and 1 for all others.
+/// Returns a tenant that permits region 1 only for paths below `/eu`, and regions 0 and 1 for all
+/// others.
 fn with_route() -> Tenant {
     let mut tenant = document("shop", &[&[0, 1]]);
     let residency = Residency { permission: permission(&[&[1]]), ..tenant.residency.clone() };
@@ -58,11 +59,8 @@ fn ambiguous_path_is_accepted_if_routes_have_equal_rules() {
 fn ambiguous_path_is_refused_if_readings_select_different_pools() {
     let mut tenant = document("shop", &[&[0]]);
     tenant.content = vec![ContentRule {
-        path_prefix: PathPrefix::new("/api"),
-        methods: Vec::new(),
-        header: None,
-        query: None,
-        split: Split::all_to(PoolIndex(1)),
+        condition: ContentCondition { path_prefix: PathPrefix::new("/api"), ..ContentCondition::default() },
+        split: TrafficSplit::all_to(PoolIndex(1)),
     }];
     let snapshot = fleet_with(tenant, 0);
     assert_eq!(decide_path(&snapshot, "shop.example", "/api;v=1"), Decision::Refuse(Reason::BadRequest));
@@ -76,7 +74,7 @@ fn serving_node_refuses_path_whose_readings_select_different_rules() {
         let readings = read(path).unwrap();
         let relayed = relayed(&shop, ClientCountry::NotAsked);
         let content = Content { path: &readings.path, ..relayed.content };
-        serve(&snapshot, &Relayed { content, alternatives: &readings.alternatives, ..relayed })
+        serve(&snapshot, &RelayedRequest { content, alternatives: &readings.alternatives, ..relayed })
     };
     for path in ["/a;b=%2Fc", "/eu/a;b", "/eu"] {
         assert_eq!(serve_path(path), Ok((TENANT, PoolIndex::UNNAMED)), "{path}");

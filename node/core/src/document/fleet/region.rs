@@ -1,4 +1,4 @@
-//! The regions of a fleet document: where each one is, under which law, and what else rules can call it.
+//! The regions of a fleet document: name, country, coordinates and labels.
 
 use std::collections::BTreeSet;
 
@@ -8,15 +8,15 @@ use graticule_gossip_core::RegionName;
 use super::FleetDocument;
 use crate::RegionSet;
 use crate::document::canonical::Canonical;
-use crate::document::page::Page;
-use crate::document::table::{Key, Table, entries, key, name};
-use crate::document::tree::Entry;
-use crate::document::value::{country, distinct, list, number, parsed};
+use crate::document::diagnostics::Diagnostics;
+use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use crate::document::toml_tree::Entry;
+use crate::document::value_readers::{country, distinct, list, number, parsed};
 use crate::policy::Region;
 
-/// A region as far as it is right.
+/// A region whose invalid values are missing.
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(super) struct PartialRegion {
     /// Its name.
     pub(super) name: RegionName,
     country: Option<Country>,
@@ -25,21 +25,23 @@ pub(super) struct Draft {
     pub(super) labels: BTreeSet<Label>,
 }
 
-/// Reads the regions of a fleet document; they are in the order of their names.
-pub(super) fn read(page: &Page, table: &Table<'_>) -> Vec<Draft> {
+/// Reads the regions of a fleet document, ordered by name.
+pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>) -> Vec<PartialRegion> {
     let written = table.required("regions", entries).map_or(&[][..], |at| at.value);
     if let (Some(entry), []) = (table.entry("regions"), written) {
-        page.error_with(entry.spot, "a fleet has at least one region", "add a table `[regions.eu-central]`");
+        diagnostics.error_with(
+            entry.location,
+            "a fleet has at least one region",
+            "add a table `[regions.eu-central]`",
+        );
     }
-    if let Some(over) = written.get(RegionSet::REGIONS_MAX) {
-        page.error(over.spot, format!("more than {} regions", RegionSet::REGIONS_MAX));
-    }
-    written.iter().take(RegionSet::REGIONS_MAX).filter_map(|entry| region(page, entry)).collect()
+    let written = at_most(diagnostics, written, RegionSet::REGIONS_MAX, "regions");
+    written.iter().filter_map(|entry| region(diagnostics, entry)).collect()
 }
 
-fn region(page: &Page, entry: &Entry) -> Option<Draft> {
-    let name = name(page, entry);
-    let table = Table::open(page, &entry.node, KEYS)?;
+fn region(diagnostics: &Diagnostics, entry: &Entry) -> Option<PartialRegion> {
+    let name = name(diagnostics, entry);
+    let table = Table::open(diagnostics, &entry.node, KEYS)?;
     let country = table.required("country", country).map(|at| at.value);
     let latitude = table.required("latitude", number(-90.0..=90.0));
     let longitude = table.required("longitude", number(-180.0..=180.0));
@@ -47,19 +49,19 @@ fn region(page: &Page, entry: &Entry) -> Option<Draft> {
         .zip(longitude)
         .and_then(|(latitude, longitude)| Coordinates::new(latitude.value, longitude.value).ok());
     let labels = table.or("labels", Vec::new(), list(FleetDocument::LABELS_MAX, parsed));
-    let labels = distinct(page, labels, Label::as_str);
-    Some(Draft { name: name?, country, coordinates, labels })
+    let labels = distinct(diagnostics, labels, Label::as_str);
+    Some(PartialRegion { name: name?, country, coordinates, labels })
 }
 
-impl Draft {
-    /// The region, if all of it is right.
+impl PartialRegion {
+    /// Returns the region, if all of its values are valid.
     pub(super) fn complete(self) -> Option<Region> {
         let Self { name, country, coordinates, labels } = self;
         Some(Region { name, country: country?, coordinates: coordinates?, labels })
     }
 }
 
-/// What a region means, in bytes.
+/// Returns the canonical encoding of a region.
 pub(super) fn canonical(region: &Region) -> Canonical {
     Canonical::default()
         .text(region.name.as_str())
@@ -69,9 +71,5 @@ pub(super) fn canonical(region: &Region) -> Canonical {
         .set(region.labels.iter().map(|label| Canonical::default().text(label.as_str())))
 }
 
-const KEYS: &[Key] = &[
-    key("country", "\"DE\""),
-    key("latitude", "50.1"),
-    key("longitude", "8.7"),
-    key("labels", "[\"sovereign\"]"),
-];
+const KEYS: &[Key] =
+    &[key("country", "\"DE\""), key("latitude", "50.1"), key("longitude", "8.7"), keys("labels")];

@@ -1,4 +1,5 @@
-//! A fleet document is read whole, or everything that is wrong with it is said.
+//! Tests of the fleet document: valid ones are read completely, and all errors of invalid ones are
+//! reported.
 
 use insta::assert_snapshot;
 
@@ -23,7 +24,7 @@ fn positions(regions: RegionSet) -> Vec<usize> {
 }
 
 #[test]
-fn a_right_document_is_read_whole() {
+fn valid_document_is_read_completely() {
     assert_eq!(warnings(FLEET), "");
     let fleet = fleet();
     let read = fleet.fleet();
@@ -37,7 +38,7 @@ fn a_right_document_is_read_whole() {
 }
 
 #[test]
-fn places_are_regions() {
+fn places_are_resolved_to_regions() {
     let fleet = fleet();
     let regions = |place: &str| fleet.regions_in(&place.parse().unwrap()).map(positions);
     assert_eq!(regions("country:FR"), Some(vec![2]));
@@ -49,7 +50,7 @@ fn places_are_regions() {
 }
 
 #[test]
-fn every_error_is_said_at_its_place() {
+fn all_errors_are_reported_with_their_location() {
     let text = r#"version = 0
 mesh = "Test"
 colour = "red"
@@ -65,13 +66,13 @@ latitude = 39.0
 EU = ["DE", "UK", "DE"]
 NONE = "DE"
 "#;
-    // Lines: 1 version, 2 mesh, 3 colour, 4 [regions.EU] (its name begins at column 10), 5 to 8 its keys,
-    // 9 [regions.us], 10 and 11 its keys, 13 and 14 the sets.
+    // Lines: 1 version, 2 mesh, 3 colour, 4 [regions.EU] (its name begins at column 10), 5 to 8 its
+    // keys, 9 [regions.us], 10 and 11 its keys, 13 and 14 the sets.
     assert_snapshot!(errors(text), @r#"
     fleet.toml:1:11: error: expected an integer from 1 to 9223372036854775807, found 0
     fleet.toml:2:8: error: `Test` is no name: expected 1 to 63 of a-z, 0-9 and `-`, beginning and ending with a letter or digit
     fleet.toml:3:1: error: unknown key `colour`
-      help: there is `version`, `mesh`, `regions`, `sets`, `revoked`
+      help: there is `version`, `mesh`, `regions`, `sets`, `revoked`, `signers`
     fleet.toml:4:10: error: `EU` is no name: expected 1 to 63 of a-z, 0-9 and `-`, beginning and ending with a letter or digit
     fleet.toml:5:11: error: `de` is no country code of ISO 3166-1
       help: did you mean `DE`?
@@ -94,7 +95,7 @@ NONE = "DE"
 }
 
 #[test]
-fn an_empty_document_says_what_is_missing() {
+fn missing_keys_of_an_empty_document_are_reported() {
     assert_snapshot!(errors(""), @r#"
     fleet.toml:1:1: error: missing key `version`
       help: add `version = 1`
@@ -106,7 +107,7 @@ fn an_empty_document_says_what_is_missing() {
 }
 
 #[test]
-fn counts_are_bounded() {
+fn number_of_items_is_limited() {
     let regions = |count: usize| {
         let region = |at| format!("r{at} = {{ country = \"DE\", latitude = 0, longitude = 0 }}\n");
         (0..count).map(region).collect::<Vec<String>>().concat()
@@ -124,7 +125,7 @@ fn counts_are_bounded() {
 }
 
 #[test]
-fn what_is_hardly_meant_is_a_warning() {
+fn probable_mistakes_are_warnings() {
     let text = "version = 1\nmesh = \"m\"\n[regions]\na = { country = \"QQ\", latitude = 0, longitude = 0 }\n[sets]\nX = []\n";
     assert_snapshot!(warnings(text), @r"
     fleet.toml:4:17: warning: no country has the code `QQ`
@@ -135,7 +136,7 @@ fn what_is_hardly_meant_is_a_warning() {
 }
 
 #[test]
-fn the_digest_is_of_the_meaning() {
+fn digest_depends_on_the_contents_only() {
     let digest = |text: &str| check_fleet(&Source::new("x", text)).0.unwrap().digest();
     let same =
         FLEET.replace("\"DE\", \"FR\"", "'FR', # France\n  'DE'").replace("version = 3", "version = 0x3");
@@ -153,14 +154,14 @@ fn the_digest_is_of_the_meaning() {
 }
 
 #[test]
-fn names_of_a_broken_document_are_known_unless_its_text_is() {
-    let page = Page::new("fleet.toml");
+fn names_of_an_invalid_document_are_known_unless_it_has_syntax_errors() {
+    let diagnostics = Diagnostics::new("fleet.toml");
     let wrong = FLEET.replace("latitude = 47.4", "latitude = 470");
-    let reading = read(&Source::new("fleet.toml", wrong), &page);
+    let reading = read(&Source::new("fleet.toml", wrong), &diagnostics);
     assert!(reading.document.is_none());
     assert_eq!(reading.names.unwrap().regions.len(), 5);
 
-    let page = Page::new("fleet.toml");
+    let diagnostics = Diagnostics::new("fleet.toml");
     let broken = FLEET.replace("[sets]", "[sets");
-    assert!(read(&Source::new("fleet.toml", broken), &page).names.is_none());
+    assert!(read(&Source::new("fleet.toml", broken), &diagnostics).names.is_none());
 }

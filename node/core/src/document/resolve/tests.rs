@@ -1,4 +1,4 @@
-//! What rules mean in a fleet, in a table; and what an earlier fleet's rules mean in a later one.
+//! Tests of the resolved form of rules, including rules of an earlier fleet in a later one.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use super::*;
 use crate::document::testing::{FLEET, errors, fleet, loaded, shown, tenant};
 use crate::document::{Source, check_fleet, check_tenant};
 
-/// The names of the regions of every tier.
+/// Returns the names of the regions of every tier.
 fn tiers(permission: &Permission) -> Vec<Vec<&'static str>> {
     const NAMES: [&str; 5] = ["ch", "de", "fr", "gb", "us"];
     let names = |tier: &RegionSet| tier.iter().map(|at| NAMES[at.position()]).collect();
     permission.tiers.iter().map(names).collect()
 }
 
-/// What `rules` mean, without regard to warnings.
+/// Resolves `rules`, and ignores warnings.
 fn meant(rules: &str) -> Tenant {
     (*loaded(&[tenant("a", rules)]).policy.tenants[0]).clone()
 }
@@ -26,7 +26,7 @@ fn meant_tiers(rules: &str) -> Vec<Vec<&'static str>> {
 }
 
 #[test]
-fn tiers_are_what_is_allowed_without_what_is_denied_or_was_there_before() {
+fn tiers_exclude_denied_regions_and_those_of_earlier_tiers() {
     let cases: &[(&str, &[&[&str]])] = &[
         (r#"allow = ["any"]"#, &[&["ch", "de", "fr", "gb", "us"]]),
         (r#"allow = ["set:EU"]"#, &[&["de", "fr"]]),
@@ -47,7 +47,7 @@ fn tiers_are_what_is_allowed_without_what_is_denied_or_was_there_before() {
 }
 
 #[test]
-fn rules_by_client_stand_for_themselves_but_what_is_denied_around_them_stays_denied() {
+fn client_rules_are_independent_except_for_inherited_denials() {
     let tenant = meant(
         r#"allow = ["any"]
 deny = ["country:GB"]
@@ -73,7 +73,7 @@ allow = []"#,
 }
 
 #[test]
-fn the_longest_route_comes_first_and_stands_for_itself() {
+fn longest_route_comes_first_and_inherits_nothing() {
     let tenant = meant(
         r#"allow = ["set:EU"]
 deny = ["country:US"]
@@ -92,7 +92,7 @@ residency = { allow = ["country:GB"] }"#,
 }
 
 #[test]
-fn the_home_region_is_for_unknown_clients_and_must_be_permitted() {
+fn home_region_is_for_unknown_clients_and_must_be_permitted() {
     let home = |unknown: &str| {
         let client = "[[residency.client]]\nwhen = [\"country:US\"]\nallow = [\"any\"]";
         meant(&format!("allow = [\"set:EU\"]\nhome = \"fr\"\nunknown = \"{unknown}\"\n{client}"))
@@ -131,7 +131,7 @@ fn unknown_names_are_errors_with_a_suggestion() {
 }
 
 #[test]
-fn rules_that_permit_nothing_at_all_are_an_error() {
+fn rules_that_permit_no_region_are_an_error() {
     assert_snapshot!(errors(&[tenant("a", "allow = [\"country:DE\"]\ndeny = [\"set:EU\"]")]), @r"
     tenants/a.toml:6:9: error: these rules permit no region of the fleet
       help: permit a country, set or label that a region is in, and do not deny all of them
@@ -145,7 +145,7 @@ fn rules_that_permit_nothing_at_all_are_an_error() {
 }
 
 #[test]
-fn what_is_hardly_meant_is_a_warning() {
+fn probable_mistakes_are_warnings() {
     let text = r#"version = 1
 id = "a"
 match = [{ host = "a" }]
@@ -169,17 +169,17 @@ us = { backends = ["10.0.0.1:80"] }
     ");
 }
 
-/// What a document that was right in the test fleet means after `change`.
+/// Resolves a document that is valid in the test fleet after that fleet has changed.
 fn later(rules: &str, change: &[(&str, &str)]) -> Tenant {
     let document = check_tenant(&tenant("a", rules), Some(&fleet())).0.unwrap();
     let text = change.iter().fold(FLEET.to_owned(), |text, (old, new)| text.replace(old, new));
     let (fleet, found) = check_fleet(&Source::new("fleet.toml", text));
     let fleet = fleet.unwrap_or_else(|| panic!("{}", shown(&found)));
-    resolve(&document, &fleet, &Page::new("x"))
+    resolve(&document, &fleet, &Diagnostics::new("x"))
 }
 
 #[test]
-fn what_a_later_fleet_does_not_know_permits_nothing() {
+fn places_that_a_later_fleet_does_not_define_permit_nothing() {
     let gone = &[("NEAR =", "FAR =")];
     assert!(later("allow = [\"any\"]\ndeny = [\"set:NEAR\"]", gone).residency.reach().is_empty());
     assert!(later("allow = [\"set:EU\", \"set:NEAR\"]", gone).residency.reach().is_empty());
@@ -193,7 +193,7 @@ fn what_a_later_fleet_does_not_know_permits_nothing() {
 }
 
 #[test]
-fn a_region_that_is_gone_takes_its_pool_with_it() {
+fn pool_of_a_removed_region_is_omitted() {
     let without = later("allow = [\"any\"]\nhome = \"us\"", &[("us = {", "#us = {")]);
     assert_eq!(without.pools.len(), 4);
     assert_eq!(without.pool_regions.len(), 4);
@@ -207,7 +207,7 @@ fn places() -> impl Strategy<Value = Vec<&'static str>> {
     prop::collection::vec(prop::sample::select(PLACES.to_vec()), 0..4)
 }
 
-/// The regions of a list, looked up in a table made by hand.
+/// Returns the regions of a list of places from a hard-coded table.
 fn by_hand(places: &[&str]) -> RegionSet {
     let table = BTreeMap::from([
         ("country:CH", vec![0]),
@@ -223,14 +223,14 @@ fn by_hand(places: &[&str]) -> RegionSet {
 
 proptest! {
     #[test]
-    fn nothing_denied_is_permitted_and_tiers_are_disjoint(
+    fn denied_regions_are_not_permitted_and_tiers_are_disjoint(
         allow in places(),
         deny in places(),
         fallback in prop::collection::vec(places(), 0..3),
     ) {
         let rules = format!("allow = {allow:?}\ndeny = {deny:?}\nfallback = {fallback:?}");
         let document = check_tenant(&tenant("a", &rules), None).0.unwrap();
-        let permission = resolve(&document, &fleet(), &Page::new("x")).residency.permission;
+        let permission = resolve(&document, &fleet(), &Diagnostics::new("x")).residency.permission;
         let denied = by_hand(&deny);
         let wanted = fallback.iter().fold(by_hand(&allow), |all, tier| all.union(by_hand(tier)));
         prop_assert_eq!(permission.all, wanted.difference(denied));

@@ -1,23 +1,24 @@
-//! `limits`: what every request of a tenant keeps to.
+//! `limits`: limits for every request of a tenant.
 
 use std::time::Duration;
 
 use crate::document::canonical::Canonical;
-use crate::document::page::Page;
-use crate::document::table::{Key, Table, key};
-use crate::document::tree::Node;
-use crate::document::value::{duration, integer};
+use crate::document::diagnostics::Diagnostics;
+use crate::document::settings::{optional, settings};
+use crate::document::toml_tree::Node;
+use crate::document::value_readers::{duration, integer};
 use crate::policy::RequestLimits;
 
-/// Reads the table.
-pub(super) fn read(page: &Page, node: &Node) -> Option<RequestLimits> {
-    let table = Table::open(page, node, KEYS)?;
-    let bytes = table.optional("body_bytes_max", integer(0..=BODY_BYTES_MAX));
-    let timeout = table.optional("request_timeout", duration(TIMEOUT_MIN..=TIMEOUT_MAX));
-    Some(RequestLimits {
-        body_bytes_max: bytes.map(|at| at.value.unsigned_abs()),
-        request_timeout: timeout.map(|at| at.value),
-    })
+settings! {
+    RequestLimits {
+        body_bytes_max = optional(body_bytes);
+        request_timeout = optional(duration(Duration::from_millis(1)..=Duration::from_hours(24)));
+    }
+}
+
+/// Reads a size of up to 1 TiB.
+fn body_bytes(diagnostics: &Diagnostics, node: &Node) -> Option<u64> {
+    integer(0..=1 << 40)(diagnostics, node).map(i64::unsigned_abs)
 }
 
 pub(super) fn canonical(limits: RequestLimits) -> Canonical {
@@ -27,13 +28,6 @@ pub(super) fn canonical(limits: RequestLimits) -> Canonical {
         .maybe(limits.body_bytes_max.map(number))
         .maybe(limits.request_timeout.map(milliseconds).map(number))
 }
-
-const KEYS: &[Key] = &[key("body_bytes_max", "1048576"), key("request_timeout", "\"30s\"")];
-
-/// 1 TiB.
-const BODY_BYTES_MAX: i64 = 1 << 40;
-const TIMEOUT_MIN: Duration = Duration::from_millis(1);
-const TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
 #[cfg(test)]
 mod tests {
@@ -49,14 +43,14 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_read_and_none_is_said_for_the_tenant() {
+    fn limits_are_read_and_optional() {
         assert_eq!(limits(""), Ok(RequestLimits::default()));
         let read = RequestLimits { body_bytes_max: Some(0), request_timeout: Some(Duration::from_secs(30)) };
         assert_eq!(limits("body_bytes_max = 0, request_timeout = \"30s\""), Ok(read));
     }
 
     #[test]
-    fn what_is_no_limit_is_an_error() {
+    fn invalid_limit_is_an_error() {
         for wrong in [
             "body_bytes_max = -1",
             "body_bytes_max = 1.5",
@@ -68,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_part_of_what_identifies_a_document() {
+    fn limits_are_part_of_the_digest() {
         let (some, none) =
             (RequestLimits { body_bytes_max: Some(1), ..RequestLimits::default() }, RequestLimits::default());
         assert_ne!(canonical(some).digest(), canonical(none).digest());

@@ -6,93 +6,94 @@ use std::time::Duration;
 use graticule_gossip_core::RegionName;
 
 use crate::RegionSet;
-use crate::document::page::{At, Page, Spot};
-use crate::document::table::{Key, Table, entries, key, name};
-use crate::document::tree::{Entry, Node};
-use crate::document::value::{duration, one_of};
-use crate::policy::{Pool, PoolName, Protocol, Tenant};
+use crate::document::diagnostics::{Diagnostics, Located, Location};
+use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use crate::document::toml_tree::{Entry, Node};
+use crate::document::value_readers::{duration, one_of};
+use crate::policy::{BackendTls, Balance, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant};
 
 mod backend;
 mod balance;
 mod canonical;
-mod care;
-mod check;
+mod health_check;
+mod resilience;
 mod tls;
 
 pub(super) use canonical::canonical;
 
-/// The pools of one name, by region.
-pub(in crate::document) type ByRegion = BTreeMap<RegionName, At<Pool>>;
+/// The pools of one name, by region. Boxed, because the map reserves room for eleven entries.
+pub(in crate::document) type ByRegion = BTreeMap<RegionName, Located<Box<Pool>>>;
 
-/// Reads the pools without a name.
-pub(super) fn read(page: &Page, table: &Table<'_>) -> ByRegion {
+/// Reads the unnamed pools.
+pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>) -> ByRegion {
     let written = table.required("pools", entries);
-    if let Some(At { spot, value: [] }) = &written {
-        page.error_with(
-            *spot,
-            "no pool, so nothing could ever answer",
+    if let Some(Located { location, value: [] }) = &written {
+        diagnostics.error_with(
+            *location,
+            "no pool to serve the tenant's requests",
             "add `[pools.<region>]` with `backends`",
         );
     }
-    written.map_or_else(BTreeMap::new, |at| by_region(page, at.value))
+    written.map_or_else(BTreeMap::new, |at| by_region(diagnostics, at.value))
 }
 
-/// Reads the pools with names.
-pub(super) fn read_named(page: &Page, table: &Table<'_>) -> BTreeMap<PoolName, At<ByRegion>> {
+/// Reads the named pools.
+pub(super) fn read_named(
+    diagnostics: &Diagnostics,
+    table: &Table<'_>,
+) -> BTreeMap<PoolName, Located<ByRegion>> {
     let written = table.optional("named_pools", entries).map_or(&[][..], |at| at.value);
-    if let Some(over) = written.get(Tenant::NAMED_POOLS_MAX) {
-        page.error(over.spot, format!("more than {} names of pools", Tenant::NAMED_POOLS_MAX));
-    }
+    let written = at_most(diagnostics, written, Tenant::NAMED_POOLS_MAX, "names of pools");
     let read = |entry: &Entry| {
-        let name: PoolName = name(page, entry)?;
+        let name: PoolName = name(diagnostics, entry)?;
         if name.as_str() == UNNAMED {
-            page.error_with(
-                entry.spot,
+            diagnostics.error_with(
+                entry.location,
                 format!("a pool called `{UNNAMED}`"),
                 "that is what content rules call `[pools]`: choose another name",
             );
             return None;
         }
-        let pools = entries(page, &entry.node)?;
+        let pools = entries(diagnostics, &entry.node)?;
         if pools.is_empty() {
-            page.error_with(entry.spot, "no pool of this name", "add `[named_pools.<name>.<region>]`");
+            diagnostics.error_with(
+                entry.location,
+                "no pool of this name",
+                "add `[named_pools.<name>.<region>]`",
+            );
         }
-        Some((name, At { value: by_region(page, pools), spot: entry.spot }))
+        Some((name, Located { value: by_region(diagnostics, pools), location: entry.location }))
     };
-    written.iter().take(Tenant::NAMED_POOLS_MAX).filter_map(read).collect()
+    written.iter().filter_map(read).collect()
 }
 
-fn by_region(page: &Page, written: &[Entry]) -> ByRegion {
-    if let Some(over) = written.get(RegionSet::REGIONS_MAX) {
-        page.error(over.spot, format!("more than {} pools", RegionSet::REGIONS_MAX));
-    }
-    let pools = written.iter().take(RegionSet::REGIONS_MAX);
-    pools.filter_map(|entry| pool(page, entry)).collect()
+fn by_region(diagnostics: &Diagnostics, written: &[Entry]) -> ByRegion {
+    let written = at_most(diagnostics, written, RegionSet::REGIONS_MAX, "pools");
+    written.iter().filter_map(|entry| pool(diagnostics, entry)).collect()
 }
 
-fn pool(page: &Page, entry: &Entry) -> Option<(RegionName, At<Pool>)> {
-    let name = name(page, entry);
-    let table = Table::open(page, &entry.node, KEYS)?;
+fn pool(diagnostics: &Diagnostics, entry: &Entry) -> Option<(RegionName, Located<Box<Pool>>)> {
+    let name = name(diagnostics, entry);
+    let table = Table::open(diagnostics, &entry.node, KEYS)?;
     let backends = table.required("backends", backend::list).map(|at| at.value);
     let protocol = table.or("protocol", Protocol::Http1, one_of(PROTOCOLS));
-    let tls = table.optional("tls", tls::read).map(|at| at.value);
-    let asked = check::Asked { protocol, tls: tls.as_ref() };
-    let defaults = Pool::of([]);
+    let tls = table.optional("tls", BackendTls::read).map(|at| at.value);
+    let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };
+    let default = Pool::of([]);
+    let balance = balance::read(diagnostics, &table, backends.as_deref().unwrap_or_default());
     let pool = Pool {
-        balance: balance::read(page, &table, backends.as_deref().unwrap_or_default()),
-        check: table.optional("check", |page, node| check::read(page, node, &asked)).map(|at| at.value),
-        ejection: care::ejection(&table),
-        slow_start: slow_start(page, &table),
-        limits: table.or("limits", defaults.limits, care::limits),
-        retry: table.or("retry", defaults.retry, care::retry),
-        connect_timeout: table.or(
-            "connect_timeout",
-            defaults.connect_timeout,
-            duration(MILLISECOND..=MINUTE),
-        ),
+        check: table
+            .optional("check", |diagnostics, node| health_check::read(diagnostics, node, &transport))
+            .map(|at| at.value),
+        ejection: resilience::ejection(&table),
+        slow_start: slow_start(diagnostics, &table, &balance),
+        balance,
+        limits: table.or("limits", default.limits, PoolLimits::read),
+        retry: table.or("retry", default.retry, RetryRule::read),
+        connect_timeout: table.or("connect_timeout", default.connect_timeout, duration(MILLISECOND..=MINUTE)),
         response_timeout: table.or(
             "response_timeout",
-            defaults.response_timeout,
+            default.response_timeout,
             duration(MILLISECOND..=HOUR),
         ),
         backends: backends.unwrap_or_default().into_iter().map(|at| at.value).collect(),
@@ -100,15 +101,14 @@ fn pool(page: &Page, entry: &Entry) -> Option<(RegionName, At<Pool>)> {
         tls,
     };
     (!pool.backends.is_empty()).then_some(())?;
-    Some((name?, At { value: pool, spot: entry.spot }))
+    Some((name?, Located { value: Box::new(pool), location: entry.location }))
 }
 
-fn slow_start(page: &Page, table: &Table<'_>) -> Duration {
+fn slow_start(diagnostics: &Diagnostics, table: &Table<'_>, balance: &Balance) -> Duration {
     let written = table.optional("slow_start", duration(MILLISECOND..=HOUR));
-    let keyed = table.entry("balance").and_then(|entry| entry.node.as_text()) == Some(balance::MAGLEV);
-    if let Some(At { spot, .. }) = written.as_ref().filter(|_| keyed) {
-        page.error_with(
-            *spot,
+    if let Some(Located { location, .. }) = written.as_ref().filter(|_| balance.hash_key().is_some()) {
+        diagnostics.error_with(
+            *location,
             "`slow_start` where a key chooses the backend",
             "leave it out, or use another `balance`",
         );
@@ -116,27 +116,17 @@ fn slow_start(page: &Page, table: &Table<'_>) -> Duration {
     written.map_or(Duration::ZERO, |at| at.value)
 }
 
-/// Reports what is no table of its own but a value of `node`; for sub-tables that can be switched off.
-fn is_off(node: &Node) -> bool {
+/// Returns whether a sub-table is disabled by the value `false`.
+fn is_disabled(node: &Node) -> bool {
     node.as_boolean() == Some(false)
 }
 
-/// What content rules call the pools without a name.
+/// The name of the unnamed pools in content rules.
 pub(in crate::document) const UNNAMED: &str = "default";
 
 const KEYS: &[Key] = &[
     key("backends", "[\"127.0.0.1:9001\"]"),
-    key("balance", "\"peak-ewma\""),
-    key("hash", "\"address\""),
-    key("protocol", "\"http1\""),
-    key("tls", "{ name = \"backend.example\" }"),
-    key("connect_timeout", "\"1s\""),
-    key("response_timeout", "\"30s\""),
-    key("check", "{ path = \"/healthz\" }"),
-    key("ejection", "{ failures = 5 }"),
-    key("slow_start", "\"30s\""),
-    key("limits", "{ requests_max = 1024 }"),
-    key("retry", "{ retries_max = 2 }"),
+    keys("balance hash protocol tls connect_timeout response_timeout check ejection slow_start limits retry"),
 ];
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];
@@ -145,9 +135,10 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);
 
-/// Where a value of two belongs: at the first that was written, else at the table.
-fn spot_of<A, B>(first: Option<&At<A>>, second: Option<&At<B>>, table: Spot) -> Spot {
-    first.map(|at| at.spot).or(second.map(|at| at.spot)).unwrap_or(table)
+/// Returns the location for an error about two settings: that of the first one present, otherwise that
+/// of the table.
+fn location_of(table: &Node, keys: [&str; 2]) -> Location {
+    keys.iter().find_map(|key| table.get(key)).unwrap_or(table).location
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! A tenant's document is read whole, or everything that is wrong with it is said.
+//! Tests of the tenant's document: valid ones are read completely, and all errors of invalid ones are
+//! reported.
 
 use insta::assert_snapshot;
 
@@ -18,13 +19,13 @@ fn read(source: &Source) -> Arc<TenantDocument> {
     document.unwrap_or_else(|| panic!("{}", shown(&diagnostics)))
 }
 
-/// The claims of a document that is known by `recognised`.
+/// Returns the claims of a document with the match `recognised`.
 fn claims(recognised: &str) -> Vec<String> {
     let document = read(&tenant_known_by("a", recognised, "allow = [\"any\"]"));
     document.claims.iter().map(|claim| claim.value.to_string()).collect()
 }
 
-/// What is wrong with `recognised`, without the position of the file.
+/// Returns the errors of a document with the match `recognised`, without the name of the file.
 fn wrong_match(recognised: &str) -> String {
     let found = errors(&tenant_known_by("a", recognised, "allow = [\"any\"]"));
     found.replace("tenants/a.toml:", "")
@@ -87,8 +88,8 @@ fn star_in_path_prefix_gets_a_warning() {
 }
 
 #[test]
-fn what_is_wrong_with_a_match_is_said_at_its_place() {
-    // The table [[match]] is line 3, what is in it begins in line 4.
+fn errors_in_matches_are_reported_with_their_location() {
+    // The table [[match]] is in line 3, and its first key in line 4.
     assert_snapshot!(wrong_match("host = \"a.example:8080\""), @"4:8: error: expected a host without port");
     assert_snapshot!(wrong_match("hosts = [\"a\", \"b/c\"]"), @"4:15: error: expected a host alone, without scheme or path");
     assert_snapshot!(wrong_match("hosts = []"), @r"
@@ -112,12 +113,12 @@ fn what_is_wrong_with_a_match_is_said_at_its_place() {
 }
 
 #[test]
-fn a_path_prefix_is_kept_as_paths_are_matched() {
+fn path_prefix_is_normalized_like_paths() {
     assert_eq!(claims("path_prefix = \"/%65u%2Fx%c3%a4/\""), ["any host, path `/eu/x%C3%A4`"]);
 }
 
 #[test]
-fn what_is_wrong_with_a_path_or_header_is_said() {
+fn errors_in_paths_and_headers_are_reported() {
     let path = |path: &str| wrong_match(&format!("path_prefix = \"{path}\""));
     assert_eq!(path("x"), "4:15: error: expected a path that begins with `/`, found `x`");
     for path in [path("/a//b"), path("/a/../b"), path("/./a")] {
@@ -146,8 +147,8 @@ fn what_is_wrong_with_a_path_or_header_is_said() {
 }
 
 #[test]
-fn what_is_wrong_with_rules_is_said_at_its_place() {
-    // The table [residency] is line 5, what is in it begins in line 6.
+fn errors_in_rules_are_reported_with_their_location() {
+    // The table [residency] is in line 5, and its first key in line 6.
     assert_snapshot!(wrong_rules("deny = [\"EU\"]"), @r#"
     5:1: error: missing key `allow`
       help: add `allow = ["set:EU"]`
@@ -176,7 +177,7 @@ fn what_is_wrong_with_rules_is_said_at_its_place() {
 }
 
 #[test]
-fn rules_by_client_want_countries_and_an_answer_for_the_unknown() {
+fn client_rules_need_countries_and_a_setting_for_unknown_ones() {
     let rules = "allow = [\"any\"]\n[[residency.client]]\nwhen = [\"label:x\"]\n[[residency.client]]\nwhen = []\nallow = []";
     assert_snapshot!(wrong_rules(rules), @r#"
     5:1: error: missing key `unknown`
@@ -185,7 +186,7 @@ fn rules_by_client_want_countries_and_an_answer_for_the_unknown() {
       help: add `allow = ["country:US"]`
     8:9: error: `label:x` is said of regions, and `when` asks for the client
       help: use `country:DE` or `set:EU`
-    10:8: error: this rule is about nobody
+    10:8: error: this rule matches no client
       help: add places, or remove the rule
     "#);
 }
@@ -208,7 +209,7 @@ fn pools_are_read_with_their_defaults() {
 }
 
 #[test]
-fn what_is_wrong_with_a_pool_is_said_at_its_place() {
+fn errors_in_pools_are_reported_with_their_location() {
     let text = r#"version = 1
 id = "a"
 [[match]]
@@ -246,13 +247,13 @@ backend = []
 }
 
 #[test]
-fn two_routes_for_one_prefix_are_an_error() {
+fn second_route_for_a_prefix_is_an_error() {
     let rules = "allow = [\"any\"]\n[[route]]\npath_prefix = \"/a\"\nresidency = { allow = [\"any\"] }\n[[route]]\npath_prefix = \"/a/\"\nresidency = { allow = [\"any\"] }";
     assert_snapshot!(wrong_rules(rules), @"11:15: error: a second route for `/a`");
 }
 
 #[test]
-fn counts_are_bounded() {
+fn number_of_items_is_limited() {
     let many = |count: usize, item: &str| vec![item; count].join(", ");
     let hosts: Vec<String> = (0..=TenantDocument::CLAIMS_MAX).map(|at| format!("\"h{at}\"")).collect();
     assert!(wrong_match(&format!("hosts = [{}]", hosts.join(","))).ends_with("more than 1000 items"));
@@ -273,7 +274,7 @@ fn counts_are_bounded() {
 }
 
 #[test]
-fn the_digest_is_of_the_meaning() {
+fn digest_depends_on_the_contents_only() {
     let text = r#"version = 1
 id = "a"
 [[match]]

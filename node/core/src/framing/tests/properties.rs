@@ -1,4 +1,4 @@
-//! What holds of any frames, however they are cut, and of any bytes.
+//! Property tests: frames round-trip in pieces of any size, and arbitrary bytes do not cause a panic.
 
 use std::fmt::Debug;
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::mesh::{Exceptions, ExceptionsDigest, Report};
 use crate::policy::TenantId;
 
-/// Pieces of data next to each other as one.
+/// Joins adjacent pieces of data.
 fn joined_requests(frames: Vec<RequestFrame>) -> Vec<RequestFrame> {
     let mut joined: Vec<RequestFrame> = Vec::new();
     for frame in frames {
@@ -68,7 +68,7 @@ fn any_client() -> impl Strategy<Value = ClientCountry> {
     ]
 }
 
-/// A body with a length that is true of it.
+/// Generates the pieces of a body, and its length.
 fn any_body() -> impl Strategy<Value = (BodyLength, Vec<Vec<u8>>)> {
     let pieces = prop::collection::vec(prop::collection::vec(any::<u8>(), 1..200), 1..5);
     prop_oneof![
@@ -130,7 +130,7 @@ prop_compose! {
         tenants in prop::collection::btree_set("[a-z0-9._-]{1,63}", 0..20),
         many in any::<bool>(),
     ) -> Exceptions {
-        // Ids sort as their texts do.
+        // Ids are ordered like their text.
         let tenants = tenants.iter().map(|id| id.parse::<TenantId>().unwrap()).collect();
         Exceptions { tenants, many }
     }
@@ -156,7 +156,7 @@ fn any_cuts() -> impl Strategy<Value = Vec<usize>> {
     ]
 }
 
-/// Bytes that are often frames, with legal lengths, of rubbish.
+/// Generates arbitrary bytes, or frames with arbitrary payloads, many of them with valid lengths.
 fn any_hostile_bytes() -> impl Strategy<Value = Vec<u8>> {
     let frame = (0u8..12, prop::collection::vec(any::<u8>(), 0..80), any::<bool>()).prop_map(
         |(kind, payload, lie)| {
@@ -173,7 +173,7 @@ fn any_hostile_bytes() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-/// A legal exchange with one byte changed.
+/// Generates copies of `bytes` with one byte changed.
 fn any_damaged(bytes: Bytes) -> impl Strategy<Value = Bytes> {
     (0..bytes.len(), any::<u8>()).prop_map(move |(at, byte)| {
         let mut damaged = bytes.to_vec();
@@ -192,7 +192,7 @@ where
 
 proptest! {
     #[test]
-    fn requests_cross_however_they_are_cut(
+    fn requests_round_trip_in_pieces_of_any_size(
         head in any_head(), body in any_body(), trailers in any_trailers(), cuts in any_cuts(), form in any_form(),
     ) {
         let head = RequestHead { body: body.0, ..head };
@@ -208,7 +208,7 @@ proptest! {
     }
 
     #[test]
-    fn responses_cross_however_they_are_cut(
+    fn responses_round_trip_in_pieces_of_any_size(
         informational in prop::collection::vec((102u16..200, any_headers()), 0..4),
         status in 200u16..1_000, headers in any_headers(), body in any_body(), trailers in any_trailers(),
         cuts in any_cuts(), form in any_form(),
@@ -233,7 +233,7 @@ proptest! {
     }
 
     #[test]
-    fn a_request_cut_short_is_never_complete(
+    fn truncated_request_is_never_complete(
         head in any_head(), body in any_body(), at in any::<prop::sample::Index>(), cuts in any_cuts(),
     ) {
         let head = RequestHead { body: body.0, ..head };
@@ -244,7 +244,7 @@ proptest! {
     }
 
     #[test]
-    fn probes_cross(
+    fn probes_round_trip(
         (seq, heard, at_once, wanted, deaf) in any::<(u64, u64, bool, bool, bool)>(), report in any_report(),
     ) {
         let probe = Probe { seq, heard, at_once, wanted, deaf, report };
@@ -259,7 +259,7 @@ proptest! {
     }
 
     #[test]
-    fn exceptions_cross_however_they_are_cut(
+    fn exceptions_round_trip_in_pieces_of_any_size(
         lists in prop::collection::vec(any_exceptions(), 0..5), cuts in any_cuts(),
     ) {
         let mut out = BytesMut::new();
@@ -270,7 +270,7 @@ proptest! {
     }
 
     #[test]
-    fn admin_calls_and_answers_cross_however_they_are_cut(
+    fn admin_calls_and_responses_round_trip_in_pieces_of_any_size(
         path in "[^\0]{0,100}", token in prop::option::of(".{0,64}"), status in 100u16..1_000,
         body in prop::collection::vec(any::<u8>(), 0..500), cuts in any_cuts(),
     ) {
@@ -284,7 +284,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_a_decoder_panic(bytes in any_hostile_bytes(), cuts in any_cuts(), accepted in any::<bool>()) {
+    fn arbitrary_bytes_do_not_panic(bytes in any_hostile_bytes(), cuts in any_cuts(), accepted in any::<bool>()) {
         let begun = if accepted { Wire::default().accepted() } else { Wire::default().request(&head()) };
         let bytes: Bytes = [&begun.bytes()[..], &bytes[..]].concat().into();
         survives(RequestDecoder::new(), &bytes, &cuts);
@@ -295,7 +295,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_decoder_takes_an_encoder_would_have_written(
+    fn decoded_head_is_encoded_to_the_same_bytes(
         (form, bytes) in any_form().prop_flat_map(|form| {
             (Just(form), any_damaged(Wire::with_heads(form).request(&head()).bytes()))
         }),

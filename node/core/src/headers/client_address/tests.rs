@@ -1,4 +1,4 @@
-//! Chains of proxies, honest and hostile.
+//! Tests with chains of trusted and untrusted proxies.
 
 use proptest::prelude::*;
 
@@ -52,7 +52,7 @@ fn forwarded(lines: &[(&'static str, &str)], rule: &ClientAddressRule, peer: &st
 // --- reading ---
 
 #[test]
-fn a_stranger_is_the_client_whatever_it_says() {
+fn untrusted_peer_is_the_client_regardless_of_its_headers() {
     let lies =
         map(&[("x-forwarded-for", "192.0.2.1"), ("forwarded", "for=192.0.2.1"), ("x-real-ip", "192.0.2.1")]);
     for rule in [xff(), rfc(), single(), rule(ClientAddressHeader::None)] {
@@ -61,13 +61,13 @@ fn a_stranger_is_the_client_whatever_it_says() {
 }
 
 #[test]
-fn without_a_header_even_a_trusted_peer_is_the_client() {
+fn trusted_peer_is_the_client_if_no_header_is_configured() {
     let headers = map(&[("x-forwarded-for", "192.0.2.1")]);
     assert_eq!(client_address(&headers, ip(PROXY), &rule(ClientAddressHeader::None)), Some(ip(PROXY)));
 }
 
 #[test]
-fn the_rightmost_stranger_is_the_client() {
+fn rightmost_untrusted_address_is_the_client() {
     assert_eq!(from_xff(&["192.0.2.1"]), Some(ip("192.0.2.1")));
     assert_eq!(from_xff(&["192.0.2.1, 10.1.1.1,10.2.2.2"]), Some(ip("192.0.2.1")));
     assert_eq!(from_xff(&["203.0.113.5, 192.0.2.1, 10.1.1.1"]), Some(ip("192.0.2.1")));
@@ -80,19 +80,19 @@ fn the_rightmost_stranger_is_the_client() {
 }
 
 #[test]
-fn lines_are_one_list_in_their_order() {
+fn several_lines_form_one_list() {
     assert_eq!(from_xff(&["203.0.113.5", "192.0.2.1", "10.1.1.1"]), Some(ip("192.0.2.1")));
     assert_eq!(from_rfc(&["for=203.0.113.5", "for=192.0.2.1, for=10.1.1.1"]), Some(ip("192.0.2.1")));
 }
 
 #[test]
-fn if_all_are_trusted_the_leftmost_is_the_client() {
+fn leftmost_address_is_the_client_if_all_are_trusted() {
     assert_eq!(from_xff(&["10.3.3.3, 10.1.1.1"]), Some(ip("10.3.3.3")));
     assert_eq!(from_rfc(&["for=10.3.3.3, for=10.1.1.1"]), Some(ip("10.3.3.3")));
 }
 
 #[test]
-fn a_trusted_proxy_that_says_nothing_leaves_the_client_unknown() {
+fn client_is_unknown_if_a_trusted_proxy_sends_no_header() {
     for rule in [xff(), rfc(), single()] {
         assert_eq!(client_address(&Headers::new(), ip(PROXY), &rule), None);
     }
@@ -107,7 +107,7 @@ fn only_the_configured_header_is_read() {
 }
 
 #[test]
-fn what_is_no_address_where_one_is_expected_is_unknown() {
+fn client_is_unknown_if_its_element_is_not_an_address() {
     for wrong in [
         "unknown",
         "_hidden",
@@ -139,27 +139,27 @@ fn what_is_no_address_where_one_is_expected_is_unknown() {
 }
 
 #[test]
-fn what_a_client_puts_in_front_is_not_looked_at() {
+fn elements_before_the_client_are_ignored() {
     assert_eq!(from_xff(&["<script>, 192.0.2.1"]), Some(ip("192.0.2.1")));
     assert_eq!(from_rfc(&["for=unknown, for=192.0.2.1"]), Some(ip("192.0.2.1")));
 }
 
 #[test]
-fn an_open_quote_swallows_nothing() {
+fn unterminated_quote_hides_no_elements() {
     assert_eq!(from_rfc(&["for=\"192.0.2.66", "for=192.0.2.1"]), None);
     assert_eq!(from_rfc(&["for=192.0.2.66;by=\", for=192.0.2.1"]), None);
     assert_eq!(from_rfc(&["for=192.0.2.66;by=\", for=\"[2001:db8::7]\""]), None);
 }
 
 #[test]
-fn addresses_mapped_into_ipv6_are_their_ipv4() {
+fn ipv4_mapped_addresses_are_converted_to_ipv4() {
     assert_eq!(client_address(&Headers::new(), ip("::ffff:198.51.100.9"), &xff()), Some(ip(STRANGER)));
     let headers = map(&[("x-forwarded-for", "::ffff:192.0.2.1, ::ffff:10.1.1.1")]);
     assert_eq!(client_address(&headers, ip("::ffff:10.0.0.1"), &xff()), Some(ip("192.0.2.1")));
 }
 
 #[test]
-fn a_single_address_stands_alone() {
+fn header_for_a_single_address_must_contain_exactly_one() {
     let read = |lines: &[(&'static str, &str)]| client_address(&map(lines), ip(PROXY), &single());
     assert_eq!(read(&[("x-real-ip", " 192.0.2.1 ")]), Some(ip("192.0.2.1")));
     assert_eq!(read(&[("x-real-ip", "10.9.9.9")]), Some(ip("10.9.9.9")));
@@ -181,10 +181,10 @@ fn limits_are_exact() {
     assert_eq!(from_rfc(&[&pairs(ADDRESSES_MAX + 1)]), None);
 }
 
-// --- sending on ---
+// --- forwarding ---
 
 #[test]
-fn a_strangers_words_are_replaced_by_its_address() {
+fn headers_of_untrusted_peers_are_replaced_by_the_peer_address() {
     let said = [
         ("x-forwarded-for", "192.0.2.1"),
         ("x-forwarded-for", "192.0.2.2"),
@@ -199,7 +199,7 @@ fn a_strangers_words_are_replaced_by_its_address() {
 }
 
 #[test]
-fn a_trusted_list_goes_on_in_one_line_with_the_peer_appended() {
+fn trusted_list_is_forwarded_in_one_line_with_the_peer_appended() {
     let said = [("x-forwarded-for", "203.0.113.5"), ("x-forwarded-for", "192.0.2.1, 10.1.1.1")];
     assert_eq!(
         forwarded(&said, &xff(), PROXY),
@@ -211,7 +211,7 @@ fn a_trusted_list_goes_on_in_one_line_with_the_peer_appended() {
 }
 
 #[test]
-fn a_trusted_single_address_goes_on_as_it_is_or_not_at_all() {
+fn trusted_single_address_is_forwarded_unchanged_or_removed() {
     assert_eq!(
         forwarded(&[("x-real-ip", "192.0.2.1")], &single(), PROXY),
         map(&[("x-real-ip", "192.0.2.1")])
@@ -221,7 +221,7 @@ fn a_trusted_single_address_goes_on_as_it_is_or_not_at_all() {
 }
 
 #[test]
-fn a_trusted_proxy_that_cannot_be_understood_is_not_taken_for_the_client_by_the_next() {
+fn next_proxy_does_not_mistake_a_trusted_proxy_for_the_client() {
     let long = vec!["10.1.1.1"; ADDRESSES_MAX + 1].join(",");
     for said in [vec![], vec![("x-forwarded-for", &long[..])]] {
         let sent = forwarded(&said, &xff(), PROXY);
@@ -236,14 +236,14 @@ fn a_trusted_proxy_that_cannot_be_understood_is_not_taken_for_the_client_by_the_
 }
 
 #[test]
-fn without_a_configured_header_backends_are_told_who_connected() {
+fn backends_get_the_peer_address_if_no_header_is_configured() {
     let none = rule(ClientAddressHeader::None);
     let sent = forwarded(&[("x-forwarded-for", "192.0.2.1"), ("x-real-ip", "192.0.2.1")], &none, PROXY);
     assert_eq!(sent, map(&[("x-forwarded-for", PROXY)]));
 }
 
 #[test]
-fn every_other_header_that_says_where_a_client_is_goes() {
+fn other_headers_with_client_addresses_are_removed() {
     for name in [
         "forwarded",
         "x-real-ip",
@@ -264,7 +264,7 @@ fn every_other_header_that_says_where_a_client_is_goes() {
 }
 
 #[test]
-fn what_was_asked_of_a_proxy_is_believed_of_trusted_ones_only() {
+fn headers_about_the_original_request_are_kept_only_from_trusted_proxies() {
     for name in ["x-forwarded-host", "x-forwarded-proto", "x_forwarded_host"] {
         assert!(!forwarded(&[(name, "x")], &xff(), STRANGER).contains(name), "{name}");
         assert!(forwarded(&[(name, "x")], &xff(), PROXY).contains(name), "{name}");
@@ -273,27 +273,27 @@ fn what_was_asked_of_a_proxy_is_believed_of_trusted_ones_only() {
 
 proptest! {
     #[test]
-    fn whoever_reads_next_finds_the_same_client(
+    fn next_proxy_determines_the_same_client(
         front in prop::collection::vec("[ -+\\--~]{0,12}", 0..4),
         client in prop_oneof![any::<[u8; 2]>().prop_map(|[a, b]| IpAddr::from([192, 0, a, b])),
             any::<u16>().prop_map(|end| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, end]))],
         proxies in prop::collection::vec(any::<u16>(), 0..5),
     ) {
-        // A client outside the trusted networks, behind proxies inside; in front of it whatever it liked to write.
+        // An untrusted client behind trusted proxies, after arbitrary text that the client has sent.
         let proxies = proxies.iter().map(|proxy| IpAddr::from([10, 1, (proxy >> 8) as u8, *proxy as u8]));
         let mut list: Vec<String> = front;
         list.push(client.to_string());
         list.extend(proxies.map(|proxy| proxy.to_string()));
         let mut headers = map(&[("x-forwarded-for", &list.join(", "))]);
         prop_assert_eq!(client_address(&headers, ip(PROXY), &xff()), Some(client));
-        // One more trusted hop, which is this node: who connects to the next reader.
+        // For the next proxy, this node is one more trusted hop.
         forward_client_address(&mut headers, &xff(), ip(PROXY));
         prop_assert_eq!(client_address(&headers, ip("10.7.7.7"), &xff()), Some(client));
         prop_assert_eq!(headers.get_all("x-forwarded-for").count(), 1);
     }
 
     #[test]
-    fn hostile_lines_never_panic_and_never_reach_a_backend_from_strangers(
+    fn arbitrary_headers_do_not_panic_and_are_not_forwarded_from_untrusted_peers(
         lines in prop::collection::vec(("(x-forwarded-for|forwarded|x-real-ip|x_real_ip|true-client-ip)", "[ -~]{0,60}"), 0..6),
         trusted in any::<bool>(),
     ) {
@@ -308,7 +308,7 @@ proptest! {
             forward_client_address(&mut sent, &rule, peer);
             prop_assert!(sent.len() <= 1);
             if trusted && rule.header != ClientAddressHeader::None {
-                // The next reader knows as much, or less.
+                // The next proxy determines the same client, or none.
                 let next = client_address(&sent, ip("10.7.7.7"), &rule);
                 prop_assert!(next == known || next.is_none());
             }
@@ -326,7 +326,7 @@ proptest! {
 fn proxy_address_is_forwarded_if_it_does_not_identify_the_client() {
     for (rule, lines) in [(xff(), &[][..]), (xff(), &[("x-forwarded-for", "unknown")]), (rfc(), &[])] {
         let sent = forwarded(lines, &rule, PROXY);
-        assert_eq!(carried_client_address(&sent, &rule), None);
+        assert_eq!(forwarded_client_address(&sent, &rule), None);
         assert_eq!(forwarded_peer_address(&sent, &rule), Some(ip(PROXY)));
     }
     let none = rule(ClientAddressHeader::None);
@@ -334,14 +334,14 @@ fn proxy_address_is_forwarded_if_it_does_not_identify_the_client() {
 }
 
 #[test]
-fn longest_list_still_names_its_client_after_the_edge_has_appended_a_proxy() {
+fn client_is_found_in_the_longest_list_after_the_edge_has_appended_a_proxy() {
     let elements = |first: &str, next: &str| [vec![first], vec![next; ADDRESSES_MAX - 1]].concat().join(", ");
     for (name, list, rule) in [
         ("x-forwarded-for", elements("192.0.2.1", "10.1.1.1"), xff()),
         ("forwarded", elements("for=192.0.2.1", "for=10.1.1.1"), rfc()),
     ] {
         let sent = forwarded(&[(name, &list)], &rule, PROXY);
-        assert_eq!(carried_client_address(&sent, &rule), Some(ip("192.0.2.1")), "{name}");
+        assert_eq!(forwarded_client_address(&sent, &rule), Some(ip("192.0.2.1")), "{name}");
         assert_eq!(forwarded_peer_address(&sent, &rule), Some(ip(PROXY)), "{name}");
     }
 }

@@ -1,8 +1,8 @@
-//! Suspicion: soon enough after a death, and of nobody who lives.
+//! Failed peers become suspect in time, and healthy ones do not.
 
 use proptest::prelude::*;
 
-use super::super::patience::SLACK;
+use super::super::timeouts::SLACK;
 use super::*;
 use crate::decide::testing::tenant_id;
 
@@ -24,23 +24,23 @@ fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// What a peer says at once when it hears probe `heard`.
+/// The immediate answer of a peer to probe `heard`.
 fn answer(heard: u64) -> Probe {
     Probe { seq: heard, heard, at_once: true, wanted: false, deaf: false, report: report() }
 }
 
-/// What a peer says of itself.
+/// The immediate answer of a peer with this report.
 fn says(heard: u64, report: Report) -> Probe {
     Probe { report, ..answer(heard) }
 }
 
-/// A probed peer on a link: what it receives until `dies_at` it answers.
+/// A peer on a simulated link. It answers all probes that it receives before `dies_at`.
 struct Link {
     peer: Peer,
     now: Moment,
     next_probe: Moment,
     seq: u64,
-    /// When which answer arrives.
+    /// The arrival time and probe number of each answer.
     answers: Vec<(Moment, u64)>,
     dies_at: Option<Moment>,
 }
@@ -59,7 +59,8 @@ impl Link {
         }
     }
 
-    /// Runs until `end` or until the peer is suspect. `rtt` gives each probe's round trip, `None` if it is lost.
+    /// Runs until `end` or until the peer is suspect. `rtt` returns a probe's round-trip time; `None` if
+    /// it is lost.
     fn run(&mut self, end: Moment, mut rtt: impl FnMut(u64) -> Option<Duration>) -> Option<Moment> {
         while self.now < end {
             let answer = self.answers.iter().map(|(at, _)| *at).min();
@@ -100,7 +101,7 @@ impl Link {
 
 proptest! {
     #[test]
-    fn a_killed_peer_is_suspect_in_time_at_any_phase_and_distance(
+    fn failed_peer_is_suspect_in_time_at_any_phase_and_distance(
         rtt in 1_000u64..400_000, phase in 0u64..100_000, death in 2_000_000u64..2_500_000
     ) {
         let rtt = Duration::from_micros(rtt);
@@ -114,7 +115,7 @@ proptest! {
     }
 
     #[test]
-    fn a_living_peer_is_not_suspected_whatever_its_jitter_within_what_silence_leaves(
+    fn healthy_peer_is_not_suspect_if_jitter_is_within_limit(
         rtt in 1_000u64..400_000, extra in proptest::collection::vec(0u64..1_000, 40)
     ) {
         let base = Duration::from_micros(rtt);
@@ -126,7 +127,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_a_peer_does_or_leaves_breaks_the_machine(
+    fn handled_timeouts_are_over_for_any_input(
         inputs in proptest::collection::vec((0u8..7, 0u64..50, 0u64..300), 0..300)
     ) {
         let (mut peer, mut now) = (Peer::new(ms(10)), at(0));
@@ -137,19 +138,19 @@ proptest! {
                 1 => peer.disconnected(),
                 2 => peer.probe_sent(number, now),
                 3 => peer.heard(&answer(number), now),
-                4 => peer.unanswered(now - ms(number), now),
+                4 => peer.request_timed_out(now - ms(number), now),
                 5 => peer.set_exceptions(Exceptions::new([tenant_id(&format!("t{number}"))])),
                 _ => peer.handle_timeout(now, ms(number)),
             }
             prop_assert!(peer.condition() != Condition::Suspect || peer.poll_timeout().is_none());
             peer.handle_timeout(now, Duration::ZERO);
-            prop_assert!(peer.poll_timeout().is_none_or(|deadline| deadline > now), "a timeout that was handled is gone");
+            prop_assert!(peer.poll_timeout().is_none_or(|deadline| deadline > now), "the handled timeout is still due");
         }
     }
 }
 
 #[test]
-fn one_lost_probe_accuses_nobody_when_the_next_is_answered() {
+fn single_lost_probes_do_not_make_peer_suspect() {
     for rtt in [1, 20, 83, 150, 300] {
         let mut link = Link::new(at(0), ms(rtt));
         assert_eq!(link.run(at(10_000_000), |seq| (seq % 10 != 5).then_some(ms(rtt))), None, "{rtt} ms");
@@ -157,7 +158,7 @@ fn one_lost_probe_accuses_nobody_when_the_next_is_answered() {
 }
 
 #[test]
-fn a_suspect_is_trusted_as_soon_as_it_is_heard_and_answers() {
+fn suspect_peer_is_trusted_after_first_answer() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(1_000));
@@ -170,7 +171,7 @@ fn a_suspect_is_trusted_as_soon_as_it_is_heard_and_answers() {
 }
 
 #[test]
-fn a_peer_that_is_heard_and_hears_nothing_is_suspect() {
+fn peer_that_sends_but_never_answers_is_suspect() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(1_000));
@@ -181,14 +182,14 @@ fn a_peer_that_is_heard_and_hears_nothing_is_suspect() {
         peer.heard(&answer(0), now);
         peer.handle_timeout(now, Duration::ZERO);
     }
-    // max(250 ms, 3 x RTT), and an interval for one that answers with its own next probe.
+    // max(250 ms, 3 x RTT), plus one interval for a peer that answers with its own next probe.
     assert_eq!(now, at(400_000));
     peer.heard(&answer(1), now);
     assert_eq!(peer.condition(), Condition::Usable);
 }
 
 #[test]
-fn a_peer_that_says_that_it_hears_nothing_is_suspect_until_it_says_otherwise() {
+fn peer_that_reports_silence_is_suspect_until_it_answers() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(1_000));
@@ -201,34 +202,34 @@ fn a_peer_that_says_that_it_hears_nothing_is_suspect_until_it_says_otherwise() {
 }
 
 #[test]
-fn a_node_that_paused_is_missed_and_accuses_nobody_for_saying_so() {
+fn silence_reported_after_pause_of_this_node_is_ignored() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(1_000));
     peer.heard(&answer(1), at(11_000));
-    // It stood still until 500 ms; what the peer said meanwhile waited for it.
+    // This node was paused until 500 ms, and the peer's probe was queued in the meantime.
     peer.probe_sent(2, at(500_000));
     peer.heard(&Probe { deaf: true, ..answer(1) }, at(500_000));
     assert_eq!(peer.condition(), Condition::Usable);
 }
 
 #[test]
-fn a_peer_is_told_that_it_is_silent_as_soon_as_it_is_suspect_for_that() {
+fn peer_is_silent_as_soon_as_silence_makes_it_suspect() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
-    // max(250 ms, 3 x RTT) - RTT / 2 - 10 ms, and as much longer as this node's own timer was late.
+    // max(250 ms, 3 x RTT) - RTT / 2 - 10 ms, plus the lag of this node's timer.
     let due = at(235_000);
-    assert!(!peer.is_silent(due), "nobody has looked yet");
+    assert!(!peer.is_silent(due), "the timeout has not been handled yet");
     peer.handle_timeout(due, ms(20));
     assert!(!peer.is_silent(due));
-    peer.handle_timeout(due + ms(20) + CATCHING_UP, Duration::ZERO);
+    peer.handle_timeout(due + ms(20) + BACKLOG_READ_TIME, Duration::ZERO);
     assert!(peer.is_silent(due + ms(30)));
     peer.heard(&answer(0), at(300_000));
     assert!(!peer.is_silent(at(300_000)));
 }
 
 #[test]
-fn only_an_answer_at_once_measures_a_round_trip() {
+fn only_immediate_answer_measures_round_trip_time() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(0));
@@ -241,37 +242,37 @@ fn only_an_answer_at_once_measures_a_round_trip() {
 }
 
 #[test]
-fn a_request_left_unanswered_accuses_although_the_peer_is_heard() {
+fn unanswered_request_makes_peer_suspect_despite_its_probes() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(10_000));
     peer.heard(&answer(1), at(20_000));
     peer.probe_sent(2, at(110_000));
-    peer.unanswered(at(30_000), at(180_000));
+    peer.request_timed_out(at(30_000), at(180_000));
     assert_eq!(peer.condition(), Condition::Suspect);
     peer.heard(&answer(2), at(190_000));
     assert_eq!(peer.condition(), Condition::Usable, "what was sent later is answered");
 }
 
 #[test]
-fn a_request_sent_before_an_answered_probe_accuses_nobody() {
+fn unanswered_request_before_answered_probe_is_ignored() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(10_000));
     peer.heard(&answer(1), at(20_000));
-    peer.unanswered(at(9_000), at(200_000));
+    peer.request_timed_out(at(9_000), at(200_000));
     assert_eq!(peer.condition(), Condition::Usable);
 }
 
 #[test]
-fn a_node_that_lags_doubts_itself_first_but_not_forever() {
+fn timer_lag_extends_timeouts_up_to_limit() {
     let mut peer = Peer::new(Duration::ZERO);
     peer.connected(at(0));
     let deadline = peer.poll_timeout().unwrap();
     let late = deadline + ms(300);
     peer.handle_timeout(late, ms(300));
     assert_eq!(peer.condition(), Condition::Usable, "the answer may be waiting to be read");
-    peer.handle_timeout(late + CATCHING_UP, Duration::ZERO);
+    peer.handle_timeout(late + BACKLOG_READ_TIME, Duration::ZERO);
     assert_eq!(peer.condition(), Condition::Suspect, "it was not");
 
     let mut peer = Peer::new(Duration::ZERO);
@@ -281,7 +282,7 @@ fn a_node_that_lags_doubts_itself_first_but_not_forever() {
 }
 
 #[test]
-fn lag_does_not_acquit_a_suspect() {
+fn lag_does_not_clear_suspicion() {
     let mut peer = Peer::new(Duration::ZERO);
     peer.connected(at(0));
     peer.handle_timeout(at(300_000), Duration::ZERO);
@@ -290,7 +291,7 @@ fn lag_does_not_acquit_a_suspect() {
 }
 
 #[test]
-fn conditions_follow_connection_and_reports() {
+fn condition_follows_connection_and_reports() {
     let mut peer = Peer::new(ms(10));
     assert_eq!(peer.condition(), Condition::Unreachable);
     assert_eq!(peer.poll_timeout(), None);
@@ -306,13 +307,13 @@ fn conditions_follow_connection_and_reports() {
     assert_eq!(
         (peer.condition(), peer.load()),
         (Condition::Usable, None),
-        "a new life, nothing reported yet"
+        "nothing has been reported on the new connection"
     );
-    assert_eq!(peer.rtt(), Some(ms(7)), "the way is as long as before");
+    assert_eq!(peer.rtt(), Some(ms(7)), "the round-trip time is kept");
 }
 
 #[test]
-fn exceptions_are_asked_for_when_others_are_told_of_and_kept_until_then() {
+fn exceptions_are_requested_when_their_digest_changes() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     let exceptions = Exceptions::new([tenant_id("b"), tenant_id("a")]);
@@ -327,11 +328,11 @@ fn exceptions_are_asked_for_when_others_are_told_of_and_kept_until_then() {
     peer.heard(&says(0, excepting), at(3));
     assert!(Arc::ptr_eq(&known, peer.exceptions()));
     peer.heard(&says(0, report()), at(4));
-    assert!(peer.exceptions().listed().tenants.is_empty() && !peer.wants_exceptions(), "none need no asking");
+    assert!(peer.exceptions().listed().tenants.is_empty() && !peer.wants_exceptions(), "none are requested");
 }
 
 #[test]
-fn a_peer_without_a_tunnel_is_not_heard() {
+fn probes_without_tunnel_are_ignored() {
     let mut peer = Peer::new(ms(10));
     peer.heard(&says(7, Report { draining: true, ..report() }), at(1));
     assert_eq!((peer.condition(), peer.rtt()), (Condition::Unreachable, None));

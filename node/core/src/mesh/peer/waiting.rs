@@ -1,38 +1,39 @@
-//! What a peer has not answered yet, since when it is silent, and from when on that counts.
+//! The probes and requests that a peer has not answered, the time of its last probe, and the timeouts of
+//! all of them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::Moment;
 
-/// Probes and requests without an answer. Bounded.
+/// Unanswered probes and requests. Bounded.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Waiting {
     /// In the order sent.
     probes: VecDeque<(u64, Pending)>,
-    /// The first unanswered request that was reported, if nothing sent after it was answered.
+    /// The oldest reported unanswered request, unless something that was sent later has been answered.
     request: Option<Pending>,
-    /// When the latest of all answered things was sent: what was sent before it accuses nobody.
+    /// When the latest answered probe was sent. Everything that was sent before it counts as answered.
     answered: Moment,
-    /// When the peer was heard last.
+    /// When the last probe of the peer arrived.
     heard: Option<Pending>,
 }
 
-/// How long what may last.
+/// The timeouts of one peer.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    /// That nothing is heard.
+    /// Maximum time without a probe from the peer.
     pub(super) silence: Duration,
-    /// That a probe is unanswered.
+    /// Maximum time to answer a probe.
     pub(super) answer: Duration,
-    /// That a request is unanswered.
+    /// Maximum time to accept a request.
     pub(super) request: Duration,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Pending {
     since: Moment,
-    /// How much longer it may take because this node itself was slow.
+    /// Extension of the timeout, because this node itself was slow.
     widened: Duration,
 }
 
@@ -47,7 +48,8 @@ impl Pending {
 }
 
 impl Waiting {
-    /// Nothing is waited for; what was sent at or before `now` counts as answered.
+    /// Starts without unanswered probes or requests. Everything that was sent up to `now` counts as
+    /// answered.
     pub(super) fn since(now: Moment) -> Self {
         Self { answered: now, heard: Some(Pending::new(now)), ..Self::default() }
     }
@@ -59,12 +61,13 @@ impl Waiting {
         self.probes.push_back((seq, Pending::new(now)));
     }
 
-    /// Something was heard.
+    /// Records that a probe of the peer has arrived.
     pub(super) fn heard(&mut self, now: Moment) {
         self.heard = Some(Pending::new(now));
     }
 
-    /// When the probe was sent, if it is waited for. Those before it are excused.
+    /// Returns when the answered probe was sent, if it was pending. Earlier probes count as answered,
+    /// too.
     pub(super) fn probe_answered(&mut self, seq: u64) -> Option<Moment> {
         let at = self.probes.iter().position(|(sent, _)| *sent == seq)?;
         let (_, pending) = self.probes.drain(..=at).next_back()?;
@@ -73,52 +76,54 @@ impl Waiting {
         Some(pending.since)
     }
 
-    pub(super) fn request_waits(&mut self, sent_at: Moment) {
+    pub(super) fn request_unanswered(&mut self, sent_at: Moment) {
         let is_news = self.request.is_none_or(|earlier| sent_at < earlier.since);
         if sent_at > self.answered && is_news {
             self.request = Some(Pending::new(sent_at));
         }
     }
 
-    /// Gives everything that is waited for `lag` more time.
-    pub(super) fn widen(&mut self, lag: Duration) {
+    /// Extends all pending timeouts by `lag`, up to a limit.
+    pub(super) fn extend_timeouts(&mut self, lag: Duration) {
         let probes = self.probes.iter_mut().map(|(_, pending)| pending);
         for pending in probes.chain(&mut self.request).chain(&mut self.heard) {
-            pending.widened = (pending.widened + lag.min(WIDENED_MAX)).min(WIDENED_MAX);
+            pending.widened = (pending.widened + lag.min(EXTENSION_MAX)).min(EXTENSION_MAX);
         }
     }
 
-    /// Whether nothing was heard for too long.
+    /// Returns whether the last probe of the peer arrived more than `silence` ago.
     pub(super) fn is_silent(&self, silence: Duration, now: Moment) -> bool {
         self.heard.is_some_and(|heard| heard.deadline(silence) <= now)
     }
 
-    /// When the first thing has lasted for longer than it may.
+    /// Returns when the first of the timeouts expires.
     pub(super) fn deadline(&self, limits: Limits) -> Option<Moment> {
         let silence = self.heard.map(|heard| heard.deadline(limits.silence));
-        let probe = self.accusing().map(|probe| probe.deadline(limits.answer)).min();
+        let probe = self.unanswered_probes().map(|probe| probe.deadline(limits.answer)).min();
         let request = self.request.map(|request| request.deadline(limits.request));
         [silence, probe, request].into_iter().flatten().min()
     }
 
-    /// Since when the peer has left something unanswered, or was not heard if that is longer ago.
+    /// Returns when the oldest unanswered probe or request was sent, or when the last probe arrived if
+    /// that is earlier.
     pub(super) fn oldest(&self) -> Option<Moment> {
-        let waiting = [self.heard, self.accusing().next().copied(), self.request];
+        let waiting = [self.heard, self.unanswered_probes().next().copied(), self.request];
         waiting.into_iter().flatten().map(|pending| pending.since).min()
     }
 
-    /// When the first probe was sent that nothing later excuses.
-    pub(super) fn unheard(&self) -> Option<Moment> {
-        self.accusing().next().map(|pending| pending.since)
+    /// Returns when the oldest unanswered probe was sent.
+    pub(super) fn oldest_unanswered_probe(&self) -> Option<Moment> {
+        self.unanswered_probes().next().map(|pending| pending.since)
     }
 
-    /// Probes that nothing later excuses, in the order sent.
-    fn accusing(&self) -> impl Iterator<Item = &Pending> {
+    /// Returns the unanswered probes in the order sent, without those sent before the latest answered
+    /// one.
+    fn unanswered_probes(&self) -> impl Iterator<Item = &Pending> {
         self.probes.iter().map(|(_, pending)| pending).filter(|pending| pending.since > self.answered)
     }
 }
 
-/// More than are sent while a connection lives without a word (5 s).
+/// More than are sent before a silent connection times out (5 s).
 const PROBES_MAX: usize = 64;
-/// However slow this node is, after this long it judges others by what it sees.
-const WIDENED_MAX: Duration = Duration::from_secs(1);
+/// Maximum extension of a timeout, however slow this node itself is.
+const EXTENSION_MAX: Duration = Duration::from_secs(1);

@@ -1,28 +1,30 @@
-//! Two regions: how many requests prefer the first, and when that changes.
+//! The preference between two regions, and the rules that change it.
 
 use std::time::Duration;
 
-use super::Standing;
+use super::RegionMetrics;
 use crate::Moment;
 use crate::mesh::{LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT};
 
-/// One pair's state. Ask again at every update: it keeps time only while something pulls.
+/// The state of one pair. Must be updated regularly, because it only tracks time while one region is
+/// clearly better.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Pair {
-    lean: Lean,
-    /// Since when both have been measured. For [`SETTLING`] after that, changes are made at once.
+    lean: Distribution,
+    /// When both regions had been measured. Until [`SETTLING`] after that, changes take effect
+    /// immediately.
     compared: Option<Moment>,
-    /// Who is clearly better, and since when.
+    /// The region that is clearly better, and since when.
     pulled: Option<(Side, Moment)>,
 }
 
-/// How a pair's requests are shared out.
+/// The distribution of requests between the regions of a pair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Lean {
-    /// Requests that prefer the first, in parts of [`SHARE_ALL`].
+pub(super) struct Distribution {
+    /// The share of requests that prefer the first region; [`SHARE_ALL`] is all of them.
     share: u32,
-    /// Whose requests are the ones with the lowest chances: the region that requests were moved away from last. So
-    /// whatever it spills, to whomever, is the same part of its requests.
+    /// The region that gets the requests with the lowest `chance`: the one that requests were last moved
+    /// away from. This way, it sheds the same part of its requests to all other regions.
     low: Side,
 }
 
@@ -32,20 +34,20 @@ enum Side {
     Second,
 }
 
-/// What moves requests to a side.
+/// A reason to move requests to one of the regions.
 #[derive(Debug, Clone, Copy)]
 struct Pull {
     to: Side,
-    /// Without waiting for [`BETTER_FOR_MIN`].
+    /// Whether to move them without waiting for [`BETTER_FOR_MIN`].
     at_once: bool,
 }
 
 impl Pair {
-    /// Moves shares after `passed` since the last update; whether anything moved.
+    /// Updates the distribution, `passed` after the last update. Returns whether it has changed.
     pub(super) fn update(
         &mut self,
-        first: Standing,
-        second: Standing,
+        first: RegionMetrics,
+        second: RegionMetrics,
         now: Moment,
         passed: Duration,
     ) -> bool {
@@ -56,12 +58,13 @@ impl Pair {
         if self.compared.is_some_and(|since| now.since(since) >= SETTLING) {
             self.follow(pull(first, second), now, passed);
         } else {
-            self.lean = Lean::all_to(if second.cost < first.cost { Side::Second } else { Side::First });
+            self.lean =
+                Distribution::all_to(if second.cost < first.cost { Side::Second } else { Side::First });
         }
         self.lean != before
     }
 
-    pub(super) fn lean(&self) -> Lean {
+    pub(super) fn lean(&self) -> Distribution {
         self.lean
     }
 
@@ -78,10 +81,12 @@ impl Pair {
     }
 }
 
-/// Who should gain, if anybody. A region at its hard limit is relieved even where that costs more.
-fn pull(first: Standing, second: Standing) -> Option<Pull> {
-    let relieves =
-        |one: Standing, other: Standing| other.load >= LOAD_HARD_LIMIT && one.load < LOAD_SOFT_LIMIT;
+/// Returns the region that should get more requests, if any. An overloaded region is relieved even at
+/// higher cost.
+fn pull(first: RegionMetrics, second: RegionMetrics) -> Option<Pull> {
+    let relieves = |one: RegionMetrics, other: RegionMetrics| {
+        other.load >= LOAD_HARD_LIMIT && one.load < LOAD_SOFT_LIMIT
+    };
     if relieves(first, second) {
         Some(Pull { to: Side::First, at_once: true })
     } else if relieves(second, first) {
@@ -95,7 +100,7 @@ fn pull(first: Standing, second: Standing) -> Option<Pull> {
     }
 }
 
-impl Lean {
+impl Distribution {
     fn all_to(side: Side) -> Self {
         match side {
             Side::First => Self { share: SHARE_ALL, low: Side::First },
@@ -103,7 +108,7 @@ impl Lean {
         }
     }
 
-    /// Whether the request with this chance prefers the first.
+    /// Returns whether a request with this `chance` prefers the first region.
     pub(super) fn first_wins(self, chance: u32) -> bool {
         let place = ((u64::from(chance) * u64::from(SHARE_ALL)) >> 32) as u32;
         match self.low {
@@ -122,7 +127,7 @@ impl Lean {
             Side::First => self.share.saturating_add(step).min(SHARE_ALL),
             Side::Second => self.share.saturating_sub(step),
         };
-        // At an end of the range it makes no difference whose chances are low, so only there it may change.
+        // At an end of the range, `low` has no effect, so it may only change there.
         if moved != self.share && (self.share == 0 || self.share == SHARE_ALL) {
             self.low = if self.share == 0 { Side::Second } else { Side::First };
         }
@@ -130,17 +135,18 @@ impl Lean {
     }
 }
 
-impl Default for Lean {
+impl Default for Distribution {
     fn default() -> Self {
         Self::all_to(Side::First)
     }
 }
 
-/// A hundred percent.
+/// 100 %.
 const SHARE_ALL: u32 = 1_000_000;
-/// Ten percentage points a second: one part of [`SHARE_ALL`] in ten microseconds.
+/// Ten percentage points per second: one part of [`SHARE_ALL`] in ten microseconds.
 const MICROS_PER_PART: u128 = 10;
 const BETTER_FOR_MIN: Duration = Duration::from_secs(3);
-/// A first round trip is taken while nodes start and handshakes run: what it says of two near regions must not stick.
-/// After this, the lowest round trip is the lowest of its whole window.
+/// The first round trips are measured while nodes start and handshakes run, so the order that they give
+/// to two near regions must not be kept. After this time, the lowest round trip is the lowest of its
+/// whole window.
 const SETTLING: Duration = Duration::from_secs(10);

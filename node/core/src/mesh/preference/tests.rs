@@ -1,4 +1,4 @@
-//! Stickiness, and the speed of change.
+//! Hysteresis and rate of change of preferences.
 
 use proptest::prelude::*;
 
@@ -11,11 +11,11 @@ fn region(position: usize) -> RegionIndex {
     RegionIndex::new(position).unwrap()
 }
 
-fn costs(millis: &[u32]) -> Vec<Standing> {
-    millis.iter().map(|cost| Standing { cost: Cost(cost * 1_000), load: 0.0, measured: true }).collect()
+fn costs(millis: &[u32]) -> Vec<RegionMetrics> {
+    millis.iter().map(|cost| RegionMetrics { cost: Cost(cost * 1_000), load: 0.0, measured: true }).collect()
 }
 
-/// A machine and the time it has seen.
+/// A state machine with its simulated time.
 #[derive(Default)]
 struct Run {
     machine: PreferenceMachine,
@@ -23,7 +23,7 @@ struct Run {
 }
 
 impl Run {
-    fn for_ms(&mut self, millis: u64, standings: &[Standing]) {
+    fn for_ms(&mut self, millis: u64, standings: &[RegionMetrics]) {
         for _ in 0..millis / TICK_MS {
             self.machine.update(standings, Moment::from_millis(self.now_ms));
             self.now_ms += TICK_MS;
@@ -34,14 +34,15 @@ impl Run {
         self.machine.preference().share(region(a), region(b)).unwrap()
     }
 
-    fn settled(standings: &[Standing]) -> Self {
+    fn settled(standings: &[RegionMetrics]) -> Self {
         let mut run = Self::default();
         run.for_ms(SETTLING_MS + TICK_MS, standings);
         run
     }
 }
 
-/// How many of a thousand requests, spread evenly over chance, prefer `wanted` to all other of `regions`.
+/// Returns how many of 1,000 requests with evenly distributed `chance` prefer `wanted` to all other
+/// regions.
 fn of_a_thousand(preference: &Preference, regions: usize, wanted: usize) -> usize {
     let winner = |chance| {
         (0..regions).map(region).reduce(|a, b| preference.first(a, b, chance).unwrap())
@@ -55,7 +56,7 @@ fn close(share: f64, expected: f64) -> bool {
 }
 
 #[test]
-fn at_first_sight_the_cheaper_region_is_preferred_at_once_and_ties_go_by_name() {
+fn initial_preference_is_by_cost_and_then_by_name() {
     let run = Run::settled(&costs(&[30, 20, 20]));
     assert!(close(run.share(1, 0), 1.0));
     assert!(close(run.share(1, 2), 1.0));
@@ -63,7 +64,7 @@ fn at_first_sight_the_cheaper_region_is_preferred_at_once_and_ties_go_by_name() 
 }
 
 #[test]
-fn a_guess_is_replaced_at_once_when_it_is_measured() {
+fn measured_cost_replaces_estimate_immediately() {
     let mut standings = costs(&[10, 20]);
     standings[1].measured = false;
     let mut run = Run::settled(&standings);
@@ -73,19 +74,19 @@ fn a_guess_is_replaced_at_once_when_it_is_measured() {
 }
 
 #[test]
-fn what_the_first_probes_say_of_two_near_regions_does_not_stick() {
+fn preferences_are_not_sticky_while_settling() {
     let mut run = Run::default();
     run.for_ms(SETTLING_MS / 2, &costs(&[12, 9]));
     assert!(close(run.share(0, 1), 0.0));
     run.for_ms(SETTLING_MS / 2, &costs(&[5, 6]));
     assert!(close(run.share(0, 1), 1.0));
-    // From here on changes take their time.
+    // From here on, changes are delayed.
     run.for_ms(TICK_MS, &costs(&[100, 6]));
     assert!(close(run.share(0, 1), 1.0));
 }
 
 #[test]
-fn a_change_begins_after_three_seconds_and_takes_ten() {
+fn change_begins_after_3_s_and_takes_10_s() {
     let mut run = Run::settled(&costs(&[10, 50]));
     let changed = costs(&[50, 10]);
     run.for_ms(3_000, &changed);
@@ -97,7 +98,7 @@ fn a_change_begins_after_three_seconds_and_takes_ten() {
 }
 
 #[test]
-fn a_short_change_moves_nothing() {
+fn short_cost_change_is_ignored() {
     let mut run = Run::settled(&costs(&[10, 50]));
     for _ in 0..20 {
         run.for_ms(2_900, &costs(&[50, 10]));
@@ -107,7 +108,7 @@ fn a_short_change_moves_nothing() {
 }
 
 #[test]
-fn the_way_back_is_as_slow() {
+fn reversal_is_equally_slow() {
     let mut run = Run::settled(&costs(&[10, 50]));
     run.for_ms(8_000, &costs(&[50, 10]));
     assert!(close(run.share(0, 1), 0.5));
@@ -118,7 +119,7 @@ fn the_way_back_is_as_slow() {
 }
 
 #[test]
-fn a_region_at_its_hard_limit_is_relieved_without_waiting_but_not_in_a_rush() {
+fn requests_leave_region_at_hard_limit_without_delay() {
     let mut standings = costs(&[10, 80]);
     let mut run = Run::settled(&standings);
     standings[0].load = 0.95;
@@ -128,7 +129,7 @@ fn a_region_at_its_hard_limit_is_relieved_without_waiting_but_not_in_a_rush() {
 }
 
 #[test]
-fn a_region_at_its_hard_limit_is_not_relieved_by_a_busy_one() {
+fn requests_do_not_move_to_region_above_soft_limit() {
     let mut standings = costs(&[10, 10]);
     let mut run = Run::settled(&standings);
     standings[0].load = 0.99;
@@ -138,8 +139,8 @@ fn a_region_at_its_hard_limit_is_not_relieved_by_a_busy_one() {
 }
 
 #[test]
-fn a_spilling_region_keeps_the_same_requests_whoever_could_take_the_rest() {
-    // The first, the middle and the last of the order spill in turn.
+fn overloaded_region_keeps_same_requests_for_all_alternatives() {
+    // The first, the middle and the last region are overloaded in turn.
     for spilling in 0..3 {
         let mut standings = costs(&[20, 20, 20]);
         standings[spilling].cost = Cost(1_000);
@@ -152,8 +153,9 @@ fn a_spilling_region_keeps_the_same_requests_whoever_could_take_the_rest() {
 }
 
 #[test]
-fn a_region_spills_until_its_load_falls_and_no_further() {
-    // Region 0 gets all requests at first, and they are 1.2 times what it can do; region 1 is 40 ms away and idle.
+fn region_sheds_requests_only_until_load_falls() {
+    // At first, region 0 gets all requests, which are 1.2 times its capacity. Region 1 is 40 ms away and
+    // idle.
     let mut run = Run::settled(&costs(&[0, 40]));
     let (mut load, mut lowest_late, mut highest_late) = (1.2f64, f64::MAX, 0f64);
     for tick in 0..1_200 {
@@ -161,7 +163,7 @@ fn a_region_spills_until_its_load_falls_and_no_further() {
         load += (offered - load) * (1.0 - (-0.1f64).exp());
         let mut standings = costs(&[0, 40]);
         standings[0] =
-            Standing { cost: Cost::of(Duration::ZERO, load as f32), load: load as f32, measured: true };
+            RegionMetrics { cost: Cost::of(Duration::ZERO, load as f32), load: load as f32, measured: true };
         run.for_ms(TICK_MS, &standings);
         if tick > 300 {
             (lowest_late, highest_late) = (lowest_late.min(load), highest_late.max(load));
@@ -171,14 +173,14 @@ fn a_region_spills_until_its_load_falls_and_no_further() {
 }
 
 #[test]
-fn a_renumbered_fleet_keeps_what_its_regions_had() {
+fn renumbering_keeps_preferences() {
     let mut run = Run::settled(&costs(&[10, 50, 30]));
     run.for_ms(8_000, &costs(&[50, 10, 30]));
     let (before_01, before_12) = (run.share(0, 1), run.share(1, 2));
-    // A region comes first by name, the old first one goes.
+    // A new region becomes the first by name, and the previous first one is removed.
     run.machine.renumber(&[None, Some(region(1)), Some(region(2))]);
     assert!((run.share(1, 2) - before_12).abs() < f64::EPSILON);
-    // One more comes last, nothing goes.
+    // Another region is added at the end.
     let mut run = Run::settled(&costs(&[10, 50]));
     run.for_ms(8_000, &costs(&[50, 10]));
     run.machine.renumber(&[Some(region(0)), Some(region(1)), None]);
@@ -188,7 +190,7 @@ fn a_renumbered_fleet_keeps_what_its_regions_had() {
 }
 
 #[test]
-fn pairs_that_nobody_has_compared_have_no_preference() {
+fn unknown_pairs_have_no_preference() {
     let preference = Run::settled(&costs(&[1, 2])).machine.preference();
     assert_eq!(preference.first(region(0), region(2), 0), None);
     assert_eq!(preference.first(region(1), region(1), 0), None);
@@ -196,28 +198,25 @@ fn pairs_that_nobody_has_compared_have_no_preference() {
 }
 
 #[test]
-fn nothing_is_published_anew_while_nothing_changes() {
+fn unchanged_preferences_are_not_published_again() {
     let mut run = Run::settled(&costs(&[10, 50, 30]));
     let before = run.machine.preference();
     run.for_ms(5_000, &costs(&[11, 49, 31]));
     assert!(Arc::ptr_eq(&before.leans, &run.machine.preference().leans));
 }
 
-fn standings(regions: usize) -> impl Strategy<Value = Vec<Standing>> {
-    let standing = (0u32..300_000, 0f32..1.5, any::<bool>()).prop_map(|(cost, load, measured)| Standing {
-        cost: Cost(cost),
-        load,
-        measured,
-    });
+fn standings(regions: usize) -> impl Strategy<Value = Vec<RegionMetrics>> {
+    let standing = (0u32..300_000, 0f32..1.5, any::<bool>())
+        .prop_map(|(cost, load, measured)| RegionMetrics { cost: Cost(cost), load, measured });
     proptest::collection::vec(standing, regions)
 }
 
 proptest! {
     #[test]
-    fn noise_inside_the_hysteresis_moves_nothing(
+    fn noise_within_hysteresis_is_ignored(
         base in 20_000u32..200_000, noise in proptest::collection::vec((0u32..9_000, 0u32..9_000), 100)
     ) {
-        let standing = |cost| Standing { cost: Cost(cost), load: 0.5, measured: true };
+        let standing = |cost| RegionMetrics { cost: Cost(cost), load: 0.5, measured: true };
         let mut run = Run::settled(&[standing(base), standing(base)]);
         let before = run.share(0, 1);
         for (a, b) in noise {
@@ -227,11 +226,11 @@ proptest! {
     }
 
     #[test]
-    fn no_share_ever_moves_faster_than_ten_points_a_second(
+    fn shares_move_by_at_most_10_points_per_second(
         steps in proptest::collection::vec((standings(3), 1u64..900), 1..120)
     ) {
-        let measured = |standings: Vec<Standing>| -> Vec<_> {
-            standings.into_iter().map(|standing| Standing { measured: true, ..standing }).collect()
+        let measured = |standings: Vec<RegionMetrics>| -> Vec<_> {
+            standings.into_iter().map(|standing| RegionMetrics { measured: true, ..standing }).collect()
         };
         let (mut machine, mut now) = (PreferenceMachine::default(), 0);
         let mut last: Option<[f64; 3]> = None;
@@ -243,26 +242,26 @@ proptest! {
             for (before, after) in last.into_iter().flatten().zip(shares) {
                 prop_assert!((after - before).abs() <= 0.1 * wait as f64 / 1_000.0 + 1e-9);
             }
-            // The settling time may change their mind at once.
+            // Shares may change immediately until pairs have settled.
             last = Some(shares).filter(|_| now > SETTLING_MS + 900);
         }
     }
 
     #[test]
-    fn a_persistently_cheaper_region_ends_with_everything(
+    fn persistently_cheaper_region_gets_all_requests(
         start in standings(4), cheap in 0usize..4, cost in 0u32..50_000, others in 0u32..100_000
     ) {
         let mut run = Run::settled(&start);
         let dear = cost.max(1_000) * 100 / 85 + 10_001 + others;
         let now: Vec<_> = (0..4)
-            .map(|at| Standing { cost: Cost(if at == cheap { cost } else { dear }), load: 0.1, measured: true })
+            .map(|at| RegionMetrics { cost: Cost(if at == cheap { cost } else { dear }), load: 0.1, measured: true })
             .collect();
         run.for_ms(13_200, &now);
         prop_assert_eq!(of_a_thousand(&run.machine.preference(), 4, cheap), 1_000);
     }
 
     #[test]
-    fn the_shares_of_a_pair_add_up_to_one_and_chance_follows_them(
+    fn shares_of_pair_add_up_to_one_and_match_decisions(
         history in proptest::collection::vec((standings(2), 100u64..5_000), 1..20)
     ) {
         let mut run = Run::default();

@@ -1,4 +1,4 @@
-//! Two nodes that probe each other over a way that takes its time and loses things.
+//! Two nodes that probe each other over links with latency and packet loss.
 
 use proptest::prelude::*;
 
@@ -23,33 +23,33 @@ fn at(millis: u64) -> Moment {
     Moment::from_millis(millis)
 }
 
-/// `a` leads.
+/// `a` is the leader.
 const A: usize = 0;
 const B: usize = 1;
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// What crossed, and what came of it.
+/// A probe that was sent.
 #[derive(Debug, Clone)]
 struct Crossed {
     left: Moment,
     from: usize,
-    /// Over the tunnel that this one dialled.
+    /// The node that dialled the tunnel.
     tunnel: usize,
     probe: Probe,
     /// Whether it is lost.
     lost: bool,
 }
 
-/// Both ends of a pair, and the tunnels that exist, by who dialled.
+/// Two nodes and the tunnels between them.
 struct Two {
     sides: [Probing; 2],
-    /// `tunnels[side][who dialled]`.
+    /// `tunnels[side][dialler]`.
     tunnels: [[Option<ProbedTunnel>; 2]; 2],
     one_way: Duration,
     now: Moment,
     under_way: Vec<(Moment, Crossed)>,
     crossed: Vec<Crossed>,
-    /// When each side heard something.
+    /// When probes have arrived at each side.
     heard: [Vec<Moment>; 2],
 }
 
@@ -63,7 +63,7 @@ impl Two {
         Self { sides, tunnels, one_way, now: at(0), under_way, crossed, heard: [Vec::new(), Vec::new()] }
     }
 
-    /// Runs for so long; `loses` says of each probe whether it is lost.
+    /// Runs for `time`. `loses` returns whether a probe is lost.
     fn run(&mut self, time: Duration, mut loses: impl FnMut(&Crossed) -> bool) {
         let end = self.now + time;
         while self.now < end {
@@ -110,7 +110,7 @@ impl Two {
         }
     }
 
-    /// The longest that a side heard nothing between two moments.
+    /// Returns the longest time without a received probe at one side, between two moments.
     fn longest_silence(&self, side: usize, (from, to): (Moment, Moment)) -> Duration {
         let heard = self.heard[side].iter().copied().filter(|at| (from..to).contains(at));
         let moments: Vec<_> = [from].into_iter().chain(heard).chain([to]).collect();
@@ -123,10 +123,10 @@ impl Two {
 }
 
 #[test]
-fn when_both_have_dialled_probes_cross_the_leaders_tunnel_and_serve_both() {
+fn probes_use_leaders_tunnel_if_both_have_dialled() {
     let mut two = Two::new(ms(30), [true, true]);
     two.run(ms(10_000), |_| false);
-    // A probe each 100 ms and its answer, and each second one more, by which the other measures.
+    // One probe and its answer every 100 ms, and one more per second for the follower's measurement.
     let (by_leader, by_other) = (two.count(A, A), two.count(B, A));
     assert!((100..=112).contains(&by_leader) && (98..=102).contains(&by_other), "{by_leader}, {by_other}");
     assert!(two.count(B, B) <= 2 && two.count(A, B) <= 2, "the other tunnel is used before that only");
@@ -136,7 +136,7 @@ fn when_both_have_dialled_probes_cross_the_leaders_tunnel_and_serve_both() {
 }
 
 #[test]
-fn every_answer_at_once_is_a_round_trip_of_whoever_is_answered() {
+fn immediate_answers_measure_round_trips_of_both_sides() {
     let mut two = Two::new(ms(30), [true, true]);
     two.run(ms(10_000), |_| false);
     let measured = |side: usize| {
@@ -154,7 +154,7 @@ fn every_answer_at_once_is_a_round_trip_of_whoever_is_answered() {
 }
 
 #[test]
-fn one_who_is_not_dialled_answers_and_sends_nothing_else() {
+fn node_without_own_tunnel_only_answers() {
     for dialler in [A, B] {
         let mut dialled = [false, false];
         dialled[dialler] = true;
@@ -166,7 +166,7 @@ fn one_who_is_not_dialled_answers_and_sends_nothing_else() {
 }
 
 #[test]
-fn a_tunnel_that_ends_is_replaced_at_once_by_the_other() {
+fn other_tunnel_replaces_closed_one_immediately() {
     let mut two = Two::new(ms(50), [true, true]);
     two.run(ms(1_000), |_| false);
     for side in [A, B] {
@@ -174,7 +174,7 @@ fn a_tunnel_that_ends_is_replaced_at_once_by_the_other() {
         two.sides[side].ended(&ended);
     }
     two.run(ms(2_000), |_| false);
-    // What was under way is lost with it: a round trip more than usual.
+    // Probes in transit are lost with the tunnel, which adds a round trip.
     for side in [A, B] {
         let silence = two.longest_silence(side, (at(950), at(3_000)));
         assert!(silence <= ms(100) + ms(100), "{side} was silent for {silence:?}");
@@ -182,20 +182,20 @@ fn a_tunnel_that_ends_is_replaced_at_once_by_the_other() {
 }
 
 #[test]
-fn what_one_side_sends_arrives_although_nothing_arrives_there() {
+fn probes_in_one_direction_continue_if_the_other_fails() {
     let mut two = Two::new(ms(10), [true, true]);
     two.run(ms(1_000), |_| false);
-    // From here on the leader hears nothing.
+    // From here on, nothing reaches the leader.
     two.run(ms(2_000), |crossed| crossed.from == B);
     assert!(two.longest_silence(B, (at(1_000), at(3_000))) <= ms(110));
-    // And now the other.
+    // Then, nothing reaches the follower.
     two.run(ms(1_000), |_| false);
     two.run(ms(1_500), |crossed| crossed.from == A);
     assert!(two.longest_silence(A, (at(4_100), at(5_500))) <= ms(150));
 }
 
 #[test]
-fn answers_are_not_answered_and_what_is_wanted_is_done_now_and_then() {
+fn answers_are_not_answered_and_requested_ones_are_limited() {
     let (mut sides, probe) = (Two::new(ms(0), [true, false]).sides, |at_once, wanted| Probe {
         seq: 1,
         heard: 0,
@@ -215,7 +215,7 @@ fn answers_are_not_answered_and_what_is_wanted_is_done_now_and_then() {
 }
 
 #[test]
-fn a_peer_that_probes_without_pause_is_not_answered_without_pause() {
+fn answers_to_excessive_probes_are_limited() {
     let mut side = Two::new(ms(0), [true, false]).sides[B].clone();
     let mut accepted = side.tunnel(false);
     let mut answered = 0;
@@ -231,7 +231,7 @@ fn a_peer_that_probes_without_pause_is_not_answered_without_pause() {
 }
 
 #[test]
-fn of_probes_that_come_late_or_without_pause_only_some_count() {
+fn late_duplicate_and_excessive_probes_are_ignored() {
     let mut side = Two::new(ms(0), [true, false]).sides[B].clone();
     let mut accepted = side.tunnel(false);
     let probe = |seq| Probe { seq, heard: 0, at_once: false, wanted: false, deaf: false, report: report() };
@@ -243,7 +243,7 @@ fn of_probes_that_come_late_or_without_pause_only_some_count() {
 }
 
 #[test]
-fn news_are_told_where_probes_cross_and_not_too_often() {
+fn changed_report_is_sent_on_active_tunnel_with_minimum_interval() {
     let mut two = Two::new(ms(30), [true, true]);
     two.run(ms(1_085), |_| false);
     let now = two.now;
@@ -262,7 +262,7 @@ fn news_are_told_where_probes_cross_and_not_too_often() {
 }
 
 #[test]
-fn news_that_are_told_are_news_no_more() {
+fn changed_report_is_sent_once() {
     let mut two = Two::new(ms(30), [true, true]);
     two.run(ms(1_085), |_| false);
     let now = two.now;
@@ -273,7 +273,7 @@ fn news_that_are_told_are_news_no_more() {
 }
 
 #[test]
-fn a_tunnel_on_which_nothing_comes_any_more_is_left_alone() {
+fn no_probes_are_sent_on_silent_tunnel() {
     let mut two = Two::new(ms(10), [true, false]);
     two.run(ms(1_000), |_| false);
     two.run(ms(5_000), |crossed| crossed.from == A);
@@ -284,7 +284,7 @@ fn a_tunnel_on_which_nothing_comes_any_more_is_left_alone() {
 
 proptest! {
     #[test]
-    fn both_hear_enough_of_each_other_however_far_they_are_when_one_in_five_is_lost(
+    fn both_sides_receive_enough_probes_with_packet_loss(
         one_way in 1u64..120, dialled in 1usize..4, dice in proptest::collection::vec(0u8..5, 97),
     ) {
         let mut two = Two::new(ms(one_way), [dialled & 1 != 0, dialled & 2 != 0]);
@@ -292,11 +292,11 @@ proptest! {
         two.run(ms(20_000), |_| { thrown += 1; dice[thrown % 97] == 0 });
         let lost = dice.iter().map(|die| f64::from(u8::from(*die == 0))).sum::<f64>() / 97.0;
         for side in [A, B] {
-            // More than nine in ten of the others' intervals would be too much to ask: what is lost is lost.
+            // Lost probes are not sent again, so the threshold is below one probe per interval.
             let heard = two.heard[side].len() as f64;
             prop_assert!(heard >= 200.0 * (1.0 - lost) * 0.8, "{} heard {heard} of 200, {lost} lost", ["a", "b"][side]);
         }
-        // Two for each interval, one a second to measure, and as many as were missed.
+        // Two per interval, one per second for the measurement, and one for each that was missed.
         prop_assert!(two.crossed.len() <= 20 * (2 * 10 + 3) + two.crossed.iter().filter(|c| c.lost).count() * 2 + 10);
     }
 }

@@ -1,4 +1,4 @@
-//! What happened in the mesh that somebody may want to know.
+//! Events that report changes in the mesh.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,44 +7,44 @@ use graticule_gossip_core::{NodeName, RegionName};
 
 use crate::mesh::Condition;
 
-/// Something that happened to a peer or a region, as this node saw it.
+/// A change of a peer or a region, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MeshEvent {
-    /// A tunnel stands.
+    /// A tunnel was established.
     PeerConnected {
-        /// To whom.
+        /// The peer.
         node: NodeName,
     },
-    /// The tunnel is gone.
+    /// The tunnel was lost.
     PeerDisconnected {
-        /// To whom.
+        /// The peer.
         node: NodeName,
     },
-    /// The tunnel is gone, and the peer had said that it leaves.
+    /// The tunnel was closed, and the peer was draining.
     PeerLeft {
-        /// Who.
+        /// The peer.
         node: NodeName,
     },
-    /// It has left something unanswered: no new requests go there.
+    /// The peer has not responded in time, and gets no new requests.
     PeerSuspected {
-        /// Who.
+        /// The peer.
         node: NodeName,
-        /// For how long.
+        /// How long it has not responded.
         after: Duration,
     },
-    /// A suspect has answered.
+    /// A suspect peer has responded.
     PeerTrusted {
-        /// Who.
+        /// The peer.
         node: NodeName,
     },
-    /// It says that it is leaving.
+    /// The peer reports that it is draining.
     PeerDraining {
-        /// Who.
+        /// The peer.
         node: NodeName,
     },
-    /// It says that it is no longer leaving.
+    /// The peer reports that it has stopped draining.
     PeerUndrained {
-        /// Who.
+        /// The peer.
         node: NodeName,
     },
     /// The first node of a region has become reachable.
@@ -57,16 +57,16 @@ pub enum MeshEvent {
         /// The region's name.
         region: RegionName,
     },
-    /// Nobody asked for events, and so many were dropped.
+    /// Events were dropped because they were not polled in time.
     EventsLost {
-        /// How many.
+        /// The number of dropped events.
         count: u64,
     },
 }
 
 impl MeshEvent {
-    /// What it means that a peer changed from one condition to another; `waited` is for how long it has left something
-    /// unanswered.
+    /// Returns the event for a change of a peer's condition; `None` if the condition is the same.
+    /// `waited` is how long the peer has not responded.
     pub(super) fn of_change(
         node: &NodeName,
         from: Condition,
@@ -90,7 +90,7 @@ impl MeshEvent {
     }
 }
 
-/// Events that nobody has taken yet; when there are too many, the oldest are lost and counted.
+/// Events that have not been polled yet. If there are too many, the oldest ones are dropped and counted.
 #[derive(Debug, Default)]
 pub(super) struct Events {
     waiting: VecDeque<MeshEvent>,
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_is_an_event_and_nothing_else_is() {
+    fn every_changed_condition_is_an_event() {
         let conditions = [Usable, Suspect, Draining, Unreachable];
         for (from, to) in conditions.into_iter().flat_map(|from| conditions.map(|to| (from, to))) {
             let event = MeshEvent::of_change(&node(), from, to, Duration::ZERO);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn who_said_so_beforehand_has_left_and_everybody_else_is_lost() {
+    fn draining_peer_leaves_and_others_disconnect() {
         let gone = |from| MeshEvent::of_change(&node(), from, Unreachable, Duration::ZERO);
         assert_eq!(gone(Draining), Some(MeshEvent::PeerLeft { node: node() }));
         for from in [Usable, Suspect] {
@@ -148,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn a_suspicion_says_how_long_it_waited() {
+    fn suspicion_includes_time_without_response() {
         let waited = Duration::from_millis(151);
         let event = MeshEvent::of_change(&node(), Usable, Suspect, waited);
         assert_eq!(event, Some(MeshEvent::PeerSuspected { node: node(), after: waited }));
     }
 
     #[test]
-    fn events_that_nobody_takes_are_lost_oldest_first_and_counted() {
+    fn excess_events_are_dropped_oldest_first_and_counted() {
         let mut events = Events::default();
         let numbered = |number: usize| MeshEvent::PeerTrusted { node: format!("n{number}").parse().unwrap() };
         (0..EVENTS_MAX + 3).for_each(|number| events.push(numbered(number)));

@@ -1,4 +1,4 @@
-//! One peer with its name and place, and the tenants it refused.
+//! A tracked peer with its name, its region and the tenants that it has refused.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use graticule_gossip_core::{NodeName, RegionName};
 use super::event::{Events, MeshEvent};
 use super::refusals::Refusals;
 use crate::Moment;
-use crate::mesh::{Excepted, Peer, PeerId, PeerState};
+use crate::mesh::{ExceptionSet, Peer, PeerId, PeerState};
 use crate::policy::TenantId;
 
 #[derive(Debug)]
@@ -23,7 +23,8 @@ impl Member {
         Self { node, region, peer, refusals: Refusals::default() }
     }
 
-    /// Gives the peer an input, and says by an event if that changed its condition. Whether decisions must know at once.
+    /// Applies `input` to the peer and emits an event if its condition changes. Returns whether to
+    /// publish a new state.
     pub(super) fn watch(&mut self, now: Moment, events: &mut Events, input: impl FnOnce(&mut Peer)) -> bool {
         let (before, exceptions) = (self.peer.condition(), Arc::clone(self.peer.exceptions()));
         input(&mut self.peer);
@@ -36,12 +37,12 @@ impl Member {
         changed
     }
 
-    /// Remembers a refusal.
+    /// Records a refusal.
     pub(super) fn refused(&mut self, tenant: &TenantId, now: Moment) {
         self.refusals.insert(tenant, now);
     }
 
-    /// Forgets refusals that are over; whether there were any.
+    /// Removes expired refusals. Returns whether there were any.
     pub(super) fn forget_refusals(&mut self, now: Moment) -> bool {
         self.refusals.forget(now)
     }
@@ -58,11 +59,11 @@ impl Member {
             exceptions: self.exceptions(),
             load: self.peer.load(),
             rtt: self.peer.rtt(),
-            patience: self.peer.patience(),
+            acceptance_timeout: self.peer.acceptance_timeout(),
         }
     }
 
-    fn exceptions(&self) -> Arc<Excepted> {
+    fn exceptions(&self) -> Arc<ExceptionSet> {
         let reported = self.peer.exceptions();
         if self.refusals.is_empty() {
             Arc::clone(reported)

@@ -10,10 +10,11 @@ use crate::mesh::Condition;
 
 /// The regions that were reachable at the last update.
 #[derive(Debug, Default)]
-pub(super) struct Reach(BTreeSet<RegionName>);
+pub(super) struct ReachableRegions(BTreeSet<RegionName>);
 
-impl Reach {
-    /// Emits an event for each region other than `here` that has become reachable or unreachable since the last update.
+impl ReachableRegions {
+    /// Emits an event for each region other than `here` that has become reachable or unreachable since
+    /// the last update.
     ///
     /// A region is reachable if it has a usable or suspected member; a suspected one may still respond.
     pub(super) fn update<'m>(

@@ -1,4 +1,4 @@
-//! Which tenants a peer has refused within the last second.
+//! The tenants that a peer has refused within the last second.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,30 +6,30 @@ use std::time::Duration;
 use crate::Moment;
 use crate::policy::TenantId;
 
-/// Tenants refused by one peer, oldest first. Bounded: the oldest give way.
+/// Tenants refused by one peer, oldest first. Bounded: the oldest ones are dropped.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     tenants: VecDeque<(Moment, TenantId)>,
 }
 
 impl Refusals {
-    /// Remembers a refusal at `now`.
+    /// Records a refusal at `now`.
     pub(super) fn insert(&mut self, tenant: &TenantId, now: Moment) {
         self.tenants.retain(|(_, refused)| refused != tenant);
         if self.tenants.len() >= TENANTS_MAX {
             self.tenants.pop_front();
         }
-        self.tenants.push_back((now + REMEMBERED, tenant.clone()));
+        self.tenants.push_back((now + REFUSAL_TTL, tenant.clone()));
     }
 
-    /// Forgets what is over; whether there was any.
+    /// Removes expired refusals. Returns whether there were any.
     pub(super) fn forget(&mut self, now: Moment) -> bool {
         let before = self.tenants.len();
         self.tenants.retain(|(until, _)| *until > now);
         self.tenants.len() != before
     }
 
-    /// When the next one is over.
+    /// Returns when the next refusal expires.
     pub(super) fn poll_timeout(&self) -> Option<Moment> {
         self.tenants.iter().map(|(until, _)| *until).min()
     }
@@ -43,8 +43,9 @@ impl Refusals {
     }
 }
 
-const REMEMBERED: Duration = Duration::from_secs(1);
-/// For one peer. More tenants than this lose their backends in one second only if the peer has lost its network.
+const REFUSAL_TTL: Duration = Duration::from_secs(1);
+/// Maximum number of tenants per peer. More lose their backends within a second only if the peer has
+/// lost its network.
 const TENANTS_MAX: usize = 500;
 
 #[cfg(test)]
@@ -55,7 +56,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_tenant_is_refused_for_a_second_after_its_last_refusal(
+        fn refusal_expires_a_second_after_the_last_one(
             steps in proptest::collection::vec((0u32..20, 0u64..300), 1..200)
         ) {
             let (mut refusals, mut now, mut last) = (Refusals::default(), 0, std::collections::BTreeMap::new());
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_gives_way_when_there_are_too_many() {
+    fn oldest_refusal_is_dropped_at_limit() {
         let mut refusals = Refusals::default();
         for tenant in 0..=TENANTS_MAX {
             refusals.insert(&tenant_id(&format!("t{tenant}")), Moment::from_micros(tenant as u64));
@@ -81,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_over_when_it_says() {
+    fn refusal_expires_at_polled_timeout() {
         let mut refusals = Refusals::default();
         assert_eq!(refusals.poll_timeout(), None);
         refusals.insert(&tenant_id("a"), Moment::from_millis(5));

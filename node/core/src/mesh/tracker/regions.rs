@@ -1,4 +1,4 @@
-//! The fleet's regions: how far each is, how busy, and who of it is known.
+//! The regions of the fleet, with their distance, load and nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,30 +8,31 @@ use graticule_gossip_core::RegionName;
 
 use super::member::Member;
 use crate::RegionIndex;
-use crate::mesh::{Condition, Cost, PeerId, RegionState, Standing, rtt_by_distance};
+use crate::mesh::{Condition, Cost, PeerId, RegionMetrics, RegionState, rtt_by_distance};
 use crate::policy::Fleet;
 
-/// What of the fleet document matters here.
+/// The regions of the fleet document, as seen from this node's region.
 #[derive(Debug)]
 pub(super) struct Regions {
     here: RegionName,
-    /// By [`RegionIndex`].
+    /// Indexed by [`RegionIndex`].
     regions: Vec<Region>,
 }
 
 #[derive(Debug)]
 struct Region {
     name: RegionName,
-    /// The round trip there before anything was measured; the longest possible if this node's own region has no place.
+    /// The estimated round-trip time until one has been measured; the maximum if this node's own region
+    /// is unknown.
     rtt_guess: Duration,
 }
 
-/// What all peers of a region say together.
+/// The combined measurements of all peers of a region.
 #[derive(Debug, Clone, Copy, Default)]
 struct Sum {
-    /// The lowest of its connected nodes.
+    /// The lowest round-trip time of connected nodes.
     rtt: Option<Duration>,
-    /// The lowest of nodes that were connected once.
+    /// The lowest round-trip time of nodes that have been connected.
     rtt_once: Option<Duration>,
     load: f32,
     loads: u16,
@@ -40,7 +41,7 @@ struct Sum {
 impl Regions {
     pub(super) fn new(here: &RegionName, fleet: &Fleet) -> Self {
         let own = fleet.regions.iter().find(|region| region.name == *here).map(|region| region.coordinates);
-        let guess = |there: Coordinates| own.map_or(RTT_ELSEWHERE, |own| rtt_by_distance(own, there));
+        let guess = |there: Coordinates| own.map_or(RTT_UNKNOWN_REGION, |own| rtt_by_distance(own, there));
         let known = |region: &crate::policy::Region| Region {
             name: region.name.clone(),
             rtt_guess: guess(region.coordinates),
@@ -48,12 +49,12 @@ impl Regions {
         Self { here: here.clone(), regions: fleet.regions.iter().map(known).collect() }
     }
 
-    /// The regions of another fleet, seen from the same place.
+    /// Returns the regions of another fleet document, as seen from the same region.
     pub(super) fn of_fleet(&self, fleet: &Fleet) -> Self {
         Self::new(&self.here, fleet)
     }
 
-    /// For every region of `next`, its index here.
+    /// Returns the index in `self` of every region of `next`.
     pub(super) fn renumbering(&self, next: &Self) -> Vec<Option<RegionIndex>> {
         next.regions.iter().map(|region| self.position(&region.name).and_then(RegionIndex::new)).collect()
     }
@@ -63,18 +64,18 @@ impl Regions {
         &self.here
     }
 
-    /// The round trip to a region before anything was measured.
+    /// Returns the estimated round-trip time to a region, for use until one has been measured.
     pub(super) fn rtt_guess(&self, region: &RegionName) -> Duration {
-        self.position(region).map_or(RTT_ELSEWHERE, |at| self.regions[at].rtt_guess)
+        self.position(region).map_or(RTT_UNKNOWN_REGION, |at| self.regions[at].rtt_guess)
     }
 
-    /// What every region costs.
-    pub(super) fn standings(&self, members: &BTreeMap<PeerId, Member>, own_load: f32) -> Vec<Standing> {
+    /// Returns the cost and load of every region.
+    pub(super) fn standings(&self, members: &BTreeMap<PeerId, Member>, own_load: f32) -> Vec<RegionMetrics> {
         let sums = self.sums(members, own_load);
         self.regions.iter().zip(sums).map(|(region, sum)| self.standing(region, sum)).collect()
     }
 
-    /// Every region as decisions see it.
+    /// Returns the state of every region for routing decisions.
     pub(super) fn states(&self, members: &BTreeMap<PeerId, Member>, own_load: f32) -> Vec<RegionState> {
         let standings = self.standings(members, own_load).into_iter();
         let mut states: Vec<_> = standings
@@ -91,13 +92,13 @@ impl Regions {
         states
     }
 
-    /// This node is a live node of its own region, and no way from it.
-    fn standing(&self, region: &Region, sum: Sum) -> Standing {
+    /// This node counts as a node of its own region, with a round-trip time of zero.
+    fn standing(&self, region: &Region, sum: Sum) -> RegionMetrics {
         let load = if sum.loads == 0 { 0.0 } else { sum.load / f32::from(sum.loads) };
         let own = region.name == self.here;
         let measured = if own { Some(Duration::ZERO) } else { sum.rtt.or(sum.rtt_once) };
         let rtt = measured.unwrap_or(region.rtt_guess);
-        Standing { cost: Cost::of(rtt, load), load, measured: measured.is_some() }
+        RegionMetrics { cost: Cost::of(rtt, load), load, measured: measured.is_some() }
     }
 
     fn sums(&self, members: &BTreeMap<PeerId, Member>, own_load: f32) -> Vec<Sum> {
@@ -133,5 +134,5 @@ impl Sum {
     }
 }
 
-/// For a region that the fleet document does not place: further than any on Earth.
-const RTT_ELSEWHERE: Duration = Duration::from_millis(500);
+/// For regions that are not in the fleet document: longer than to any place on Earth.
+const RTT_UNKNOWN_REGION: Duration = Duration::from_millis(500);

@@ -1,10 +1,10 @@
-//! The whole mesh through one door.
+//! Tests the tracker with all of its parts.
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::decide::testing::{fleet, region, tenant_id};
-use crate::mesh::{Condition, Cost, ExceptionsDigest, Report, Sought};
+use crate::mesh::{Condition, Cost, ExceptionsDigest, Report, TenantLookup};
 
 fn at(millis: u64) -> Moment {
     Moment::from_millis(millis)
@@ -28,7 +28,7 @@ fn report(load: f32) -> Report {
     }
 }
 
-/// What a peer says at once when it hears probe `heard`.
+/// The immediate answer of a peer to probe `heard`.
 fn answer(heard: u64, report: Report) -> Probe {
     Probe { seq: heard, heard, at_once: true, wanted: false, deaf: false, report }
 }
@@ -38,7 +38,7 @@ fn tracker() -> Tracker {
     Tracker::new(&region_name(0), &fleet(3), at(0))
 }
 
-/// Follows and connects a node that answers one probe after `rtt` milliseconds.
+/// Adds and connects a node that answers one probe after `rtt` milliseconds.
 fn add(tracker: &mut Tracker, node: &str, region: usize, rtt: u64, load: f32) -> PeerId {
     let id = tracker.add(&name(node), &region_name(region)).unwrap();
     tracker.connected(id, at(0));
@@ -56,17 +56,17 @@ fn cost(state: &MeshState, at: usize) -> Cost {
 }
 
 #[test]
-fn before_anything_is_known_distance_decides_and_the_own_region_is_here() {
+fn initial_costs_follow_from_distance() {
     let mut tracker = tracker();
     let state = tracker.poll_state().unwrap();
-    // A degree on the equator is 111.2 km: 1.113 ms there and back in glass.
+    // A degree on the equator is 111.2 km: 1.113 ms for the round trip in optical fiber.
     assert_eq!(cost(&state, 0), Cost(0));
     assert!(cost(&state, 1).0.abs_diff(1_113) <= 1 && cost(&state, 2).0.abs_diff(2_225) <= 2);
     assert_eq!(state.prefer(region(2), region(1), 0), region(1));
 }
 
 #[test]
-fn a_region_is_as_near_as_its_nearest_node_and_as_busy_as_the_mean() {
+fn region_has_lowest_rtt_and_mean_load_of_its_nodes() {
     let mut tracker = tracker();
     add(&mut tracker, "b", 1, 30, 0.9);
     add(&mut tracker, "a", 1, 20, 1.0);
@@ -76,25 +76,25 @@ fn a_region_is_as_near_as_its_nearest_node_and_as_busy_as_the_mean() {
     tracker.handle_timeout(at(100), Duration::ZERO);
     let state = tracker.poll_state().unwrap();
     let region = &state.regions[1];
-    assert!((region.load - 0.95).abs() < 1e-6, "one that is leaving does not count");
+    assert!((region.load - 0.95).abs() < 1e-6, "draining nodes do not count");
     assert!(region.cost.0.abs_diff(70_000) <= 1);
     let names: Vec<_> = region.peers.iter().map(|peer| peer.node.as_str()).collect();
     assert_eq!(names, ["a", "b", "c"]);
 }
 
 #[test]
-fn the_own_load_counts_in_the_own_region() {
+fn own_load_counts_towards_own_region() {
     let mut tracker = tracker();
     add(&mut tracker, "a", 0, 30, 0.5);
     tracker.set_own_load(1.5);
     tracker.handle_timeout(at(100), Duration::ZERO);
     let state = tracker.poll_state().unwrap();
     assert!((state.regions[0].load - 1.0).abs() < 1e-6);
-    assert!(cost(&state, 0).0.abs_diff(62_500) <= 1, "no way, only load: {:?}", cost(&state, 0));
+    assert!(cost(&state, 0).0.abs_diff(62_500) <= 1, "only load has a cost: {:?}", cost(&state, 0));
 }
 
 #[test]
-fn a_node_that_is_gone_no_longer_measures_the_way_while_another_does() {
+fn rtt_of_disconnected_node_is_ignored_if_another_is_connected() {
     let mut tracker = tracker();
     let near = add(&mut tracker, "near", 1, 5, 0.0);
     add(&mut tracker, "far", 1, 50, 0.0);
@@ -104,7 +104,7 @@ fn a_node_that_is_gone_no_longer_measures_the_way_while_another_does() {
 }
 
 #[test]
-fn suspicion_is_published_at_its_deadline_and_said() {
+fn suspicion_is_published_and_reported_at_its_deadline() {
     let mut tracker = tracker();
     let id = add(&mut tracker, "a", 1, 20, 0.0);
     tracker.probe_sent(id, 2, at(101));
@@ -114,7 +114,7 @@ fn suspicion_is_published_at_its_deadline_and_said() {
         assert!(now <= at(500), "a dead peer is noticed");
         tracker.handle_timeout(now, Duration::ZERO);
     }
-    // It was heard at 21 ms, and may be silent for max(250 ms, 3 x 20 ms) - 10 ms - 10 ms.
+    // Its last probe arrived at 21 ms, and the next one may take max(250 ms, 3 x 20 ms) - 10 ms - 10 ms.
     assert_eq!(now, at(251));
     let state = tracker.poll_state().unwrap();
     assert_eq!(state.regions[1].peers[0].condition, Condition::Suspect);
@@ -129,11 +129,12 @@ fn suspicion_is_published_at_its_deadline_and_said() {
 }
 
 #[test]
-fn a_refusal_keeps_a_tenant_away_for_a_second() {
+fn refused_tenant_is_not_sent_to_peer_for_a_second() {
     let mut tracker = tracker();
     let id = add(&mut tracker, "a", 1, 20, 0.0);
     let shop = tenant_id("shop");
-    let can_serve = |tracker: &Tracker| tracker.state().regions[1].peers[0].can_serve(&Sought::new(&shop));
+    let can_serve =
+        |tracker: &Tracker| tracker.state().regions[1].peers[0].can_serve(&TenantLookup::new(&shop));
     tracker.poll_state();
     assert!(can_serve(&tracker));
     tracker.refused(id, &shop, at(50));
@@ -149,7 +150,7 @@ fn a_refusal_keeps_a_tenant_away_for_a_second() {
 }
 
 #[test]
-fn numbers_are_kept_and_not_given_again_soon() {
+fn peer_ids_are_stable_and_not_reused_soon() {
     let mut tracker = tracker();
     let a = tracker.add(&name("a"), &region_name(1)).unwrap();
     assert_eq!(tracker.add(&name("a"), &region_name(1)), Some(a));
@@ -163,7 +164,7 @@ fn numbers_are_kept_and_not_given_again_soon() {
 }
 
 #[test]
-fn so_many_peers_and_no_more_are_followed() {
+fn number_of_peers_is_limited() {
     let mut tracker = tracker();
     let added =
         (0..PEERS_MAX + 5).filter_map(|at| tracker.add(&name(&format!("n{at}")), &region_name(1))).count();
@@ -171,13 +172,13 @@ fn so_many_peers_and_no_more_are_followed() {
 }
 
 #[test]
-fn names_may_come_and_go_without_end_and_numbers_stay_small_and_rest_long() {
+fn peer_ids_stay_small_and_are_reused_late() {
     let mut tracker = tracker();
     let mut recent = VecDeque::new();
     for at in 0..3 * PEERS_MAX {
         let id = tracker.add(&name(&format!("n{at}")), &region_name(1)).unwrap();
-        assert!(id.0 < PEERS_MAX, "tables by number have no place for {id:?}");
-        assert!(!recent.contains(&id), "something may still be reported of who had {id:?}");
+        assert!(id.0 < PEERS_MAX, "tables indexed by id have no entry for {id:?}");
+        assert!(!recent.contains(&id), "events of the previous {id:?} may be pending");
         recent.push_back(id);
         if recent.len() > 1_000 {
             recent.pop_front();
@@ -190,7 +191,7 @@ fn names_may_come_and_go_without_end_and_numbers_stay_small_and_rest_long() {
 }
 
 #[test]
-fn another_fleet_renumbers_regions_and_keeps_what_is_known() {
+fn new_fleet_renumbers_regions_and_keeps_their_state() {
     let mut tracker = tracker();
     add(&mut tracker, "a", 2, 40, 0.0);
     tracker.handle_timeout(at(100), Duration::ZERO);
@@ -205,19 +206,19 @@ fn another_fleet_renumbers_regions_and_keeps_what_is_known() {
 
     smaller.regions.remove(1);
     tracker.set_fleet(&smaller, at(160));
-    assert_eq!(tracker.poll_state().unwrap().regions.len(), 1, "its node waits until its region is back");
+    assert_eq!(tracker.poll_state().unwrap().regions.len(), 1, "the node is kept until its region returns");
     tracker.set_fleet(&fleet(3), at(170));
     assert_eq!(tracker.poll_state().unwrap().regions[2].peers.len(), 1);
 }
 
 #[test]
-fn a_fleet_without_the_own_region_leaves_only_the_others() {
+fn all_regions_are_distant_if_own_region_is_unknown() {
     let mut tracker = Tracker::new(&"nowhere".parse().unwrap(), &fleet(2), at(0));
     assert!(tracker.poll_state().unwrap().regions.iter().all(|region| region.cost == Cost(500_000)));
 }
 
 #[test]
-fn a_state_is_handed_out_once() {
+fn state_is_returned_once_per_change() {
     let mut tracker = tracker();
     assert!(tracker.poll_state().is_some());
     assert!(tracker.poll_state().is_none());
@@ -228,7 +229,7 @@ fn a_state_is_handed_out_once() {
 }
 
 #[test]
-fn strangers_are_ignored() {
+fn events_of_unknown_peers_are_ignored() {
     let mut tracker = tracker();
     tracker.poll_state();
     let stranger = PeerId(77);
@@ -241,7 +242,7 @@ fn strangers_are_ignored() {
 
 proptest! {
     #[test]
-    fn every_timeout_that_is_handled_is_over(
+    fn handled_timeouts_are_over_for_any_input(
         inputs in proptest::collection::vec((0u8..9, 0u32..6, 0u64..400), 0..200)
     ) {
         let (mut tracker, mut now) = (tracker(), 0);
@@ -255,7 +256,7 @@ proptest! {
                 4 => tracker.probe_sent(id, wait, moment),
                 5 => tracker.heard(id, &answer(wait, report(wait as f32 / 200.0)), moment),
                 6 => tracker.refused(id, &tenant_id("shop"), moment),
-                7 => tracker.unanswered(id, at(now.saturating_sub(wait)), moment),
+                7 => tracker.request_timed_out(id, at(now.saturating_sub(wait)), moment),
                 _ => tracker.set_fleet(&fleet(1 + peer as usize), moment),
             }
             tracker.handle_timeout(moment, Duration::ZERO);

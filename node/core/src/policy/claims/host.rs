@@ -1,4 +1,4 @@
-//! Which hosts a claim means: one name, or every name under a suffix.
+//! The hosts that a claim matches: one name, or every name under a suffix.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use idna::AsciiDenyList;
 
-/// A host in lower case, without port and trailing dot. Internationalized names are in their ASCII (Punycode) form and
-/// IPv6 addresses in brackets, to match [`Host::name`](crate::headers::Host::name).
+/// A host in lower case, without port and trailing dot. Internationalized names are in their ASCII
+/// (Punycode) form and IPv6 addresses in brackets, to match [`Host::name`](crate::headers::Host::name).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HostPattern {
     /// `shop.example`.
@@ -16,30 +16,36 @@ pub enum HostPattern {
     Wildcard(String),
 }
 
-/// Why a text is no host pattern.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The error for a text that is not a host pattern.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HostPatternError {
     /// It has a scheme or a path.
+    #[error("expected a host alone, without scheme or path")]
     Url,
     /// It has a port.
+    #[error("expected a host without port")]
     Port,
     /// It has non-ASCII characters that internationalized names cannot contain.
+    #[error("expected a host name, found characters that are not allowed in one")]
     NotAscii,
     /// It has a `*` that is not a whole label in front of others.
+    #[error("expected `*` as the first label only, as in `*.shop.example`; for every host leave `host` out")]
     Wildcard,
     /// It is empty, too long, or a label of it is.
+    #[error("expected labels of 1 to 63 bytes, 253 bytes in all")]
     Length,
     /// A label has a character that labels may not have, or begins or ends with `-`.
+    #[error("expected labels of letters, digits, `-` and `_`, with no `-` at either end")]
     Label,
 }
 
 impl HostPattern {
-    /// The longest host name that DNS has, in bytes.
+    /// Maximum length of a host name in DNS, in bytes.
     pub const BYTES_MAX: usize = 253;
 
-    /// Parses a single host name for DNS lookups; `None` if it is invalid or a wildcard. A trailing dot is kept,
-    /// because it prevents the resolver from applying its search domains.
-    pub fn resolvable(text: &str) -> Option<String> {
+    /// Parses a single host name for DNS lookups; `None` if it is invalid or a wildcard. A trailing dot
+    /// is kept, because it prevents the resolver from applying its search domains.
+    pub(crate) fn resolvable(text: &str) -> Option<String> {
         match text.parse().ok()? {
             Self::Exact(name) if text.ends_with('.') => Some(name + "."),
             Self::Exact(name) => Some(name),
@@ -47,7 +53,7 @@ impl HostPattern {
         }
     }
 
-    /// The name, or the part of it that all names of a wildcard end with.
+    /// Returns the name, or the suffix of all names that a wildcard matches.
     pub fn name(&self) -> &str {
         match self {
             Self::Exact(name) | Self::Wildcard(name) => name,
@@ -74,8 +80,8 @@ fn name(text: &str) -> Result<String, HostPatternError> {
 
 /// Converts an internationalized name to the ASCII form that DNS and requests use.
 fn international(text: &str) -> Result<Cow<'_, str>, HostPatternError> {
-    // IDNA accepts typographic quotes and dashes, which are almost certainly mistakes. A character has up to four bytes
-    // in UTF-8.
+    // IDNA accepts typographic quotes and dashes, which are almost certainly mistakes. A character has
+    // up to four bytes in UTF-8.
     let is_punctuation =
         |letter| matches!(letter, '\u{ab}' | '\u{bb}' | '\u{2010}'..='\u{2027}' | '\u{2030}'..='\u{205e}');
     if text.len() > 4 * HostPattern::BYTES_MAX {
@@ -118,23 +124,6 @@ impl fmt::Display for HostPattern {
     }
 }
 
-impl fmt::Display for HostPatternError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Url => "expected a host alone, without scheme or path",
-            Self::Port => "expected a host without port",
-            Self::NotAscii => "expected a host name, found characters that are not allowed in one",
-            Self::Wildcard => {
-                "expected `*` as the first label only, as in `*.shop.example`; for every host leave `host` out"
-            }
-            Self::Length => "expected labels of 1 to 63 bytes, 253 bytes in all",
-            Self::Label => "expected labels of letters, digits, `-` and `_`, with no `-` at either end",
-        })
-    }
-}
-
-impl std::error::Error for HostPatternError {}
-
 const LABEL_BYTES_MAX: usize = 63;
 
 #[cfg(test)]
@@ -144,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_wildcards_are_kept_in_lower_case() {
+    fn names_and_wildcards_are_converted_to_lower_case() {
         assert_eq!("Shop.Example".parse(), Ok(HostPattern::Exact("shop.example".to_owned())));
         assert_eq!("*.Shop.example".parse(), Ok(HostPattern::Wildcard("shop.example".to_owned())));
         assert_eq!("10.0.0.1".parse(), Ok(HostPattern::Exact("10.0.0.1".to_owned())));
@@ -175,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_host_is_refused_for_its_reason() {
+    fn invalid_hosts_are_rejected_for_the_right_reason() {
         let long_label = "a".repeat(64);
         let long_name = ["a"; 128].join(".");
         for (text, error) in [
@@ -205,7 +194,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_pattern_is_read_as_it_is_shown(text in "(\\*\\.)?[a-z0-9_.*:/-]{0,40}") {
+        fn pattern_is_displayed_as_it_was_written(text in "(\\*\\.)?[a-z0-9_.*:/-]{0,40}") {
             if let Ok(pattern) = text.parse::<HostPattern>() {
                 prop_assert_eq!(pattern.to_string(), text.strip_suffix('.').unwrap_or(&text));
             }

@@ -1,11 +1,12 @@
-//! Lookups find the most special claim, agree with a plain search, and conflicts are found.
+//! Tests of the claims: the most specific one is found, as in a linear search, and conflicts are
+//! detected.
 
 use http::HeaderName;
 use proptest::prelude::*;
 
 use super::*;
 
-/// A claim written as `host path header=value`, with `-` for what is not given.
+/// Parses a claim of the form `host path header=value`, with `-` for a missing part.
 fn claim(text: &str) -> Claim {
     let parts: Vec<&str> = text.split(' ').collect();
     let part = |at: usize| parts.get(at).filter(|part| **part != "-");
@@ -22,7 +23,7 @@ fn claim(text: &str) -> Claim {
     }
 }
 
-/// One tenant for each text, which may have several claims separated by `;`.
+/// Returns one tenant for each text, which can contain several claims, separated by `;`.
 fn tenants(texts: &[&str]) -> Vec<(TenantIndex, Vec<Claim>)> {
     let claims = |text: &&str| text.split("; ").map(claim).collect();
     texts.iter().enumerate().map(|(at, text)| (TenantIndex(at as u32), claims(text))).collect()
@@ -41,7 +42,7 @@ fn found(claims: &Claims, host: &str, path: &str) -> Option<u32> {
 }
 
 #[test]
-fn an_exact_host_wins_over_wildcards_and_longer_wildcards_over_shorter() {
+fn exact_host_wins_over_wildcards_and_longer_wildcards_over_shorter_ones() {
     let claims = index(&["a.b.example", "*.b.example", "*.example", "- /"]);
     assert_eq!(found(&claims, "a.b.example", "/"), Some(0));
     assert_eq!(found(&claims, "x.b.example", "/"), Some(1));
@@ -52,7 +53,7 @@ fn an_exact_host_wins_over_wildcards_and_longer_wildcards_over_shorter() {
 }
 
 #[test]
-fn a_wildcard_wants_a_label_in_front() {
+fn wildcard_requires_an_additional_label() {
     let claims = index(&["*.shop.example"]);
     assert_eq!(found(&claims, "shop.example", "/"), None);
     assert_eq!(found(&claims, ".shop.example", "/"), None);
@@ -61,7 +62,7 @@ fn a_wildcard_wants_a_label_in_front() {
 }
 
 #[test]
-fn the_longest_path_prefix_wins_at_segment_borders() {
+fn longest_path_prefix_wins_at_segment_boundaries() {
     let claims = index(&["a.example /x", "a.example /x/y/z", "a.example"]);
     assert_eq!(found(&claims, "a.example", "/x"), Some(0));
     assert_eq!(found(&claims, "a.example", "/x/y"), Some(0));
@@ -72,7 +73,7 @@ fn the_longest_path_prefix_wins_at_segment_borders() {
 }
 
 #[test]
-fn where_no_path_matches_the_next_host_is_asked() {
+fn less_specific_host_is_used_if_no_path_matches() {
     let claims = index(&["a.example /x", "*.example /y", "- /z"]);
     assert_eq!(found(&claims, "a.example", "/x"), Some(0));
     assert_eq!(found(&claims, "a.example", "/y"), Some(1));
@@ -81,7 +82,7 @@ fn where_no_path_matches_the_next_host_is_asked() {
 }
 
 #[test]
-fn a_claim_with_a_header_wins_over_one_without() {
+fn claim_with_a_header_wins_over_one_without() {
     let claims = index(&["a.example - x-tenant=one", "a.example - x-tenant=two", "a.example"]);
     let find = |pairs: &[(&str, &str)]| claims.recognise("a.example", "/", &headers(pairs)).map(|at| at.0);
     assert_eq!(find(&[("x-tenant", "one")]), Some(0));
@@ -93,14 +94,14 @@ fn a_claim_with_a_header_wins_over_one_without() {
 }
 
 #[test]
-fn a_header_that_is_there_twice_names_nobody() {
+fn repeated_header_matches_no_claim() {
     let claims = index(&["a.example - x-tenant=one", "a.example - x-tenant=two"]);
     let twice = headers(&[("x-tenant", "one"), ("x-tenant", "two")]);
     assert_eq!(claims.recognise("a.example", "/", &twice), None);
 }
 
 #[test]
-fn the_same_claim_twice_is_a_conflict_of_both() {
+fn equal_claims_are_a_conflict() {
     let conflicts = Claims::build(tenants(&["b.example; a.example /x/", "a.example /x"])).unwrap_err();
     let expected = ClaimConflict {
         first: TenantIndex(0),
@@ -113,13 +114,13 @@ fn the_same_claim_twice_is_a_conflict_of_both() {
 }
 
 #[test]
-fn no_path_and_the_root_are_the_same_claim() {
+fn claims_without_path_and_for_the_root_are_equal() {
     assert_eq!(Claims::build(tenants(&["a.example", "a.example /"])).unwrap_err().len(), 1);
     assert_eq!(Claims::build(tenants(&["-", "- /"])).unwrap_err().len(), 1);
 }
 
 #[test]
-fn headers_of_two_names_for_the_same_host_and_path_are_a_conflict() {
+fn different_headers_for_the_same_host_and_path_are_a_conflict() {
     let conflicts = Claims::build(tenants(&["a.example - x=1", "a.example - y=1"])).unwrap_err();
     assert_eq!(conflicts[0].claim, "host `a.example`, header `y: 1`");
     assert!(Claims::build(tenants(&["a.example - x=1", "a.example - x=2"])).is_ok());
@@ -127,7 +128,7 @@ fn headers_of_two_names_for_the_same_host_and_path_are_a_conflict() {
 }
 
 #[test]
-fn every_conflict_is_found() {
+fn all_conflicts_are_detected() {
     let texts = ["a.example; *.b.example", "a.example; *.b.example", "a.example"];
     let conflicts = Claims::build(tenants(&texts)).unwrap_err();
     let pairs: Vec<(u32, u32)> = conflicts.iter().map(|found| (found.first.0, found.second.0)).collect();
@@ -135,7 +136,7 @@ fn every_conflict_is_found() {
 }
 
 #[test]
-fn a_hostile_host_or_path_costs_no_more_than_the_longest_claim() {
+fn lookup_of_a_hostile_host_or_path_has_limited_cost() {
     let claims = index(&["*.a.example /x", "-"]);
     let host = "a.".repeat(100_000) + "example";
     assert_eq!(found(&claims, &host, "/x"), Some(1));
@@ -143,14 +144,14 @@ fn a_hostile_host_or_path_costs_no_more_than_the_longest_claim() {
 }
 
 #[test]
-fn ten_thousand_tenants_are_told_apart() {
+fn ten_thousand_tenants_are_distinguished() {
     let all = (0..10_000).map(|at| (TenantIndex(at), vec![claim(&format!("t{at}.example /p{at}"))]));
     let claims = Claims::build(all).unwrap();
     assert_eq!(found(&claims, "t9999.example", "/p9999/x"), Some(9_999));
     assert_eq!(found(&claims, "t9999.example", "/p9998/x"), None);
 }
 
-/// How special a claim is, the more the greater; by the words of the documentation.
+/// Returns how specific a claim is, as defined in the documentation; the greater, the more specific.
 fn rank(claim: &Claim) -> (u8, usize, usize, bool) {
     let (kind, labels) = match &claim.host {
         Some(HostPattern::Exact(_)) => (2, 0),
@@ -190,7 +191,7 @@ fn any_claim() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn agrees_with_a_plain_search(
+    fn index_agrees_with_a_linear_search(
         texts in prop::collection::btree_set(any_claim(), 0..12),
         host in "([abc]\\.){0,3}a?",
         path in "(/[xyz]){0,4}/?",
@@ -210,7 +211,7 @@ proptest! {
     }
 
     #[test]
-    fn any_host_and_path_are_answered(host in ".{0,300}", path in ".{0,300}") {
+    fn arbitrary_hosts_and_paths_are_accepted(host in ".{0,300}", path in ".{0,300}") {
         let claims = index(&["a.example /x t=1", "*.example /x/y", "- /z"]);
         let answer = claims.recognise(&host, &path, &Headers::new());
         prop_assert!(answer.is_none() || path.starts_with("/z"));

@@ -1,4 +1,4 @@
-//! Rhythm, health, and what a new policy keeps.
+//! Schedule and results of checks, and what a new policy keeps.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,10 +28,13 @@ fn target(last: u8, check: HealthCheck) -> CheckTarget {
 
 fn healthy(checks: &Checks) -> Vec<SocketAddr> {
     let targets = checks.plan.targets().iter().enumerate();
-    targets.filter(|(at, _)| checks.belief(*at) != Belief::Failed).map(|(_, target)| target.address).collect()
+    targets
+        .filter(|(at, _)| checks.health_status(*at) != HealthStatus::Failed)
+        .map(|(_, target)| target.address)
+        .collect()
 }
 
-/// Starts every check until `end` at the moment it is due, and gives each the result that `answer` says.
+/// Starts every check until `end` when it is due. `answer` returns the result.
 fn run(
     checks: &mut Checks,
     end: Moment,
@@ -47,7 +50,7 @@ fn run(
 }
 
 #[test]
-fn every_target_is_checked_within_a_second_and_then_once_an_interval() {
+fn targets_are_checked_within_a_second_and_then_every_interval() {
     let mut checks = adopted(vec![Some(pool(&[1, 2, 3], Some(check("/"))))]);
     let first = run(&mut checks, START + Duration::from_secs(1), |_| Ok(()));
     assert_eq!(first.len(), 3);
@@ -56,14 +59,14 @@ fn every_target_is_checked_within_a_second_and_then_once_an_interval() {
 }
 
 #[test]
-fn a_target_that_two_tenants_share_is_checked_once() {
+fn target_shared_by_tenants_is_checked_once() {
     let shared = || Some(pool(&[1], Some(check("/"))));
     let mut checks = adopted(vec![shared(), shared()]);
     assert_eq!(run(&mut checks, START + Duration::from_secs(1), |_| Ok(())).len(), 1);
 }
 
 #[test]
-fn a_failed_backend_leaves_the_pool_and_comes_back() {
+fn failed_backend_is_removed_until_it_recovers() {
     let mut checks = adopted(vec![Some(pool(&[1, 2], Some(check("/"))))]);
     let failing = target(1, check("/"));
     assert!(checks.handle_result(&failing, Ok(())).is_none());
@@ -80,7 +83,7 @@ fn a_failed_backend_leaves_the_pool_and_comes_back() {
 }
 
 #[test]
-fn a_check_under_way_is_not_started_again() {
+fn running_check_is_not_started_again() {
     let mut checks = adopted(vec![Some(pool(&[1], Some(check("/"))))]);
     let now = checks.poll_timeout().unwrap();
     let target = checks.poll_check(now).unwrap();
@@ -90,7 +93,7 @@ fn a_check_under_way_is_not_started_again() {
 }
 
 #[test]
-fn a_new_policy_keeps_the_health_and_rhythm_of_targets_that_stay() {
+fn new_policy_keeps_health_and_schedule_of_remaining_targets() {
     let mut checks = adopted(vec![Some(pool(&[2], Some(check("/"))))]);
     checks.handle_result(&target(2, check("/")), Err(CheckFailure::Broken));
     let due = checks.poll_timeout().unwrap();
@@ -103,7 +106,7 @@ fn a_new_policy_keeps_the_health_and_rhythm_of_targets_that_stay() {
 }
 
 #[test]
-fn the_result_of_a_target_that_is_gone_is_ignored() {
+fn result_of_removed_target_is_ignored() {
     let mut checks = adopted(vec![Some(pool(&[1], Some(check("/"))))]);
     let now = checks.poll_timeout().unwrap();
     let gone = checks.poll_check(now).unwrap();
@@ -113,7 +116,7 @@ fn the_result_of_a_target_that_is_gone_is_ignored() {
 }
 
 #[test]
-fn other_numbers_for_the_same_question_keep_the_health() {
+fn health_is_kept_if_only_interval_of_check_changes() {
     let mut checks = adopted(vec![Some(pool(&[1], Some(check("/"))))]);
     checks.handle_result(&target(1, check("/")), Err(CheckFailure::Broken));
 
@@ -126,7 +129,7 @@ fn other_numbers_for_the_same_question_keep_the_health() {
 }
 
 #[test]
-fn ten_thousand_targets_keep_to_the_rate_and_are_all_checked() {
+fn ten_thousand_targets_are_all_checked_within_rate_limit() {
     let pools = (0..40).map(|tenant| Some(pool(&ALL, Some(check(&format!("/{tenant}")))))).collect();
     let mut checks = adopted(pools);
     let started = run(&mut checks, START + Duration::from_secs(30), |_| Ok(()));
@@ -174,7 +177,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever happens, each target is either under way or due.
+    /// Every target is always either due or being checked.
     #[test]
     fn no_target_is_lost(steps in prop::collection::vec(step(), 0..60)) {
         let mut checks = adopted(vec![Some(pool(&[1, 2], Some(check("/"))))]);

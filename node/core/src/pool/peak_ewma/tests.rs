@@ -1,4 +1,4 @@
-//! What an expectation is made of, and what it makes of a backend that turns slow and of one that recovers.
+//! The latency estimate, and its effect on backends that become slow or recover.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::policy::Pool;
 use crate::pool::testing::{address, member};
-use crate::pool::{Ask, Loads, PoolState};
+use crate::pool::{Loads, PoolState, SelectionContext};
 
 const START: Moment = Moment::from_millis(5_000);
 
@@ -16,7 +16,7 @@ fn millis(millis: u64) -> Duration {
 }
 
 #[test]
-fn bad_news_is_believed_at_once_and_forgotten_within_ten_seconds() {
+fn peak_raises_estimate_immediately_and_decays_within_10_s() {
     let mut ewma = PeakEwma::default();
     assert_eq!(ewma.expected(START), None);
     ewma.answered(millis(2), START);
@@ -31,7 +31,7 @@ fn bad_news_is_believed_at_once_and_forgotten_within_ten_seconds() {
 }
 
 #[test]
-fn without_answers_for_ten_seconds_nothing_is_known() {
+fn latency_is_unknown_after_10_s_without_responses() {
     let mut ewma = PeakEwma::default();
     ewma.answered(millis(1_500), START);
     let over = START + Duration::from_secs(10);
@@ -42,7 +42,7 @@ fn without_answers_for_ten_seconds_nothing_is_known() {
 }
 
 #[test]
-fn what_is_unknown_is_asked_once_a_second_until_it_answers() {
+fn unknown_backend_is_tried_once_per_second() {
     let mut ewma = PeakEwma::default();
     ewma.asked(START);
     assert_eq!(ewma.expected(START + millis(999)), Some(1_000_000.0));
@@ -53,14 +53,14 @@ fn what_is_unknown_is_asked_once_a_second_until_it_answers() {
 }
 
 #[test]
-fn failing_fast_is_not_being_fast() {
+fn fast_failure_counts_as_slow() {
     let mut ewma = PeakEwma::default();
     ewma.failed(millis(1), START);
     assert_eq!(ewma.expected(START), Some(1_000_000.0));
 }
 
 #[test]
-fn the_unknown_is_tried_and_of_two_the_less_busy() {
+fn unknown_backends_are_preferred_and_then_less_busy_ones() {
     assert!(first_is_better((None, 1), (Some(1.0), 0)));
     assert!(!first_is_better((Some(1.0), 0), (None, 1)));
     assert!(first_is_better((None, 1), (None, 1)));
@@ -69,11 +69,11 @@ fn the_unknown_is_tried_and_of_two_the_less_busy() {
     assert!(!first_is_better((Some(1_000.0), 0), (Some(300.0), 1)));
 }
 
-/// Three backends, the last of which turns slow; 120 requests a second for one worker.
+/// A simulated worker with 120 requests per second for three backends, the last of which becomes slow.
 struct Rehearsal {
     state: PoolState,
     backends: [PeakEwma; 3],
-    /// When each request under way ends, at which backend, and how long it took.
+    /// The end, backend and duration of each request in flight.
     under_way: Vec<(Moment, usize, Duration)>,
     chance: u32,
     now: Moment,
@@ -102,14 +102,15 @@ impl Rehearsal {
         Self { state, backends: Default::default(), under_way: Vec::new(), chance, now: START }
     }
 
-    /// How many requests each backend gets in so many seconds, in which the last takes `latency` and others 0.2 ms.
+    /// Runs for some seconds with this latency of the last backend; others take 0.2 ms. Returns the
+    /// requests of each.
     fn run(&mut self, seconds: u32, latency: Duration) -> [u32; 3] {
         let mut got = [0; 3];
         for _ in 0..seconds * 120 {
             self.now = self.now + Self::PAUSE;
             self.end_what_is_over();
             self.chance = self.chance.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-            let ask = Ask { tried: &[], key: None, turn: 0, chance: self.chance, now: self.now };
+            let ask = SelectionContext { tried: &[], key: None, turn: 0, chance: self.chance, now: self.now };
             let chosen = self.state.choose(&ask, self).unwrap();
             self.backends[chosen].asked(self.now);
             let took = if chosen == 2 { latency } else { Duration::from_micros(200) };
@@ -132,21 +133,23 @@ impl Rehearsal {
 
 proptest! {
     #[test]
-    fn a_backend_that_has_recovered_has_its_share_again_after_ten_seconds(chance: u32) {
+    fn recovered_backend_gets_its_share_after_10_s(chance: u32) {
         let fast = Duration::from_micros(200);
         let mut rehearsal = Rehearsal::new(chance);
         let before = rehearsal.run(10, fast);
         prop_assert!(before.iter().all(|got| (320..=480).contains(got)), "{:?}", before);
-        // Some requests of a second find out that it is slow. They are over 1.5 s later, and forgotten 10 s after that.
+        // Some of the requests within one second are slow. They end 1.5 s later, and have no effect 10 s
+        // after that.
         rehearsal.run(1, millis(1_500));
         rehearsal.run(12, fast);
         let after = rehearsal.run(10, fast);
         prop_assert!(after.iter().all(|got| (320..=480).contains(got)), "{:?}", after);
     }
 
-    /// Each 11.5 s it is tried, and once more before the first trial's answer has come after 1.5 s.
+    /// It is tried every 11.5 s, and once more before the response to the first trial arrives after 1.5
+    /// s.
     #[test]
-    fn a_backend_that_stays_slow_is_only_tried(chance: u32) {
+    fn slow_backend_only_gets_trial_requests(chance: u32) {
         let mut rehearsal = Rehearsal::new(chance);
         rehearsal.run(10, Duration::from_micros(200));
         rehearsal.run(4, millis(1_500));
@@ -156,7 +159,7 @@ proptest! {
     }
 
     #[test]
-    fn an_expectation_is_never_above_the_slowest_answer_nor_below_the_last(
+    fn estimate_is_between_last_and_slowest_latency(
         answers in prop::collection::vec((0u64..10_000, 0u64..60_000), 1..50),
     ) {
         let (mut ewma, mut now) = (PeakEwma::default(), START);

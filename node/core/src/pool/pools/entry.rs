@@ -1,4 +1,4 @@
-//! One pool with what is believed of its backends, and the state that requests find.
+//! One pool with the state of its backends, from which the state for requests is derived.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use super::{PlannedMember, PlannedPool, Pools};
 use crate::Moment;
 use crate::policy::Pool;
 use crate::pool::ejection::{self, Ejection};
-use crate::pool::health::Belief;
+use crate::pool::health::HealthStatus;
 use crate::pool::{Condition, Fault, Member, MemberId, PoolCounts, PoolId, PoolState};
 use crate::shared::Streak;
 
@@ -22,7 +22,7 @@ pub(super) struct Entry {
     state: Arc<PoolState>,
 }
 
-/// One of its backends.
+/// A backend of the pool.
 #[derive(Debug, Clone)]
 pub(super) struct EntryMember {
     pub(super) id: MemberId,
@@ -31,16 +31,16 @@ pub(super) struct EntryMember {
     address: SocketAddr,
     weight: u32,
     streak: Arc<Streak>,
-    /// Whether it has come while others were known to be well, and its first check has not ended.
+    /// Whether it was added while others were known to be healthy, and its first check has not ended.
     waits: bool,
-    /// When it was said last that requests fail there.
+    /// When it was last reported that requests to it fail.
     told: Option<Moment>,
-    /// Since when it has been usable, if it was not from the pool's beginning.
+    /// When it became usable; `None` if it has been since the pool was created.
     since: Option<Moment>,
 }
 
 impl Entry {
-    /// The pool as planned, with what is known of it from `before`.
+    /// Creates the planned pool. Backends that were in `before` keep their state.
     pub(super) fn new(
         (id, pool): (PoolId, Pool),
         planned: &PlannedPool,
@@ -87,15 +87,16 @@ impl Entry {
         self.members.get(member).map(|member| member.address)
     }
 
-    /// Those that have just come wait for their first check, if others are known to be well.
-    pub(super) fn await_checks(&mut self, belief: impl Fn(usize) -> Belief) {
-        let others = self.is_any_healthy(&belief);
+    /// Lets new backends wait for their first check if others are known to be healthy.
+    pub(super) fn await_checks(&mut self, health_status: impl Fn(usize) -> HealthStatus) {
+        let others = self.is_any_healthy(&health_status);
         for member in &mut self.members {
-            member.waits &= others && member.target.is_some_and(|target| belief(target) == Belief::Unknown);
+            member.waits &=
+                others && member.target.is_some_and(|target| health_status(target) == HealthStatus::Unknown);
         }
     }
 
-    /// The first check of a target has ended: whether a member has waited for that.
+    /// Handles the end of the first check of a target. Returns whether a member was waiting for it.
     pub(super) fn handle_first_check(&mut self, target: usize, now: Moment) -> bool {
         let mut waited = false;
         for member in self.members.iter_mut().filter(|member| member.waits && member.target == Some(target)) {
@@ -104,23 +105,23 @@ impl Entry {
         waited
     }
 
-    fn is_any_healthy(&self, belief: impl Fn(usize) -> Belief) -> bool {
+    fn is_any_healthy(&self, health_status: impl Fn(usize) -> HealthStatus) -> bool {
         let mut targets = self.members.iter().filter_map(|member| member.target);
-        targets.any(|target| belief(target) == Belief::Healthy)
+        targets.any(|target| health_status(target) == HealthStatus::Healthy)
     }
 
-    /// Members have just become usable.
-    pub(super) fn came(&mut self, which: impl Fn(&EntryMember) -> bool, now: Moment) {
+    /// Records that members have just become usable.
+    pub(super) fn mark_usable(&mut self, which: impl Fn(&EntryMember) -> bool, now: Moment) {
         self.members.iter_mut().filter(|member| which(member)).for_each(|member| member.since = Some(now));
     }
 
-    /// Why the last request failed at a member.
+    /// Returns why the last request failed at a member.
     pub(super) fn fault(&self, member: usize) -> Option<Fault> {
         Fault::from_number(self.members.get(member)?.streak.last())
     }
 
-    /// Whether it is to be said now that requests fail at a member.
-    pub(super) fn tells(&mut self, member: usize, now: Moment) -> bool {
+    /// Returns whether to report now that requests fail at a member.
+    pub(super) fn should_report_failures(&mut self, member: usize, now: Moment) -> bool {
         let Some(member) = self.members.get_mut(member) else { return false };
         let tells = member.told.is_none_or(|told| now.since(told) >= Pools::FAILING_PAUSE);
         if tells {
@@ -129,7 +130,7 @@ impl Entry {
         tells
     }
 
-    /// Takes a backend out, if that may be; until when.
+    /// Ejects a backend, if possible. Returns when the ejection ends.
     pub(super) fn eject(&mut self, member: usize, now: Moment) -> Option<Moment> {
         let rule = self.pool.ejection?;
         let out = self.members.iter().filter(|member| member.ejection.is_out()).count();
@@ -142,7 +143,7 @@ impl Entry {
         member.ejection.poll_timeout()
     }
 
-    /// Time has passed: whether a backend has come back with that.
+    /// Ends the ejection of a backend if it has expired. Returns whether it has.
     pub(super) fn handle_timeout(&mut self, member: usize, now: Moment) -> bool {
         let Some(member) = self.members.get_mut(member) else { return false };
         let back = member.ejection.handle_timeout(now);
@@ -153,13 +154,13 @@ impl Entry {
         back
     }
 
-    /// Works what is believed into the state that requests find.
-    pub(super) fn rebuild(&mut self, belief: impl Fn(usize) -> Belief, now: Moment) {
-        let others = self.is_any_healthy(&belief);
-        let members: Vec<_> = self.members.iter().map(|member| member.seen(&belief, others)).collect();
+    /// Updates the state for requests.
+    pub(super) fn rebuild(&mut self, health_status: impl Fn(usize) -> HealthStatus, now: Moment) {
+        let others = self.is_any_healthy(&health_status);
+        let members: Vec<_> = self.members.iter().map(|member| member.seen(&health_status, others)).collect();
         let count = |which: fn(Condition) -> bool| members.iter().filter(|m| which(m.condition)).count();
         let left = count(|condition| condition == Condition::Usable);
-        // Who has not begun to serve is no loss.
+        // Backends that have not served yet do not count as lost.
         let all = count(|condition| condition != Condition::Unchecked);
         let panic = self
             .pool
@@ -185,10 +186,10 @@ impl EntryMember {
         }
     }
 
-    fn seen(&self, belief: impl Fn(usize) -> Belief, others: bool) -> Member {
-        let condition = match (self.target.map(belief), self.ejection.poll_timeout()) {
-            (Some(Belief::Failed), _) => Condition::Failed,
-            (Some(Belief::Unknown), _) if self.waits && others => Condition::Unchecked,
+    fn seen(&self, health_status: impl Fn(usize) -> HealthStatus, others: bool) -> Member {
+        let condition = match (self.target.map(health_status), self.ejection.poll_timeout()) {
+            (Some(HealthStatus::Failed), _) => Condition::Failed,
+            (Some(HealthStatus::Unknown), _) if self.waits && others => Condition::Unchecked,
             (_, Some(until)) => Condition::Ejected(until),
             _ => Condition::Usable,
         };

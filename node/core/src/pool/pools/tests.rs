@@ -1,4 +1,4 @@
-//! What checks and outcomes make of a pool, who is spared, and what a new policy keeps.
+//! The effect of health checks, request outcomes and new policies on pools.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -50,7 +50,7 @@ fn target(last: u8, path: &str) -> Arc<CheckTarget> {
 }
 
 #[test]
-fn a_failed_target_leaves_every_pool_that_asked_for_it_and_no_other() {
+fn failed_target_is_removed_from_pools_that_use_its_check() {
     let asking = |path| Some(pool(&[1, 2], Some(check(path))));
     let mut pools = adopted(vec![asking("/a"), asking("/b"), Some(pool(&[1], None)), None, asking("/a")]);
     let event = pools.handle_result(&target(1, "/a"), Err(CheckFailure::Broken), START);
@@ -70,10 +70,10 @@ fn a_failed_target_leaves_every_pool_that_asked_for_it_and_no_other() {
 }
 
 #[test]
-fn a_backend_that_fails_requests_is_out_for_its_time_and_comes_back() {
+fn backend_that_fails_requests_is_ejected_and_returns() {
     let mut pools = adopted(vec![Some(pool(&[1, 2, 3], None))]);
     let first = id(&pools, 1);
-    let event = pools.handle_failures(first, Row::Full, START);
+    let event = pools.handle_failures(first, StreakEvent::Full, START);
     let pool = PoolId { tenant: "tenant-00000".parse().unwrap(), name: None };
     let out = Duration::from_secs(30);
     assert_eq!(
@@ -82,7 +82,7 @@ fn a_backend_that_fails_requests_is_out_for_its_time_and_comes_back() {
     );
     assert_eq!(usable(&pools, 0), addresses(&[2, 3]));
     assert_eq!(state(&pools, 0).members()[0].condition, Condition::Ejected(seconds(30)));
-    assert_eq!(pools.handle_failures(first, Row::Full, seconds(1)), None, "it is out already");
+    assert_eq!(pools.handle_failures(first, StreakEvent::Full, seconds(1)), None, "it is ejected already");
 
     assert_eq!(pools.poll_return_timeout(), Some(seconds(30)));
     assert!(pools.handle_timeout(seconds(29)).is_empty());
@@ -93,7 +93,7 @@ fn a_backend_that_fails_requests_is_out_for_its_time_and_comes_back() {
 }
 
 #[test]
-fn a_backend_without_answers_is_told_of_once_a_minute_and_who_answers_is_not() {
+fn only_backend_without_responses_is_reported_once_a_minute() {
     let mut pools = adopted(vec![Some(pool(&[1, 2], None))]);
     let streak = |last: usize| Arc::clone(&state(&pools, 0).members()[last - 1].streak);
     let (refusing, answering) = (streak(1), streak(2));
@@ -102,28 +102,29 @@ fn a_backend_without_answers_is_told_of_once_a_minute_and_who_answers_is_not() {
     let (first, second) = (id(&pools, 1), id(&pools, 2));
     let pool = PoolId { tenant: "tenant-00000".parse().unwrap(), name: None };
     let told = PoolEvent::BackendFailing { pool, address: address(1), fault: Fault::Refused };
-    assert_eq!(pools.handle_failures(first, Row::Begun, seconds(0)), Some(told.clone()));
-    assert_eq!(pools.handle_failures(second, Row::Begun, seconds(0)), None);
-    assert_eq!(pools.handle_failures(first, Row::Begun, seconds(59)), None);
-    assert_eq!(usable(&pools, 0), addresses(&[1, 2]), "a row that begins takes nobody out");
-    assert_eq!(pools.handle_failures(first, Row::Begun, seconds(60)), Some(told));
+    assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(0)), Some(told.clone()));
+    assert_eq!(pools.handle_failures(second, StreakEvent::Begun, seconds(0)), None);
+    assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(59)), None);
+    assert_eq!(usable(&pools, 0), addresses(&[1, 2]), "the first failure ejects no backend");
+    assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(60)), Some(told));
 }
 
 #[test]
-fn no_more_than_half_of_a_pool_is_ever_out() {
+fn at_most_half_of_a_pool_is_ejected() {
     let mut pools = adopted(vec![Some(pool(&[1, 2, 3, 4], None))]);
-    let out =
-        (1..=4).filter(|last| pools.handle_failures(id(&pools, *last), Row::Full, START).is_some()).count();
+    let out = (1..=4)
+        .filter(|last| pools.handle_failures(id(&pools, *last), StreakEvent::Full, START).is_some())
+        .count();
     assert_eq!(out, 2);
     let mut one = adopted(vec![Some(pool(&[1], None))]);
-    assert_eq!(one.handle_failures(id(&one, 1), Row::Full, START), None);
+    assert_eq!(one.handle_failures(id(&one, 1), StreakEvent::Full, START), None);
 }
 
 #[test]
-fn when_checks_take_the_rest_the_ejected_are_needed() {
+fn ejections_are_ignored_if_too_many_others_fail_their_check() {
     let mut pools = adopted(vec![Some(pool(&[1, 2, 3, 4], Some(check("/"))))]);
-    pools.handle_failures(id(&pools, 1), Row::Full, START);
-    pools.handle_failures(id(&pools, 2), Row::Full, START);
+    pools.handle_failures(id(&pools, 1), StreakEvent::Full, START);
+    pools.handle_failures(id(&pools, 2), StreakEvent::Full, START);
     assert_eq!(usable(&pools, 0), addresses(&[3, 4]));
     pools.handle_result(&target(3, "/"), Err(CheckFailure::Broken), START);
     assert!(state(&pools, 0).is_panic());
@@ -137,54 +138,55 @@ fn when_checks_take_the_rest_the_ejected_are_needed() {
 #[test]
 fn a_pool_without_ejection_keeps_its_backends() {
     let mut pools = adopted(vec![Some(Pool { ejection: None, ..pool(&[1, 2], None) })]);
-    assert_eq!(pools.handle_failures(id(&pools, 1), Row::Full, START), None);
+    assert_eq!(pools.handle_failures(id(&pools, 1), StreakEvent::Full, START), None);
 }
 
 #[test]
-fn a_new_policy_keeps_what_is_believed_of_backends_that_stay() {
+fn new_policy_keeps_state_of_remaining_backends() {
     let mut pools = adopted(vec![Some(pool(&[1, 2], None))]);
     let (first, counts) = (id(&pools, 1), Arc::clone(state(&pools, 0).counts()));
-    pools.handle_failures(first, Row::Full, START);
+    pools.handle_failures(first, StreakEvent::Full, START);
     adopt(&mut pools, vec![Some(pool(&[2, 3, 1], None)), Some(pool(&[1], None))], seconds(5));
     assert_eq!(usable(&pools, 0), addresses(&[2, 3]));
     assert_eq!(usable(&pools, 1), addresses(&[1]), "another pool has its own view");
     assert_eq!(id(&pools, 1), first);
     assert!(Arc::ptr_eq(&counts, state(&pools, 0).counts()));
     let since: Vec<_> = state(&pools, 0).members().iter().map(|member| member.since).collect();
-    assert_eq!(since, [None, Some(seconds(5)), None], "only the third has just come");
+    assert_eq!(since, [None, Some(seconds(5)), None], "only the third is new");
     assert_eq!(pools.handle_timeout(seconds(30)).len(), 1);
     assert_eq!(usable(&pools, 0), addresses(&[2, 3, 1]));
 }
 
 #[test]
-fn a_backend_that_comes_to_others_that_are_well_waits_for_its_first_check() {
+fn backend_added_to_healthy_ones_waits_for_its_first_check() {
     let checked = |all: &[u8]| vec![Some(pool(all, Some(check("/"))))];
     let mut pools = adopted(checked(&[1, 2]));
-    assert_eq!(usable(&pools, 0), addresses(&[1, 2]), "nobody is known to be well at the beginning");
+    assert_eq!(usable(&pools, 0), addresses(&[1, 2]), "no backend is known to be healthy at the beginning");
     assert_eq!(pools.handle_result(&target(1, "/"), Ok(()), START), None);
-    assert_eq!(usable(&pools, 0), addresses(&[1, 2]), "nor do those wait that were there with the first");
+    assert_eq!(usable(&pools, 0), addresses(&[1, 2]), "the initial backends do not wait");
     pools.handle_result(&target(2, "/"), Ok(()), START);
 
     adopt(&mut pools, checked(&[1, 2, 3, 4, 5, 6, 7]), seconds(5));
     assert_eq!(usable(&pools, 0), addresses(&[1, 2]));
     assert_eq!(state(&pools, 0).members()[2].condition, Condition::Unchecked);
-    assert!(!state(&pools, 0).is_panic(), "those that have not begun are no loss");
+    assert!(!state(&pools, 0).is_panic(), "unchecked backends do not count as lost");
     let due: Vec<_> = std::iter::from_fn(|| pools.poll_check(seconds(5))).map(|t| t.address).collect();
     assert!((3..=7).all(|last| due.contains(&address(last))), "they are checked at once: {due:?}");
 
     let event = pools.handle_result(&target(3, "/"), Ok(()), seconds(6));
-    let askers = Askers { first: PoolId { tenant: "tenant-00000".parse().unwrap(), name: None }, count: 1 };
+    let askers =
+        AffectedPools { first: PoolId { tenant: "tenant-00000".parse().unwrap(), name: None }, count: 1 };
     assert_eq!(event, Some(PoolEvent::BackendAdmitted { target: target(3, "/"), askers }));
     let event = pools.handle_result(&target(4, "/"), Err(CheckFailure::Unreachable), seconds(6));
     assert!(matches!(event, Some(PoolEvent::BackendFailed { .. })));
     assert_eq!(usable(&pools, 0), addresses(&[1, 2, 3]));
     assert_eq!(state(&pools, 0).members()[2].since, Some(seconds(6)), "its slow start begins then");
     adopt(&mut pools, checked(&[1, 2, 3, 5]), seconds(7));
-    assert_eq!(usable(&pools, 0), addresses(&[1, 2, 3]), "another policy changes nothing for who waits");
+    assert_eq!(usable(&pools, 0), addresses(&[1, 2, 3]), "a new policy does not end the wait");
 }
 
 #[test]
-fn who_waits_for_its_first_check_is_needed_when_nobody_else_is_well() {
+fn unchecked_backend_is_used_if_no_other_is_healthy() {
     let checked = |all: &[u8]| vec![Some(pool(all, Some(check("/"))))];
     let mut pools = adopted(checked(&[1]));
     pools.handle_result(&target(1, "/"), Ok(()), START);
@@ -199,18 +201,18 @@ fn who_waits_for_its_first_check_is_needed_when_nobody_else_is_well() {
 }
 
 #[test]
-fn what_is_gone_is_ignored() {
+fn events_of_removed_backends_are_ignored() {
     let mut pools = adopted(vec![Some(pool(&[1, 2], Some(check("/"))))]);
     let gone = id(&pools, 1);
-    pools.handle_failures(gone, Row::Full, START);
+    pools.handle_failures(gone, StreakEvent::Full, START);
     adopt(&mut pools, vec![Some(pool(&[2], Some(check("/"))))], START);
-    assert_eq!(pools.handle_failures(gone, Row::Full, START), None);
+    assert_eq!(pools.handle_failures(gone, StreakEvent::Full, START), None);
     assert_eq!(pools.handle_result(&target(1, "/"), Err(CheckFailure::Broken), START), None);
     assert!(pools.handle_timeout(seconds(60)).is_empty());
 }
 
 #[test]
-fn a_tenant_s_retries_are_paid_from_one_purse_whatever_the_policy() {
+fn tenant_keeps_its_retry_budget_with_a_new_policy() {
     let mut pools = adopted(vec![Some(pool(&[1], None)), None]);
     let budget = |pools: &Pools, at| Arc::clone(&pools.states().of(TenantIndex(at)).unwrap().budget);
     let (first, second) = (budget(&pools, 0), budget(&pools, 1));
@@ -237,10 +239,9 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever happens: those out by ejection are at most half, each of them has its time, and requests go to somebody
-    /// as long as somebody passes the check.
+    /// All ejections end in time, and requests are served as long as any backend passes its check.
     #[test]
-    fn a_pool_is_never_emptied_by_ejections(steps in prop::collection::vec(step(), 0..80)) {
+    fn ejections_never_empty_a_pool(steps in prop::collection::vec(step(), 0..80)) {
         let checked = |all: &[u8]| vec![Some(pool(all, Some(check("/"))))];
         let mut pools = adopted(checked(&[1, 2, 3]));
         let mut now = START;
@@ -249,7 +250,7 @@ proptest! {
                 Step::Wait(millis) => now = now + Duration::from_millis(millis.into()),
                 Step::Fail(last) => {
                     let known = state(&pools, 0).members().iter().find(|m| m.address == address(last)).map(|m| m.id);
-                    known.and_then(|id| pools.handle_failures(id, Row::Full, now));
+                    known.and_then(|id| pools.handle_failures(id, StreakEvent::Full, now));
                 }
                 Step::Check(last, success) => {
                     let result = if success { Ok(()) } else { Err(CheckFailure::Broken) };
@@ -267,7 +268,7 @@ proptest! {
             prop_assert_eq!(pools.out.len(), ejected);
             prop_assert!(pools.out.iter().all(|(until, _)| *until > now && until.since(now) <= EjectionRule::default().max));
             let passes = state.members().iter().any(|member| member.condition != Condition::Failed);
-            prop_assert_eq!(state.is_able(), passes);
+            prop_assert_eq!(state.has_usable_backend(), passes);
         }
     }
 }

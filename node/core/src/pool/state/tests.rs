@@ -1,4 +1,4 @@
-//! Which backend is chosen, by every balance, and what ejection, slow start and retries change in that.
+//! Selection of backends with every balancing method, and with ejections, slow start and retries.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::pool::testing::{address, member};
 
 const NOW: Moment = Moment::from_millis(100_000);
 
-/// Requests and expectation of every member.
+/// The requests in flight and the estimated latency of every member.
 struct Worker(Vec<(u32, Option<f32>)>);
 
 impl Loads for Worker {
@@ -44,11 +44,11 @@ fn state(balance: Balance, members: Vec<Member>) -> PoolState {
     state_with(balance, members, false)
 }
 
-fn ask(turn: u32) -> Ask<'static> {
-    Ask { tried: &[], key: None, turn, chance: turn.wrapping_mul(0x9e37_79b9), now: NOW }
+fn ask(turn: u32) -> SelectionContext<'static> {
+    SelectionContext { tried: &[], key: None, turn, chance: turn.wrapping_mul(0x9e37_79b9), now: NOW }
 }
 
-/// How many of so many requests each member gets.
+/// Returns how many of `requests` requests each member gets.
 fn spread(state: &PoolState, loads: &Worker, requests: u32) -> BTreeMap<usize, u32> {
     let mut spread = BTreeMap::new();
     for turn in 0..requests {
@@ -63,7 +63,7 @@ fn balances() -> [Balance; 5] {
 }
 
 #[test]
-fn members_out_by_check_or_ejection_get_nothing_from_any_balance() {
+fn failed_and_ejected_members_get_no_requests() {
     for balance in balances() {
         let mut members = members(4);
         members[1].condition = Condition::Failed;
@@ -76,7 +76,7 @@ fn members_out_by_check_or_ejection_get_nothing_from_any_balance() {
 }
 
 #[test]
-fn in_panic_ejections_are_ignored_and_failed_checks_are_not() {
+fn panic_ignores_ejections_but_not_failed_checks() {
     let mut members = members(3);
     members[1].condition = Condition::Failed;
     members[2].condition = Condition::Ejected(NOW + Duration::from_secs(30));
@@ -85,19 +85,19 @@ fn in_panic_ejections_are_ignored_and_failed_checks_are_not() {
 }
 
 #[test]
-fn a_pool_without_usable_members_has_none_to_give() {
+fn nothing_is_selected_without_usable_members() {
     for balance in balances() {
         assert_eq!(state(balance.clone(), Vec::new()).choose(&ask(1), &idle(0)), None);
         let mut failed = members(1);
         failed[0].condition = Condition::Failed;
         let state = state(balance, failed);
-        assert!(!state.is_able());
+        assert!(!state.has_usable_backend());
         assert_eq!(state.choose(&ask(1), &idle(1)), None);
     }
 }
 
 #[test]
-fn the_slow_and_the_busy_are_avoided() {
+fn slow_and_busy_members_are_avoided() {
     let slow = Worker(vec![(1, Some(1_000.0)), (1, Some(1_000.0)), (1, Some(90_000.0))]);
     assert_eq!(spread(&state(Balance::PeakEwma, members(3)), &slow, 1_000).get(&2), None);
     let busy = Worker(vec![(1, Some(90_000.0)), (1, None), (7, Some(1.0))]);
@@ -105,7 +105,7 @@ fn the_slow_and_the_busy_are_avoided() {
 }
 
 #[test]
-fn every_balance_but_the_round_robin_follows_weights() {
+fn all_methods_but_round_robin_follow_weights() {
     for balance in [Balance::PeakEwma, Balance::LeastRequests, Balance::Weighted] {
         let mut members = members(3);
         members[2].weight = 2;
@@ -116,7 +116,7 @@ fn every_balance_but_the_round_robin_follows_weights() {
 }
 
 #[test]
-fn a_backend_that_has_just_come_gets_a_tenth_of_its_share_and_all_of_it_later() {
+fn new_member_gets_a_tenth_of_its_share_and_later_all_of_it() {
     for balance in [Balance::PeakEwma, Balance::LeastRequests, Balance::RoundRobin, Balance::Weighted] {
         let share = |age: u64| {
             let mut members = members(4);
@@ -132,7 +132,7 @@ fn a_backend_that_has_just_come_gets_a_tenth_of_its_share_and_all_of_it_later() 
 }
 
 #[test]
-fn backends_that_are_all_new_still_get_everything() {
+fn new_members_get_all_requests_if_there_are_no_others() {
     for balance in [Balance::PeakEwma, Balance::RoundRobin] {
         let mut members = members(2);
         for member in &mut members {
@@ -143,11 +143,11 @@ fn backends_that_are_all_new_still_get_everything() {
 }
 
 #[test]
-fn a_key_keeps_its_backend_until_that_has_more_than_its_bound() {
+fn key_keeps_its_member_until_bound_is_reached() {
     let state = state(Balance::Maglev(HashKey::Address), members(5));
-    let of = |loads: &Worker| state.choose(&Ask { key: Some(77), ..ask(3) }, loads).unwrap();
+    let of = |loads: &Worker| state.choose(&SelectionContext { key: Some(77), ..ask(3) }, loads).unwrap();
     let own = of(&idle(5));
-    assert!((0..100).all(|turn| state.choose(&Ask { key: Some(77), ..ask(turn) }, &idle(5)) == Some(own)));
+    assert!((0..100).all(|turn| state.choose(&SelectionContext { key: Some(77), ..ask(turn) }, &idle(5)) == Some(own)));
     let mut full = Worker(vec![(4, None); 5]);
     assert_eq!(of(&full), own);
     full.0[own].0 = 8;
@@ -155,7 +155,7 @@ fn a_key_keeps_its_backend_until_that_has_more_than_its_bound() {
 }
 
 #[test]
-fn a_request_without_a_key_goes_where_it_is_answered_first() {
+fn request_without_key_avoids_slow_members() {
     let slow = Worker(vec![(1, Some(1_000.0)), (1, Some(1_000.0)), (1, Some(90_000.0))]);
     let state = state(Balance::Maglev(HashKey::Address), members(3));
     let spread = spread(&state, &slow, 1_000);
@@ -168,7 +168,7 @@ proptest! {
         kind in 0usize..5, count in 1u8..8, tried in prop::collection::vec(0u16..8, 0..8), turn: u32, key: Option<u64>,
     ) {
         let state = state(balances()[kind].clone(), members(count));
-        let chosen = state.choose(&Ask { tried: &tried, key, ..ask(turn) }, &idle(count.into()));
+        let chosen = state.choose(&SelectionContext { tried: &tried, key, ..ask(turn) }, &idle(count.into()));
         let left = (0..u16::from(count)).any(|member| !tried.contains(&member));
         prop_assert_eq!(chosen.is_some(), left);
         if let Some(chosen) = chosen {

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::shared::SlotHolders;
+use crate::slots::SlotHolders;
 use crate::slots::Turn;
 
 const HOG: u32 = 1;

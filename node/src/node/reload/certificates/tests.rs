@@ -6,7 +6,8 @@ use std::time::UNIX_EPOCH;
 use super::*;
 use crate::identity::testing::{authority, issued, node_of};
 
-/// Returns the errors of the next poll that reads files, empty if there are none; `None` if three polls read nothing.
+/// Returns the errors of the next poll that reads files, empty if there are none; `None` if three polls
+/// read nothing.
 fn next_errors(mut poll: impl FnMut(&mut Updates)) -> Option<String> {
     (0..3).find_map(|_| {
         let mut updates = Updates::default();
@@ -25,7 +26,7 @@ fn client_certificates_survive_empty_mount_point_and_are_removed_with_their_file
     fs::write(path("tls/one.pem"), made.cert.pem()).unwrap();
     fs::write(path("tls/one.key"), made.signing_key.serialize_pem()).unwrap();
     let (certificates, _) = Certificates::load(path("tls"), &World::system()).unwrap();
-    let mut clients = ClientCertificates::new(&World::system(), certificates.clone());
+    let mut clients = ClientCertificates::new(&World::system(), vec![certificates.clone()]);
     let mut next = || next_errors(|updates| clients.poll(false, updates));
     assert_eq!(next(), Some(String::new()), "the first poll reports errors that exist since the start");
 

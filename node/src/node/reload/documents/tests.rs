@@ -49,14 +49,14 @@ impl Reloading {
         fs::write(self.path(name), contents).unwrap();
     }
 
-    /// Returns the errors of the next poll that reads files, and how many tenants keep their last known good document;
-    /// `None` if three polls read nothing.
+    /// Returns the errors of the next poll that reads files, and how many tenants keep their last known
+    /// good document; `None` if three polls read nothing.
     fn next_errors(&mut self) -> Option<(String, usize)> {
         (0..3).find_map(|_| {
             let mut updates = Updates::default();
             self.files.poll(false, &mut updates);
             let (_, refusal) = updates.results.pop()?;
-            let Refusal { errors, kept, .. } = refusal.unwrap_or_default();
+            let ReloadRefusal { errors, kept, .. } = refusal.unwrap_or_default();
             Some((errors.concat(), kept.len()))
         })
     }
@@ -69,7 +69,7 @@ impl Reloading {
     }
 
     /// Reloads the files, and returns which documents are refused, if any are.
-    fn refusal(&mut self) -> Option<Refusal> {
+    fn refusal(&mut self) -> Option<ReloadRefusal> {
         let mut results = self.reload().results;
         assert_eq!(results.len(), 1);
         results.remove(0).1

@@ -37,7 +37,8 @@ impl Watched {
         fs::write(self.path(name), contents).unwrap();
     }
 
-    /// Polls up to `polls` times. Reads the files when they are due, and returns the number of that poll.
+    /// Polls up to `polls` times. Reads the files when they are due, and returns the number of that
+    /// poll.
     fn read_within(&mut self, polls: usize) -> Option<usize> {
         let poll = (1..=polls).find(|_| self.watcher.poll(false).is_some());
         assert!(poll.is_none() || self.watcher.finish_read());

@@ -1,7 +1,8 @@
-//! Tests starting a node on a machine with a full disk, a wrong clock or a missing address, as after a boot.
+//! Tests starting a node on a machine with a full disk, a wrong clock or a missing address, as after a
+//! boot.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use super::*;
@@ -38,7 +39,7 @@ fn node_starts_with_full_disk() {
         let mut world = World::system();
         world.disk = Arc::new(FullDisk(world.disk));
         let node = Node::start_in(world, home.config("node-1", &[]), Threads::This, GossipCodec::Bytes).await;
-        let response = get(node.unwrap().addresses().http, "nobody.example", "/").await;
+        let response = get(node.unwrap().addresses().http, "unknown.example", "/").await;
         assert!(response.contains("unknown-tenant"), "{response}");
     });
 }

@@ -1,9 +1,9 @@
-//! The port to which clients are redirected.
+//! Tests the port to which clients are redirected.
 
 use super::*;
 
 #[test]
-fn clients_are_redirected_to_the_port_that_is_set_or_else_to_the_one_that_is_listened_on() {
+fn redirect_port_defaults_to_https_listener() {
     let home = Home::new(&[]);
     let mut config = home.config("node-1", &[]);
     let port = |config: &NodeConfig| settings(config, 0).https_port;

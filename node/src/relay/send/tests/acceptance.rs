@@ -1,9 +1,10 @@
-//! Requests that a peer accepts, refuses, or leaves without a response, and what may happen to them then.
+//! Tests of requests that a peer accepts, refuses or does not respond to, and whether they can be sent
+//! again.
 
 use super::*;
 
 #[test]
-fn a_request_that_is_refused_before_acceptance_comes_back() {
+fn request_refused_before_acceptance_can_be_sent_again() {
     run(async {
         let mut server = script(|_, _| async { panic!("a refused request is not forwarded") });
         Rc::get_mut(&mut server).unwrap().admit = Err(Reason::PolicySkew);
@@ -17,7 +18,7 @@ fn a_request_that_is_refused_before_acceptance_comes_back() {
 }
 
 #[test]
-fn a_refusal_after_acceptance_says_whether_a_backend_can_have_seen_the_request() {
+fn refusal_after_acceptance_shows_whether_a_backend_may_have_seen_the_request() {
     run(async {
         use Reason::{BackendUnreachable, NoCompliantRegion, Overloaded, PolicySkew};
         for reason in Reason::ALL {
@@ -41,7 +42,7 @@ fn a_refusal_after_acceptance_says_whether_a_backend_can_have_seen_the_request()
 }
 
 #[test]
-fn a_silent_peer_is_suspect_and_left_if_the_request_can_go_elsewhere() {
+fn silent_peer_is_suspected_and_the_request_can_go_elsewhere() {
     run(async {
         let edge = Edge::of(None).await;
         let upload = RequestBody::test(frames(vec![chunk(10), chunk(20)]), false);
@@ -49,7 +50,7 @@ fn a_silent_peer_is_suspect_and_left_if_the_request_can_go_elsewhere() {
         let failure = edge.send(&Method::POST, &upload).await.unwrap_err();
         assert_eq!(failure, Failure::not_sent(Reason::TunnelTimeout));
         assert_eq!(edge.suspected.get(), 1);
-        assert!(begun.elapsed() >= edge.tunnel.patience());
+        assert!(begun.elapsed() >= edge.tunnel.acceptance_timeout());
         assert!(upload.is_whole());
         assert_eq!(read(&upload).await.unwrap().0.len(), 30);
         assert_eq!(edge.tunnel.in_flight(), 0);
@@ -57,15 +58,15 @@ fn a_silent_peer_is_suspect_and_left_if_the_request_can_go_elsewhere() {
 }
 
 #[test]
-fn a_slow_peer_is_waited_for_if_there_is_nowhere_else_to_go() {
+fn slow_peer_is_awaited_if_there_is_no_alternative() {
     run(async {
         let mut edge = Edge::of(None).await;
         edge.may_leave = false;
-        let patience = edge.tunnel.patience();
+        let acceptance_timeout = edge.tunnel.acceptance_timeout();
         let connection = edge.pair.node.connection.clone();
         let server = script(|_, _| async { Ok(Response::new(ResponseBody::own("late".into()))) });
         let _serving = task::spawn("late", async move {
-            tokio::time::sleep(patience * 2).await;
+            tokio::time::sleep(acceptance_timeout * 2).await;
             serve_connection(connection, server, Backlog::new(Arc::default())).await;
         });
         let mut answer = edge.send(&Method::GET, &nothing()).await.unwrap();
@@ -78,11 +79,11 @@ fn a_slow_peer_is_waited_for_if_there_is_nowhere_else_to_go() {
 fn request_that_must_not_be_repeated_waits_for_a_stalled_peer() {
     run(async {
         let edge = Edge::of(None).await;
-        let patience = edge.tunnel.patience();
+        let acceptance_timeout = edge.tunnel.acceptance_timeout();
         let connection = edge.pair.node.connection.clone();
         let server = script(|_, _| async { Ok(Response::new(ResponseBody::own("late".into()))) });
         let _serving = task::spawn("stalled", async move {
-            tokio::time::sleep(patience * 3).await;
+            tokio::time::sleep(acceptance_timeout * 3).await;
             serve_connection(connection, server, Backlog::new(Arc::default())).await;
         });
         let mut response = edge.send(&Method::POST, &nothing()).await.unwrap();
@@ -92,7 +93,7 @@ fn request_that_must_not_be_repeated_waits_for_a_stalled_peer() {
 }
 
 #[test]
-fn a_peer_that_is_lost_is_unsent_before_acceptance_and_sent_after() {
+fn request_to_a_lost_peer_counts_as_sent_only_after_acceptance() {
     run(async {
         let mut edge = Edge::of(None).await;
         edge.may_leave = false;
@@ -110,7 +111,7 @@ fn a_peer_that_is_lost_is_unsent_before_acceptance_and_sent_after() {
         let server = script(|_, _| std::future::pending());
         let edge = Edge::of(Some(Rc::clone(&server))).await;
         let closing = async {
-            eventually("it is forwarded", || server.forwarding.get() == 1).await;
+            eventually("the request is forwarded", || server.forwarding.get() == 1).await;
             tokio::time::sleep(Duration::from_millis(20)).await;
             edge.pair.node.connection.close(0u32.into(), b"bye");
         };
@@ -127,7 +128,7 @@ fn node_with_a_slow_backend_is_not_suspected() {
             Ok(Response::new(ResponseBody::own("late".into())))
         };
         let edge = Edge::of(Some(script(slow))).await;
-        assert!(edge.tunnel.patience() < Duration::from_millis(400));
+        assert!(edge.tunnel.acceptance_timeout() < Duration::from_millis(400));
         let mut response = edge.send(&Method::GET, &nothing()).await.unwrap();
         assert_eq!(collect(response.body_mut()).await.unwrap().0, b"late");
         assert_eq!(edge.suspected.get(), 0);
@@ -140,7 +141,7 @@ fn request_that_must_not_be_repeated_is_accepted_before_it_is_forwarded() {
         let server = script(|_, _| std::future::pending());
         let edge = Edge::of(Some(Rc::clone(&server))).await;
         let closing = async {
-            eventually("it is forwarded", || server.forwarding.get() == 1).await;
+            eventually("the request is forwarded", || server.forwarding.get() == 1).await;
             tokio::time::sleep(Duration::from_millis(1)).await;
             edge.pair.node.connection.close(0u32.into(), b"bye");
         };
@@ -151,7 +152,7 @@ fn request_that_must_not_be_repeated_is_accepted_before_it_is_forwarded() {
 }
 
 #[test]
-fn no_tunnel_is_unsent() {
+fn request_without_tunnel_is_not_sent() {
     run(async {
         let edge = Edge::of(None).await;
         edge.tunnel.set_connection(None);
@@ -163,7 +164,7 @@ fn no_tunnel_is_unsent() {
 }
 
 #[test]
-fn what_cannot_be_framed_is_never_sent() {
+fn request_that_cannot_be_encoded_is_not_sent() {
     run(async {
         let edge = Edge::of(None).await;
         let sent = edge.send_with(&Method::GET, &nothing(), &fields(&[("connection", "close")])).await;

@@ -1,11 +1,12 @@
-//! Readers that take little or nothing, beside others that must not notice.
+//! Tests of readers that take little or nothing, and must not affect others in the same tunnel.
 
 use std::task::{Context, Waker};
 
 use super::*;
-use crate::tunnel::StreamsCut;
+use crate::tunnel::AbortedStreamCount;
 
-/// A node whose answers never end, but for those to PUT, which say how long the request's body was.
+/// Returns a node that responds endlessly, but to PUT with the length of the request body, and a counter
+/// of chunks.
 fn endless() -> (Rc<Script>, Arc<Mutex<usize>>) {
     let polled = Arc::new(Mutex::new(0));
     let polls = Arc::clone(&polled);
@@ -22,7 +23,7 @@ fn endless() -> (Rc<Script>, Arc<Mutex<usize>>) {
     (server, polled)
 }
 
-/// A small exchange works.
+/// Checks that a small exchange works.
 async fn passes(edge: &Edge) {
     let mut answer = edge.send(&Method::PUT, &of_bytes(5)).await.unwrap();
     assert_eq!(collect(answer.body_mut()).await.unwrap().0, b"5");
@@ -31,7 +32,7 @@ async fn passes(edge: &Edge) {
 
 type Answers = Vec<Response<Box<TunnelBody>>>;
 
-/// So many answers of which nothing is read.
+/// Sends `count` requests, and returns the unread responses.
 async fn unread(edge: &Edge, count: usize) -> Answers {
     let mut answers = Vec::new();
     for _ in 0..count {
@@ -40,36 +41,41 @@ async fn unread(edge: &Edge, count: usize) -> Answers {
     answers
 }
 
-/// Reads so many pieces, of 16 KiB at most.
-async fn take(answer: &mut Response<Box<TunnelBody>>, pieces: usize) -> Result<(), crate::body::BodyError> {
+/// Reads this many chunks, of 16 KiB at most.
+async fn take(
+    answer: &mut Response<Box<TunnelBody>>,
+    pieces: usize,
+) -> Result<(), crate::message::BodyError> {
     for _ in 0..pieces {
-        answer.body_mut().frame().await.ok_or("it has ended")??;
+        answer.body_mut().frame().await.ok_or("the body has ended")??;
     }
     Ok(())
 }
 
-/// Which of them are not cut off: they go on.
+/// Returns for each response whether it continues, because it was not cut off.
 async fn going_on(answers: &mut Answers) -> Vec<bool> {
     let mut going_on = Vec::new();
     for answer in answers {
-        // More than what waits here when one is cut off.
+        // More than what is buffered here when a response is cut off.
         going_on.push(take(answer, 200).await.is_ok());
     }
     going_on
 }
 
-/// Backlogs of edge and node with room for so many full streams, and where their cuts are counted.
-fn backlogs(streams: u64) -> ([Backlog; 2], [Arc<StreamsCut>; 2]) {
-    let counts: [Arc<StreamsCut>; 2] = Default::default();
-    let backlog = |count: &Arc<StreamsCut>| Backlog::within(streams * STREAM_BYTES, Arc::clone(count));
+/// Returns backlogs of edge and node with room for this many full streams, and the counters of their
+/// evictions.
+fn backlogs(streams: u64) -> ([Backlog; 2], [Arc<AbortedStreamCount>; 2]) {
+    let counts: [Arc<AbortedStreamCount>; 2] = Default::default();
+    let backlog =
+        |count: &Arc<AbortedStreamCount>| Backlog::within(streams * STREAM_BYTES, Arc::clone(count));
     ([backlog(&counts[0]), backlog(&counts[1])], counts)
 }
 
-/// What waits for one reader at most.
+/// The maximum amount of data that is buffered for one reader.
 const STREAM_BYTES: u64 = 512 * 1024;
 
 #[test]
-fn readers_that_take_nothing_stop_nobody_else() {
+fn clients_that_read_nothing_do_not_block_others() {
     run(async {
         let (server, polled) = endless();
         let edge = Edge::of(Some(server)).await;
@@ -82,7 +88,7 @@ fn readers_that_take_nothing_stop_nobody_else() {
 }
 
 #[test]
-fn backends_that_take_nothing_stop_nobody_else() {
+fn backends_that_read_nothing_do_not_block_others() {
     run(async {
         let (server, _) = endless();
         let stuck = script(move |head, body| {
@@ -108,14 +114,14 @@ fn backends_that_take_nothing_stop_nobody_else() {
             passes(&edge).await;
         };
         tokio::select! {
-            () = answered => panic!("there is no answer"),
+            () = answered => panic!("there is no response"),
             () = others => {}
         }
     });
 }
 
 #[test]
-fn of_too_many_readers_behind_the_slowest_are_cut_off_and_nobody_else_is() {
+fn only_the_slowest_readers_are_cut_off_if_there_are_too_many() {
     run(async {
         let (server, polled) = endless();
         let (backlogs, [cut, _]) = backlogs(8);
@@ -124,7 +130,7 @@ fn of_too_many_readers_behind_the_slowest_are_cut_off_and_nobody_else_is() {
         let backlog = edge.tunnel.enter().backlog().clone();
         until_still(&polled).await;
         for round in 1..=6 {
-            // All but the last two trickle: they take something, and never all that has come.
+            // All but the last two read slowly: they take something, but never all that has arrived.
             for answer in &mut answers[..8] {
                 take(answer, 2).await.ok();
             }
@@ -142,7 +148,7 @@ fn of_too_many_readers_behind_the_slowest_are_cut_off_and_nobody_else_is() {
 }
 
 #[test]
-fn a_fast_body_gets_through_whole_while_slow_ones_are_cut_off() {
+fn fast_body_arrives_whole_while_slow_readers_are_cut_off() {
     run(async {
         let (server, polled) = endless();
         let (backlogs, counts) = backlogs(4);
@@ -175,7 +181,7 @@ fn a_fast_body_gets_through_whole_while_slow_ones_are_cut_off() {
 }
 
 #[test]
-fn a_reader_that_waits_is_not_behind_until_it_leaves_what_comes() {
+fn waiting_reader_is_not_behind_until_it_leaves_data_unread() {
     run(async {
         let (senders, bodies): (Vec<_>, Vec<_>) = (0..8).map(|_| channel()).unzip();
         let bodies = RefCell::new(bodies);
@@ -186,9 +192,9 @@ fn a_reader_that_waits_is_not_behind_until_it_leaves_what_comes() {
         let (backlogs, [cut, _]) = backlogs(4);
         let edge = Edge::with(Some(server), backlogs).await;
         let mut answers = unread(&edge, 8).await;
-        let mut nobody = Context::from_waker(Waker::noop());
+        let mut noop_cx = Context::from_waker(Waker::noop());
         for answer in &mut answers {
-            assert!(Pin::new(answer.body_mut()).poll_frame(&mut nobody).is_pending());
+            assert!(Pin::new(answer.body_mut()).poll_frame(&mut noop_cx).is_pending());
         }
         let backlog = edge.tunnel.enter().backlog().clone();
         (0..20).for_each(|_| backlog.sweep());
@@ -196,7 +202,7 @@ fn a_reader_that_waits_is_not_behind_until_it_leaves_what_comes() {
         for sender in &senders {
             sender.send(chunk(5_000)).await.unwrap();
         }
-        eventually("what nobody fetches counts", || {
+        eventually("unread data counts", || {
             backlog.sweep();
             cut.count() == 5
         })
@@ -205,14 +211,14 @@ fn a_reader_that_waits_is_not_behind_until_it_leaves_what_comes() {
 }
 
 #[test]
-fn a_request_that_is_cut_off_breaks_off_at_a_backend_that_did_not_read_it() {
+fn request_cut_off_at_a_backend_that_does_not_read_it_is_a_backend_timeout() {
     run(async {
         let (backlogs, [_, cut]) = backlogs(1);
         let at_node = backlogs[1].clone();
         let server = script(move |_, body| {
             let (backlog, cut) = (at_node.clone(), Arc::clone(&cut));
             async move {
-                eventually("it is cut off", || {
+                eventually("the request is cut off", || {
                     backlog.sweep();
                     cut.count() == 1
                 })

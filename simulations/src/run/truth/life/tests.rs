@@ -1,44 +1,44 @@
-//! Does a process bear what several faults do to it at once, and how much time did it have.
+//! Tests of a process that several faults affect at the same time, and of its running time.
 
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_node_that_two_faults_hold_down_comes_back_with_the_end_of_the_second() {
-    let mut life = Life::default();
+fn a_node_kept_down_by_two_faults_restarts_after_the_second() {
+    let mut life = ProcessState::default();
     assert!(life.hold(1, SECOND) && !life.hold(2, SECOND) && !life.runs());
     assert_eq!(life.release(1), None);
     let number = life.release(2).unwrap();
-    assert!(life.is_wanted(number) && !life.runs(), "nobody has started it yet");
+    assert!(life.is_wanted(number) && !life.runs(), "it has not been restarted yet");
     life.start();
     assert!(life.runs() && life.is_well());
-    assert_eq!(life.release(2), None, "it is not held");
+    assert_eq!(life.release(2), None, "no fault keeps it down");
 }
 
 #[test]
-fn who_was_to_start_a_node_leaves_it_to_who_is_after_a_second_death() {
-    let mut life = Life::default();
+fn a_second_crash_invalidates_an_earlier_permission_to_restart() {
+    let mut life = ProcessState::default();
     life.hold(1, SECOND);
     let first = life.release(1).unwrap();
-    assert!(life.hold(2, SECOND), "an attempt to start it ends");
+    assert!(life.hold(2, SECOND), "an attempt to start it is aborted");
     assert!(!life.is_wanted(first));
     let second = life.release(2).unwrap();
     assert!(!life.is_wanted(first) && life.is_wanted(second));
 }
 
 #[test]
-fn a_node_that_is_stalled_twice_goes_on_when_both_are_over() {
-    let mut life = Life::default();
+fn a_node_stalled_twice_resumes_after_both_stalls() {
+    let mut life = ProcessState::default();
     assert_eq!((life.stall(1, SECOND), life.stall(2, 2 * SECOND)), (Some(true), Some(false)));
     assert!(!life.unstall(2, 3 * SECOND) && life.stands_still() && !life.is_well());
     assert!(life.unstall(1, 4 * SECOND) && life.is_well());
-    assert!(!life.unstall(1, 4 * SECOND), "it goes on already");
+    assert!(!life.unstall(1, 4 * SECOND), "it has resumed already");
 }
 
 #[test]
-fn a_process_that_dies_stands_still_and_leaves_no_longer() {
-    let mut life = Life::default();
+fn a_crash_ends_stalls_and_drains() {
+    let mut life = ProcessState::default();
     life.stall(1, SECOND);
     life.leave(2, SECOND);
     life.hold(3, 2 * SECOND);
@@ -51,10 +51,10 @@ fn a_process_that_dies_stands_still_and_leaves_no_longer() {
 }
 
 #[test]
-fn a_node_that_two_faults_told_to_leave_stays_away_until_both_are_over() {
-    let mut life = Life::default();
+fn a_node_drained_by_two_faults_stays_down_until_both_end() {
+    let mut life = ProcessState::default();
     assert!(life.leave(1, SECOND) && life.leave(2, 2 * SECOND));
-    assert_eq!(life.draining_since(), Some(SECOND), "the second tells it nothing new");
+    assert_eq!(life.draining_since(), Some(SECOND), "the second one does not restart the drain");
     assert!(life.leave_for_good(2, 7 * SECOND) && !life.leave_for_good(1, 7 * SECOND));
     assert!(!life.runs() && !life.leaves_for(1));
     assert_eq!(life.release(1), None);
@@ -62,8 +62,8 @@ fn a_node_that_two_faults_told_to_leave_stays_away_until_both_are_over() {
 }
 
 #[test]
-fn a_node_that_two_faults_told_to_leave_stays_once_none_wants_it_to() {
-    let mut life = Life::default();
+fn a_drain_by_two_faults_is_cancelled_when_both_end() {
+    let mut life = ProcessState::default();
     life.leave(1, SECOND);
     life.leave(2, SECOND);
     assert!(life.leaves_for_others(1));
@@ -74,8 +74,8 @@ fn a_node_that_two_faults_told_to_leave_stays_once_none_wants_it_to() {
 }
 
 #[test]
-fn who_leaves_and_stood_still_can_be_known_to_leave_since_then() {
-    let mut life = Life::default();
+fn a_drain_is_observable_only_after_a_stall_ends() {
+    let mut life = ProcessState::default();
     life.leave(1, SECOND);
     life.stall(2, 2 * SECOND);
     life.unstall(2, 6 * SECOND);
@@ -83,12 +83,12 @@ fn who_leaves_and_stood_still_can_be_known_to_leave_since_then() {
 }
 
 #[test]
-fn what_a_node_stood_still_was_no_time_for_it() {
-    let mut life = Life::default();
-    let had = |life: &Life, seconds, at| life.had(seconds * SECOND, at * SECOND).as_secs();
+fn stalls_do_not_count_as_running_time() {
+    let mut life = ProcessState::default();
+    let had = |life: &ProcessState, seconds, at| life.had(seconds * SECOND, at * SECOND).as_secs();
     assert_eq!(had(&life, 5, 20), 15);
     life.stall(1, 5 * SECOND);
-    assert_eq!([had(&life, 5, 5), had(&life, 2, 15)], [0, 3], "it still stands still");
+    assert_eq!([had(&life, 5, 5), had(&life, 2, 15)], [0, 3], "it is still stalled");
     life.unstall(1, 15 * SECOND);
     life.stall(1, 17 * SECOND);
     life.unstall(1, 18 * SECOND);
@@ -96,8 +96,8 @@ fn what_a_node_stood_still_was_no_time_for_it() {
 }
 
 #[test]
-fn a_wrong_clock_makes_more_or_less_of_time() {
-    let mut life = Life::default();
+fn clock_drift_changes_the_time_measured_by_a_node() {
+    let mut life = ProcessState::default();
     life.drift(-500_000, 10 * SECOND);
     life.drift(1_000_000, 20 * SECOND);
     life.drift(0, 30 * SECOND);

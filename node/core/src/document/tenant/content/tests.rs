@@ -1,4 +1,4 @@
-//! Which requests go to which pools, as documents say it, and what is wrong with that.
+//! Tests of content rules in documents, and of their errors.
 
 use crate::headers::Headers;
 use http::Method;
@@ -33,7 +33,7 @@ fn found(content: &str) -> String {
     shown(&check_tenant(&source(content), None).1).replace("a.toml:", "")
 }
 
-/// The shares of a request, by the names of the pools.
+/// Returns the shares of the pools for a request, by name.
 fn shares(tenant: &Tenant, method: &Method, target: &str, canary: bool) -> Vec<(String, u32)> {
     let mut headers = Headers::new();
     if canary {
@@ -50,7 +50,7 @@ fn only(name: &str) -> Vec<(String, u32)> {
 }
 
 #[test]
-fn the_first_rule_that_is_about_a_request_says_where_it_goes() {
+fn first_matching_rule_selects_the_pools() {
     let tenant = meant(
         r#"
 [[content]]
@@ -86,7 +86,7 @@ split = { default = 95, canary = 5, api = 0 }
 }
 
 #[test]
-fn a_pool_that_no_rule_names_is_a_warning() {
+fn pool_that_no_rule_names_is_a_warning() {
     assert_snapshot!(found("content = [{ pool = \"api\" }]\n"), @r#"
     10:14: warning: no content rule names the pool `canary`, so it is never used
       help: add `[[content]]` with `pool` or `split`, or remove the pool
@@ -94,7 +94,7 @@ fn a_pool_that_no_rule_names_is_a_warning() {
 }
 
 #[test]
-fn what_is_wrong_with_a_rule_is_said_at_its_place() {
+fn errors_in_rules_are_reported_with_their_location() {
     let content = r#"
 [[content]]
 methods = ["get", 7]
@@ -136,7 +136,7 @@ pool = "api"
 }
 
 #[test]
-fn a_rule_behind_one_about_everything_is_an_error() {
+fn rule_after_one_for_all_requests_is_an_error() {
     let content = "[[content]]\nsplit = { api = 1, canary = 0 }\n[[content]]\npath_prefix = \"/x\"\npool = \"canary\"\n";
     assert_snapshot!(found(content), @r#"
     7:1: error: no request gets as far as this rule
@@ -149,13 +149,13 @@ fn a_rule_behind_one_about_everything_is_an_error() {
 }
 
 #[test]
-fn a_rule_whose_methods_cannot_be_read_is_not_about_everything() {
+fn rule_with_invalid_methods_does_not_match_all_requests() {
     let content = "[[content]]\nmethods = [\"delete\"]\npool = \"api\"\n[[content]]\npool = \"canary\"\n";
     assert_snapshot!(found(content), @"6:12: error: expected a method in capitals such as `GET`, found `delete`");
 }
 
 #[test]
-fn names_of_pools_are_checked() {
+fn names_of_pools_are_validated() {
     let text = String::from_utf8(source("content = [{ pool = \"api\" }]\n").text).unwrap();
     let text = text
         .replace("[named_pools.canary]", "[named_pools.default]")

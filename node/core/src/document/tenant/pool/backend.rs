@@ -1,26 +1,26 @@
-//! `backends`: addresses and names, alone or with a weight.
+//! `backends`: addresses and names, optionally with a weight.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use crate::document::page::{At, Page, shortened};
-use crate::document::table::{Key, Table, key};
-use crate::document::tree::Node;
-use crate::document::value::{integer, list as list_of, mismatch, text};
+use crate::document::diagnostics::{Diagnostics, Located, shortened};
+use crate::document::table_reader::{Key, Table, key, keys};
+use crate::document::toml_tree::Node;
+use crate::document::value_readers::{count, list as list_of, mismatch, text};
 use crate::policy::{Backend, BackendHost, HostPattern, Pool};
 
-/// Reads all of them.
-pub(super) fn list(page: &Page, node: &Node) -> Option<Vec<At<Backend>>> {
-    let written = list_of(Pool::BACKENDS_MAX, backend)(page, node)?;
+/// Reads the list.
+pub(super) fn list(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Backend>>> {
+    let written = list_of(Pool::BACKENDS_MAX, backend)(diagnostics, node)?;
     if written.is_empty() && node.as_list().is_some_and(|items| items.is_empty()) {
-        page.error_with(node.spot, "no backend", "add one, or remove the pool");
+        diagnostics.error_with(node.location, "no backend", "add one, or remove the pool");
     }
     let mut seen = BTreeSet::new();
-    for At { value, spot } in &written {
+    for Located { value, location } in &written {
         if value.port == 0 {
-            page.error(*spot, format!("`{value}` has the port 0"));
+            diagnostics.error(*location, format!("`{value}` has the port 0"));
         } else if !seen.insert((identity(&value.host), value.port)) {
-            page.error(*spot, format!("`{value}` is written twice"));
+            diagnostics.error(*location, format!("`{value}` is written twice"));
         }
     }
     Some(written)
@@ -34,23 +34,23 @@ fn identity(host: &BackendHost) -> (Option<IpAddr>, &str) {
     }
 }
 
-fn backend(page: &Page, node: &Node) -> Option<Backend> {
+fn backend(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
     if node.as_text().is_some() {
-        return place(page, node);
+        return place(diagnostics, node);
     }
     if node.as_table().is_none() {
-        mismatch(page, node, "an address and port, or a table with `address` and `weight`");
+        mismatch(diagnostics, node, "an address and port, or a table with `address` and `weight`");
         return None;
     }
-    let table = Table::open(page, node, KEYS)?;
+    let table = Table::open(diagnostics, node, KEYS)?;
     let place = table.required("address", place);
-    let weight = table.or("weight", 1, integer(1..=Backend::WEIGHT_MAX.into()));
-    Some(Backend { weight: weight.unsigned_abs() as u32, ..place?.value })
+    let weight = table.or("weight", 1, count(1..=Backend::WEIGHT_MAX));
+    Some(Backend { weight, ..place?.value })
 }
 
-/// `ADDRESS:PORT` or `NAME:PORT`.
-fn place(page: &Page, node: &Node) -> Option<Backend> {
-    let written = text(page, node)?;
+/// Reads `ADDRESS:PORT` or `NAME:PORT`.
+fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
+    let written = text(diagnostics, node)?;
     if let Ok(address) = written.parse::<SocketAddr>() {
         return Some(address.into());
     }
@@ -59,16 +59,17 @@ fn place(page: &Page, node: &Node) -> Option<Backend> {
     let Some((name, port)) = named else {
         let expected =
             "an address or name and a port such as `10.0.0.7:8080`, `[fd00::7]:8080` or `api.internal:8080`";
-        page.error(node.spot, format!("expected {expected}, found `{}`", shortened(&written)));
+        diagnostics.error(node.location, format!("expected {expected}, found `{}`", shortened(&written)));
         return None;
     };
     Some(Backend { host: BackendHost::Name(name), port, weight: 1 })
 }
 
-/// A name that DNS can be asked for. Digits and dots alone are an address that somebody mistyped.
+/// Parses a name that can be resolved by DNS. Text of only digits and dots is rejected as a mistyped
+/// address.
 fn host_name(text: &str) -> Option<Box<str>> {
     let is_numeric = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     HostPattern::resolvable(text).filter(|_| !is_numeric).map(String::into_boxed_str)
 }
 
-const KEYS: &[Key] = &[key("address", "\"10.0.0.7:8080\""), key("weight", "1")];
+const KEYS: &[Key] = &[key("address", "\"10.0.0.7:8080\""), keys("weight")];

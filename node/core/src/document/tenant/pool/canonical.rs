@@ -1,11 +1,11 @@
-//! What a pool means, in bytes.
+//! The canonical encoding of pools.
 
 use std::time::Duration;
 
 use crate::document::canonical::Canonical;
 use crate::policy::{Backend, BackendTls, Balance, CheckKind, HashKey, HealthCheck, Pool, Protocol};
 
-/// What `pool` means, in bytes.
+/// Returns the canonical encoding of `pool`.
 pub(in crate::document::tenant) fn canonical(pool: &Pool) -> Canonical {
     let ejection = pool.ejection.map(|rule| {
         let numbers = Canonical::default().number(rule.failures.into()).number(rule.panic_percent.into());
@@ -32,15 +32,11 @@ fn backend(backend: &Backend) -> Canonical {
 }
 
 fn balance(balance: &Balance) -> Canonical {
-    let kind = |kind| Canonical::default().number(kind);
-    match balance {
-        Balance::PeakEwma => kind(0),
-        Balance::LeastRequests => kind(1),
-        Balance::RoundRobin => kind(2),
-        Balance::Weighted => kind(3),
-        Balance::Maglev(HashKey::Address) => kind(4),
-        Balance::Maglev(HashKey::Header(name)) => kind(5).text(name.as_str()),
-        Balance::Maglev(HashKey::Cookie(name)) => kind(6).text(name),
+    let method = Canonical::default().number(balance.number());
+    match balance.hash_key() {
+        Some(HashKey::Header(name)) => method.text(name.as_str()),
+        Some(HashKey::Cookie(name)) => method.text(name),
+        Some(HashKey::Address) | None => method,
     }
 }
 

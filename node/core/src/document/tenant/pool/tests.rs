@@ -1,4 +1,4 @@
-//! What pools say: every key, its default, and what is wrong at its place.
+//! Tests of the settings of pools: their values, their defaults and the location of errors.
 
 use insta::assert_snapshot;
 
@@ -10,7 +10,7 @@ use crate::policy::{
 };
 use std::time::Duration;
 
-/// A tenant's document with this in `[pools.de]`.
+/// Returns a tenant's document with this text in `[pools.de]`.
 fn source(pool: &str) -> Source {
     let head =
         "version = 1\nid = \"a\"\nmatch = [{ host = \"a.example\" }]\nresidency = { allow = [\"any\"] }\n";
@@ -20,7 +20,7 @@ fn source(pool: &str) -> Source {
 fn pool(text: &str) -> Pool {
     let (document, found) = check_tenant(&source(text), None);
     let document = document.unwrap_or_else(|| panic!("{}", shown(&found)));
-    document.pools[&"de".parse().unwrap()].value.clone()
+    Pool::clone(&document.pools[&"de".parse().unwrap()].value)
 }
 
 fn errors(text: &str) -> String {
@@ -30,14 +30,14 @@ fn errors(text: &str) -> String {
 }
 
 #[test]
-fn a_pool_that_says_nothing_else_has_the_defaults() {
+fn pool_without_other_settings_has_the_defaults() {
     let defaults = Pool::of(["10.0.0.1:80".parse().unwrap()]);
     assert_eq!(pool("backends = [\"10.0.0.1:80\"]"), defaults);
     assert_eq!(pool("backends = [\"10.0.0.1:80\"]\nejection = {}\nlimits = {}\nretry = {}"), defaults);
 }
 
 #[test]
-fn backends_are_addresses_or_names_with_or_without_a_weight() {
+fn backends_are_addresses_or_names_with_an_optional_weight() {
     let read =
         pool(r#"backends = ["[fd00::7]:80", "API.internal:8080", { address = "b.internal:1", weight = 9 }]"#);
     let named = |name: &str, port, weight| Backend { host: BackendHost::Name(name.into()), port, weight };
@@ -58,7 +58,7 @@ fn trailing_dot_is_kept_for_dns_lookups_only() {
 }
 
 #[test]
-fn everything_that_can_be_said_is_understood() {
+fn all_settings_are_parsed() {
     let read = pool(
         r#"backends = ["10.0.0.1:80"]
 balance = "maglev"
@@ -90,7 +90,7 @@ response_timeout = "3s""#,
 }
 
 #[test]
-fn balances_have_their_names() {
+fn load_balancing_algorithms_are_selected_by_name() {
     let balance = |text: &str| pool(&format!("backends = [\"10.0.0.1:80\"]\nbalance = {text}")).balance;
     assert_eq!(balance("\"peak-ewma\""), Balance::PeakEwma);
     assert_eq!(balance("\"least-requests\""), Balance::LeastRequests);
@@ -102,13 +102,13 @@ fn balances_have_their_names() {
 }
 
 #[test]
-fn ejection_can_be_switched_off_and_slow_start_on() {
+fn ejection_can_be_disabled_and_slow_start_enabled() {
     let read = pool("backends = [\"10.0.0.1:80\"]\nejection = false\nslow_start = \"30s\"");
     assert_eq!((read.ejection, read.slow_start), (None, Duration::from_secs(30)));
 }
 
 #[test]
-fn a_check_that_names_nobody_is_the_same_for_every_tenant() {
+fn check_without_a_host_is_the_same_for_every_tenant() {
     let address = "10.0.0.1:80".parse().unwrap();
     let host = |more: &str| {
         let check = pool(&format!("backends = [\"{address}\"]\n{more}")).check.unwrap();
@@ -121,14 +121,14 @@ fn a_check_that_names_nobody_is_the_same_for_every_tenant() {
 }
 
 #[test]
-fn a_tcp_check_asks_for_nothing_but_a_connection() {
+fn tcp_check_only_establishes_a_connection() {
     let text = "backends = [\"10.0.0.1:80\"]\ntls = { name = \"a.example\" }\ncheck = { kind = \"tcp\" }";
     let check = pool(text).check.unwrap();
     assert_eq!((check.kind, check.tls), (CheckKind::Tcp, None));
 }
 
 #[test]
-fn what_does_not_fit_together_is_said_at_its_place() {
+fn incompatible_settings_are_reported_with_their_location() {
     assert_snapshot!(errors("backends = [\"10.0.0.1:80\"]\nbalance = \"maglev\""), @r#"
     7:11: error: `maglev` without a key
       help: add `hash = "address"`, `"header:NAME"` or `"cookie:NAME"`
@@ -157,7 +157,7 @@ fn what_does_not_fit_together_is_said_at_its_place() {
 }
 
 #[test]
-fn what_is_wrong_in_itself_is_said_at_its_place() {
+fn invalid_values_are_reported_with_their_location() {
     let text = r#"backends = ["10.0.0.300:80", "*.internal:80", 7, { weight = 0 }, "a.internal:80", "A.internal:80"]
 balance = "random"
 hash = "query:x"

@@ -1,0 +1,87 @@
+//! Drain requests in flight. If the connection is lost, each of them still gets a result.
+
+use std::cell::RefCell;
+
+use graticule_node_api::{DrainQuery, Drained};
+
+use crate::fleet::DrainResult;
+use crate::wanted::{Command, target};
+
+/// The requests of one drain or undrain command.
+#[derive(Debug, Default)]
+pub(super) struct DrainRequests(RefCell<Vec<Order>>);
+
+#[derive(Debug)]
+struct Order {
+    target: String,
+    /// `None` until the response arrives.
+    result: Option<Result<Vec<Drained>, String>>,
+}
+
+impl DrainRequests {
+    /// Starts tracking the requests of a command.
+    pub(super) fn begin(&self, queries: &[DrainQuery]) {
+        self.0.replace(queries.iter().map(|query| Order { target: target(query), result: None }).collect());
+    }
+
+    /// Stores the result of the first request that has none.
+    pub(super) fn answered(&self, result: Result<Vec<Drained>, String>) {
+        if let Some(order) = self.0.borrow_mut().iter_mut().find(|order| order.result.is_none()) {
+            order.result = Some(result);
+        }
+    }
+
+    /// Ends the command, and returns the result of each request.
+    pub(super) fn take(&self) -> Vec<DrainResult> {
+        // The first request without a response may have been received.
+        let mut unknown = "it is not known whether the node received the request: the connection was lost";
+        let reply = |Order { target, result }| {
+            let result = result.unwrap_or_else(|| Err(std::mem::replace(&mut unknown, NOT_TOLD).to_owned()));
+            DrainResult { target, result }
+        };
+        self.0.take().into_iter().map(reply).collect()
+    }
+
+    /// Cancels this command and those that are `waiting`, and returns the results of each.
+    pub(super) fn cancel_all(&self, waiting: impl Iterator<Item = Command>) -> Vec<Vec<DrainResult>> {
+        let refused = |command| match command {
+            Command::Tell(_, queries) => {
+                let reply = |query| DrainResult { target: target(query), result: Err(NOT_TOLD.to_owned()) };
+                Some(queries.iter().map(reply).collect())
+            }
+            Command::Forecast(_) => None,
+        };
+        [self.take()]
+            .into_iter()
+            .chain(waiting.filter_map(refused))
+            .filter(|replies| !replies.is_empty())
+            .collect()
+    }
+}
+
+const NOT_TOLD: &str = "the request was not sent: the connection was lost";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wanted::Told;
+
+    #[test]
+    fn lost_connection_leaves_no_order_without_a_reply() {
+        let query = |node: &str| DrainQuery { node: node.parse().ok(), region: None };
+        let orders = DrainRequests::default();
+        orders.begin(&["a", "b", "c"].map(query));
+        orders.answered(Ok(Vec::new()));
+        let waiting = [
+            Command::Forecast(graticule_node_api::ForecastQuery::default()),
+            Command::Tell(Told::Drain, vec![query("d")]),
+        ];
+        let replies: Vec<_> = orders.cancel_all(waiting.into_iter()).into_iter().flatten().collect();
+        let said =
+            |at: usize| (replies[at].target.as_str(), replies[at].result.clone().err().unwrap_or_default());
+        assert_eq!(said(0), ("a", String::new()));
+        assert!(said(1).1.starts_with("it is not known whether"), "{replies:?}");
+        assert_eq!([said(2), said(3)], [("c", NOT_TOLD.to_owned()), ("d", NOT_TOLD.to_owned())]);
+        assert!(orders.cancel_all(std::iter::empty()).is_empty());
+    }
+}

@@ -1,0 +1,76 @@
+//! Connections to nodes with fixed responses.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use super::*;
+
+const HEALTH: &str = r#"{"node":"eu-1","region":"eu","software":"0.2.0"}"#;
+const UPDATE: &str = "id: nodes:1-7\nevent: nodes\ndata: {\"complete\":true,\"items\":{},\"removed\":[]}\n\n";
+
+/// Serves a connection with fixed responses, and records the requested paths. Event streams end after
+/// one event.
+fn answer(mut stream: TcpStream, paths: &Mutex<Vec<String>>) {
+    let mut buffer = [0; 4_096];
+    while let Some(read) = stream.read(&mut buffer).ok().filter(|read| *read > 0) {
+        let request = String::from_utf8_lossy(&buffer[..read]).into_owned();
+        assert!(request.contains("authorization: Bearer secret\r\n"), "{request}");
+        let path = request.split(' ').nth(1).unwrap().to_owned();
+        let body = match path.as_str() {
+            "/v1/health" => HEALTH,
+            "/v1/session" => r#"{"name":"olga","role":"operator"}"#,
+            _ => UPDATE,
+        };
+        paths.lock().unwrap().push(path);
+        let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        if stream.write_all(answer.as_bytes()).is_err() {
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn next_address_is_asked_if_one_fails_and_streams_are_resumed() {
+    let [listener, closed] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [good, free] =
+        [&listener, &closed].map(|listener| format!("http://{}/", listener.local_addr().unwrap()));
+    drop(closed);
+    let paths = Arc::new(Mutex::new(Vec::new()));
+    let noted = Arc::clone(&paths);
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let noted = Arc::clone(&noted);
+            std::thread::spawn(move || answer(stream, &noted));
+        }
+    });
+    let addresses = vec![free.clone(), good.clone()];
+    let access = Access { addresses, token: Some("secret\n".into()), authorities: None };
+    let (events, mut received) = mpsc::channel(8);
+    let (_wanted, wanted) =
+        watch::channel(Subscriptions { lists: vec![List::Nodes], ..Subscriptions::default() });
+    let (_commands, commands) = mpsc::channel(1);
+    let told = async {
+        let mut told = Vec::new();
+        while told.len() < 6 {
+            told.push(received.recv().await.unwrap());
+        }
+        told
+    };
+    let ends = ConnectionChannels { wanted, commands, events };
+    let told = tokio::select! { told = told => told, ended = run(access, ends) => panic!("{ended:?}") };
+    let [lost, link, health, session, nodes, again] = &told[..] else { panic!("{told:?}") };
+    assert!(matches!(lost, Event::Link(Link::Lost(address, _)) if *address == free), "{lost:?}");
+    assert!(matches!(link, Event::Link(Link::Connected(address)) if *address == good), "{link:?}");
+    let answer = |event: &Event| match event {
+        Event::Answer(answer) => Answer::clone(answer),
+        event => panic!("{event:?}"),
+    };
+    assert!(matches!(answer(health), Answer::Health(_)), "{health:?}");
+    assert!(matches!(answer(session), Answer::Session(session) if session.role == "operator"), "{session:?}");
+    for update in [nodes, again] {
+        assert!(matches!(answer(update), Answer::List(_)), "{update:?}");
+    }
+    let paths = paths.lock().unwrap().clone();
+    assert_eq!(paths[2..4], ["/v1/watch?lists=nodes", "/v1/watch?after=nodes%3A1-7&lists=nodes"]);
+}

@@ -1,0 +1,118 @@
+//! The terminal: input events and drawing. Its previous state is restored on drop, and after a panic.
+
+use std::io;
+
+use ratatui::DefaultTerminal;
+use ratatui::crossterm::event::{
+    self, DisableMouseCapture, EnableMouseCapture, KeyEvent, KeyEventKind, MouseButton, MouseEvent,
+    MouseEventKind,
+};
+use ratatui::crossterm::execute;
+use tokio::sync::mpsc;
+
+use crate::state::{Event, State};
+use crate::view::{self, Hit};
+
+/// An input of the event loop.
+#[derive(Debug)]
+pub(super) enum Input {
+    /// A pressed key.
+    Key(KeyEvent),
+    Mouse(MouseEvent),
+    /// The terminal was resized to this many lines.
+    Resized(u16),
+    /// An event that does not come from the terminal.
+    Event(Event),
+}
+
+/// The terminal in use.
+pub(super) struct Screen {
+    terminal: DefaultTerminal,
+    inputs: mpsc::Receiver<Input>,
+}
+
+impl Screen {
+    /// Switches the terminal to the alternate screen, and starts to read input.
+    pub(super) fn open() -> io::Result<Self> {
+        // Restores the terminal if the console panics.
+        let terminal = ratatui::try_init()?;
+        let restore = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            let _ = execute!(io::stdout(), DisableMouseCapture);
+            restore(panic);
+        }));
+        let (sender, inputs) = mpsc::channel(INPUTS_MAX);
+        let screen = Self { terminal, inputs };
+        execute!(io::stdout(), EnableMouseCapture)?;
+        let height = screen.terminal.size()?.height;
+        std::thread::spawn(move || {
+            if sender.blocking_send(Input::Resized(height)).is_ok() {
+                forward_inputs(&sender);
+            }
+        });
+        Ok(screen)
+    }
+
+    /// Waits for the next input.
+    pub(super) async fn next(&mut self) -> Input {
+        match self.inputs.recv().await {
+            Some(input) => input,
+            // Without a terminal, signals end the console.
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Converts an input to an event of the state.
+    pub(super) fn event(&self, input: Input, state: &State) -> Event {
+        match input {
+            Input::Key(key) => Event::Key(key),
+            Input::Resized(lines) => Event::Resized(lines),
+            Input::Event(event) => event,
+            Input::Mouse(mouse) => match mouse.kind {
+                MouseEventKind::ScrollDown => Event::Wheel(1),
+                MouseEventKind::ScrollUp => Event::Wheel(-1),
+                MouseEventKind::Down(MouseButton::Left) => {
+                    let size = self.terminal.size().unwrap_or_default();
+                    match view::hit(state, size, (mouse.column, mouse.row)) {
+                        Some(Hit::Row(position)) => Event::Row(position),
+                        Some(Hit::Title(column)) => Event::Title(column),
+                        None => Event::Tick,
+                    }
+                }
+                _ => Event::Tick,
+            },
+        }
+    }
+
+    pub(super) fn draw(&mut self, state: &State) -> io::Result<()> {
+        self.terminal.draw(|frame| view::draw(state, frame)).map(drop)
+    }
+}
+
+impl Drop for Screen {
+    fn drop(&mut self) {
+        let _ = execute!(io::stdout(), DisableMouseCapture);
+        ratatui::restore();
+    }
+}
+
+/// Forwards terminal input until the receiver is dropped.
+fn forward_inputs(inputs: &mpsc::Sender<Input>) {
+    while let Ok(read) = event::read() {
+        let input = match read {
+            event::Event::Key(key) if key.kind != KeyEventKind::Release => Input::Key(key),
+            event::Event::Mouse(mouse) => match mouse.kind {
+                // Movements are frequent and unused.
+                MouseEventKind::Moved | MouseEventKind::Drag(_) | MouseEventKind::Up(_) => continue,
+                _ => Input::Mouse(mouse),
+            },
+            event::Event::Resize(_, lines) => Input::Resized(lines),
+            _ => continue,
+        };
+        if inputs.blocking_send(input).is_err() {
+            return;
+        }
+    }
+}
+
+const INPUTS_MAX: usize = 64;

@@ -1,0 +1,256 @@
+//! Recordings of data from the admin API, which can be replayed to analyse an incident.
+//!
+//! A recording has one JSON object on each line: a header with the version of the format, then events
+//! with their times.
+
+use std::io::{self, BufRead, Write};
+use std::time::Duration;
+
+use graticule_node_api::ListUpdate;
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::{Answer, Fleet};
+use crate::state::{Event, Link, State};
+
+/// The header.
+#[derive(Debug, Serialize, Deserialize)]
+struct Head {
+    /// [`FORMAT`].
+    graticule_recording: u32,
+}
+
+/// An event with its time since the console was started.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Entry {
+    ms: u64,
+    #[serde(flatten)]
+    event: Recorded,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Recorded {
+    Answer(Box<Answer>),
+    Link(Link),
+    /// A keep-alive.
+    Heard(()),
+}
+
+/// Writes a recording.
+#[derive(Debug)]
+pub struct Recorder<W> {
+    file: W,
+}
+
+impl<W: Write> Recorder<W> {
+    /// Creates a recorder and writes the header.
+    pub fn new(mut file: W) -> io::Result<Self> {
+        serde_json::to_writer(&mut file, &Head { graticule_recording: FORMAT })?;
+        file.write_all(b"\n")?;
+        Ok(Self { file })
+    }
+
+    /// Writes an event. Clients' personal data and the operator's actions are left out.
+    pub fn record(&mut self, event: &Event, now: Duration) -> io::Result<()> {
+        let event = match event {
+            Event::Answer(answer) => match without_personal_data(answer) {
+                Some(answer) => Recorded::Answer(Box::new(answer)),
+                None => return Ok(()),
+            },
+            Event::Link(link) => Recorded::Link(link.clone()),
+            Event::Heard => Recorded::Heard(()),
+            _ => return Ok(()),
+        };
+        serde_json::to_writer(&mut self.file, &Entry { ms: now.as_millis() as u64, event })?;
+        self.file.write_all(b"\n")?;
+        self.file.flush()
+    }
+}
+
+fn without_personal_data(answer: &Answer) -> Option<Answer> {
+    match answer {
+        Answer::List(ListUpdate::Requests(update)) => {
+            let mut update = update.clone();
+            for request in update.items.values_mut() {
+                request.item = request.item.clone().without_personal_data();
+            }
+            Some(Answer::List(ListUpdate::Requests(update)))
+        }
+        Answer::Health(_) | Answer::List(_) => Some(answer.clone()),
+        // Responses to the operator's own requests.
+        Answer::Session(_) | Answer::Why(_) | Answer::Forecast(..) | Answer::Told(_) => None,
+    }
+}
+
+/// Plays a recording.
+#[derive(Debug)]
+pub struct Player {
+    entries: Vec<Entry>,
+    /// Entries that have been played.
+    played: usize,
+    /// The playback position.
+    time: Duration,
+}
+
+impl Player {
+    /// Parses a recording. Errors name the line.
+    pub fn read(file: impl BufRead) -> Result<Self, String> {
+        let mut lines = (1_usize..).zip(file.lines());
+        let head = lines.next().and_then(|(_, line)| line.ok()).unwrap_or_default();
+        match serde_json::from_str(&head) {
+            Ok(Head { graticule_recording: FORMAT }) => {}
+            Ok(Head { graticule_recording }) => {
+                return Err(format!(
+                    "it has format {graticule_recording}, but this release reads format {FORMAT}; use a newer release"
+                ));
+            }
+            Err(_) => return Err("no recording; create one with --record".to_owned()),
+        }
+        let mut entries = Vec::new();
+        for (number, line) in lines {
+            let line = line.map_err(|error| format!("line {number}: {error}"))?;
+            match serde_json::from_str(&line) {
+                Ok(entry) => entries.push(entry),
+                // The last line is incomplete if the console was killed while writing it.
+                Err(error) if error.is_eof() => break,
+                Err(error) => return Err(format!("line {number}: {error}")),
+            }
+        }
+        Ok(Self { entries, played: 0, time: Duration::ZERO })
+    }
+
+    /// Returns the playback position.
+    pub fn time(&self) -> Duration {
+        self.time
+    }
+
+    /// Returns the length of the recording.
+    pub fn length(&self) -> Duration {
+        self.entries.last().map_or(Duration::ZERO, |last| Duration::from_millis(last.ms))
+    }
+
+    /// Returns whether everything has been played.
+    pub fn has_ended(&self) -> bool {
+        self.played == self.entries.len()
+    }
+
+    /// Seeks to a time, forward or back.
+    pub(crate) fn jump(&mut self, time: Duration, state: &mut State) {
+        let end = self.entries.partition_point(|entry| Duration::from_millis(entry.ms) <= time);
+        self.play_to(end, state);
+        self.time =
+            time.min(self.entries.last().map_or(Duration::ZERO, |last| Duration::from_millis(last.ms)));
+        state.now = self.time;
+    }
+
+    /// Goes to the next event.
+    pub fn step(&mut self, state: &mut State) {
+        self.play_to((self.played + 1).min(self.entries.len()), state);
+    }
+
+    /// Goes to the previous event.
+    pub(crate) fn step_back(&mut self, state: &mut State) {
+        self.play_to(self.played.saturating_sub(1), state);
+    }
+
+    /// Restores the state after the first `end` events.
+    fn play_to(&mut self, end: usize, state: &mut State) {
+        if end < self.played {
+            // Events cannot be undone, so playback restarts from the beginning.
+            (self.played, state.fleet, state.link) = (0, Fleet::default(), Link::Connecting);
+            state.heard = Duration::ZERO;
+        }
+        for entry in &self.entries[self.played..end] {
+            self.time = Duration::from_millis(entry.ms);
+            let event = match entry.event.clone() {
+                Recorded::Answer(answer) => Event::Answer(answer),
+                Recorded::Link(link) => Event::Link(link),
+                Recorded::Heard(()) => Event::Heard,
+            };
+            let _ = state.handle(event, self.time);
+        }
+        self.played = end;
+    }
+}
+
+/// The version of the format. Later releases can read older versions.
+const FORMAT: u32 = 1;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::theme::Theme;
+    use crate::view::{as_text, testing};
+
+    fn recorded(events: &[(u64, Event)]) -> Vec<u8> {
+        let mut file = Vec::new();
+        let mut recorder = Recorder::new(&mut file).unwrap();
+        for (ms, event) in events {
+            recorder.record(event, Duration::from_millis(*ms)).unwrap();
+        }
+        file
+    }
+
+    #[test]
+    fn recording_is_played_to_the_same_frames_in_any_order() {
+        let mut live = State::new(Theme::None);
+        live.go("nodes").unwrap();
+        let is_recorded = |event: &Event| !matches!(event, Event::Answer(answer) if without_personal_data(answer).is_none());
+        let events: Vec<_> =
+            (0..).map(|at| at * 700).zip(testing::events().into_iter().filter(is_recorded)).collect();
+        let frames: Vec<_> = events
+            .iter()
+            .map(|(ms, event)| {
+                let _ = live.handle(event.clone(), Duration::from_millis(*ms));
+                as_text(&live, (80, 24))
+            })
+            .collect();
+        assert!(frames.len() > 5 && frames[0] != frames[frames.len() - 1]);
+        let mut player = Player::read(&recorded(&events)[..]).unwrap();
+        let mut state = State::new(Theme::None);
+        state.go("nodes").unwrap();
+        for frame in &frames {
+            player.step(&mut state);
+            assert_eq!(as_text(&state, (80, 24)), *frame);
+        }
+        assert!(player.has_ended());
+        for frame in frames.iter().rev().skip(1) {
+            player.step_back(&mut state);
+            assert_eq!(as_text(&state, (80, 24)), *frame);
+        }
+        player.jump(Duration::from_millis(1_500), &mut state);
+        assert_eq!(state.now, Duration::from_millis(1_500));
+        player.jump(Duration::from_hours(1), &mut state);
+        assert!(player.has_ended());
+        player.jump(Duration::ZERO, &mut state);
+        assert_eq!(as_text(&state, (80, 24)), frames[0]);
+    }
+
+    #[test]
+    fn personal_data_is_not_recorded() {
+        let request = json!({
+            "time": "2026-01-31T00:00:00Z", "node": "n", "role": "edge", "protocol": "HTTP/2", "decision": "local",
+            "status": 200, "client": "203.0.113.7", "host": "acme.example", "path": "/secret", "tenant": "acme",
+        });
+        let item = json!({ "reporter": "n", "reporter_region": "r", "item": request });
+        let update = json!({ "complete": true, "items": { "n/1": item }, "removed": [] });
+        let update =
+            ListUpdate::read(graticule_node_api::List::Requests, update.to_string().as_bytes()).unwrap();
+        let text =
+            String::from_utf8(recorded(&[(0, Event::Answer(Box::new(Answer::List(update))))])).unwrap();
+        assert!(text.contains("acme") && !text.contains("203.0.113") && !text.contains("secret"), "{text}");
+    }
+
+    #[test]
+    fn other_files_are_refused_and_an_unfinished_line_is_left_out() {
+        assert!(Player::read(&b"hello\n"[..]).unwrap_err().contains("no recording"));
+        assert!(Player::read(&b"{\"graticule_recording\":9}\n"[..]).unwrap_err().contains("format 9"));
+        let mut file = recorded(&[(0, Event::Heard), (1, Event::Heard)]);
+        file.truncate(file.len() - 4);
+        assert_eq!(Player::read(&file[..]).unwrap().entries.len(), 1);
+        file.extend_from_slice(b"x\n{}\n");
+        assert!(Player::read(&file[..]).unwrap_err().starts_with("line 3: "));
+    }
+}

@@ -1,0 +1,103 @@
+//! Which node considers which other one alive, and where they disagree.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use graticule_node_api::List;
+use serde_json::json;
+
+use super::{Cell, Row, Screen, titles};
+use crate::fleet::Fleet;
+use crate::theme::Level;
+
+pub(super) const SCREEN: Screen = Screen {
+    name: "partitions",
+    summary: "which node considers which other one alive, and where they disagree",
+    columns: |_| titles(&["NODE", "REGION", "ALIVE FOR", "NOT FOR", "SEES ALIVE", "BUT NOT"]),
+    lists: &[List::Status],
+    note: Some(note),
+    rows,
+    detail: |fleet, key| {
+        let views = views(fleet);
+        let view = views.get(key)?;
+        let others = fleet.status_of(key).map(|status| &status.others);
+        Some(json!({
+            "node": key, "alive_for": view.alive_for, "not_for": view.not_for, "considers_not_alive": others,
+        }))
+    },
+    ..Screen::PLAIN
+};
+
+/// The state of a node according to the others.
+#[derive(Debug, Default)]
+struct View<'f> {
+    alive_for: usize,
+    not_for: Vec<&'f str>,
+}
+
+/// Returns the state of each node according to all nodes that respond.
+fn views(fleet: &Fleet) -> BTreeMap<&str, View<'_>> {
+    let answering: Vec<_> = fleet
+        .status
+        .items
+        .values()
+        .filter(|status| status.item.error.is_none())
+        .map(|status| (status.reporter.as_str(), &status.item))
+        .collect();
+    let view = |name: &'_ str| {
+        let mut view = View::default();
+        for (reporter, status) in &answering {
+            let is_alive = status
+                .others
+                .iter()
+                .find(|(node, _)| node.as_str() == name)
+                .is_none_or(|(_, state)| state == "draining");
+            if is_alive {
+                view.alive_for += 1;
+            } else {
+                view.not_for.push(*reporter);
+            }
+        }
+        view
+    };
+    fleet.nodes.items.keys().map(|name| (name.as_str(), view(name))).collect()
+}
+
+impl View<'_> {
+    /// Returns whether nodes disagree.
+    fn is_disputed(&self) -> bool {
+        self.alive_for > 0 && !self.not_for.is_empty()
+    }
+}
+
+fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
+    let all = fleet.nodes.items.len();
+    let row = |(name, view): (&str, View<'_>)| {
+        let status = fleet.status_of(name);
+        let region = fleet.nodes.items.get(name).map(|node| node.region.as_str()).unwrap_or_default();
+        let dead = status.map(|status| {
+            let dead = status.others.iter().filter(|(_, state)| *state != "draining");
+            dead.map(|(node, _)| node.as_str()).collect::<Vec<_>>().join(" ")
+        });
+        let cells = vec![
+            Cell::text(name),
+            Cell::text(region),
+            Cell::text(format!("{} of {}", view.alive_for, view.alive_for + view.not_for.len())),
+            Cell::text(view.not_for.join(" ")).at_if(Level::Error, view.is_disputed()),
+            Cell::optional(status, |status| {
+                Cell::text(format!("{} of {all}", status.alive)).at_if(Level::Warning, status.alive < all)
+            }),
+            Cell::text(dead.unwrap_or_default()),
+        ];
+        Row { key: name.to_owned(), cells }
+    };
+    views(fleet).into_iter().map(row).collect()
+}
+
+fn note(fleet: &Fleet) -> String {
+    match views(fleet).values().filter(|view| view.is_disputed()).count() {
+        0 => "all nodes agree".to_owned(),
+        1 => "nodes disagree about one".to_owned(),
+        disputed => format!("nodes disagree about {disputed}"),
+    }
+}

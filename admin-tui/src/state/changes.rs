@@ -1,0 +1,124 @@
+//! Draining and undraining of nodes, which the operator must confirm.
+
+use graticule_node_api::{DrainQuery, Drained, Forecast, ForecastQuery};
+use ratatui::crossterm::event::KeyCode;
+
+use super::{Link, Mode, State};
+use crate::fleet::DrainResult;
+use crate::theme::Level;
+use crate::wanted::{Command, Told, target};
+
+/// A drain or undrain command that the operator has to confirm.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// The command.
+    pub told: Told,
+    /// The nodes and regions that it applies to.
+    pub targets: Vec<DrainQuery>,
+}
+
+impl Change {
+    /// Returns the names of the nodes and regions for display.
+    pub fn names(&self) -> String {
+        self.targets.iter().map(target).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the query for a forecast of the consequences.
+    pub fn forecast(&self) -> ForecastQuery {
+        let join = |names: Vec<String>| (!names.is_empty()).then(|| names.join(","));
+        let nodes = self.targets.iter().filter_map(|target| target.node.as_ref()).map(ToString::to_string);
+        let regions =
+            self.targets.iter().filter_map(|target| target.region.as_ref()).map(ToString::to_string);
+        ForecastQuery { nodes: join(nodes.collect()), regions: join(regions.collect()) }
+    }
+}
+
+impl State {
+    /// Opens the confirmation dialog for the marked rows, or for the selected one.
+    pub(super) fn open_confirmation(&mut self, told: Told) {
+        let Some(drained) = self.screen().target else {
+            self.notice = Some((format!("go to :nodes or :fleet to {} there", told.label()), Level::Warning));
+            return;
+        };
+        if let Some(reason) = self.obstacle() {
+            self.notice = Some((reason, Level::Warning));
+            return;
+        }
+        let targets: Vec<_> =
+            self.table().chosen(&self.rows()).iter().filter_map(|key| drained(key)).collect();
+        if targets.is_empty() {
+            return;
+        }
+        let change = Change { told, targets };
+        if told == Told::Drain {
+            self.commands.push(Command::Forecast(change.forecast()));
+        }
+        self.mode = Mode::Confirm(change);
+    }
+
+    /// Returns the forecast for a change, if it has arrived.
+    pub fn forecast(&self, change: &Change) -> Option<&Result<Forecast, String>> {
+        let (asked, forecast) = self.fleet.forecast.as_ref()?;
+        (*asked == change.forecast()).then_some(forecast)
+    }
+
+    /// Returns why draining is not possible, if it is not.
+    fn obstacle(&self) -> Option<String> {
+        if !matches!(self.link, Link::Connected(_)) && !self.is_replay() {
+            return Some("there is no connection; try again when there is one".to_owned());
+        }
+        if let Some(reason) = self.read_only {
+            return Some(reason.to_owned());
+        }
+        let session = self.fleet.session.as_ref()?;
+        (session.role != "operator").then(|| {
+            let name = session.name.as_deref().unwrap_or_default();
+            format!("the token of `{name}` is a {}'s, and this needs an operator's", session.role)
+        })
+    }
+
+    /// Handles a key in the confirmation dialog.
+    pub(super) fn handle_confirmation_key(&mut self, key: KeyCode, change: Change) {
+        match key {
+            // A drain can only be confirmed when its forecast is shown.
+            KeyCode::Char('y' | 'Y') if change.told == Told::Drain && self.forecast(&change).is_none() => {}
+            KeyCode::Char('y' | 'Y') => {
+                self.mode = Mode::Rows;
+                if let Some(reason) = self.obstacle() {
+                    self.notice = Some((reason, Level::Warning));
+                    return;
+                }
+                self.notice =
+                    Some((format!("{}: sent to {}", change.told.label(), change.names()), Level::Normal));
+                self.commands.push(Command::Tell(change.told, change.targets));
+                self.table_mut().marked.clear();
+            }
+            KeyCode::Esc | KeyCode::Char('n' | 'N' | 'q') => self.mode = Mode::Rows,
+            _ => {}
+        }
+    }
+}
+
+/// Formats the results of a drain or undrain command, with the highest severity.
+pub(super) fn result(replies: &[DrainResult]) -> (String, Level) {
+    let (mut texts, mut level) = (Vec::new(), Level::Normal);
+    for DrainResult { target, result } in replies {
+        let told = match result {
+            Ok(told) => told,
+            Err(error) => {
+                level = Level::Error;
+                texts.push(format!("{target}: {error}"));
+                continue;
+            }
+        };
+        for Drained { node, stage, error, .. } in told {
+            if let Some(error) = error {
+                level = Level::Error;
+                texts.push(format!("{node}: {error}"));
+            } else {
+                texts.push(format!("{node} {}", stage.as_deref().unwrap_or("done")));
+            }
+        }
+    }
+    (texts.join(", "), level)
+}

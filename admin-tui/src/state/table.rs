@@ -1,0 +1,88 @@
+//! The arrangement of rows: filter, order, selection and marks.
+
+use std::collections::BTreeSet;
+
+use crate::filter::Filter;
+use crate::screens::Row;
+
+/// The arrangement of one screen's rows.
+#[derive(Debug, Clone, Default)]
+pub struct Table {
+    /// The key of the selected row; the first row is selected if `None`.
+    selected: Option<String>,
+    /// The filter that rows must match.
+    pub filter: Filter,
+    /// The column that the rows are sorted by.
+    pub sorted_by: Option<usize>,
+    /// Whether the order is reversed.
+    pub is_reversed: bool,
+    /// The keys of the marked rows.
+    pub marked: BTreeSet<String>,
+}
+
+/// A movement of the selection or the scroll position.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Step {
+    Back(usize),
+    On(usize),
+    To(usize),
+}
+
+impl Step {
+    pub(super) fn from(self, position: usize) -> usize {
+        match self {
+            Self::Back(lines) => position.saturating_sub(lines),
+            Self::On(lines) => position.saturating_add(lines),
+            Self::To(position) => position,
+        }
+    }
+}
+
+impl Table {
+    /// Filters and sorts rows.
+    pub(super) fn arrange(&self, mut rows: Vec<Row>) -> Vec<Row> {
+        rows.retain(|row| self.filter.admits(row.cells.iter().map(|cell| cell.text.as_str())));
+        if let Some(column) = self.sorted_by {
+            rows.sort_by(|one, two| match (one.cells.get(column), two.cells.get(column)) {
+                (Some(one), Some(two)) => one.compare(two),
+                (one, two) => two.is_some().cmp(&one.is_some()),
+            });
+        }
+        if self.is_reversed {
+            rows.reverse();
+        }
+        rows
+    }
+
+    /// Returns the position of the selected row.
+    pub fn selected(&self, rows: &[Row]) -> usize {
+        let selected = self.selected.as_ref();
+        selected.and_then(|key| rows.iter().position(|row| row.key == *key)).unwrap_or(0)
+    }
+
+    /// Moves the selection.
+    pub(super) fn step(&mut self, step: Step, rows: &[Row]) {
+        let selected = step.from(self.selected(rows)).min(rows.len().saturating_sub(1));
+        self.selected = rows.get(selected).map(|row| row.key.clone());
+    }
+
+    /// Marks the selected row, or removes its mark, and selects the next one.
+    pub(super) fn mark(&mut self, rows: &[Row]) {
+        let Some(row) = rows.get(self.selected(rows)) else { return };
+        if !self.marked.remove(&row.key) {
+            self.marked.insert(row.key.clone());
+        }
+        self.step(Step::On(1), rows);
+    }
+
+    /// Returns the keys of the marked rows, or of the selected one if none is marked. Rows that the
+    /// filter hides are excluded.
+    pub(super) fn chosen(&self, rows: &[Row]) -> Vec<String> {
+        let marked = rows.iter().map(|row| &row.key).filter(|key| self.marked.contains(*key));
+        let marked: Vec<_> = marked.cloned().collect();
+        if marked.is_empty() {
+            return rows.get(self.selected(rows)).map(|row| row.key.clone()).into_iter().collect();
+        }
+        marked
+    }
+}

@@ -1,0 +1,28 @@
+//! Help for the current screen: its description and its keys.
+
+use ratatui::text::{Line, Span};
+use ratatui::widgets::{Paragraph, Wrap};
+
+use crate::keys::{BINDINGS, Scope};
+use crate::screens::SCREENS;
+use crate::state::State;
+
+/// Draws the help.
+pub(super) fn draw(state: &State) -> Paragraph<'static> {
+    let screen = state.screen();
+    let line = |name: &str, summary: &str| {
+        let name = Span::styled(format!(" {name:<11}"), state.theme.title());
+        Line::from(vec![name, Span::raw(summary.to_owned())])
+    };
+    let applies = |scope| match scope {
+        Scope::Always => true,
+        Scope::Drainable => screen.target.is_some(),
+        Scope::Replay => state.is_replay(),
+    };
+    let shown = BINDINGS.iter().filter(|binding| !binding.label.is_empty() && applies(binding.scope));
+    let keys = shown.map(|binding| line(binding.label, binding.summary));
+    let names: Vec<_> = SCREENS.iter().map(|screen| screen.name).collect();
+    let others = [Line::default(), line("Screens", &names.join(" "))];
+    let title = [line(screen.name, screen.summary), Line::default()];
+    Paragraph::new(title.into_iter().chain(keys).chain(others).collect::<Vec<_>>()).wrap(Wrap { trim: false })
+}

@@ -1,0 +1,134 @@
+//! Subscriptions and commands that the console sends to the admin API.
+
+use std::fmt;
+
+use graticule_node_api::{DrainQuery, ForecastQuery, List, LoggedRequest, WatchQuery, WhyQuery};
+
+/// The data that the console subscribes to.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Subscriptions {
+    /// The lists to watch.
+    pub lists: Vec<List>,
+    /// The filter for requests, if they are among the lists.
+    pub requests: RequestFilter,
+    /// The request whose routing decision is wanted.
+    pub why: Option<WhyQuery>,
+}
+
+/// A filter for requests. Fields that are `None` match all requests.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RequestFilter {
+    /// The id of a tenant.
+    pub tenant: Option<String>,
+    /// The name of a region.
+    pub region: Option<String>,
+    /// `2xx`, `refused`, a refusal reason and so on.
+    pub outcome: Option<String>,
+}
+
+/// A one-off request of the operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    /// Requests a forecast for draining nodes.
+    Forecast(ForecastQuery),
+    /// Drains or undrains nodes.
+    Tell(Told, Vec<DrainQuery>),
+}
+
+/// A command for nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Told {
+    /// Drain the nodes: they finish their requests and exit.
+    Drain,
+    /// Cancel a drain.
+    Undrain,
+}
+
+/// Returns the target of a query for display.
+pub fn target(query: &DrainQuery) -> String {
+    match (&query.node, &query.region) {
+        (Some(node), _) => node.to_string(),
+        (None, Some(region)) => format!("all nodes of {region}"),
+        (None, None) => String::new(),
+    }
+}
+
+impl Told {
+    /// Returns the name of the command.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Drain => "drain",
+            Self::Undrain => "undrain",
+        }
+    }
+}
+
+impl Subscriptions {
+    /// Returns the query that watches the lists from the positions `after`.
+    pub fn query(&self, after: Option<String>) -> WatchQuery {
+        let lists: Vec<_> = self.lists.iter().map(|list| list.name()).collect();
+        let RequestFilter { tenant, region, outcome } = self.requests.clone();
+        WatchQuery { lists: lists.join(","), after, tenant, region, outcome }
+    }
+}
+
+impl RequestFilter {
+    /// Parses `tenant=ID region=NAME outcome=OUTCOME`, in any order. Returns an error message for other
+    /// words.
+    pub fn parse<'w>(words: impl Iterator<Item = &'w str>) -> Result<Self, String> {
+        let mut filter = Self::default();
+        for word in words {
+            let field = match word.split_once('=') {
+                Some(("tenant", value)) => filter.tenant.replace(value.to_owned()),
+                Some(("region", value)) => filter.region.replace(value.to_owned()),
+                Some(("outcome", value)) => filter.outcome.replace(value.to_owned()),
+                _ => {
+                    return Err(format!("invalid filter `{word}`; expected tenant=, region= or outcome="));
+                }
+            };
+            if field.is_some() {
+                return Err(format!("`{word}` sets its key twice"));
+            }
+        }
+        Ok(filter)
+    }
+}
+
+impl RequestFilter {
+    /// Returns whether a request matches.
+    pub fn admits(&self, request: &LoggedRequest) -> bool {
+        let class = request.status.map_or_else(|| "gone".to_owned(), |status| format!("{}xx", status / 100));
+        let is_outcome = |wanted: &String| {
+            *wanted == class
+                || *wanted == request.decision
+                || request.reason.as_ref().is_some_and(|reason| wanted == "refused" || wanted == reason)
+        };
+        self.tenant.as_ref().is_none_or(|tenant| request.tenant.as_ref() == Some(tenant))
+            && self.region.as_ref().is_none_or(|region| request.regions.contains(region))
+            && self.outcome.as_ref().is_none_or(is_outcome)
+    }
+}
+
+impl fmt::Display for RequestFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fields = [("tenant", &self.tenant), ("region", &self.region), ("outcome", &self.outcome)];
+        let mut fields = fields.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+        fields.try_for_each(|(name, value)| write!(f, " {name}={value}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_selected_by_named_words() {
+        let parse = |text: &str| RequestFilter::parse(text.split_whitespace());
+        let filter = parse("region=eu tenant=acme").unwrap();
+        assert_eq!((filter.tenant.as_deref(), filter.region.as_deref()), (Some("acme"), Some("eu")));
+        assert_eq!(filter.to_string(), " tenant=acme region=eu");
+        assert_eq!(parse("").unwrap(), RequestFilter::default());
+        assert!(parse("acme").unwrap_err().contains("expected tenant="));
+        assert!(parse("tenant=a tenant=b").unwrap_err().contains("twice"));
+    }
+}

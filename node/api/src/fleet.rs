@@ -1,0 +1,381 @@
+//! Types for the state of the whole fleet: lists that can be watched.
+
+use std::collections::BTreeMap;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::history::HistoryChange;
+use crate::types::{Change, Node, Pool, Region, Reload, Tenant, Tunnel};
+
+/// A list that can be watched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum List {
+    /// [`Node`]s, as the called node knows them by gossip.
+    Nodes,
+    /// [`Region`]s, as seen by the called node.
+    Regions,
+    /// [`Tenant`]s, according to the documents of the called node.
+    Tenants,
+    /// The [`HistoryChange`]s that the called node knows.
+    Rollouts,
+    /// The [`Status`] of every node.
+    Status,
+    /// The [`Tunnel`]s of every node.
+    Tunnels,
+    /// The [`Pool`]s of every region, as seen by one of its nodes.
+    Pools,
+    /// The [`Reload`]s of every node.
+    Reloads,
+    /// The [`Traffic`] of every node.
+    Traffic,
+    /// The [`Event`]s of every node.
+    Events,
+    /// The [`LoggedRequest`]s of every node.
+    Requests,
+}
+
+impl List {
+    /// All lists.
+    pub const ALL: [Self; 11] = [
+        Self::Nodes,
+        Self::Regions,
+        Self::Tenants,
+        Self::Rollouts,
+        Self::Status,
+        Self::Tunnels,
+        Self::Pools,
+        Self::Reloads,
+        Self::Traffic,
+        Self::Events,
+        Self::Requests,
+    ];
+
+    /// Returns the list's name in queries and events.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Nodes => "nodes",
+            Self::Regions => "regions",
+            Self::Tenants => "tenants",
+            Self::Rollouts => "rollouts",
+            Self::Status => "status",
+            Self::Tunnels => "tunnels",
+            Self::Pools => "pools",
+            Self::Reloads => "reloads",
+            Self::Traffic => "traffic",
+            Self::Events => "events",
+            Self::Requests => "requests",
+        }
+    }
+
+    /// Returns the list with this name.
+    pub fn find(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|list| list.name() == name)
+    }
+
+    /// Validates an item that another node has sent, and formats it again without unknown fields.
+    /// Returns `None` if it is invalid, or if the items of this list are not [`Reported`] by other
+    /// nodes.
+    pub fn checked(self, item: &str) -> Option<String> {
+        match self {
+            Self::Status => checked::<Status>(item),
+            Self::Tunnels => checked::<Tunnel>(item),
+            Self::Pools => checked::<Pool>(item),
+            Self::Reloads => checked::<Reload>(item),
+            Self::Traffic => checked::<Traffic>(item),
+            Self::Events => checked::<Event>(item),
+            Self::Requests => checked::<LoggedRequest>(item),
+            Self::Nodes | Self::Regions | Self::Tenants | Self::Rollouts => None,
+        }
+    }
+}
+
+fn checked<T: DeserializeOwned + Serialize>(item: &str) -> Option<String> {
+    serde_json::to_string(&serde_json::from_str::<T>(item).ok()?).ok()
+}
+
+/// The query of `GET /v1/watch`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct WatchQuery {
+    /// The names of lists, separated by commas.
+    pub lists: String,
+    /// The id of the last event that was received. Only later changes are sent. The header
+    /// `Last-Event-ID` has the same effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// Restricts the list `requests` to this tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// Restricts the list `requests` to those that this region has served or received.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// Restricts the list `requests` to this outcome: `2xx`, `3xx`, `4xx`, `5xx`, `gone`, `local`,
+    /// `relay`, `serve`, `refused`, or a refusal reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<String>,
+}
+
+/// The data of an event of `GET /v1/watch`: the changes in a list. The name of the event is the name of
+/// the list.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "UpdateOf{T}")]
+pub struct Update<T> {
+    /// Whether the update contains the complete list, so that all items received before must be
+    /// discarded.
+    pub complete: bool,
+    /// New and changed items, by key.
+    pub items: BTreeMap<String, T>,
+    /// The keys of removed items.
+    pub removed: Vec<String>,
+}
+
+/// The data of the last event of `GET /v1/watch`, which is named `end`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WatchEnd {
+    /// Why the node ends the stream, and what to do.
+    pub reason: String,
+}
+
+/// An item, with the node that reports it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Reported{T}")]
+pub struct Reported<T> {
+    /// The name of the reporting node.
+    #[schemars(with = "String")]
+    pub reporter: NodeName,
+    /// The region of the reporting node.
+    #[schemars(with = "String")]
+    pub reporter_region: RegionName,
+    /// The item.
+    pub item: T,
+}
+
+/// The status of a node, as reported by itself.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Status {
+    /// Why the node does not respond. If it is set, all other fields are empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// `serving`, `draining`, `closing` or `ended`; `unknown` if the node's release does not report its
+    /// status.
+    #[serde(default)]
+    pub stage: String,
+    /// The reasons why load balancers should not send requests to the node; empty if they should.
+    #[serde(default)]
+    pub unready: Vec<String>,
+    /// The load of the node: 0 is idle, 1 is at the limit.
+    #[serde(default)]
+    pub load: f32,
+    /// The number of requests in progress.
+    #[serde(default)]
+    pub in_flight: u64,
+    /// The number of client connections.
+    #[serde(default)]
+    pub connections: u64,
+    /// Requests per second that clients send to the node, over about the last second. None if it is not
+    /// known yet.
+    #[serde(default)]
+    pub received_per_s: Option<f64>,
+    /// Requests per second that backends in the node's region serve.
+    #[serde(default)]
+    pub served_per_s: Option<f64>,
+    /// Received requests per second that failed with status 5xx.
+    #[serde(default)]
+    pub errors_per_s: Option<f64>,
+    /// The median duration of received requests in milliseconds. None if there were no requests.
+    #[serde(default)]
+    pub p50_ms: Option<f64>,
+    /// The 99th percentile of the durations of received requests in milliseconds.
+    #[serde(default)]
+    pub p99_ms: Option<f64>,
+    /// The number of nodes that the node considers alive, including itself.
+    #[serde(default)]
+    pub alive: usize,
+    /// Other nodes that the node considers `draining`, `left` or `dead`, at most 100.
+    #[serde(default)]
+    #[schemars(with = "BTreeMap<String, String>")]
+    pub others: BTreeMap<NodeName, String>,
+}
+
+/// The requests of one tenant at one node, over about the last second. Each node lists only its busiest
+/// 200 tenants.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Traffic {
+    /// The tenant's id.
+    pub tenant: String,
+    /// Requests per second that clients send to the node.
+    pub received_per_s: f64,
+    /// Received requests per second that failed with status 5xx.
+    pub errors_per_s: f64,
+    /// Requests per second that backends in the node's region serve.
+    pub served_per_s: f64,
+}
+
+/// A change that a node has detected.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Event {
+    /// The time in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The change.
+    #[serde(flatten)]
+    pub change: Change,
+}
+
+/// A finished request, as in the access log. Only the node that logs it shows all fields; other nodes do
+/// not get the fields described as personal.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct LoggedRequest {
+    /// When the request ended.
+    pub time: String,
+    /// The name of the node.
+    pub node: String,
+    /// The role of the node: `edge` or `serving`.
+    pub role: String,
+    /// The protocol of the request.
+    pub protocol: String,
+    /// The tenant's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// The region of the edge node, and the region that served the request.
+    #[serde(default)]
+    pub regions: Vec<String>,
+    /// The routing decision.
+    pub decision: String,
+    /// The reason for a refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The status of the response; none if the client disconnected before.
+    pub status: Option<u16>,
+    /// How often the request was sent to a backend or another node.
+    #[serde(default)]
+    pub attempts: u32,
+    /// The pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// The backend.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backend: Option<String>,
+    /// The length of the request's body in bytes.
+    #[serde(default)]
+    pub bytes_up: u64,
+    /// The length of the response's body in bytes.
+    #[serde(default)]
+    pub bytes_down: u64,
+    /// Whether the response was sent completely.
+    #[serde(default)]
+    pub complete: bool,
+    /// The duration in milliseconds.
+    #[serde(default)]
+    pub duration_ms: Option<f64>,
+    /// The client's address, or a part of it. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
+    /// The method. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The host. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// The path without the query. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// The request id that the client received. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request_id: Option<String>,
+    /// The trace id. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace_id: Option<String>,
+}
+
+impl LoggedRequest {
+    /// Removes all personal fields.
+    pub fn without_personal_data(self) -> Self {
+        Self { client: None, method: None, host: None, path: None, request_id: None, trace_id: None, ..self }
+    }
+}
+
+/// An update of any list.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[expect(missing_docs, reason = "each is an update of the list of the same name")]
+pub enum ListUpdate {
+    Nodes(Update<Node>),
+    Regions(Update<Region>),
+    Tenants(Update<Tenant>),
+    Rollouts(Update<HistoryChange>),
+    Status(Update<Reported<Status>>),
+    Tunnels(Update<Reported<Tunnel>>),
+    Pools(Update<Reported<Pool>>),
+    Reloads(Update<Reported<Reload>>),
+    Traffic(Update<Reported<Traffic>>),
+    Events(Update<Reported<Event>>),
+    Requests(Update<Reported<LoggedRequest>>),
+}
+
+impl ListUpdate {
+    /// Parses the data of an event.
+    pub fn read(list: List, data: &[u8]) -> Result<Self, serde_json::Error> {
+        Ok(match list {
+            List::Nodes => Self::Nodes(serde_json::from_slice(data)?),
+            List::Regions => Self::Regions(serde_json::from_slice(data)?),
+            List::Tenants => Self::Tenants(serde_json::from_slice(data)?),
+            List::Rollouts => Self::Rollouts(serde_json::from_slice(data)?),
+            List::Status => Self::Status(serde_json::from_slice(data)?),
+            List::Tunnels => Self::Tunnels(serde_json::from_slice(data)?),
+            List::Pools => Self::Pools(serde_json::from_slice(data)?),
+            List::Reloads => Self::Reloads(serde_json::from_slice(data)?),
+            List::Traffic => Self::Traffic(serde_json::from_slice(data)?),
+            List::Events => Self::Events(serde_json::from_slice(data)?),
+            List::Requests => Self::Requests(serde_json::from_slice(data)?),
+        })
+    }
+}
+
+/// The response to `GET /v1/session`: the permissions of the caller.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Session {
+    /// The name of the caller's token; none if the node requires no tokens.
+    pub name: Option<String>,
+    /// The role: `viewer` or `operator`.
+    pub role: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn list_is_found_by_its_name() {
+        for list in List::ALL {
+            assert_eq!(List::find(list.name()), Some(list));
+        }
+        assert_eq!(List::find("other"), None);
+    }
+
+    #[test]
+    fn only_valid_items_are_accepted_from_other_nodes() {
+        let traffic = r#"{"tenant":"a","received_per_s":1.0,"errors_per_s":0.0,"served_per_s":2.0"#;
+        let checked = List::Traffic.checked(&format!("{traffic},\"new\":[1]}}"));
+        assert_eq!(checked, Some(format!("{traffic}}}")));
+        assert_eq!(List::Traffic.checked("{}"), None);
+        assert_eq!(List::Status.checked("7"), None);
+        assert!(List::Status.checked("{}").is_some(), "a later release may omit a field");
+        assert_eq!(List::Nodes.checked("{}"), None, "no node speaks for others");
+    }
+
+    #[test]
+    fn update_is_parsed_as_its_list() {
+        let item =
+            json!({"reporter": "n", "reporter_region": "r", "item": {"stage": "serving", "load": 0.5}});
+        let data = json!({"complete": true, "items": {"n/n": item}, "removed": ["m/m"]}).to_string();
+        let ListUpdate::Status(update) = ListUpdate::read(List::Status, data.as_bytes()).unwrap() else {
+            panic!("another list")
+        };
+        assert_eq!(update.items["n/n"].item.stage, "serving");
+        assert!(ListUpdate::read(List::Nodes, data.as_bytes()).is_err());
+    }
+}

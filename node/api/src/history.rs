@@ -1,0 +1,180 @@
+//! The JSON types for the history of documents. Keys and signatures are texts as in configuration files.
+
+use std::collections::BTreeSet;
+
+use graticule_gossip_core::NodeName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The response to `GET /v1/history`: the history of the fleet's documents, as the called node knows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct History {
+    /// The index of the last entry that the node has applied; 0 if there is no history.
+    pub index: u64,
+    /// The name of the mesh that documents are signed for.
+    pub mesh: String,
+    /// How often the history was continued after the loss of its voters.
+    #[serde(default)]
+    pub recoveries: u64,
+    /// The node that decides about changes, if there is a majority of voters.
+    pub leader: Option<String>,
+    /// The voters, by name.
+    pub voters: Vec<String>,
+    /// The latest changes, the newest first.
+    pub changes: Vec<HistoryChange>,
+    /// The documents that the called node does not use because of their signatures.
+    pub rejected: Vec<RejectedDocument>,
+}
+
+/// A change of documents.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryChange {
+    /// The number of the change.
+    pub index: u64,
+    /// When it was accepted, in milliseconds since 1970.
+    pub accepted_ms: u64,
+    /// Why it was made, in the author's words.
+    pub note: String,
+    /// `rolling`, `active`, `rolled-back` or `halted`.
+    pub state: String,
+    /// The reason if the rollout was halted or rolled back.
+    pub reason: Option<String>,
+    /// The number of requests that have used it during the rollout; without any, it is untested.
+    pub requests: u64,
+    /// The nodes on which it is in force, if these are not all. Empty if a later change has replaced it.
+    pub nodes: Vec<String>,
+    /// The documents.
+    pub documents: Vec<ChangedDocument>,
+}
+
+impl HistoryChange {
+    /// Returns the names of the signers, separated by commas.
+    pub fn signers(&self) -> String {
+        let signers: BTreeSet<_> = self.documents.iter().map(|document| document.signer.as_str()).collect();
+        signers.into_iter().collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the first documents with their versions, and the number of the others.
+    pub fn documents_shown(&self) -> String {
+        let shown = |document: &ChangedDocument| {
+            let removed = if document.removed { " removed" } else { "" };
+            format!("{} v{}{removed}", document.path, document.version)
+        };
+        let mut documents: Vec<_> = self.documents.iter().take(DOCUMENTS_SHOWN).map(shown).collect();
+        let more = self.documents.len().saturating_sub(DOCUMENTS_SHOWN);
+        documents.extend((more > 0).then(|| format!("and {more} more")));
+        documents.join(", ")
+    }
+}
+
+/// A document of a change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedDocument {
+    /// The path, such as `tenants/acme.toml`.
+    pub path: String,
+    /// The new version.
+    pub version: u64,
+    /// Whether the change removes the document.
+    pub removed: bool,
+    /// The name of the signer.
+    pub signer: String,
+}
+
+/// A document that a node does not use because of its signature.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RejectedDocument {
+    /// The path.
+    pub path: String,
+    /// The version.
+    pub version: u64,
+    /// The reason.
+    pub reason: String,
+}
+
+/// An element of `GET /v1/history/documents`: a document that is or was in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryDocument {
+    /// The path, such as `tenants/acme.toml`.
+    pub path: String,
+    /// The latest version that was signed. The next one is higher by one.
+    pub latest: u64,
+    /// The version that is in force.
+    pub version: u64,
+    /// Its text; `null` if it removes the document.
+    pub text: Option<String>,
+    /// The text before that; `null` if there was none.
+    pub previous: Option<String>,
+    /// The public key of the signer.
+    pub key: String,
+}
+
+/// A signed version of a document.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SignedDocument {
+    /// The path, such as `tenants/acme.toml`.
+    pub path: String,
+    /// The version.
+    pub version: u64,
+    /// The text; `null` to remove the document.
+    pub text: Option<String>,
+    /// The public key of the signer.
+    pub key: String,
+    /// The signature in hexadecimal digits.
+    pub signature: String,
+}
+
+/// The body of `POST /v1/history/found`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewHistory {
+    /// The documents with which the history begins.
+    pub documents: Vec<SignedDocument>,
+}
+
+/// The body of `POST /v1/history/changes`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewChange {
+    /// Why it is made.
+    #[serde(default)]
+    pub note: String,
+    /// Whether it takes effect on all nodes at once, without a staged rollout.
+    #[serde(default)]
+    pub now: bool,
+    /// The documents.
+    pub revisions: Vec<NewRevision>,
+}
+
+/// A new version of a document.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewRevision {
+    /// The new version.
+    pub document: SignedDocument,
+    /// The version after it, with the previous contents, for the case that the rollout fails.
+    pub fallback: SignedDocument,
+}
+
+/// The response to calls that change the history.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Committed {
+    /// The index of the entry, which identifies a change.
+    pub index: u64,
+}
+
+/// The query of `POST /v1/history/voters`. Exactly one parameter is needed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VoterQuery {
+    /// The node that becomes a voter.
+    #[schemars(with = "Option<String>")]
+    pub add: Option<NodeName>,
+    /// The voter that ceases to be one.
+    #[schemars(with = "Option<String>")]
+    pub remove: Option<NodeName>,
+}
+
+/// The query of `POST /v1/history/halt`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HaltQuery {
+    /// The number of the change.
+    pub change: String,
+}
+
+const DOCUMENTS_SHOWN: usize = 3;

@@ -1,0 +1,98 @@
+//! Describes pools.
+
+use std::mem::discriminant;
+
+use super::part::{Part, duration, value};
+use crate::policy::{
+    Backend, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HealthCheck, Pool, PoolLimits, Protocol,
+    RetryRule,
+};
+
+/// Describes a pool.
+pub(super) fn description(pool: &Pool) -> Part {
+    let Pool {
+        backends,
+        balance,
+        protocol,
+        tls,
+        check,
+        ejection,
+        slow_start,
+        limits,
+        retry,
+        connect_timeout,
+        response_timeout,
+    } = pool;
+    let PoolLimits { requests_max, connecting_max } = limits;
+    let RetryRule { retries_max, backoff } = retry;
+    let limits = Part::default()
+        .with("requests_max", value(requests_max))
+        .with("connecting_max", value(connecting_max));
+    let retry = Part::default().with("retries_max", value(retries_max)).with("backoff", duration(*backoff));
+    Part::default()
+        .with_all(backends.iter().map(backend))
+        .with("balance", value(method(balance)))
+        .with("hash", balance.hash_key().map(hash))
+        .with("protocol", value(if *protocol == Protocol::Http2 { "http2" } else { "http1" }))
+        .with("tls", tls.as_ref().map(self::tls))
+        .with("connect_timeout", duration(*connect_timeout))
+        .with("response_timeout", duration(*response_timeout))
+        .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))
+        .with("ejection", ejection.map(self::ejection))
+        .with("slow_start", (!slow_start.is_zero()).then(|| duration(*slow_start)))
+        .with("limits", limits)
+        .with("retry", retry)
+}
+
+fn backend(backend: &Backend) -> (String, Part) {
+    (format!("backend {backend}"), Part::default().with("weight", value(&backend.weight)))
+}
+
+fn method(balance: &Balance) -> &'static str {
+    let mut methods = Balance::METHODS.iter();
+    methods.find(|(_, method)| discriminant(method) == discriminant(balance)).map_or("", |(name, _)| name)
+}
+
+fn hash(key: &HashKey) -> Part {
+    match key {
+        HashKey::Address => value("address"),
+        HashKey::Header(name) => value(&format!("header:{name}")),
+        HashKey::Cookie(name) => value(&format!("cookie:{name}")),
+    }
+}
+
+fn tls(tls: &BackendTls) -> Part {
+    let BackendTls { name, authorities } = tls;
+    Part::default().with("name", value(name)).with("ca", authorities.as_ref().map(value))
+}
+
+fn check(check: &HealthCheck, tls: Option<&BackendTls>) -> Part {
+    let HealthCheck { kind, tls: _, interval, timeout, fall, rise } = check;
+    let kind = match kind {
+        CheckKind::Http { path, .. } => Part::default().with("kind", value("http")).with("path", value(path)),
+        CheckKind::Tcp => Part::default().with("kind", value("tcp")),
+        CheckKind::Grpc { service, .. } => Part::default()
+            .with("kind", value("grpc"))
+            .with("service", (!service.is_empty()).then(|| value(service))),
+    };
+    kind.with("host", host(&check.kind, tls).map(value))
+        .with("interval", duration(*interval))
+        .with("timeout", duration(*timeout))
+        .with("fall", value(fall))
+        .with("rise", value(rise))
+}
+
+/// Returns the host of a check, unless it is the default.
+fn host<'c>(kind: &'c CheckKind, tls: Option<&BackendTls>) -> Option<&'c String> {
+    let (CheckKind::Http { host, .. } | CheckKind::Grpc { host, .. }) = kind else { return None };
+    host.as_ref().filter(|host| tls.is_none_or(|tls| *tls.name != ***host))
+}
+
+fn ejection(rule: EjectionRule) -> Part {
+    let EjectionRule { failures, base, max, panic_percent } = rule;
+    Part::default()
+        .with("failures", value(&failures))
+        .with("base", duration(base))
+        .with("max", duration(max))
+        .with("panic_percent", value(&panic_percent))
+}

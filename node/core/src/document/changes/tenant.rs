@@ -1,0 +1,69 @@
+//! Compares two versions of a tenant.
+
+use super::differences::Difference;
+use super::part::{Part, duration, value};
+use super::{Effect, RegionVersions, TenantVersion, pool, requests, residency};
+use crate::document::TenantDocument;
+use crate::document::tenant::ADDRESSES;
+use crate::policy::{AddressMask, RequestLimits};
+
+/// Returns the differences between two versions of a tenant.
+pub(super) fn differences(
+    before: TenantVersion<'_>,
+    after: TenantVersion<'_>,
+    regions: &[RegionVersions<'_>],
+) -> Vec<Difference> {
+    let mut found = residency::differences(before, after, regions);
+    let [old, new] = [before.document, after.document];
+    if old.digest() == new.digest() {
+        return found;
+    }
+    let mut written = description(old).differences(&description(new));
+    if requests::is_reordered(&old.content, &new.content) {
+        written.add(Effect::Neutral, "order", "of content rules changed");
+    }
+    if old.addresses != new.addresses {
+        let effect = if records_more(old, new) { Effect::Widens } else { Effect::Narrows };
+        let said = format!("{} instead of {}", recorded(new.addresses), recorded(old.addresses));
+        written.add(effect, "record.address", &said);
+    }
+    found.extend(written.sentences());
+    if found.is_empty() && !new.has_contents_of(old) {
+        // It is not known what these settings permit.
+        found.push(Difference::new(Effect::Widens, "other settings changed"));
+    }
+    found
+}
+
+/// Returns whether `new` permits to record more of client addresses than `old`.
+pub(super) fn records_more(old: &TenantDocument, new: &TenantDocument) -> bool {
+    new.addresses < old.addresses
+}
+
+fn recorded(mask: AddressMask) -> &'static str {
+    ADDRESSES.iter().find(|(_, known)| *known == mask).map_or("", |(name, _)| name)
+}
+
+/// Describes the parts of a document that permit nothing.
+fn description(document: &TenantDocument) -> Part {
+    let RequestLimits { body_bytes_max, request_timeout } = document.limits;
+    let limits = Part::default()
+        .with("body_bytes_max", body_bytes_max.as_ref().map(value))
+        .with("request_timeout", request_timeout.map(duration));
+    let named = document.named_pools.iter().flat_map(|(name, at)| {
+        at.value
+            .iter()
+            .map(move |(region, at)| (format!("pool {name} in {region}"), pool::description(&at.value)))
+    });
+    Part::default()
+        .with_all(document.claims.iter().map(|claim| (requests::claim(&claim.value), Part::default())))
+        .with_all(document.content.iter().map(|rule| (requests::rule(rule), requests::pools(rule))))
+        .with_all(
+            document.pools.iter().map(|(name, at)| (format!("pool in {name}"), pool::description(&at.value))),
+        )
+        .with_all(named)
+        .with("expose_region", value(&document.expose_region))
+        .with("informational", value(&document.informational))
+        .with("redirect_http", value(&document.redirect_http))
+        .with("limits", limits)
+}

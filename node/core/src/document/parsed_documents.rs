@@ -1,0 +1,189 @@
+//! Reads all documents as far as possible, whatever errors some of them have.
+
+use std::sync::Arc;
+
+use super::conflicts::{Claimant, build_policy};
+use super::diagnostics::{Diagnostics, Location};
+use super::fleet::{self, FleetDocument, FleetNames, FleetParseResult};
+use super::resolve::{check_names, resolve};
+use super::tenant::{self, TenantDocument, TenantParseResult};
+use super::{Diagnostic, Documents, Source};
+use crate::Policy;
+use crate::policy::{DocumentVersion, Tenant};
+
+mod cache;
+
+pub use cache::DocumentCache;
+
+/// The results of reading a fleet document and the tenants' documents.
+#[derive(Debug)]
+pub(super) struct ParsedDocuments {
+    fleet_diagnostics: Diagnostics,
+    /// The result of reading the fleet document.
+    pub(super) fleet: FleetParseResult,
+    /// The results of reading the tenants' documents, ordered by id and file; those without an id come
+    /// first.
+    pub(super) tenants: Vec<Arc<ParsedTenant>>,
+}
+
+/// The result of reading one tenant's document.
+#[derive(Debug)]
+pub(super) struct ParsedTenant {
+    /// The file name that diagnostics show.
+    pub(super) file: Arc<str>,
+    /// The document's diagnostics, in the order of its text.
+    pub(super) diagnostics: Vec<Diagnostic>,
+    /// The parts that could be read.
+    pub(super) reading: TenantParseResult,
+    /// The resolved form, if this document and the fleet document are valid.
+    pub(super) tenant: Option<Arc<Tenant>>,
+}
+
+impl ParsedDocuments {
+    /// Reads all documents, and stores them in `cache`. Tenants' documents that `cache` already has are
+    /// not parsed again.
+    pub(super) fn of(fleet: &Source, tenants: &[Source], cache: &mut DocumentCache) -> Self {
+        let mut cached = cache.take(fleet);
+        let fleet_diagnostics = Diagnostics::new(&fleet.name);
+        let fleet = fleet::read(fleet, &fleet_diagnostics);
+        if tenants.len() > Documents::TENANTS_MAX {
+            fleet_diagnostics
+                .error(Location::Document, format!("more than {} tenants", Documents::TENANTS_MAX));
+        }
+        let tenants = tenants.iter().take(Documents::TENANTS_MAX);
+        let mut tenants: Vec<Arc<ParsedTenant>> = tenants
+            .map(|source| {
+                let read = || ParsedTenant::of(source, fleet.document.as_deref(), fleet.names.as_ref());
+                cache.get_or_read(source, cached.remove(&source.name), read)
+            })
+            .collect();
+        tenants.sort_by(|a, b| a.order().cmp(&b.order()));
+        Self { fleet_diagnostics, fleet, tenants }
+    }
+
+    /// Returns whether the fleet document has no errors.
+    pub(super) fn fleet_is_valid(&self) -> bool {
+        !self.fleet_diagnostics.has_errors()
+    }
+
+    /// Reports an error if the fleet document is older than the active one.
+    pub(super) fn reject_older_fleet(&self, active: &FleetDocument) {
+        let Some(new) = &self.fleet.document else { return };
+        let (old, new) = (active.fleet().version, new.fleet().version);
+        if new < old {
+            let what = "the fleet document";
+            report_lower_version(
+                &self.fleet_diagnostics,
+                self.fleet.version.unwrap_or(Location::Document),
+                what,
+                (old, new),
+            );
+        }
+    }
+
+    /// Returns all tenants whose id is known.
+    pub(super) fn claimants(&self) -> Vec<Claimant<'_>> {
+        self.tenants.iter().filter_map(|read| read.claimant()).collect()
+    }
+
+    /// Returns the policy and the documents, if all of them are valid.
+    pub(super) fn build_policy(&self) -> Option<(Policy, Documents)> {
+        let fleet = self.fleet.document.as_ref().filter(|_| self.fleet_is_valid())?;
+        let valid =
+            self.tenants.iter().map(|read| Some((read.reading.document.as_ref()?, read.tenant.as_ref()?)));
+        let valid = valid.collect::<Option<Vec<_>>>()?;
+        let documents = Documents {
+            fleet: Arc::clone(fleet),
+            tenants: valid.iter().map(|(document, _)| Arc::clone(document)).collect(),
+        };
+        let tenants = valid.into_iter().map(|(document, tenant)| (&**document, Arc::clone(tenant))).collect();
+        Some((build_policy(fleet, tenants)?, documents))
+    }
+
+    /// Returns all diagnostics and `more`: those of the fleet document first, then by file.
+    pub(super) fn into_diagnostics(self, more: Vec<Diagnostic>) -> Vec<Diagnostic> {
+        let found = self.tenants.iter().flat_map(|read| &read.diagnostics).cloned();
+        let mut found: Vec<_> = found.chain(more).collect();
+        found.sort_by(|a, b| (&a.file, a.line, a.column).cmp(&(&b.file, b.line, b.column)));
+        let mut diagnostics = self.fleet_diagnostics.into_diagnostics();
+        diagnostics.extend(found);
+        diagnostics
+    }
+}
+
+impl ParsedTenant {
+    /// Reads one document and resolves it in `fleet`. If the fleet document is invalid, at least the
+    /// names are checked.
+    pub(super) fn of(source: &Source, fleet: Option<&FleetDocument>, names: Option<&FleetNames>) -> Self {
+        let diagnostics = Diagnostics::new(&source.name);
+        let reading = tenant::read(source, &diagnostics);
+        if let (Some(document), Some(names)) = (&reading.document, names) {
+            check_names(document, names, &diagnostics);
+        }
+        let tenant = match (&reading.document, fleet) {
+            (Some(document), Some(fleet)) if !diagnostics.has_errors() => {
+                Some(resolve(document, fleet, &diagnostics))
+            }
+            _ => None,
+        };
+        let tenant = tenant.filter(|_| !diagnostics.has_errors()).map(Arc::new);
+        Self {
+            file: Arc::clone(diagnostics.file()),
+            diagnostics: diagnostics.into_diagnostics(),
+            reading,
+            tenant,
+        }
+    }
+
+    /// Returns the parts that can conflict with other tenants, if the id is known.
+    pub(super) fn claimant(&self) -> Option<Claimant<'_>> {
+        Some(Claimant {
+            file: &self.file,
+            id: self.reading.id.as_ref()?,
+            claims: &self.reading.claims,
+            exclusive_hosts: self.reading.exclusive_hosts,
+        })
+    }
+
+    /// Returns whether the document is older than `active`, the tenant's active document.
+    ///
+    /// Adds an error to `found` if it is, and a warning if its contents differ under the same version.
+    pub(super) fn reject_if_older(&self, active: &TenantDocument, found: &mut Vec<Diagnostic>) -> bool {
+        let Some(new) = &self.reading.document else { return false };
+        let (old, newer) = (active.version(), new.version());
+        let diagnostics = Diagnostics::new(&self.file);
+        if newer < old {
+            let what = format!("tenant `{}`", new.id());
+            report_lower_version(&diagnostics, new.version.location, &what, (old, newer));
+        } else if newer == old && new.digest() != active.digest() {
+            diagnostics.warn(
+                new.version.location,
+                format!("other contents under version {} of tenant `{}`, which is in force", old.0, new.id()),
+                format!(
+                    "nodes with the one and with the other cannot be told apart by version: write `version = {}`",
+                    old.0.saturating_add(1)
+                ),
+            );
+        }
+        found.extend(diagnostics.into_diagnostics());
+        newer < old
+    }
+
+    fn order(&self) -> (Option<&str>, &str) {
+        (self.reading.id.as_ref().map(|id| id.value.as_str()), &self.file)
+    }
+}
+
+/// Reports that the version of `what` is `new`, which is lower than the active version `old`.
+fn report_lower_version(
+    diagnostics: &Diagnostics,
+    location: Location,
+    what: &str,
+    (old, new): (DocumentVersion, DocumentVersion),
+) {
+    diagnostics.error_with(
+        location,
+        format!("version {} of {what} is lower than version {}, which is in force", new.0, old.0),
+        format!("versions only rise: write `version = {}`", old.0.saturating_add(1)),
+    );
+}

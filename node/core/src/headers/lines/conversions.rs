@@ -1,0 +1,57 @@
+//! Creates headers from pairs and from the map of the `http` crate, and converts them back.
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+use super::line::{LINE_END, SEPARATOR};
+use super::{ADDED_BYTES, ADDED_LINES, Headers};
+
+impl<N: AsRef<str>, V: AsRef<[u8]>> FromIterator<(N, V)> for Headers {
+    fn from_iter<I: IntoIterator<Item = (N, V)>>(lines: I) -> Self {
+        let mut headers = Self::new();
+        lines.into_iter().for_each(|(name, value)| headers.append(name, value));
+        headers
+    }
+}
+
+impl From<&HeaderMap> for Headers {
+    fn from(map: &HeaderMap) -> Self {
+        let bytes = map
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + SEPARATOR.len() + LINE_END.len());
+        let mut headers = Self::with_capacity(map.len() + ADDED_LINES, bytes.sum::<usize>() + ADDED_BYTES);
+        map.iter().for_each(|(name, value)| headers.append_valid(name.as_ref(), value.as_bytes()));
+        headers
+    }
+}
+
+impl From<&Headers> for HeaderMap {
+    fn from(headers: &Headers) -> Self {
+        let mut map = Self::with_capacity(headers.len());
+        // All values share one allocation.
+        let text = Bytes::copy_from_slice(&headers.text);
+        for line in &headers.lines {
+            let value = HeaderValue::from_maybe_shared(text.slice(line.value_place()));
+            // Both are valid: they were parsed, or written by this node.
+            if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(line.name(&headers.text)), value) {
+                map.append(name, value);
+            }
+        }
+        map
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn headers_round_trip_through_a_header_map(lines in prop::collection::vec(("[a-c]{1,2}", "[ -~]{0,9}"), 0..12)) {
+            let headers = Headers::from_iter(lines);
+            prop_assert_eq!(Headers::from(&HeaderMap::from(&headers)), headers);
+        }
+    }
+}

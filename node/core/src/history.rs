@@ -1,0 +1,33 @@
+//! The history of a fleet's documents: a log that the voters replicate and all other nodes copy.
+//!
+//! Signers publish signed [`Change`]s. The [`Catalogue`] is the state that results from all entries of
+//! the log: which version of each document is in force on which node.
+
+mod acceptance;
+mod catalogue;
+mod codec;
+mod document_path;
+mod entry;
+mod in_force;
+mod messages;
+mod permission;
+pub mod replica;
+mod rollout;
+mod signature;
+mod signer_rights;
+#[cfg(test)]
+mod testing;
+
+pub use crate::policy::{SignerKey, SignerKeyError};
+pub use acceptance::{ChangeRefusal, check_change, check_founding};
+pub use catalogue::{
+    Catalogue, CatalogueUpdate, ChangeRecord, ChangeState, ChangedDocument, Rejection, VoterRecord,
+};
+pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
+pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
+pub use in_force::DocumentsInForce;
+pub use messages::{Notice, Progress, Request, Response, SubmitError};
+pub use permission::{permits_more, rollback_permits_more};
+pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_regions};
+pub use signature::{Contents, Signature, SignedDocument};
+pub use signer_rights::{RejectedDocument, SignatureProblem, SignerRights};

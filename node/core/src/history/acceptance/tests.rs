@@ -1,0 +1,135 @@
+//! Tests which changes are refused before they become part of the history.
+
+use super::*;
+use crate::history::Revision;
+use crate::history::testing::{Author, BOTH, GERMANY, change, fleet, founded, mesh, published, tenant};
+
+fn refusal(catalogue: &Catalogue, root: &Author, revisions: Vec<Revision>, immediate: bool) -> String {
+    let checked = check_change(catalogue, (&mesh(), &[root.key()]), &change(revisions, immediate));
+    checked.err().map(|refusal| refusal.to_string()).unwrap_or_default()
+}
+
+fn fleets(root: &Author, version: u64, texts: [String; 2]) -> Revision {
+    let [new, old] = texts;
+    Revision {
+        document: root.sign("fleet.toml", version, Some(new)),
+        fallback: root.sign("fleet.toml", version + 1, Some(old)),
+    }
+}
+
+#[test]
+fn valid_changes_are_accepted() {
+    let root = Author::new(1);
+    let catalogue = founded(&root);
+    let both = vec![root.revise("acme", 2, [GERMANY, BOTH]), root.revise("beta", 1, [GERMANY, ""])];
+    assert_eq!(refusal(&catalogue, &root, both, false), "");
+    assert_eq!(refusal(&catalogue, &root, vec![root.revise("acme", 2, [GERMANY, BOTH])], true), "");
+}
+
+#[test]
+fn invalid_documents_and_signatures_are_refused_with_the_reason() {
+    let (root, thief) = (Author::new(1), Author::new(9));
+    let catalogue = founded(&root);
+    let refused = |revision, immediate| refusal(&catalogue, &root, vec![revision], immediate);
+    assert!(
+        refused(root.revise("acme", 2, ["\"country:FR", BOTH]), false).starts_with("tenants/acme.toml:6:")
+    );
+    assert!(refused(thief.revise("acme", 2, [GERMANY, BOTH]), false).contains("no signer"));
+    assert!(refused(root.revise("beta", 1, [GERMANY, ""]), true).contains("staged rollout"));
+    let other = root.sign("tenants/acme.toml", 2, Some(tenant("beta", 2, GERMANY)));
+    let misnamed = Revision { document: other, ..root.revise("acme", 2, [GERMANY, BOTH]) };
+    assert!(refused(misnamed, false).contains("another tenant"));
+    let removed = Revision {
+        document: root.sign("fleet.toml", 2, None),
+        fallback: root.sign("fleet.toml", 3, Some(fleet(3, ""))),
+    };
+    assert!(refused(removed, false).contains("cannot be removed"));
+}
+
+#[test]
+fn tenants_cannot_claim_the_same_host_however_rollouts_end() {
+    let root = Author::new(1);
+    let mut catalogue = founded(&root);
+    let claims = |id: &str, host: &str, version| {
+        let text = |version| tenant(id, version, BOTH).replace(&format!("{id}.example"), host);
+        let sign = |version| root.sign(&format!("tenants/{id}.toml"), version, Some(text(version)));
+        Revision { document: sign(version), fallback: sign(version + 1) }
+    };
+    let beta = |host| refusal(&catalogue, &root, vec![claims("beta", host, 1)], false);
+    assert!(beta("acme.example").contains("claims host `acme.example`, which tenant `acme` claims already"));
+    assert_eq!(beta("new.example"), "");
+    catalogue.apply(3, &published(vec![claims("acme", "new.example", 2)])).unwrap();
+    let beta = |host| refusal(&catalogue, &root, vec![claims("beta", host, 1)], false);
+    assert!(beta("acme.example").contains("already"), "the rollout can fail");
+    assert!(beta("new.example").contains("already"), "the rollout can succeed");
+    let both = vec![claims("beta", "beta.example", 1), claims("gamma", "beta.example", 1)];
+    assert!(refusal(&catalogue, &root, both, false).contains("already"));
+}
+
+#[test]
+fn files_that_a_document_names_must_be_published() {
+    let root = Author::new(1);
+    let mut catalogue = founded(&root);
+    let text =
+        |version| tenant("acme", version, BOTH) + "tls = { ca = \"acme/ca.pem\", name = \"acme.example\" }\n";
+    let sign = |version| root.sign("tenants/acme.toml", version, Some(text(version)));
+    let file = |version, contents: Option<&str>| {
+        let sign = |version| root.sign("acme/ca.pem", version, contents.map(str::to_owned));
+        Revision { document: sign(version), fallback: sign(version + 1) }
+    };
+    let acme = || Revision { document: sign(2), fallback: sign(3) };
+    let refused =
+        |catalogue: &_, more| refusal(catalogue, &root, [acme()].into_iter().chain(more).collect(), false);
+    assert!(refused(&catalogue, None).contains("`tls.ca` names acme/ca.pem, which is not published"));
+    assert_eq!(refused(&catalogue, Some(file(1, Some("PEM")))), "");
+    let publish = |revision| super::super::Entry::Change(change(vec![revision], true));
+    catalogue.apply(3, &publish(file(1, Some("PEM")))).unwrap();
+    assert_eq!(refused(&catalogue, None), "");
+    assert!(refused(&catalogue, Some(file(3, None))).contains("not published"));
+}
+
+#[test]
+fn signer_can_be_retired_but_not_removed_while_its_documents_are_in_force() {
+    let (root, alice) = (Author::new(1), Author::new(2));
+    let mut catalogue = founded(&root);
+    let with = |version, retired: &str| {
+        fleet(
+            version,
+            &format!("[signers.alice]\nkey = \"{}\"\ntenants = [\"acme\"]\n{retired}", alice.key()),
+        )
+    };
+    let publish = |revision| super::super::Entry::Change(change(vec![revision], true));
+    let listed = fleets(&root, 2, [with(2, ""), fleet(3, "")]);
+    assert_eq!(refusal(&catalogue, &root, vec![listed.clone()], false), "");
+    catalogue.apply(3, &publish(listed)).unwrap();
+    let by_alice = alice.revise("acme", 2, [GERMANY, BOTH]);
+    assert_eq!(refusal(&catalogue, &root, vec![by_alice.clone()], false), "");
+    let beyond = refusal(&catalogue, &root, vec![alice.revise("beta", 1, [GERMANY, ""])], false);
+    assert!(beyond.contains("`alice` may not sign"), "{beyond}");
+    catalogue.apply(4, &publish(by_alice)).unwrap();
+
+    let removed = fleets(&root, 4, [fleet(4, ""), with(5, "")]);
+    assert!(refusal(&catalogue, &root, vec![removed], false).contains("retired = true"));
+    let retired = fleets(&root, 4, [with(4, "retired = true\n"), with(5, "")]);
+    assert_eq!(refusal(&catalogue, &root, vec![retired.clone()], false), "");
+    catalogue.apply(5, &publish(retired)).unwrap();
+    let late = refusal(&catalogue, &root, vec![alice.revise("acme", 4, [GERMANY, BOTH])], false);
+    assert!(late.contains("`alice` is retired"), "{late}");
+}
+
+#[test]
+fn history_begins_only_with_valid_documents_of_this_mesh() {
+    let root = Author::new(1);
+    let check =
+        |documents: &[_]| check_founding(documents, (&mesh(), &[root.key()])).err().unwrap_or_default();
+    let fleet_document = root.sign("fleet.toml", 1, Some(fleet(1, "")));
+    let acme = root.sign("tenants/acme.toml", 1, Some(tenant("acme", 1, BOTH)));
+    assert_eq!(check(&[fleet_document.clone(), acme.clone()]), "");
+    assert!(check(std::slice::from_ref(&acme)).contains("one fleet document"));
+    let foreign = root.sign("fleet.toml", 1, Some(fleet(1, "").replace("atlas", "other")));
+    assert!(check(&[foreign]).contains("mesh `other`"));
+    let broken = root.sign("tenants/acme.toml", 1, Some(tenant("acme", 1, "\"country:XXX\"")));
+    assert!(check(&[fleet_document.clone(), broken]).starts_with("tenants/acme.toml:6:"));
+    let forged = SignedDocument { version: 2, ..acme };
+    assert!(check(&[fleet_document, forged]).contains("signature"));
+}

@@ -1,0 +1,122 @@
+//! The entries of the log.
+
+use graticule_gossip_core::NodeName;
+use minicbor::{Decode, Encode};
+
+use super::codec;
+use super::replica::PAYLOAD_BYTES_MAX;
+use super::signature::SignedDocument;
+
+/// An entry of the log.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum Entry {
+    /// New versions of documents.
+    #[n(0)]
+    Change(#[n(0)] Change),
+    /// The nodes on which a change is in force.
+    #[n(1)]
+    Stage(#[n(0)] Stage),
+    /// The end of a rollout before all nodes were reached.
+    #[n(2)]
+    Halt(#[n(0)] Halt),
+    /// A node that begins or ceases to be a voter.
+    #[n(3)]
+    Voter(#[n(0)] VoterChange),
+}
+
+/// New versions of documents that take effect together.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Change {
+    /// When the leader accepted it, in milliseconds since 1970.
+    #[n(0)]
+    pub accepted_ms: u64,
+    /// Why it was made, in the author's words.
+    #[n(1)]
+    pub note: String,
+    /// The documents.
+    #[n(2)]
+    pub revisions: Vec<Revision>,
+    /// Whether it takes effect on all nodes at once, without a staged rollout.
+    #[n(3)]
+    pub immediate: bool,
+}
+
+/// A new version of a document.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Revision {
+    /// The new version.
+    #[n(0)]
+    pub document: SignedDocument,
+    /// The next version, with the contents from before the change. It takes effect if the rollout is
+    /// halted. Since versions only rise and nodes cannot sign, the author signs it in advance.
+    #[n(1)]
+    pub fallback: SignedDocument,
+}
+
+/// The next stage of a rollout.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Stage {
+    /// The index of the change in the log.
+    #[n(0)]
+    pub change: u64,
+    /// The nodes on which it is in force from now on.
+    #[n(1)]
+    pub scope: Scope,
+    /// The number of requests that have used it in the stages before.
+    #[n(2)]
+    pub requests: u64,
+}
+
+/// The nodes on which a change is in force.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum Scope {
+    /// These nodes.
+    #[n(0)]
+    Nodes(#[cbor(n(0), with = "codec::texts")] Vec<NodeName>),
+    /// All nodes, which ends the rollout.
+    #[n(1)]
+    All,
+}
+
+/// The end of a rollout before all nodes were reached.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Halt {
+    /// The index of the change in the log.
+    #[n(0)]
+    pub change: u64,
+    /// The reason, for operators.
+    #[n(1)]
+    pub reason: String,
+    /// Whether the nodes of the rollout keep the change, because the previous contents permit more.
+    #[n(2)]
+    pub is_kept: bool,
+}
+
+/// A node that begins or ceases to be a voter.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct VoterChange {
+    /// The voter's random number, which is created with its disk.
+    #[n(0)]
+    pub id: u64,
+    /// The name of the node.
+    #[cbor(n(1), with = "codec::text")]
+    pub node: NodeName,
+    /// Whether it is a voter from now on.
+    #[n(2)]
+    pub is_voter: bool,
+}
+
+impl Entry {
+    /// Maximum size of an encoded entry.
+    pub const BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
+
+    /// Encodes the entry.
+    pub fn encode(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes an entry.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        codec::decode(bytes)
+    }
+}

@@ -1,0 +1,142 @@
+//! Translates what `noraft` wants to be done into messages with payloads.
+
+use std::time::Duration;
+
+use noraft::{Action, LogEntries, Message, NodeId};
+
+use super::message::{MESSAGE_ENTRIES_MAX, MESSAGE_PAYLOAD_BYTES};
+use super::{AppendCall, LogEntry, Replica, VoterMessage};
+use crate::Moment;
+
+/// Large entries that are on the way to a voter: those after index `from` up to `to`.
+///
+/// `noraft` sends them again with every reply that does not confirm them. On a slow connection, this would
+/// delay them further.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Flight {
+    from: u64,
+    to: u64,
+    /// When they are considered lost.
+    until: Moment,
+}
+
+impl Flight {
+    /// Returns whether the entries after index `previous` are neither on the way nor useless until those on
+    /// the way have arrived.
+    fn admits(self, previous: u64, now: Moment) -> bool {
+        now >= self.until || previous < self.from || previous == self.to
+    }
+}
+
+impl Replica {
+    /// Executes the actions that `noraft` has requested. This must follow each of its calls. Replies to
+    /// append calls contain `round`.
+    pub(super) fn execute_actions(&mut self, round: u64) {
+        self.payloads.set_last(self.node.log().last_position().index.get());
+        self.follow_leadership();
+        for action in std::mem::take(self.node.actions_mut()) {
+            match action {
+                Action::SetElectionTimeout => self.reset_timer(),
+                Action::SaveCurrentTerm | Action::SaveVotedFor => self.is_ballot_unsaved = true,
+                Action::AppendLogEntries(entries) => self.payloads.mark_unsaved(first_index(&entries)),
+                Action::BroadcastMessage(message) => self.broadcast(&message, round),
+                Action::SendMessage(to, message) if self.is_on_the_way(to, &message) => (),
+                Action::SendMessage(to, message) => self.send(to, &message, round),
+                Action::InstallSnapshot(to) => drop(self.snapshots.insert(to.into())),
+            }
+        }
+    }
+
+    /// Records that this voter leads. What has been on the way since an earlier leadership does not count.
+    fn follow_leadership(&mut self) {
+        let (id, term) = (self.node.id(), self.node.current_term());
+        if self.node.role().is_leader() {
+            if self.election.leader(term) != Some(id) {
+                self.flights.clear();
+            }
+            self.election.hear(id, term, self.now);
+        }
+    }
+
+    /// Returns whether the entries of `message` should not be sent now. Without them, it is useless.
+    fn is_on_the_way(&self, to: NodeId, message: &Message) -> bool {
+        let Message::AppendEntriesCall { entries, .. } = message else { return false };
+        !entries.is_empty() && !self.admits(to, entries)
+    }
+
+    fn admits(&self, to: NodeId, entries: &LogEntries) -> bool {
+        let previous = entries.prev_position().index.get();
+        self.flights.get(&to).is_none_or(|flight| flight.admits(previous, self.now))
+    }
+
+    fn broadcast(&mut self, message: &Message, round: u64) {
+        let peers: Vec<_> = self.node.peers().collect();
+        for peer in peers {
+            self.send(peer, message, round);
+        }
+    }
+
+    fn send(&mut self, to: NodeId, message: &Message, round: u64) {
+        let message = match message {
+            Message::RequestVoteCall { term, last_position, .. } => {
+                VoterMessage::VoteCall { term: term.get(), last: (*last_position).into() }
+            }
+            Message::RequestVoteReply { term, vote_granted, .. } => {
+                VoterMessage::VoteReply { term: term.get(), is_granted: *vote_granted }
+            }
+            Message::AppendEntriesCall { term, commit_index, entries, .. } => {
+                let sent = self.entries_to_send(to, entries);
+                VoterMessage::AppendCall(AppendCall {
+                    term: term.get(),
+                    round: self.rounds.number(),
+                    commit_index: commit_index.get(),
+                    previous: entries.prev_position().into(),
+                    entries: sent,
+                })
+            }
+            Message::AppendEntriesReply { term, last_position, .. } => {
+                VoterMessage::AppendReply { term: term.get(), round, last: (*last_position).into() }
+            }
+        };
+        self.messages.push((to.into(), message));
+    }
+
+    /// Returns those of `entries` that fit into a message to `to`, or none if they should not be sent now.
+    fn entries_to_send(&mut self, to: NodeId, entries: &LogEntries) -> Vec<LogEntry> {
+        if !self.admits(to, entries) {
+            return Vec::new();
+        }
+        let previous = entries.prev_position().index.get();
+        let mut sent = Vec::new();
+        let mut bytes = 0;
+        for index in previous + 1..=entries.last_position().index.get() {
+            if bytes >= MESSAGE_PAYLOAD_BYTES || sent.len() == MESSAGE_ENTRIES_MAX {
+                break;
+            }
+            let Some(entry) = self.payloads.entry(self.node.log().entries(), index) else { break };
+            bytes += entry.payload_len();
+            sent.push(entry);
+        }
+        if bytes >= FLIGHT_BYTES_MIN {
+            let to_index = previous + sent.len() as u64;
+            let until = self.now + FLIGHT_TIME + FLIGHT_TIME_PER_MIB * (bytes >> 20) as u32;
+            let flight =
+                self.flights.get(&to).filter(|flight| self.now < flight.until && flight.to == previous);
+            let flight = flight.copied().unwrap_or(Flight { from: previous, to: previous, until });
+            self.flights.insert(to, Flight { to: to_index, ..flight });
+        }
+        sent
+    }
+}
+
+/// Returns the index of the first of `entries`.
+fn first_index(entries: &LogEntries) -> u64 {
+    entries.prev_position().index.get() + 1
+}
+
+/// The minimum size of the payloads in a message whose repetition is delayed.
+const FLIGHT_BYTES_MIN: usize = 64 << 10;
+/// Entries are considered lost after this time, plus the time for their size.
+const FLIGHT_TIME: Duration = Duration::from_secs(1);
+/// The additional time for each MiB.
+const FLIGHT_TIME_PER_MIB: Duration = Duration::from_secs(1);

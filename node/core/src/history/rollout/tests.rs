@@ -1,0 +1,231 @@
+//! Tests the stages of rollouts, and what halts them.
+
+use super::*;
+use crate::history::Entry;
+use crate::history::testing::{Author, BOTH, founded, published};
+
+/// A fleet of two regions whose nodes use a change as soon as they are in its scope.
+struct Fleet {
+    catalogue: Catalogue,
+    rollouts: Rollouts,
+    live: Vec<(NodeName, RegionName)>,
+    now: Moment,
+    index: u64,
+    /// Requests and failures that each node has counted.
+    counts: BTreeMap<NodeName, (u64, u64)>,
+}
+
+fn name(name: &str) -> NodeName {
+    name.parse().unwrap()
+}
+
+impl Fleet {
+    fn new() -> Self {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        catalogue.apply(3, &published(vec![root.revise("acme", 2, [BOTH, BOTH])])).unwrap();
+        let live = [("eu-1", "eu"), ("eu-2", "eu"), ("us-1", "us"), ("us-2", "us")];
+        let live = live.map(|(node, region)| (name(node), region.parse().unwrap())).into();
+        let (rollouts, now) = (Rollouts::default(), Moment::from_millis(1_000));
+        let mut fleet = Self { catalogue, rollouts, live, now, index: 4, counts: BTreeMap::new() };
+        fleet.lead();
+        fleet
+    }
+
+    /// Lets a new leader conduct the change.
+    fn lead(&mut self) {
+        self.rollouts = Rollouts::default();
+        self.rollouts.begin(3, serving_regions(&self.catalogue, 3), self.now);
+    }
+
+    fn nodes(&self) -> Vec<NodeName> {
+        self.catalogue.changes().last().unwrap().state.nodes().to_vec()
+    }
+
+    /// Lets time pass, in which `serve` changes the counts. Returns the reason if the change is halted.
+    fn pass(
+        &mut self,
+        seconds: u64,
+        mut serve: impl FnMut(&mut BTreeMap<NodeName, (u64, u64)>, &[NodeName]),
+    ) -> Option<String> {
+        for _ in 0..seconds * 2 {
+            self.now = self.now + Duration::from_millis(500);
+            let staged = self.nodes();
+            serve(&mut self.counts, &staged);
+            for (node, _) in &self.live {
+                let (requests, failures) = self.counts.get(node).copied().unwrap_or_default();
+                let is_active = staged.contains(node);
+                let tenants = vec![TenantReport { requests, failures, lacks_backends: false }];
+                let report = ChangeReport { is_active, refusal: None, tenants };
+                self.rollouts.report(3, node.clone(), report, self.now);
+            }
+            for step in self.rollouts.next(&self.catalogue, &self.live, self.now) {
+                match step {
+                    RolloutStep::Halt { reason, .. } => return Some(reason),
+                    RolloutStep::Stage(stage) => {
+                        self.catalogue.apply(self.index, &Entry::Stage(stage)).unwrap();
+                        self.index += 1;
+                    }
+                }
+            }
+        }
+        None
+    }
+}
+
+#[test]
+fn change_reaches_one_node_then_every_region_then_all() {
+    let mut fleet = Fleet::new();
+    let busy = |counts: &mut BTreeMap<NodeName, (u64, u64)>, _: &[NodeName]| {
+        counts.entry(name("us-2")).or_default().0 += 10;
+    };
+    assert_eq!(fleet.pass(3, busy), None);
+    assert_eq!(fleet.nodes(), [name("us-2")], "the node with the most requests comes first");
+    assert_eq!(fleet.pass(9, busy), None);
+    assert_eq!(fleet.nodes(), [name("us-2")], "a stage lasts 10 s");
+    assert_eq!(fleet.pass(2, busy), None);
+    assert_eq!(fleet.nodes(), [name("us-2"), name("eu-1")]);
+    assert_eq!(fleet.pass(11, busy), None);
+    let change = fleet.catalogue.changes().last().unwrap();
+    assert_eq!(change.state, super::super::ChangeState::Active);
+    assert!(change.requests > 200, "{}", change.requests);
+}
+
+#[test]
+fn failures_since_the_change_halt_it_within_two_reports() {
+    let mut fleet = Fleet::new();
+    let reason = fleet.pass(30, |counts, staged| {
+        for node in ["eu-1", "us-1"].map(name) {
+            let count = counts.entry(node.clone()).or_default();
+            count.0 += 10;
+            count.1 += if staged.contains(&node) { 5 } else { 0 };
+        }
+    });
+    assert_eq!(reason.as_deref(), Some("eu-1: 5 of 10 requests failed since the change"));
+    assert_eq!(fleet.nodes(), [name("eu-1")], "it never got past its first node");
+}
+
+#[test]
+fn failures_from_before_the_change_do_not_halt_it() {
+    let mut fleet = Fleet::new();
+    let reason = fleet.pass(30, |counts, _| {
+        let count = counts.entry(name("eu-1")).or_default();
+        (count.0, count.1) = (count.0 + 10, count.1 + 5);
+    });
+    assert_eq!(reason, None);
+    assert!(fleet.nodes().is_empty(), "it is in force on all nodes");
+}
+
+#[test]
+fn new_leader_counts_only_failures_that_it_has_observed() {
+    let mut fleet = Fleet::new();
+    fleet.counts = fleet.live.iter().map(|(node, _)| (node.clone(), (100, 40))).collect();
+    let serve = |counts: &mut BTreeMap<NodeName, (u64, u64)>, _: &[NodeName]| {
+        for count in counts.values_mut() {
+            count.0 += 1;
+        }
+    };
+    assert_eq!(fleet.pass(3, serve), None);
+    assert_eq!(fleet.nodes().len(), 1);
+    fleet.lead();
+    assert_eq!(fleet.pass(30, serve), None);
+}
+
+#[test]
+fn loss_of_all_backends_halts_the_change_even_if_no_request_fails() {
+    let is_halted = |lacked_backends_before: bool| {
+        let mut fleet = Fleet::new();
+        assert_eq!(fleet.pass(3, |_, _| {}), None);
+        let staged = fleet.nodes().remove(0);
+        for (is_active, lacks_backends) in [(false, lacked_backends_before), (true, true)] {
+            let tenants = vec![TenantReport { lacks_backends, ..TenantReport::default() }];
+            let report = ChangeReport { is_active, refusal: None, tenants };
+            fleet.rollouts.report(3, staged.clone(), report, fleet.now);
+        }
+        !fleet.rollouts.next(&fleet.catalogue, &fleet.live, fleet.now).is_empty()
+    };
+    assert_eq!((is_halted(false), is_halted(true)), (true, false));
+}
+
+#[test]
+fn refused_document_halts_the_change() {
+    let mut fleet = Fleet::new();
+    assert_eq!(fleet.pass(3, |_, _| {}), None);
+    let staged = fleet.nodes().remove(0);
+    let refusal = Some("tenants/acme.toml:3:1: error: unknown key".to_owned());
+    let report = ChangeReport { refusal, ..ChangeReport::default() };
+    fleet.rollouts.report(3, staged, report, fleet.now);
+    let steps = fleet.rollouts.next(&fleet.catalogue, &fleet.live, fleet.now);
+    assert!(
+        matches!(&steps[..], [RolloutStep::Halt { change: 3, reason }] if reason.contains("unknown key"))
+    );
+}
+
+#[test]
+fn rollout_waits_for_a_node_that_restarts_and_ends_if_it_does_not_return() {
+    let mut fleet = Fleet::new();
+    assert_eq!(fleet.pass(3, |_, _| {}), None);
+    let staged = fleet.nodes().remove(0);
+    let all = fleet.live.clone();
+    fleet.live.retain(|(node, _)| *node != staged);
+    assert_eq!(fleet.pass(20, |_, _| {}), None);
+    assert_eq!(
+        fleet.nodes(),
+        std::slice::from_ref(&staged),
+        "the stage lasts until the node has used the change for long enough"
+    );
+    let alive = std::mem::replace(&mut fleet.live, all);
+    assert_eq!(fleet.pass(2, |_, _| {}), None);
+    assert_eq!(fleet.nodes().len(), 2, "the next stage");
+    fleet.live = alive;
+    assert_eq!(fleet.pass(40, |_, _| {}), Some(format!("{staged}: the node has not responded for 30 s")));
+}
+
+#[test]
+fn busy_tenant_does_not_hide_the_failures_of_another() {
+    let mut observed = Observed::default();
+    let busy = |requests| TenantReport { requests, ..TenantReport::default() };
+    observed.before = Some(ChangeReport { tenants: vec![busy(1_000), busy(10)], ..ChangeReport::default() });
+    observed.active = Some(Moment::from_millis(0));
+    observed.last.tenants =
+        vec![busy(9_000), TenantReport { requests: 20, failures: 10, lacks_backends: false }];
+    assert_eq!(observed.complaint().as_deref(), Some("10 of 10 requests failed since the change"));
+}
+
+#[test]
+fn first_node_is_in_a_region_with_a_pool() {
+    let mut fleet = Fleet::new();
+    fleet.rollouts.begin(3, ["eu".parse().unwrap()].into(), fleet.now);
+    let busy = |counts: &mut BTreeMap<NodeName, (u64, u64)>, _: &[NodeName]| {
+        counts.entry(name("us-2")).or_default().0 += 10;
+    };
+    assert_eq!(fleet.pass(3, busy), None);
+    assert_eq!(fleet.nodes(), [name("eu-1")]);
+}
+
+#[test]
+fn one_node_of_each_region_is_observed_even_if_these_are_all() {
+    let mut fleet = Fleet::new();
+    fleet.live.retain(|(node, _)| [name("eu-1"), name("us-1")].contains(node));
+    assert_eq!(fleet.pass(14, |_, _| {}), None);
+    assert_eq!(fleet.nodes(), [name("eu-1"), name("us-1")]);
+    let reason = fleet.pass(8, |counts, _| {
+        let count = counts.entry(name("us-1")).or_default();
+        (count.0, count.1) = (count.0 + 10, count.1 + 10);
+    });
+    assert!(reason.unwrap().starts_with("us-1: "));
+}
+
+#[test]
+fn repair_of_a_tenant_whose_requests_have_begun_to_fail_is_not_halted() {
+    let mut fleet = Fleet::new();
+    fleet.counts = fleet.live.iter().map(|(node, _)| (node.clone(), (10_000, 0))).collect();
+    let reason = fleet.pass(30, |counts, staged| {
+        for (node, count) in counts {
+            // Some requests fail between the last report and the change.
+            let failed = if staged.contains(node) { 0 } else { 10 };
+            (count.0, count.1) = (count.0 + 10, count.1 + failed);
+        }
+    });
+    assert_eq!(reason, None);
+}

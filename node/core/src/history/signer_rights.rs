@@ -1,0 +1,145 @@
+//! Decides whether a signer may sign a document.
+
+use std::collections::BTreeMap;
+
+use graticule_gossip_core::MeshName;
+
+use super::document_path::{DocumentKind, DocumentPath};
+use super::signature::SignedDocument;
+use crate::policy::{Fleet, Signer, SignerKey};
+
+/// The signers of a fleet, with their rights.
+#[derive(Debug, Clone)]
+pub struct SignerRights {
+    mesh: MeshName,
+    root: Vec<SignerKey>,
+    signers: BTreeMap<SignerKey, Signer>,
+}
+
+/// The reason why a document's signature is not accepted.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SignatureProblem {
+    /// The signature does not belong to the document and the key.
+    #[error("its signature is not valid for this mesh, path, version and text")]
+    Forged,
+    /// The fleet document does not contain the key.
+    #[error("the fleet document has no signer with the key {0}")]
+    UnknownSigner(SignerKey),
+    /// Another signer is needed.
+    #[error("signer `{signer}` may not sign it")]
+    NotPermitted {
+        /// The name of the signer.
+        signer: String,
+    },
+    /// The signer may no longer sign documents.
+    #[error("signer `{signer}` is retired")]
+    Retired {
+        /// The name of the signer.
+        signer: String,
+    },
+}
+
+/// A document whose signature is not accepted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RejectedDocument {
+    /// The path.
+    pub path: DocumentPath,
+    /// The version.
+    pub version: u64,
+    /// The reason.
+    pub problem: String,
+}
+
+impl RejectedDocument {
+    pub(super) fn new(document: &SignedDocument, problem: &SignatureProblem) -> Self {
+        Self { path: document.path.clone(), version: document.version, problem: problem.to_string() }
+    }
+}
+
+impl SignerRights {
+    /// The name of the root signers, which may sign everything.
+    pub const ROOT: &str = "root";
+
+    /// Creates the rights that the keys in a node's configuration and the signers of a fleet document
+    /// have.
+    pub fn new(mesh: MeshName, root: &[SignerKey], fleet: Option<&Fleet>) -> Self {
+        let signers = fleet.into_iter().flat_map(|fleet| &fleet.signers);
+        let signers = signers.map(|signer| (signer.key, signer.clone())).collect();
+        Self { mesh, root: root.to_vec(), signers }
+    }
+
+    /// Checks the signature of a document that is already part of the history.
+    pub fn check(&self, document: &SignedDocument) -> Result<(), SignatureProblem> {
+        self.check_permission(document)?;
+        if document.is_authentic(&self.mesh) { Ok(()) } else { Err(SignatureProblem::Forged) }
+    }
+
+    /// Checks the signature of a document that is to be published.
+    pub fn check_new(&self, document: &SignedDocument) -> Result<(), SignatureProblem> {
+        self.check(document)?;
+        let is_root = self.root.contains(&document.key);
+        match self.signers.get(&document.key).filter(|signer| signer.retired && !is_root) {
+            Some(signer) => Err(SignatureProblem::Retired { signer: signer.name.to_string() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks whether the signer may sign documents with this path, but not the signature itself.
+    pub fn check_permission(&self, document: &SignedDocument) -> Result<(), SignatureProblem> {
+        if self.root.contains(&document.key) {
+            return Ok(());
+        }
+        let signer = self.signers.get(&document.key);
+        let signer = signer.ok_or(SignatureProblem::UnknownSigner(document.key))?;
+        if permits(signer, &document.path) {
+            return Ok(());
+        }
+        Err(SignatureProblem::NotPermitted { signer: signer.name.to_string() })
+    }
+
+    /// Returns the name of the signer with this key, or the key if no signer has it.
+    pub fn name(&self, key: &SignerKey) -> String {
+        match self.signers.get(key) {
+            Some(signer) => signer.name.to_string(),
+            None if self.root.contains(key) => Self::ROOT.to_owned(),
+            None => key.to_string(),
+        }
+    }
+}
+
+/// Only root signers may sign the fleet document, because it lists the other signers. Signers for
+/// certain tenants may also sign files in directories that are named after these tenants.
+fn permits(signer: &Signer, path: &DocumentPath) -> bool {
+    let owner = match path.kind() {
+        DocumentKind::Fleet => return false,
+        DocumentKind::Tenant(id) => Some(id),
+        DocumentKind::File => path.as_str().split_once('/').and_then(|(first, _)| first.parse().ok()),
+    };
+    match &signer.tenants {
+        None => true,
+        Some(tenants) => owner.is_some_and(|owner| tenants.contains(&owner)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::testing::{Author, fleet, mesh};
+
+    #[test]
+    fn signer_of_a_tenant_may_sign_only_its_document_and_files() {
+        let (root, alice) = (Author::new(1), Author::new(2));
+        let signers = format!("[signers.alice]\nkey = \"{}\"\ntenants = [\"acme\"]\n", alice.key());
+        let fleet = root.sign("fleet.toml", 1, Some(fleet(1, &signers))).fleet();
+        let rights = SignerRights::new(mesh(), &[root.key()], fleet.as_ref());
+        let check = |author: &Author, path| rights.check(&author.sign(path, 1, Some("text".to_owned())));
+        for path in ["tenants/acme.toml", "acme/ca.pem"] {
+            assert_eq!(check(&alice, path), Ok(()), "{path}");
+        }
+        let refused = SignatureProblem::NotPermitted { signer: "alice".to_owned() };
+        for path in ["fleet.toml", "tenants/beta.toml", "beta/ca.pem", "ca.pem"] {
+            assert_eq!(check(&alice, path), Err(refused.clone()), "{path}");
+            assert_eq!(check(&root, path), Ok(()), "{path}");
+        }
+    }
+}

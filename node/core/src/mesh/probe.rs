@@ -1,0 +1,23 @@
+//! A probe: one datagram of the exchange that measures whether a peer is alive, and how far away it is.
+
+use super::Report;
+
+/// A datagram that a node sends to a peer repeatedly.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Probe {
+    /// The sequence number: 1 for the first probe, increased by 1 for each further one.
+    pub seq: u64,
+    /// The sequence number of the last probe that was received from the peer; 0 if there is none.
+    pub heard: u64,
+    /// Whether this probe was sent as soon as the probe `heard` was received, so that the two form a
+    /// round trip.
+    pub at_once: bool,
+    /// Whether the peer should send a probe immediately, because the sender wants to measure a round
+    /// trip.
+    pub wanted: bool,
+    /// Whether the sender has received nothing from the peer for too long. Its own probes may still
+    /// arrive.
+    pub deaf: bool,
+    /// The state that the sender reports.
+    pub report: Report,
+}

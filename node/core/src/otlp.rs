@@ -1,0 +1,267 @@
+//! Encodes spans and metrics as OTLP JSON: protobuf's mapping, with ids in hexadecimal digits and 64-bit
+//! integers as strings.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use serde_json::{Value, json};
+
+use crate::metrics::{self, Family, Kind, Sample};
+use crate::outcome::{Outcome, Protocol, Role};
+use crate::policy::{AddressMask, TenantId};
+
+/// The node that telemetry data describes.
+#[derive(Debug, Clone)]
+pub struct Resource {
+    /// The node's name.
+    pub node: NodeName,
+    /// Its region.
+    pub region: RegionName,
+}
+
+/// The span of a request at one node.
+#[derive(Debug, Clone)]
+pub struct Span {
+    /// The trace id.
+    pub trace: u128,
+    /// The parent span, or `None` for the root span.
+    pub parent: Option<u64>,
+    /// The span id.
+    pub id: u64,
+    /// The end of the span, as the time since 1970.
+    pub ended: Duration,
+    /// The outcome of the request.
+    pub outcome: Outcome,
+    /// The time until a peer accepted the request, if one did.
+    pub accepted: Option<Duration>,
+    /// The protocol of the client.
+    pub protocol: Protocol,
+    /// The tenant of the request.
+    pub tenant: TenantId,
+    /// The region that served the request, if one did.
+    pub region: Option<RegionName>,
+    /// The client's address, and how much of it may be exported.
+    pub client: Option<(IpAddr, AddressMask)>,
+    /// The method.
+    pub method: String,
+    /// The host.
+    pub host: String,
+    /// The path, without the query.
+    pub path: String,
+}
+
+/// Returns the content of a request to `/v1/traces`.
+pub fn traces(resource: &Resource, spans: &[Span]) -> Value {
+    let spans: Vec<_> = spans.iter().map(span).collect();
+    json!({ "resourceSpans": [{ "resource": describe(resource), "scopeSpans": [{ "scope": scope(), "spans": spans }] }] })
+}
+
+/// Returns the content of a request to `/v1/metrics`: counters since the first time, gauges at the
+/// second. Both are times since 1970.
+pub fn metrics(resource: &Resource, families: &[Family], times: (Duration, Duration)) -> Value {
+    let times = (nanos(times.0), nanos(times.1));
+    let metrics: Vec<_> = families.iter().map(|family| metric(family, &times)).collect();
+    json!({ "resourceMetrics": [{ "resource": describe(resource), "scopeMetrics": [{ "scope": scope(), "metrics": metrics }] }] })
+}
+
+fn describe(resource: &Resource) -> Value {
+    let attributes = [
+        ("service.name", text("graticule")),
+        ("service.version", text(env!("CARGO_PKG_VERSION"))),
+        ("service.instance.id", text(resource.node.as_str())),
+        ("cloud.region", text(resource.region.as_str())),
+    ];
+    json!({ "attributes": attributes.map(attribute) })
+}
+
+fn scope() -> Value {
+    json!({ "name": "graticule", "version": env!("CARGO_PKG_VERSION") })
+}
+
+fn span(span: &Span) -> Value {
+    let outcome = &span.outcome;
+    let status = outcome.status;
+    let known = known_method(&span.method);
+    let mut attributes = vec![
+        ("graticule.tenant", text(span.tenant.as_str())),
+        ("graticule.role", text(outcome.role.label())),
+        ("graticule.attempts", integer(outcome.attempts.into())),
+        ("http.request.method", text(known.unwrap_or("_OTHER"))),
+        ("server.address", text(&span.host)),
+        ("url.path", text(&span.path)),
+        ("http.request.body.size", integer(outcome.bytes_up)),
+        ("http.response.body.size", integer(outcome.bytes_down)),
+    ];
+    attributes.extend(known.is_none().then(|| ("http.request.method_original", text(&span.method))));
+    let version = span.protocol.version();
+    attributes.extend(version.map(|version| ("network.protocol.version", text(version))));
+    attributes.extend(status.map(|status| ("http.response.status_code", integer(status.into()))));
+    attributes.extend(outcome.reason.map(|reason| ("error.type", text(reason.row().label))));
+    attributes.extend(span.region.as_ref().map(|region| ("graticule.region", text(region.as_str()))));
+    attributes.extend(span.accepted.map(|time| ("graticule.accepted_us", integer(time.as_micros() as u64))));
+    if let Some((address, mask)) = span.client {
+        let mut written = Vec::new();
+        mask.write(address, &mut written);
+        let written = String::from_utf8_lossy(&written);
+        attributes.extend((!written.is_empty()).then(|| ("client.address", text(&written))));
+    }
+    let attributes: Vec<_> = attributes.into_iter().map(attribute).collect();
+    let failed = status.is_none_or(|status| status >= 500) || !outcome.complete;
+    let mut encoded = json!({
+        "traceId": format!("{:032x}", span.trace),
+        "spanId": format!("{:016x}", span.id),
+        "name": format!("{} {}", known.unwrap_or("HTTP"), match outcome.role { Role::Edge => "edge", Role::Serving => "serve" }),
+        "kind": SERVER,
+        "startTimeUnixNano": nanos(span.ended.saturating_sub(outcome.total)),
+        "endTimeUnixNano": nanos(span.ended),
+        "attributes": attributes,
+        "status": { "code": if failed { ERROR } else { UNSET } },
+    });
+    if let Some(parent) = span.parent {
+        encoded["parentSpanId"] = format!("{parent:016x}").into();
+    }
+    encoded
+}
+
+/// Returns the method if the semantic conventions know it. Clients can send any word, which would result
+/// in an unlimited number of span names.
+fn known_method(method: &str) -> Option<&str> {
+    KNOWN_METHODS.contains(&method).then_some(method)
+}
+
+fn metric(family: &Family, times: &(String, String)) -> Value {
+    let points: Vec<_> = family.samples.iter().map(|sample| point(sample, times)).collect();
+    let mut metric = json!({ "name": family.name, "description": family.help });
+    match family.kind {
+        Kind::Gauge => metric["gauge"] = json!({ "dataPoints": points }),
+        Kind::Counter => {
+            metric["sum"] =
+                json!({ "dataPoints": points, "isMonotonic": true, "aggregationTemporality": CUMULATIVE });
+        }
+        Kind::Histogram => {
+            metric["unit"] = "s".into();
+            metric["histogram"] = json!({ "dataPoints": points, "aggregationTemporality": CUMULATIVE });
+        }
+    }
+    metric
+}
+
+fn point(sample: &Sample, (begun, now): &(String, String)) -> Value {
+    let labels: Vec<_> = sample.labels.iter().map(|(name, value)| attribute((*name, text(value)))).collect();
+    let mut point = match &sample.value {
+        metrics::Value::Number(value) => json!({ "asDouble": value }),
+        metrics::Value::Histogram { bounds_ms, counts, sum_us } => {
+            let bounds: Vec<_> = bounds_ms.iter().map(|bound| *bound as f64 / 1_000.0).collect();
+            let each: Vec<_> = counts.iter().map(ToString::to_string).collect();
+            let (count, sum) = (counts.iter().sum::<u64>().to_string(), *sum_us as f64 / 1e6);
+            json!({ "count": count, "sum": sum, "bucketCounts": each, "explicitBounds": bounds })
+        }
+    };
+    point["attributes"] = labels.into();
+    point["startTimeUnixNano"] = begun.as_str().into();
+    point["timeUnixNano"] = now.as_str().into();
+    point
+}
+
+fn attribute((key, value): (&str, Value)) -> Value {
+    json!({ "key": key, "value": value })
+}
+
+fn text(value: &str) -> Value {
+    json!({ "stringValue": value })
+}
+
+fn integer(value: u64) -> Value {
+    json!({ "intValue": value.to_string() })
+}
+
+fn nanos(time: Duration) -> String {
+    time.as_nanos().to_string()
+}
+
+/// The methods of RFC 9110 and 5789, and QUERY.
+const KNOWN_METHODS: [&str; 10] =
+    ["CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "QUERY", "TRACE"];
+/// Numbers of OTLP's enumerations.
+const SERVER: u8 = 2;
+const UNSET: u8 = 0;
+const ERROR: u8 = 2;
+const CUMULATIVE: u8 = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn span(parent: Option<u64>) -> Span {
+        let outcome = Outcome {
+            status: Some(200),
+            reason: None,
+            total: Duration::from_millis(5),
+            ..Outcome::refused(Role::Edge, crate::Reason::Draining)
+        };
+        Span {
+            trace: 0xabc,
+            parent,
+            id: 0xdef,
+            ended: Duration::from_secs(10),
+            outcome,
+            accepted: None,
+            protocol: Protocol::Http2,
+            tenant: "acme".parse().unwrap(),
+            region: "eu".parse().ok(),
+            client: Some(("203.0.113.7".parse().unwrap(), AddressMask::Network)),
+            method: "GET".to_owned(),
+            host: "acme.example".to_owned(),
+            path: "/a".to_owned(),
+        }
+    }
+
+    fn resource() -> Resource {
+        Resource { node: "node-1".parse().unwrap(), region: "eu".parse().unwrap() }
+    }
+
+    #[test]
+    fn span_has_ids_times_and_request_attributes() {
+        let encoded = traces(&resource(), &[span(Some(7)), span(None)]);
+        let spans = &encoded["resourceSpans"][0]["scopeSpans"][0]["spans"];
+        assert_eq!(spans[0]["traceId"], "00000000000000000000000000000abc");
+        assert_eq!(
+            (&spans[0]["spanId"], &spans[0]["parentSpanId"]),
+            (&"0000000000000def".into(), &"0000000000000007".into())
+        );
+        assert_eq!(spans[1].get("parentSpanId"), None);
+        assert_eq!(
+            (&spans[0]["startTimeUnixNano"], &spans[0]["endTimeUnixNano"]),
+            (&"9995000000".into(), &"10000000000".into())
+        );
+        let attributes = spans[0]["attributes"].as_array().unwrap();
+        for (key, value) in [
+            ("client.address", json!({"stringValue": "203.0.113.0/24"})),
+            ("url.path", json!({"stringValue": "/a"})),
+            ("http.response.status_code", json!({"intValue": "200"})),
+        ] {
+            assert!(attributes.contains(&json!({"key": key, "value": value})), "{key} in {attributes:?}");
+        }
+    }
+
+    #[test]
+    fn unknown_method_is_not_part_of_span_name() {
+        for (method, name, told, original) in [
+            ("POST", "POST edge", "POST", None),
+            ("BREW", "HTTP edge", "_OTHER", Some("BREW")),
+            ("get", "HTTP edge", "_OTHER", Some("get")),
+        ] {
+            let encoded = traces(&resource(), &[Span { method: method.to_owned(), ..span(None) }]);
+            let span = &encoded["resourceSpans"][0]["scopeSpans"][0]["spans"][0];
+            assert_eq!(span["name"], name);
+            let attributes = span["attributes"].as_array().unwrap();
+            let value = |key: &str| {
+                let found = attributes.iter().find(|attribute| attribute["key"] == key);
+                found.and_then(|attribute| attribute["value"]["stringValue"].as_str())
+            };
+            assert_eq!(value("http.request.method"), Some(told));
+            assert_eq!(value("http.request.method_original"), original);
+        }
+    }
+}

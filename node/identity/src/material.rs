@@ -1,0 +1,84 @@
+//! Loads and validates the three files of an identity.
+
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use graticule_node_runtime::world::World;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::UnixTime;
+use rustls::sign::CertifiedKey;
+
+use super::authorities::Authorities;
+use super::fault::Fault;
+use super::pair::PairFiles;
+use super::verifier::{TunnelEnd, check_chain};
+use super::{IdentityError, IdentityFiles, PeerIdentity, TunnelSecret, pem};
+
+/// The contents of the files as handshakes use them. A reload replaces them as a whole.
+pub(super) struct Material {
+    pub(super) own: PeerIdentity,
+    pub(super) certified: Arc<CertifiedKey>,
+    pub(super) authorities: Authorities,
+    pub(super) secret: TunnelSecret,
+    pub(super) digests: [[u8; 32]; 3],
+}
+
+impl Material {
+    /// Reads the files and validates them as documented for [`super::Identity::load`].
+    pub(super) fn load(
+        files: &IdentityFiles,
+        world: &World,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Self, IdentityError> {
+        // The digests are taken before the files are read, so that a file that changes in between is
+        // read again.
+        let digests = digests(files, world)?;
+        let disk = &*world.disk;
+        let authorities = Authorities::parse(&files.authorities, &pem::read(disk, &files.authorities)?)?;
+        let pair = PairFiles { certificate: &files.certificate, key: &files.key, remedy: ISSUE };
+        let (chain, key) = pair.read(disk)?;
+        let secret = TunnelSecret::of(key.secret_der());
+        let certified = pair.join(chain, key, provider)?;
+        let own = check_own(&certified, &authorities, world, provider).map_err(|fault| {
+            let remedy = if matches!(fault, Fault::NotYetValid(..)) { SET_CLOCK } else { ISSUE };
+            IdentityError::file(&files.certificate, format_args!("refused: {fault}"), remedy)
+        })?;
+        Ok(Self { own, certified: Arc::new(certified), authorities, secret, digests })
+    }
+}
+
+/// Returns the digests of the certificate, the key and the authorities.
+pub(super) fn digests(files: &IdentityFiles, world: &World) -> Result<[[u8; 32]; 3], IdentityError> {
+    let digest = |path: &std::path::Path| {
+        world.disk.digest(path, pem::PEM_BYTES_MAX).map_err(|error| {
+            IdentityError::file(path, format_args!("cannot be read: {error}"), pem::CHECK_PATH)
+        })
+    };
+    Ok([digest(&files.certificate)?, digest(&files.key)?, digest(&files.authorities)?])
+}
+
+/// Returns the time of the world's wall clock in the type of the TLS library.
+pub(super) fn unix_time(world: &World) -> UnixTime {
+    UnixTime::since_unix_epoch(world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// Verifies the node's own certificate as a peer would, so that a problem is reported here and not only
+/// by each peer.
+fn check_own(
+    certified: &CertifiedKey,
+    authorities: &Authorities,
+    world: &World,
+    provider: &Arc<CryptoProvider>,
+) -> Result<PeerIdentity, Fault> {
+    let (leaf, intermediates) = certified.cert.split_first().ok_or(Fault::Unreadable)?;
+    let own = PeerIdentity::read(leaf)?;
+    let now = unix_time(world);
+    for end in [TunnelEnd::Dialler, TunnelEnd::Acceptor] {
+        check_chain(authorities, (end, now), (leaf, intermediates), provider)?;
+    }
+    Ok(own)
+}
+
+const SET_CLOCK: &str =
+    "if this machine's clock is wrong, set it; otherwise wait until then or issue another certificate";
+const ISSUE: &str = "issue certificate and key together with `graticule ca issue`";

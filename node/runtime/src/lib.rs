@@ -1,0 +1,8 @@
+//! What a node runs on: the operating system, tasks, coarse timers, and shared buffers.
+//!
+//! Nothing here knows about requests, peers or documents. Simulations replace the [`world`].
+
+pub mod buffers;
+pub mod task;
+pub mod ticker;
+pub mod world;

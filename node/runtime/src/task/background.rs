@@ -1,0 +1,92 @@
+//! Runs long computations outside of a runtime: on a separate thread, or in place if everything runs on
+//! one thread.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use rustix::process::{getpriority_process, setpriority_process};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{Threads, reporting_panics};
+
+/// Runs jobs one after the other, on a thread with a lower priority than all others of the process.
+#[derive(Debug)]
+pub struct Background {
+    name: &'static str,
+    /// `None` if jobs run in place.
+    jobs: Option<mpsc::Sender<Job>>,
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+impl Background {
+    /// Starts the thread. It ends when this value is dropped and the last job is done.
+    pub fn start(name: &'static str, threads: Threads) -> io::Result<Self> {
+        if threads == Threads::This {
+            return Ok(Self { name, jobs: None });
+        }
+        let (jobs, mut received) = mpsc::channel::<Job>(JOBS_MAX);
+        std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+            // On Linux, this affects the calling thread only. If it fails, jobs run with the normal
+            // priority.
+            let _ = getpriority_process(None).and_then(|now| setpriority_process(None, now + NICENESS));
+            while let Some(job) = received.blocking_recv() {
+                // The panic was already reported, and the caller of `run` receives `None`.
+                let _ = catch_unwind(AssertUnwindSafe(job));
+            }
+        })?;
+        Ok(Self { name, jobs: Some(jobs) })
+    }
+
+    /// Runs `job` and returns its result. Returns `None` if the job panics on the thread, which is
+    /// reported under the thread's name.
+    pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let Some(jobs) = &self.jobs else { return Some(job()) };
+        let ((done, result), name) = (oneshot::channel(), self.name);
+        // The result is dropped if the caller has stopped waiting for it.
+        jobs.send(Box::new(move || drop(done.send(reporting_panics(name, job))))).await.ok()?;
+        result.await.ok()
+    }
+}
+
+/// The maximum number of queued jobs.
+const JOBS_MAX: usize = 16;
+/// Added to the thread's nice value. Each thread with the normal value gets nine times as much CPU time
+/// if it needs that.
+const NICENESS: i32 = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn jobs_run_on_another_thread_with_lower_priority() {
+        let background = Background::start("test", Threads::Own).unwrap();
+        let here = std::thread::current().id();
+        let niceness = || getpriority_process(None).unwrap();
+        let (before, there) = (niceness(), background.run(move || (std::thread::current().id(), niceness())));
+        let (thread, lowered) = there.await.unwrap();
+        assert_ne!(thread, here);
+        assert_eq!(
+            (lowered, niceness()),
+            ((before + NICENESS).min(19), before),
+            "this thread keeps its priority"
+        );
+    }
+
+    #[tokio::test]
+    async fn jobs_run_after_one_has_panicked() {
+        let background = Background::start("test", Threads::Own).unwrap();
+        let before = crate::task::panics();
+        assert_eq!(background.run(|| panic!("on purpose")).await, None::<()>);
+        assert!(crate::task::panics() > before);
+        assert_eq!(background.run(|| 2).await, Some(2));
+    }
+
+    #[tokio::test]
+    async fn job_runs_in_place_without_threads() {
+        let background = Background::start("test", Threads::This).unwrap();
+        let here = std::thread::current().id();
+        assert_eq!(background.run(|| std::thread::current().id()).await, Some(here));
+    }
+}

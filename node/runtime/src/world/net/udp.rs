@@ -1,0 +1,169 @@
+//! UDP sockets for the QUIC library.
+//!
+//! The library's own socket prepares 32 buffers for each call, and calls again after every datagram to
+//! learn that there is no other. Both cost more than receiving the one datagram that usually arrives.
+
+use std::fmt;
+use std::future::Future;
+use std::io::{self, ErrorKind, IoSliceMut};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+
+use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
+use quinn::{AsyncUdpSocket, UdpPoller};
+use tokio::io::Interest;
+use tokio::net::UdpSocket;
+
+/// A kernel socket.
+#[derive(Debug)]
+pub(super) struct QuicSocket {
+    io: UdpSocket,
+    state: UdpSocketState,
+    /// Whether the kernel's buffer had no room for the last datagram.
+    is_full: AtomicBool,
+}
+
+impl QuicSocket {
+    /// Wraps a bound socket. Must be called on the runtime that will use it.
+    pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+        let state = UdpSocketState::new((&socket).into())?;
+        Ok(Self { io: UdpSocket::from_std(socket)?, state, is_full: AtomicBool::new(false) })
+    }
+}
+
+impl AsyncUdpSocket for QuicSocket {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Box::pin(SendRoom { socket: self, waiting: None })
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let send = || self.state.send((&self.io).into(), transmit);
+        self.io.try_io(Interest::WRITABLE, send).inspect_err(|error| {
+            if error.kind() == ErrorKind::WouldBlock {
+                self.is_full.store(true, Ordering::Relaxed);
+            }
+        })
+    }
+
+    fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        buffers: &mut [IoSliceMut<'_>],
+        meta: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        let buffers_max = buffers.len().min(RECEIVED_MAX);
+        loop {
+            ready!(self.io.poll_recv_ready(cx))?;
+            let mut received = 0;
+            let done = self.io.try_io(Interest::READABLE, || {
+                received = self.state.recv((&self.io).into(), &mut buffers[..buffers_max], meta)?;
+                // Fewer datagrams than buffers mean that no more have arrived. Reporting this here
+                // saves the call that would find nothing.
+                if received < buffers_max { Err(ErrorKind::WouldBlock.into()) } else { Ok(()) }
+            });
+            if received > 0 || done.is_ok() {
+                return Poll::Ready(Ok(received));
+            }
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.io.local_addr()
+    }
+
+    fn may_fragment(&self) -> bool {
+        self.state.may_fragment()
+    }
+
+    fn max_transmit_segments(&self) -> usize {
+        self.state.max_gso_segments()
+    }
+
+    fn max_receive_segments(&self) -> usize {
+        self.state.gro_segments()
+    }
+}
+
+/// Waits until a full socket has room again, for one connection.
+struct SendRoom {
+    socket: Arc<QuicSocket>,
+    waiting: Option<Writable>,
+}
+
+type Writable = Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>;
+
+impl fmt::Debug for SendRoom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SendRoom").field("socket", &self.socket).finish_non_exhaustive()
+    }
+}
+
+impl UdpPoller for SendRoom {
+    fn poll_writable(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.socket.is_full.load(Ordering::Relaxed) {
+            return Poll::Ready(Ok(()));
+        }
+        let socket = Arc::clone(&self.socket);
+        let waiting = self.waiting.get_or_insert_with(|| Box::pin(async move { socket.io.writable().await }));
+        let writable = ready!(waiting.as_mut().poll(cx));
+        self.waiting = None;
+        self.socket.is_full.store(false, Ordering::Relaxed);
+        Poll::Ready(writable)
+    }
+}
+
+/// The number of datagrams that are received with one call. Each can consist of many packets.
+const RECEIVED_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    fn socket() -> QuicSocket {
+        QuicSocket::new(std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).unwrap()
+    }
+
+    /// Receives until `count` datagrams of one byte have arrived. Returns these bytes.
+    async fn received(socket: &QuicSocket, count: usize) -> Vec<u8> {
+        let mut contents = Vec::new();
+        while contents.len() < count {
+            let mut memory = [[0; 16]; 2 * RECEIVED_MAX];
+            let mut buffers = memory.each_mut().map(|buffer| IoSliceMut::new(buffer));
+            let mut meta = [RecvMeta::default(); 2 * RECEIVED_MAX];
+            let datagrams = poll_fn(|cx| socket.poll_recv(cx, &mut buffers, &mut meta)).await.unwrap();
+            for (buffer, meta) in buffers.iter().zip(&meta).take(datagrams) {
+                contents.extend_from_slice(&buffer[..meta.len]);
+            }
+        }
+        contents
+    }
+
+    #[tokio::test]
+    async fn every_datagram_is_received_in_bursts_of_any_size() {
+        let (sender, receiver) = (Arc::new(socket()), socket());
+        let destination = receiver.local_addr().unwrap();
+        let mut poller = Arc::clone(&sender).create_io_poller();
+        let mut number = 0_u8;
+        for burst in [1, RECEIVED_MAX - 1, RECEIVED_MAX, RECEIVED_MAX + 1, 3 * RECEIVED_MAX, 1, 1] {
+            let first = number;
+            for _ in 0..burst {
+                let contents = &[number];
+                let transmit =
+                    Transmit { destination, ecn: None, contents, segment_size: None, src_ip: None };
+                while sender.try_send(&transmit).is_err() {
+                    poll_fn(|cx| poller.as_mut().poll_writable(cx)).await.unwrap();
+                }
+                number += 1;
+            }
+            assert_eq!(received(&receiver, burst).await, (first..number).collect::<Vec<_>>());
+        }
+        let mut nothing = std::pin::pin!(received(&receiver, 1));
+        assert!(poll_fn(|cx| Poll::Ready(nothing.as_mut().poll(cx))).await.is_pending());
+    }
+}

@@ -1,0 +1,232 @@
+//! The history of the fleet's documents in the admin API.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::Problem;
+use graticule_node_api::history as api;
+use graticule_node_core::history::{
+    Change, ChangeRecord, ChangeState, Contents, DocumentPath, Entry, Halt, Request, Response as Reply,
+    Revision, SignedDocument, SignerKey, SubmitError,
+};
+use serde::de::DeserializeOwned;
+
+use super::problems::{by_a_page, in_background, problem};
+use super::{AdminState, rejection_reason};
+use crate::history::{HistoryHandle, HistoryState};
+
+/// The limit for the documents in one call.
+pub(super) fn body_limit() -> DefaultBodyLimit {
+    DefaultBodyLimit::max(BODY_BYTES_MAX)
+}
+
+pub(super) async fn overview(State(state): State<Arc<AdminState>>) -> Response {
+    let Some(history) = &state.history else { return Json(api::History::default()).into_response() };
+    let mesh = state.shared.snapshot().policy.fleet.mesh.to_string();
+    let history = history.state();
+    let HistoryState { catalogue, leader, rejected, .. } = &*history;
+    let voters = catalogue.voters().filter(|voter| voter.is_voter).map(|voter| voter.node.to_string());
+    let mut voters: Vec<_> = voters.collect();
+    voters.sort_unstable();
+    let rejected = rejected.iter().map(|rejected| api::RejectedDocument {
+        path: rejected.path.to_string(),
+        version: rejected.version,
+        reason: rejected.problem.clone(),
+    });
+    Json(api::History {
+        index: catalogue.index(),
+        mesh,
+        recoveries: catalogue.recoveries(),
+        leader: leader.as_ref().map(ToString::to_string),
+        voters,
+        changes: changes(&history),
+        rejected: rejected.collect(),
+    })
+    .into_response()
+}
+
+/// Returns the latest changes, the newest first.
+pub(super) fn changes(state: &HistoryState) -> Vec<api::HistoryChange> {
+    state.catalogue.changes().rev().map(|change| shown_change(change, state)).collect()
+}
+
+fn signer_name(state: &HistoryState, key: &SignerKey) -> String {
+    state.rights.as_ref().map_or_else(|| key.to_string(), |rights| rights.name(key))
+}
+
+fn shown_change(change: &ChangeRecord, history: &HistoryState) -> api::HistoryChange {
+    let (state, reason) = match &change.state {
+        ChangeState::Rolling { .. } => ("rolling", None),
+        ChangeState::Active => ("active", None),
+        ChangeState::RolledBack { reason } => ("rolled-back", Some(reason.clone())),
+        ChangeState::Halted { reason, .. } => ("halted", Some(reason.clone())),
+    };
+    let documents = change.documents.iter().map(|document| api::ChangedDocument {
+        path: document.path.to_string(),
+        version: document.version,
+        removed: document.is_removed,
+        signer: signer_name(history, &document.key),
+    });
+    api::HistoryChange {
+        index: change.index,
+        accepted_ms: change.accepted_ms,
+        note: change.note.clone(),
+        state: state.to_owned(),
+        reason,
+        requests: change.requests,
+        nodes: history.catalogue.nodes(change).iter().map(ToString::to_string).collect(),
+        documents: documents.collect(),
+    }
+}
+
+pub(super) async fn documents(State(state): State<Arc<AdminState>>) -> Response {
+    in_background(state, |state| {
+        let Some(history) = &state.history else {
+            return Json(Vec::<api::HistoryDocument>::new()).into_response();
+        };
+        let catalogue = &history.state().catalogue;
+        let text = |contents: &Contents| String::from_utf8_lossy(contents).into_owned();
+        let shown = catalogue.latest().map(|(latest, active, previous)| api::HistoryDocument {
+            path: active.path.to_string(),
+            latest,
+            version: active.version,
+            text: active.contents.as_ref().map(text),
+            previous: previous.and_then(|previous| previous.contents.as_ref()).map(text),
+            key: active.key.to_string(),
+        });
+        Json(shown.collect::<Vec<_>>()).into_response()
+    })
+    .await
+}
+
+pub(super) async fn found(State(state): State<Arc<AdminState>>, headers: HeaderMap, body: Bytes) -> Response {
+    let founding = async {
+        let history = changeable(&state, &headers)?;
+        let new: api::NewHistory = read(&body)?;
+        let documents = new.documents.into_iter().map(signed).collect::<Result<_, _>>()?;
+        committed(history.found(documents).await)
+    };
+    respond(founding.await)
+}
+
+pub(super) async fn recover(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response {
+    let recovering = async {
+        let history = changeable(&state, &headers)?;
+        committed(history.recover(signed(read(&body)?)?).await)
+    };
+    respond(recovering.await)
+}
+
+pub(super) async fn change(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response {
+    let changing = async {
+        let history = changeable(&state, &headers)?;
+        let new: api::NewChange = read(&body)?;
+        let revision = |new: api::NewRevision| {
+            Ok(Revision { document: signed(new.document)?, fallback: signed(new.fallback)? })
+        };
+        let revisions = new.revisions.into_iter().map(revision).collect::<Result<_, Problem>>()?;
+        let change = Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now };
+        committed(history.request(Request::Submit(Entry::Change(change)), false).await)
+    };
+    respond(changing.await)
+}
+
+pub(super) async fn voters(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    query: Result<Query<api::VoterQuery>, QueryRejection>,
+) -> Response {
+    let changing = async {
+        let history = changeable(&state, &headers)?;
+        let Query(query) = query.map_err(|rejection| bad_query(&rejection_reason(&rejection)))?;
+        let (node, is_voter) = match (query.add, query.remove) {
+            (Some(node), None) => (node, true),
+            (None, Some(node)) => (node, false),
+            _ => return Err(bad_query("expected add=NODE or remove=NODE")),
+        };
+        committed(history.request(Request::SetVoter { node, is_voter }, false).await)
+    };
+    respond(changing.await)
+}
+
+pub(super) async fn halt(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    query: Result<Query<api::HaltQuery>, QueryRejection>,
+) -> Response {
+    let halting = async {
+        let history = changeable(&state, &headers)?;
+        let Query(query) = query.map_err(|rejection| bad_query(&rejection_reason(&rejection)))?;
+        let change = query.change.parse().map_err(|_| bad_query("expected change=NUMBER"))?;
+        let halt = Halt { change, reason: "halted by an operator".to_owned(), is_kept: false };
+        committed(history.request(Request::Submit(Entry::Halt(halt)), false).await)
+    };
+    respond(halting.await)
+}
+
+/// Returns the history, unless this node has none or the caller is a web page.
+fn changeable<'s>(state: &'s AdminState, headers: &HeaderMap) -> Result<&'s HistoryHandle, Problem> {
+    if headers.contains_key(header::ORIGIN) {
+        return Err(by_a_page());
+    }
+    let detail =
+        "this node reads its documents from a directory; add `[history]` with `root` to its node.toml";
+    state.history.as_ref().ok_or_else(|| super::problem(409, "no-history", "No history", detail.to_owned()))
+}
+
+fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(body).map_err(|error| {
+        super::problem(400, "bad-body", "Bad body", format!("not the expected JSON: {error}"))
+    })
+}
+
+fn signed(document: api::SignedDocument) -> Result<SignedDocument, Problem> {
+    let malformed = |error: &dyn std::fmt::Display| {
+        super::problem(400, "bad-document", "Bad document", format!("{}: {error}", document.path))
+    };
+    Ok(SignedDocument {
+        path: document.path.parse::<DocumentPath>().map_err(|error| malformed(&error))?,
+        version: document.version,
+        key: document.key.parse().map_err(|error| malformed(&error))?,
+        signature: document.signature.parse().map_err(|error| malformed(&error))?,
+        contents: document.text.map(|text| Contents(text.into())),
+    })
+}
+
+fn committed(reply: Reply) -> Result<api::Committed, Problem> {
+    let error = match reply {
+        Reply::Submitted(index) => return Ok(api::Committed { index }),
+        Reply::Refused(error) => error,
+        Reply::Update { .. } | Reply::Identity(_) | Reply::Report(_) => {
+            SubmitError::Unavailable("unexpected response".to_owned())
+        }
+    };
+    let (status, kind, title) = match &error {
+        SubmitError::Rejected(_) => (409, "rejected", "Rejected"),
+        SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => (503, "no-majority", "No majority"),
+    };
+    Err(super::problem(status, kind, title, error.to_string()))
+}
+
+fn respond(result: Result<api::Committed, Problem>) -> Response {
+    result.map_or_else(problem, |committed| Json(committed).into_response())
+}
+
+fn bad_query(what: &str) -> Problem {
+    super::problem(400, "bad-query", "Bad query", what.to_owned())
+}
+
+const BODY_BYTES_MAX: usize = 64 << 20;

@@ -1,0 +1,17 @@
+//! TLS for connections to the admin API.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use tokio_rustls::TlsAcceptor;
+
+use crate::world::Stream;
+
+/// Accepts a TLS handshake if `tls` is set.
+pub(super) async fn secure(stream: Stream, tls: Option<Arc<ServerConfig>>) -> io::Result<Stream> {
+    match tls {
+        None => Ok(stream),
+        Some(tls) => Ok(Box::new(TlsAcceptor::from(tls).accept(stream).await?)),
+    }
+}

@@ -1,0 +1,267 @@
+//! `graticule plan`, `graticule apply` and `graticule verify`: compare a directory of documents with the
+//! fleet, and publish it.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use graticule_node_api::client;
+use graticule_node_api::history::{HistoryChange, NewChange, NewRevision};
+use graticule_node_core::document::LoadedDocuments;
+use graticule_node_core::history::Entry;
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::client::{Caller, block_on, call_as};
+use super::output::{print, print_error, print_json};
+use super::published::{LocalDocuments, Plan, PublishOptions, PublishedDocuments};
+use super::status::missing_leader;
+use super::{AdminOptions, Failure};
+
+/// Compare the documents of a directory with those of the fleet.
+#[derive(Debug, clap::Args)]
+pub(super) struct CompareOptions {
+    /// The directory with fleet.toml and tenants/
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    #[command(flatten)]
+    admin: AdminOptions,
+}
+
+/// Publish the documents of a directory.
+#[derive(Debug, clap::Args)]
+pub(super) struct ApplyOptions {
+    #[command(flatten)]
+    compare: CompareOptions,
+    #[command(flatten)]
+    publish: PublishOptions,
+    /// Change all nodes at once, which is possible only if the documents permit nothing new
+    #[arg(long)]
+    now: bool,
+    /// Also publish documents that are equal but signed with another key, which is then no longer needed
+    #[arg(long)]
+    sign_again: bool,
+}
+
+/// Documents that are ready to be published.
+pub(super) struct Publication {
+    pub(super) note: String,
+    pub(super) now: bool,
+    pub(super) revisions: Vec<NewRevision>,
+}
+
+/// Prints what would change.
+pub(super) fn plan(options: &CompareOptions) -> Result<(), Failure> {
+    let local = LocalDocuments::read(&options.directory)?;
+    let published = block_on(PublishedDocuments::get(options.admin.at()))??;
+    published.check_mesh(&local)?;
+    let plan = Plan::of(&published.load()?, &local.loaded, published.differences(&local).len());
+    if options.admin.json {
+        return print_json(&plan);
+    }
+    print(plan.text());
+    Ok(())
+}
+
+/// Publishes documents, and waits until they are in force on all nodes.
+pub(super) fn apply(options: ApplyOptions) -> Result<(), Failure> {
+    let ApplyOptions { compare: CompareOptions { directory, admin }, publish, now, sign_again } = options;
+    let (local, key) = (LocalDocuments::read(&directory)?, publish.key()?);
+    block_on(async {
+        let published = PublishedDocuments::get(admin.at()).await?;
+        published.check_mesh(&local)?;
+        let mut differences = published.differences(&local);
+        if sign_again {
+            differences.extend(published.signed_by_others(&key, &differences));
+        }
+        let plan = Plan::of(&published.load()?, &local.loaded, differences.len());
+        if !admin.json {
+            print(plan.text());
+        }
+        if differences.is_empty() {
+            return Ok(());
+        }
+        if now && plan.widens {
+            let why = "the documents permit something new, so they cannot change all nodes at once";
+            return Err(Failure::Failed(format!("{why}; publish them without --now")));
+        }
+        let revisions = differences.iter().map(|difference| published.revision(&key, difference));
+        let revisions = revisions.collect::<Result<_, _>>()?;
+        self::publish(&admin, Publication { note: publish.note, now, revisions }).await
+    })?
+}
+
+/// Publishes documents, and reports the rollout until it has ended.
+pub(super) async fn publish(admin: &AdminOptions, publication: Publication) -> Result<(), Failure> {
+    let Publication { note, now, revisions } = publication;
+    for revisions in batches(revisions) {
+        let change = NewChange { note: note.clone(), now, revisions };
+        let committed = call_as(admin.at(), &client::change_documents(&change)).await?;
+        let change = follow(admin.at(), committed.index, now).await?;
+        if admin.json {
+            print_json(&change)?;
+        }
+        if change.state != ACTIVE {
+            return Err(Failure::Found);
+        }
+    }
+    let published = PublishedDocuments::get(admin.at()).await?.load()?;
+    match &nodes_behind(admin.at(), &published, ACTIVATION_TIME_MAX).await?[..] {
+        [] => Ok(()),
+        nodes => {
+            let nodes = nodes.join(", ");
+            print_error(format!("not in use on {nodes}; see their logs, and whether they have `[history]`"));
+            Err(Failure::Found)
+        }
+    }
+}
+
+/// Returns the live nodes that use other documents than the published ones. Waits for them up to `time`,
+/// because nodes notice changes one after the other.
+async fn nodes_behind(
+    admin: Caller<'_>,
+    published: &LoadedDocuments,
+    time: Duration,
+) -> Result<Vec<String>, Failure> {
+    let (digest, begun) = (published.policy.digest.to_string(), Instant::now());
+    loop {
+        let nodes = call_as(admin, &client::nodes()).await?;
+        let behind = nodes.iter().filter(|node| node.alive && node.policy_digest != digest);
+        let behind: Vec<_> = behind.map(|node| node.name.to_string()).collect();
+        if behind.is_empty() || begun.elapsed() >= time {
+            return Ok(behind);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Divides documents among changes that fit into the log. The fleet document comes first.
+fn batches(revisions: Vec<NewRevision>) -> Vec<Vec<NewRevision>> {
+    let mut batches: Vec<Vec<NewRevision>> = Vec::new();
+    let mut room = 0;
+    for revision in revisions {
+        let text = |text: &Option<String>| text.as_ref().map_or(0, String::len) + SIGNATURE_BYTES_MAX;
+        let length = text(&revision.document.text) + text(&revision.fallback.text);
+        if let Some(batch) = batches.last_mut().filter(|_| length <= room) {
+            batch.push(revision);
+        } else {
+            batches.push(vec![revision]);
+            room = BATCH_BYTES_MAX;
+        }
+        room = room.saturating_sub(length);
+    }
+    batches
+}
+
+/// Prints the progress of a rollout until it has ended.
+async fn follow(admin: Caller<'_>, index: u64, now: bool) -> Result<HistoryChange, Failure> {
+    let mut last = None;
+    loop {
+        let history = call_as(admin, &client::history()).await?;
+        let change = history.changes.into_iter().find(|change| change.index == index);
+        if let Some(change) = change {
+            let progress = progress(&change, now);
+            if last.as_ref() != Some(&progress) {
+                print_error(&progress);
+                last = Some(progress);
+            }
+            if change.state != ROLLING {
+                return Ok(change);
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Describes how far a change has been rolled out. `now` means that it took effect on all nodes at once.
+fn progress(change: &HistoryChange, now: bool) -> String {
+    let (index, nodes) = (change.index, change.nodes.join(", "));
+    let reason = change.reason.as_deref().unwrap_or_default();
+    match change.state.as_str() {
+        ROLLING if nodes.is_empty() => format!("change {index} is published"),
+        ROLLING => format!("change {index} is in force on {nodes}"),
+        ACTIVE if change.requests == 0 && !now && !change.documents.iter().all(|new| new.removed) => {
+            format!(
+                "change {index} is in force on all nodes; untested: no request used it during the rollout"
+            )
+        }
+        ACTIVE => format!("change {index} is in force on all nodes"),
+        "halted" => format!("change {index} was halted and stays in force on {nodes}: {reason}"),
+        _ => format!("change {index} was rolled back: {reason}"),
+    }
+}
+
+/// How far the nodes of a fleet have the documents of a directory.
+#[derive(Debug, Serialize)]
+struct Drift {
+    /// The differences between the directory and the published documents.
+    plan: Plan,
+    /// The nodes that use other documents than the published ones.
+    nodes: Vec<String>,
+    /// The node that decides about changes; without one, documents cannot be changed.
+    leader: Option<String>,
+}
+
+/// Reports differences between a directory, the published documents, and what the nodes use.
+pub(super) fn verify(options: &CompareOptions) -> Result<(), Failure> {
+    let local = LocalDocuments::read(&options.directory)?;
+    let (drift, history) = block_on(async {
+        let admin = options.admin.at();
+        let (published, history) =
+            (PublishedDocuments::get(admin).await?, call_as(admin, &client::history()).await?);
+        let loaded = published.load()?;
+        let plan = Plan::of(&loaded, &local.loaded, published.differences(&local).len());
+        let nodes = nodes_behind(admin, &loaded, GOSSIP_TIME_MAX).await?;
+        Ok::<_, Failure>((Drift { plan, nodes, leader: history.leader.clone() }, history))
+    })??;
+    let is_equal = drift.plan.documents == 0 && drift.nodes.is_empty() && drift.leader.is_some();
+    if options.admin.json {
+        print_json(&drift)?;
+    } else {
+        print(drift.plan.text());
+        match drift.nodes.as_slice() {
+            [] => print("all live nodes use the published documents"),
+            nodes => print(format_args!("other documents are in use on {}", nodes.join(", "))),
+        }
+        if drift.plan.documents > 0 {
+            print(format_args!("{} differs from the published documents", options.directory.display()));
+        }
+        missing_leader(&history).iter().for_each(print);
+    }
+    if is_equal { Ok(()) } else { Err(Failure::Found) }
+}
+
+/// The state of a change that is being rolled out.
+pub(super) const ROLLING: &str = "rolling";
+const ACTIVE: &str = "active";
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long nodes may take to use documents after their rollout.
+const ACTIVATION_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long it may take until all nodes know which documents the others use.
+const GOSSIP_TIME_MAX: Duration = Duration::from_secs(3);
+/// Leaves room in an entry of the log.
+const BATCH_BYTES_MAX: usize = 3 << 20;
+const _: () = assert!(BATCH_BYTES_MAX < Entry::BYTES_MAX);
+/// The path, version, key and signature of a document.
+const SIGNATURE_BYTES_MAX: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_api::history::SignedDocument;
+
+    use super::*;
+
+    #[test]
+    fn large_changes_are_divided_in_their_order() {
+        let document = |at: usize, bytes: usize| {
+            let text = Some("x".repeat(bytes));
+            let (key, signature) = (String::new(), String::new());
+            let document = SignedDocument { path: at.to_string(), version: 1, text, key, signature };
+            NewRevision { fallback: SignedDocument { text: None, ..document.clone() }, document }
+        };
+        let sizes = [10, 1 << 20, 1 << 20, 1 << 20, 4 << 20, 10, 10];
+        let all: Vec<_> = sizes.iter().enumerate().map(|(at, bytes)| document(at, *bytes)).collect();
+        let batches = batches(all.clone());
+        assert_eq!(batches.iter().map(Vec::len).collect::<Vec<_>>(), [3, 1, 1, 2]);
+        assert_eq!(batches.concat(), all);
+    }
+}

@@ -1,0 +1,114 @@
+//! A small HTTP backend that responds with its region and a description of the request, and its process.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response, header};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use serde::Serialize;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpListener;
+use tokio::process::ChildStdout;
+use tokio::time::timeout;
+
+use crate::local_fleet::Process;
+use crate::task;
+
+/// A running backend.
+#[derive(Debug)]
+pub(super) struct Backend {
+    pub(super) region: &'static str,
+    pub(super) address: SocketAddr,
+    pub(super) process: Process,
+}
+
+impl Backend {
+    /// Starts a backend and waits until it listens.
+    pub(super) async fn start(region: &'static str) -> io::Result<Self> {
+        let mut command = this_program()?;
+        command.args(["demo-backend", "--region", region, "--listen", "127.0.0.1:0"]).stdout(Stdio::piped());
+        let mut process = Process::spawn(&mut command)?;
+        let output = process.0.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let mut line = String::new();
+        timeout(START_DEADLINE, BufReader::new(ChildStdout::from_std(output)?).read_line(&mut line))
+            .await??;
+        let address = line.trim().parse().map_err(|_| io::Error::other("a backend did not start"))?;
+        Ok(Self { region, address, process })
+    }
+}
+
+/// Returns a command that runs this program.
+pub(super) fn this_program() -> io::Result<Command> {
+    std::env::current_exe().map(Command::new)
+}
+
+/// The body of a response.
+#[derive(Debug, Serialize)]
+struct Echo<'a> {
+    region: &'a str,
+    backend: SocketAddr,
+    method: &'a str,
+    path: &'a str,
+    headers: std::collections::BTreeMap<&'a str, String>,
+    body_bytes: usize,
+}
+
+/// Serves on `listener` until the process ends.
+pub(super) async fn run(listener: TcpListener, region: &str) -> io::Result<()> {
+    let address = listener.local_addr()?;
+    loop {
+        let (stream, _) = listener.accept().await?;
+        let region = region.to_owned();
+        task::spawn_detached("backend connection", async move {
+            let service = service_fn(|request| answer(&region, address, request));
+            let served = http1::Builder::new()
+                .timer(TokioTimer::new())
+                .serve_connection(TokioIo::new(stream), service)
+                .await;
+            if let Err(error) = served {
+                tracing::debug!(%error, "backend connection failed");
+            }
+        });
+    }
+}
+
+async fn answer(
+    region: &str,
+    backend: SocketAddr,
+    request: Request<Incoming>,
+) -> Result<Response<Full<Bytes>>, Infallible> {
+    let (parts, mut body) = request.into_parts();
+    let mut body_bytes = 0;
+    while let Some(Ok(frame)) = body.frame().await {
+        body_bytes += frame.data_ref().map_or(0, Bytes::len);
+    }
+    let echo = Echo {
+        region,
+        backend,
+        method: parts.method.as_str(),
+        path: parts.uri.path_and_query().map_or("/", |target| target.as_str()),
+        headers: parts.headers.keys().map(|name| (name.as_str(), all(&parts.headers, name))).collect(),
+        body_bytes,
+    };
+    let mut json = serde_json::to_vec_pretty(&echo).unwrap_or_default();
+    json.push(b'\n');
+    let mut response = Response::new(Full::new(Bytes::from(json)));
+    response.headers_mut().insert(header::CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
+    Ok(response)
+}
+
+/// Returns all values of a header, joined by commas.
+fn all(headers: &http::HeaderMap, name: &http::HeaderName) -> String {
+    let lines = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+    lines.collect::<Vec<_>>().join(", ")
+}
+
+const START_DEADLINE: Duration = Duration::from_secs(10);

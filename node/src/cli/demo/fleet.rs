@@ -1,0 +1,77 @@
+//! Starts the processes of the demo's fleet, waits until they are ready, and stops them together.
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use super::DemoOptions;
+use super::backend::{Backend, this_program};
+use super::files::{MESH, SIGNER_KEY, write_certificates, write_documents, write_history};
+use super::plan::{self, REGIONS};
+use crate::local_fleet::wan::Relays;
+use crate::local_fleet::{self, Node, Settings, link_between};
+
+/// A running fleet. Dropping it ends every process and removes every file.
+#[derive(Debug)]
+pub(super) struct Fleet {
+    pub(super) nodes: Vec<Node>,
+    pub(super) backends: Vec<Backend>,
+    _network: Relays,
+    directory: TempDir,
+}
+
+impl Fleet {
+    /// Starts everything and waits until every node reaches every other.
+    pub(super) async fn start(options: &DemoOptions) -> io::Result<Self> {
+        let directory = tempfile::Builder::new().prefix("graticule-demo-").tempdir()?;
+        let mut backends = Vec::new();
+        for region in REGIONS.iter().flat_map(|region| [region.name; BACKENDS_PER_REGION]) {
+            backends.push(Backend::start(region).await?);
+        }
+        write_documents(directory.path(), &backends)?;
+        write_certificates(directory.path())?;
+        let nodes = plan::nodes(directory.path(), options.nodes_per_region, options.port)?;
+        let tables = &write_history(directory.path(), &nodes)?;
+        let settings =
+            Settings { mesh: MESH, documents: "../documents", certificates: Some("../clients"), tables };
+        let link = |from: usize, to: usize| {
+            link_between(&REGIONS, &nodes[from], &nodes[to]).filter(|_| !options.no_wan_delay)
+        };
+        let network = local_fleet::prepare(&directory.path().join("ca"), &nodes, &settings, link).await?;
+        for node in &nodes {
+            node.start(this_program()?.args(node.arguments()))?;
+        }
+        local_fleet::until_connected(nodes.iter(), READY_DEADLINE).await?;
+        Ok(Self { nodes, backends, _network: network, directory })
+    }
+
+    /// Returns the first node of a region.
+    pub(super) fn edge(&self, region: &str) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.region == region)
+    }
+
+    /// Returns the path of the authority that issues the certificates of the nodes.
+    pub(super) fn authority(&self) -> PathBuf {
+        self.directory.path().join("ca/ca.pem")
+    }
+
+    /// Returns the directory with the documents as the user can change and publish them.
+    pub(super) fn documents(&self) -> PathBuf {
+        self.directory.path().join("documents")
+    }
+
+    /// Returns the path of the key with which documents are signed.
+    pub(super) fn signer_key(&self) -> PathBuf {
+        self.directory.path().join(SIGNER_KEY)
+    }
+
+    /// Returns the path of the authority that issues the certificates for clients.
+    pub(super) fn clients_authority(&self) -> PathBuf {
+        self.directory.path().join("clients.pem")
+    }
+}
+
+const BACKENDS_PER_REGION: usize = 2;
+const READY_DEADLINE: Duration = Duration::from_secs(30);

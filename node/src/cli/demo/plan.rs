@@ -1,0 +1,109 @@
+//! The configuration of the demo's fleet: regions, tenants, nodes and their ports.
+
+use std::io;
+use std::path::Path;
+
+use crate::local_fleet::{AP_SOUTHEAST, EU_CENTRAL, MESH_PORTS, Node, Region, US_EAST};
+
+/// A tenant of the demo.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Tenant {
+    pub(super) id: &'static str,
+    pub(super) host: &'static str,
+    pub(super) residency: &'static str,
+    /// The contents of the `residency` table in its document.
+    pub(super) rules: &'static str,
+    /// The regions in which it has pools.
+    pub(super) pools: &'static [&'static str],
+}
+
+/// The regions.
+pub(super) static REGIONS: [Region; 3] = [EU_CENTRAL, US_EAST, AP_SOUTHEAST];
+
+/// The tenants.
+pub(super) static TENANTS: [Tenant; 3] = [
+    Tenant {
+        id: "berlin",
+        host: "berlin.example",
+        residency: "EU only",
+        rules: "allow = [\"set:EU\"]\n",
+        pools: &["eu-central"],
+    },
+    Tenant {
+        id: "zurich",
+        host: "zurich.example",
+        residency: "EU, else Switzerland and the UK",
+        rules: "allow = [\"set:EU\"]\nfallback = [[\"country:CH\", \"country:GB\"]]\n",
+        pools: &["eu-central"],
+    },
+    Tenant {
+        id: "globe",
+        host: "globe.example",
+        residency: "anywhere",
+        rules: "allow = [\"any\"]\n",
+        pools: &["eu-central", "us-east", "ap-southeast"],
+    },
+];
+
+/// Creates the nodes of the fleet on free ports, or on a fixed range of ports that begins at `base`.
+pub(super) fn nodes(directory: &Path, per_region: u16, base: Option<u16>) -> io::Result<Vec<Node>> {
+    let names = REGIONS.iter().flat_map(|region| (1..=per_region).map(move |at| (region.name, at)));
+    let mut nodes = Vec::new();
+    for (count, (region, at)) in (0..).zip(names) {
+        let name = format!("{region}-{at}");
+        let mut node = Node::new(&name, region, directory.join(&name))?;
+        if let Some(base) = base {
+            use_fixed_ports(&mut node, base, count);
+        }
+        nodes.push(node);
+    }
+    Ok(nodes)
+}
+
+/// Sets the ports of the node with index `count`. HTTP ports come first, so that the first node uses
+/// `base` itself.
+fn use_fixed_ports(node: &mut Node, base: u16, count: u16) {
+    let mesh = base + 2 * NODES_MAX;
+    node.http.set_port(base + count);
+    node.admin.set_port(base + NODES_MAX + count);
+    node.mesh.set_port(mesh + count * MESH_PORTS);
+    node.https.set_port(mesh + NODES_MAX * MESH_PORTS + count);
+}
+
+/// Three regions with up to eight nodes each.
+const NODES_MAX: u16 = 24;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::local_fleet::wan;
+
+    /// Returns all ports of a fleet of 24 nodes.
+    fn ports_of(base: Option<u16>) -> BTreeSet<u16> {
+        let directory = tempfile::tempdir().unwrap();
+        let nodes = nodes(directory.path(), 8, base).unwrap();
+        assert_eq!(nodes.len(), 24);
+        let ports =
+            |node: &Node| [node.http.port(), node.admin.port(), node.mesh.port(), node.mesh.port() + 1];
+        nodes.iter().flat_map(ports).collect()
+    }
+
+    #[test]
+    fn free_ports_are_not_allocated_twice() {
+        let ports = ports_of(None);
+        assert_eq!(ports.len(), 4 * 24, "no two nodes share one");
+        // The network's links bind their ports in this way before the nodes start.
+        let links: Vec<_> = (0..200).map(|_| wan::consecutive(MESH_PORTS).unwrap()).collect();
+        for link in links.iter().flatten() {
+            assert!(!ports.contains(&link.local_addr().unwrap().port()));
+        }
+    }
+
+    #[test]
+    fn fixed_port_range_has_ports_for_all_nodes() {
+        let ports = ports_of(Some(20_000));
+        assert_eq!((ports.first(), ports.len()), (Some(&20_000), 4 * 24));
+    }
+}

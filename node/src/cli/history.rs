@@ -1,0 +1,215 @@
+//! `graticule history`: the history of the fleet's documents.
+
+use std::path::PathBuf;
+use std::time::{Duration, UNIX_EPOCH};
+
+use clap::Subcommand;
+use graticule_node_api::client;
+use graticule_node_api::history::{Committed, HaltQuery, HistoryChange, NewHistory};
+use graticule_node_core::history::DocumentPath;
+use graticule_node_core::policy::TenantId;
+
+use super::apply::{self, Publication};
+use super::client::{block_on, call_as};
+use super::init::write_new;
+use super::output::{print, print_error, print_json, table};
+use super::published::{KeyOption, LocalDocuments, PublishOptions, PublishedDocuments, sign};
+use super::{AdminOptions, Failure};
+
+/// Begin, show and roll back the history of the fleet's documents.
+#[derive(Debug, clap::Args)]
+pub(super) struct HistoryOptions {
+    #[command(subcommand)]
+    command: HistoryCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum HistoryCommand {
+    /// Begin the history of a fleet with the documents of a directory, once per fleet
+    Found {
+        /// The directory with fleet.toml and tenants/
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+        #[command(flatten)]
+        publish: PublishOptions,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Continue the history with the node at --admin as its only voter, after the majority was lost for good
+    Recover {
+        /// Confirms that the other voters are stopped and will not come back
+        #[arg(long, required = true)]
+        others_are_gone: bool,
+        #[command(flatten)]
+        key: KeyOption,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Withdraw a change that is being rolled out
+    Halt {
+        /// The number of the change; can be omitted if there is only one
+        #[arg(value_name = "CHANGE")]
+        change: Option<u64>,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Write the documents of the history to a directory
+    Export {
+        /// The directory, created if missing
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// List changes, the newest first: who, when, what
+    Show {
+        /// Only changes of this tenant
+        #[arg(value_name = "TENANT")]
+        tenant: Option<TenantId>,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Publish the previous version of a tenant's document again
+    Rollback {
+        /// The tenant
+        #[arg(value_name = "TENANT")]
+        tenant: TenantId,
+        #[command(flatten)]
+        publish: PublishOptions,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+}
+
+pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
+    match &options.command {
+        HistoryCommand::Found { directory, publish, admin } => {
+            let local = LocalDocuments::read(directory)?;
+            let history = NewHistory { documents: local.signed(&publish.key()?)? };
+            let committed = block_on(call_as(admin.at(), &client::found_history(&history)))??;
+            if admin.json {
+                return print_json(&committed);
+            }
+            print(format_args!("began the history with {} documents", history.documents.len()));
+            print_error(
+                "the node at --admin is its only voter; add one or two more with `graticule voter add NODE`",
+            );
+            Ok(())
+        }
+        HistoryCommand::Recover { others_are_gone: _, key, admin } => {
+            let key = key.read()?;
+            let committed = block_on(async {
+                let history = call_as(admin.at(), &client::history()).await?;
+                let mesh = history
+                    .mesh
+                    .parse()
+                    .map_err(|error| Failure::with_cause("unexpected response", error))?;
+                let proof = sign(&key, &mesh, &DocumentPath::recovery(), (history.recoveries + 1, None))?;
+                call_as(admin.at(), &client::recover_history(&proof)).await
+            })??;
+            if admin.json {
+                return print_json(&committed);
+            }
+            print("the history continues; add voters with `graticule voter add NODE`");
+            Ok(())
+        }
+        HistoryCommand::Halt { change, admin } => {
+            let committed = block_on(halt(*change, admin))??;
+            if admin.json { print_json(&committed) } else { show(None, admin) }
+        }
+        HistoryCommand::Export { directory, admin } => {
+            let published = block_on(PublishedDocuments::get(admin.at()))??;
+            write_new(directory, &published.files())
+        }
+        HistoryCommand::Show { tenant, admin } => show(tenant.as_ref(), admin),
+        HistoryCommand::Rollback { tenant, publish, admin } => block_on(async {
+            let (published, key) = (PublishedDocuments::get(admin.at()).await?, publish.key()?);
+            let revisions = published.rollback(tenant)?;
+            let revisions = revisions.iter().map(|difference| published.revision(&key, difference));
+            let revisions = revisions.collect::<Result<_, _>>()?;
+            let note = if publish.note.is_empty() { "rollback".to_owned() } else { publish.note.clone() };
+            apply::publish(admin, Publication { note, now: false, revisions }).await
+        })?,
+    }
+}
+
+async fn halt(change: Option<u64>, admin: &AdminOptions) -> Result<Committed, Failure> {
+    let change = if let Some(change) = change {
+        change
+    } else {
+        let history = call_as(admin.at(), &client::history()).await?;
+        let rolling = history.changes.iter().filter(|change| change.state == apply::ROLLING);
+        match rolling.map(|change| change.index).collect::<Vec<_>>()[..] {
+            [change] => change,
+            [] => return Err(Failure::Failed("no change is being rolled out".to_owned())),
+            _ => return Err(Failure::Failed("several changes are being rolled out: name one".to_owned())),
+        }
+    };
+    call_as(admin.at(), &client::halt_change(&HaltQuery { change: change.to_string() })).await
+}
+
+fn show(tenant: Option<&TenantId>, admin: &AdminOptions) -> Result<(), Failure> {
+    let mut history = block_on(call_as(admin.at(), &client::history()))??;
+    if let Some(tenant) = tenant {
+        let path = DocumentPath::tenant(tenant).to_string();
+        history.changes.retain(|change| change.documents.iter().any(|document| document.path == path));
+    }
+    if admin.json {
+        return print_json(&history);
+    }
+    if history.index == 0 {
+        print("the fleet has no history; begin one with `graticule history found DIR`");
+    } else {
+        print(changes(history.changes));
+    }
+    Ok(())
+}
+
+fn changes(changes: Vec<HistoryChange>) -> String {
+    let rows: Vec<_> = changes.into_iter().map(row).collect();
+    table(&["CHANGE", "TIME (UTC)", "SIGNER", "STATE", "DOCUMENTS", "NOTE"], &rows)
+}
+
+fn row(change: HistoryChange) -> Vec<String> {
+    let accepted = UNIX_EPOCH + Duration::from_millis(change.accepted_ms);
+    let (signers, documents) = (change.signers(), change.documents_shown());
+    let state = match change.reason.as_deref().and_then(|reason| reason.lines().next()) {
+        Some(reason) => format!("{}: {reason}", change.state),
+        None => change.state,
+    };
+    vec![change.index.to_string(), utc(accepted), signers, state, documents, change.note]
+}
+
+/// Returns a time such as `2026-12-24 18:30:00`.
+fn utc(time: std::time::SystemTime) -> String {
+    let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let (days, second) = (seconds / 86_400, seconds % 86_400);
+    let (year, month, day) = date(days);
+    format!("{year}-{month:02}-{day:02} {:02}:{:02}:{:02}", second / 3_600, second / 60 % 60, second % 60)
+}
+
+/// Returns the date of a day since 1970 in the Gregorian calendar.
+fn date(days: u64) -> (u64, u64, u64) {
+    // Counts from 1 March of the year 0, so that leap days come last.
+    let days = days + 719_468;
+    let (era, day) = (days / 146_097, days % 146_097);
+    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let (month, day) = ((month + 2) % 12 + 1, day - (153 * month + 2) / 5 + 1);
+    (era * 400 + year + u64::from(month <= 2), month, day)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_is_shown_in_utc() {
+        let shown = |seconds| utc(UNIX_EPOCH + Duration::from_secs(seconds));
+        assert_eq!(shown(0), "1970-01-01 00:00:00");
+        assert_eq!(shown(951_782_399), "2000-02-28 23:59:59");
+        assert_eq!(shown(951_782_400), "2000-02-29 00:00:00");
+        assert_eq!(shown(1_798_137_000), "2026-12-24 18:30:00");
+    }
+}

@@ -1,0 +1,388 @@
+//! Compares a directory of documents with those that the fleet has published.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use graticule_gossip_core::MeshName;
+use graticule_node_api::client;
+use graticule_node_api::history::{HistoryDocument, NewRevision, SignedDocument as Signed};
+use graticule_node_core::document::changes::{Change, Changed, Effect, changes};
+use graticule_node_core::document::{LoadedDocuments, Source, check_tenant, load, with_version};
+use graticule_node_core::history::{Contents, DocumentKind, DocumentPath};
+use graticule_node_core::policy::TenantId;
+use serde::Serialize;
+
+use super::client::{Caller, call_as};
+use super::output::print_error;
+use super::{Failure, shown};
+use crate::documents::Documents;
+use crate::history::signing_key::SigningKey;
+use crate::world::World;
+
+/// The valid documents of a directory, and the files that they refer to.
+#[derive(Debug)]
+pub(super) struct LocalDocuments {
+    pub(super) loaded: LoadedDocuments,
+    texts: BTreeMap<DocumentPath, String>,
+}
+
+/// The documents that the fleet has published.
+#[derive(Debug)]
+pub(super) struct PublishedDocuments {
+    mesh: MeshName,
+    by_path: BTreeMap<DocumentPath, HistoryDocument>,
+    /// The paths and versions of documents whose rollout was halted.
+    halted: Vec<(String, u64)>,
+}
+
+/// A document that differs.
+#[derive(Debug)]
+pub(super) struct Difference {
+    path: DocumentPath,
+    /// The new text; `None` if the document is to be removed.
+    text: Option<String>,
+}
+
+/// What would change if a directory of documents were published.
+#[derive(Debug, Serialize)]
+pub(super) struct Plan {
+    /// The number of documents that differ.
+    pub(super) documents: usize,
+    /// Whether the new documents permit something that the published ones do not.
+    pub(super) widens: bool,
+    /// The differences by meaning.
+    pub(super) changes: Vec<PlannedChange>,
+}
+
+/// A difference by meaning.
+#[derive(Debug, Serialize)]
+pub(super) struct PlannedChange {
+    /// `fleet`, or the id of a tenant.
+    subject: String,
+    text: String,
+    /// `widens`, `narrows` or `neutral`.
+    effect: &'static str,
+}
+
+impl LocalDocuments {
+    /// Reads and checks a directory. Prints errors and warnings.
+    pub(super) fn read(directory: &Path) -> Result<Self, Failure> {
+        let World { disk, .. } = World::system();
+        let documents = Documents::new(directory.to_owned(), disk);
+        let loaded = documents.load().map_err(|found| {
+            found.iter().for_each(print_error);
+            Failure::Found
+        })?;
+        loaded.warnings.iter().for_each(print_error);
+        let mut texts = BTreeMap::from([(DocumentPath::fleet(), text_of(&documents.fleet())?)]);
+        for tenant in &loaded.documents.tenants {
+            texts.insert(DocumentPath::tenant(tenant.id()), text_of(Path::new(tenant.file()))?);
+            for file in tenant.authority_files() {
+                let path = file.path.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
+                texts.insert(path, file_text(&directory.join(&*file.path))?);
+            }
+        }
+        Ok(Self { loaded, texts })
+    }
+
+    /// Returns the documents, signed in their current versions, with which a history can begin.
+    pub(super) fn signed(&self, key: &SigningKey) -> Result<Vec<Signed>, Failure> {
+        let mesh = &self.loaded.policy.fleet.mesh;
+        let versions = self.loaded.documents.tenants.iter();
+        let versions: BTreeMap<_, _> =
+            versions.map(|tenant| (DocumentPath::tenant(tenant.id()), tenant.version().0)).collect();
+        let version = |path: &DocumentPath| match path.kind() {
+            DocumentKind::Fleet => self.loaded.policy.fleet.version.0,
+            _ => versions.get(path).copied().unwrap_or(1),
+        };
+        let sign =
+            |(path, text): (&DocumentPath, &String)| sign(key, mesh, path, (version(path), Some(text)));
+        self.texts.iter().map(sign).collect()
+    }
+}
+
+/// Returns the text of a document in UTF-8.
+fn text_of(path: &Path) -> Result<String, Failure> {
+    let source = super::source(path)?;
+    // Only the encoding changes: the version stays what it is until the document is published.
+    source.decoded().ok_or_else(|| Failure::Failed(format!("{} is not text", shown(path))))
+}
+
+fn file_text(path: &Path) -> Result<String, Failure> {
+    let text = std::fs::read_to_string(path);
+    text.map_err(|error| {
+        Failure::with_cause(format!("{} cannot be published, which needs PEM files", shown(path)), error)
+    })
+}
+
+/// Signs one version of a document.
+pub(super) fn sign(
+    key: &SigningKey,
+    mesh: &MeshName,
+    path: &DocumentPath,
+    (version, text): (u64, Option<&String>),
+) -> Result<Signed, Failure> {
+    let contents = text.map(|text| Contents(text.clone().into()));
+    let signed = key.sign(mesh, path.clone(), version, contents).map_err(Failure::Failed)?;
+    Ok(Signed {
+        path: path.to_string(),
+        version,
+        text: text.cloned(),
+        key: signed.key.to_string(),
+        signature: signed.signature.to_string(),
+    })
+}
+
+impl PublishedDocuments {
+    /// Gets the documents from the admin API.
+    pub(super) async fn get(admin: Caller<'_>) -> Result<Self, Failure> {
+        let history = call_as(admin, &client::history()).await?;
+        if history.index == 0 {
+            let advice = "begin one with `graticule history found DIR`";
+            return Err(Failure::Failed(format!("the fleet has no history of documents; {advice}")));
+        }
+        let odd = |error: &dyn std::fmt::Display| Failure::with_cause("unexpected response", error);
+        let mesh = history.mesh.parse().map_err(|error| odd(&error))?;
+        let documents = call_as(admin, &client::history_documents()).await?;
+        let by_path = documents.into_iter().map(|document| Ok((document.path.parse()?, document)));
+        let by_path: Result<_, graticule_node_core::history::DocumentPathError> = by_path.collect();
+        let halted = history.changes.into_iter().filter(|change| change.state == "halted");
+        let halted = halted.flat_map(|change| change.documents);
+        let halted = halted.map(|document| (document.path, document.version)).collect();
+        Ok(Self { mesh, by_path: by_path.map_err(|error| odd(&error))?, halted })
+    }
+
+    /// Returns the documents in force as files.
+    pub(super) fn files(&self) -> Vec<(String, String)> {
+        let file = |(path, document): (&DocumentPath, &HistoryDocument)| {
+            Some((path.to_string(), document.text.clone()?))
+        };
+        self.by_path.iter().filter_map(file).collect()
+    }
+
+    /// Returns the documents in force.
+    pub(super) fn load(&self) -> Result<LoadedDocuments, Failure> {
+        let source = |(path, document): (&DocumentPath, &HistoryDocument)| {
+            Some(Source::new(path.as_str(), document.text.clone()?))
+        };
+        let fleet = DocumentPath::fleet();
+        let tenants = self.by_path.iter().filter(|(path, _)| matches!(path.kind(), DocumentKind::Tenant(_)));
+        let tenants: Vec<_> = tenants.filter_map(source).collect();
+        let fleet = self.by_path.get_key_value(&fleet).and_then(source);
+        let fleet =
+            fleet.ok_or_else(|| Failure::Failed("the fleet has published no fleet document".to_owned()))?;
+        load(&fleet, &tenants).map_err(|found| {
+            found.iter().for_each(print_error);
+            Failure::Failed(
+                "the published documents cannot be read by this version; use a newer one".to_owned(),
+            )
+        })
+    }
+
+    /// Returns the documents that differ from those of a directory, ignoring their versions.
+    pub(super) fn differences(&self, local: &LocalDocuments) -> Vec<Difference> {
+        let in_force =
+            self.by_path.iter().filter(|(_, document)| document.text.is_some()).map(|(path, _)| path);
+        let paths: BTreeSet<_> = local.texts.keys().chain(in_force).collect();
+        let differs = |path: &&DocumentPath| {
+            let old = self
+                .by_path
+                .get(*path)
+                .and_then(|document| Some((document.version, document.text.as_ref()?)));
+            match (old, local.texts.get(*path)) {
+                // The nodes have different versions, so it has to be published again.
+                _ if self.is_halted(path) => true,
+                (Some((version, old)), Some(new)) => in_version(path, new, version).as_ref() != Some(old),
+                (old, new) => old.is_some() || new.is_some(),
+            }
+        };
+        let difference =
+            |path: &DocumentPath| Difference { path: path.clone(), text: local.texts.get(path).cloned() };
+        paths.into_iter().filter(differs).map(difference).collect()
+    }
+
+    /// Returns documents that are in force but signed with another key, without those that change anyway.
+    pub(super) fn signed_by_others(&self, key: &SigningKey, changing: &[Difference]) -> Vec<Difference> {
+        let own = key.public().to_string();
+        let is_other = |(path, document): &(&DocumentPath, &HistoryDocument)| {
+            document.key != own && document.text.is_some() && changing.iter().all(|new| new.path != **path)
+        };
+        let equal = |(path, document): (&DocumentPath, &HistoryDocument)| Difference {
+            path: path.clone(),
+            text: document.text.clone(),
+        };
+        self.by_path.iter().filter(is_other).map(equal).collect()
+    }
+
+    /// Checks that the documents belong to this fleet.
+    pub(super) fn check_mesh(&self, local: &LocalDocuments) -> Result<(), Failure> {
+        let (mesh, new) = (&self.mesh, &local.loaded.policy.fleet.mesh);
+        if mesh == new {
+            return Ok(());
+        }
+        let why = "it cannot be renamed, because the certificates of all nodes name it";
+        Err(Failure::Failed(format!("the documents are of mesh `{new}`, the fleet is `{mesh}`; {why}")))
+    }
+
+    /// Returns whether a halted change is still in force on some nodes.
+    fn is_halted(&self, path: &DocumentPath) -> bool {
+        let latest = self.by_path.get(path).map(|document| document.latest);
+        self.halted.iter().any(|(halted, version)| halted == path.as_str() && latest == Some(version + 1))
+    }
+
+    /// Returns the differences that bring back the text before the last change of a tenant's document, and
+    /// the files that it names, if they were removed since.
+    pub(super) fn rollback(&self, tenant: &TenantId) -> Result<Vec<Difference>, Failure> {
+        let path = DocumentPath::tenant(tenant);
+        let document = self.by_path.get(&path);
+        let document = document.ok_or_else(|| Failure::Failed(format!("{path} was never published")))?;
+        // A halted change is in force on some nodes only, so the others have the text before it.
+        let text = if self.is_halted(&path) { &document.text } else { &document.previous };
+        let text = text.clone().ok_or_else(|| Failure::Failed(format!("{path} has no earlier version")))?;
+        let (before, _) = check_tenant(&Source::new(path.as_str(), text.clone()), None);
+        let named = before.iter().flat_map(|before| before.authority_files());
+        let removed = named.filter_map(|file| {
+            let (path, known) = self.by_path.get_key_value(&file.path.parse::<DocumentPath>().ok()?)?;
+            known.text.is_none().then(|| (path.clone(), known.previous.clone()))
+        });
+        let texts: BTreeMap<_, _> = removed.chain([(path, Some(text))]).collect();
+        Ok(texts.into_iter().map(|(path, text)| Difference { path, text }).collect())
+    }
+
+    /// Signs the next version of a document, and the one after it with the current text.
+    pub(super) fn revision(&self, key: &SigningKey, difference: &Difference) -> Result<NewRevision, Failure> {
+        let Difference { path, text } = difference;
+        let known = self.by_path.get(path);
+        let next = known.map_or(0, |known| known.latest) + 1;
+        let in_version =
+            |text: Option<&String>, version| text.and_then(|text| in_version(path, text, version));
+        let (new, old) = (in_version(text.as_ref(), next), known.and_then(|known| known.text.as_ref()));
+        let old = in_version(old, next + 1);
+        Ok(NewRevision {
+            document: sign(key, &self.mesh, path, (next, new.as_ref()))?,
+            fallback: sign(key, &self.mesh, path, (next + 1, old.as_ref()))?,
+        })
+    }
+}
+
+/// Returns the text of a document with another version. Files that are not documents have none.
+fn in_version(path: &DocumentPath, text: &str, version: u64) -> Option<String> {
+    if path.kind() == DocumentKind::File {
+        return Some(text.to_owned());
+    }
+    with_version(&Source::new(path.as_str(), text), version).ok()
+}
+
+impl Plan {
+    /// Compares two sets of documents, of which this many differ in their text.
+    pub(super) fn of(before: &LoadedDocuments, after: &LoadedDocuments, documents: usize) -> Self {
+        let changes = changes(before, after);
+        let widens = changes.iter().any(|change| change.effect == Effect::Widens);
+        Self { documents, widens, changes: changes.into_iter().map(PlannedChange::of).collect() }
+    }
+
+    /// Returns the changes as lines of text.
+    pub(super) fn text(&self) -> String {
+        let line = |change: &PlannedChange| {
+            let subject =
+                if change.subject == FLEET { FLEET.to_owned() } else { format!("tenant {}", change.subject) };
+            format!("{subject}: {}", change.text)
+        };
+        let mut lines: Vec<_> = self.changes.iter().map(line).collect();
+        let documents = self.documents;
+        lines.push(match (documents, lines.is_empty()) {
+            (0, _) => "nothing changes: the fleet has these documents".to_owned(),
+            (_, true) => format!("{documents} documents differ in comments and layout only"),
+            (1, false) => "1 document changes".to_owned(),
+            (_, false) => format!("{documents} documents change"),
+        });
+        lines.join("\n")
+    }
+}
+
+impl PlannedChange {
+    fn of(change: Change) -> Self {
+        let subject = match change.subject {
+            Changed::Fleet => FLEET.to_owned(),
+            Changed::Tenant(id) => id.to_string(),
+        };
+        let effect = match change.effect {
+            Effect::Widens => "widens",
+            Effect::Narrows => "narrows",
+            Effect::Neutral => "neutral",
+        };
+        Self { subject, text: change.text, effect }
+    }
+}
+
+/// The options of commands that publish documents.
+#[derive(Debug, clap::Args)]
+pub(super) struct PublishOptions {
+    #[command(flatten)]
+    key: KeyOption,
+    /// Why the documents change, for the record
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    pub(super) note: String,
+}
+
+/// The option for a signer's private key.
+#[derive(Debug, clap::Args)]
+pub(super) struct KeyOption {
+    /// The private key of the signer
+    #[arg(long, env = "GRATICULE_KEY", value_name = "FILE")]
+    key: PathBuf,
+}
+
+impl PublishOptions {
+    pub(super) fn key(&self) -> Result<SigningKey, Failure> {
+        self.key.read()
+    }
+}
+
+impl KeyOption {
+    /// Reads the key.
+    pub(super) fn read(&self) -> Result<SigningKey, Failure> {
+        SigningKey::read(&self.key).map_err(Failure::Failed)
+    }
+}
+
+const FLEET: &str = "fleet";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn document(path: &str, text: Option<&str>, previous: Option<&str>) -> (DocumentPath, HistoryDocument) {
+        let [text, previous] = [text, previous].map(|text| text.map(str::to_owned));
+        let (key, latest, version) = (String::new(), 4, 3);
+        (
+            path.parse().unwrap(),
+            HistoryDocument { path: path.to_owned(), latest, version, text, previous, key },
+        )
+    }
+
+    #[test]
+    fn rollback_restores_the_previous_text_and_its_files() {
+        let old = "version = 1\nid = \"acme\"\n[[match]]\nhost = \"acme.example\"\n[residency]\nallow = [\"any\"]\n\
+                   [pools.eu]\nbackends = [\"backend.example:443\"]\ntls = { ca = \"acme/ca.pem\", name = \"backend.example\" }\n";
+        let by_path = [
+            document("acme/ca.pem", None, Some("PEM")),
+            document("tenants/acme.toml", Some("new"), Some(old)),
+            document("tenants/beta.toml", Some("only"), None),
+            document("tenants/gamma.toml", Some("on most nodes"), Some("older")),
+        ];
+        let halted = vec![("tenants/gamma.toml".to_owned(), 3), ("tenants/acme.toml".to_owned(), 1)];
+        let published =
+            PublishedDocuments { mesh: "atlas".parse().unwrap(), by_path: by_path.into(), halted };
+        let rollback = |tenant: &str| {
+            let differences = published.rollback(&tenant.parse().unwrap()).ok()?;
+            let texts = differences.into_iter().map(|new| (new.path.to_string(), new.text.unwrap()));
+            Some(texts.collect::<Vec<_>>())
+        };
+        let restored = |path: &str, text: &str| (path.to_owned(), text.to_owned());
+        let files = vec![restored("acme/ca.pem", "PEM"), restored("tenants/acme.toml", old)];
+        assert_eq!(rollback("acme"), Some(files));
+        assert_eq!(rollback("beta"), None, "it does not remove a tenant");
+        assert_eq!(rollback("gamma"), Some(vec![restored("tenants/gamma.toml", "on most nodes")]));
+    }
+}

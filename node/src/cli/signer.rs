@@ -1,0 +1,46 @@
+//! `graticule signer`: the keys with which documents are signed.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+
+use super::output::{print, print_error};
+use super::{Failure, shown};
+use crate::history::signing_key::SigningKey;
+
+/// Create keys for signing documents.
+#[derive(Debug, clap::Args)]
+pub(super) struct SignerOptions {
+    #[command(subcommand)]
+    command: SignerCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum SignerCommand {
+    /// Create a private key, and print its public part
+    New {
+        /// The file to write, which must be kept off the nodes
+        file: PathBuf,
+    },
+    /// Print the public part of a private key
+    Show {
+        /// The file with the private key
+        file: PathBuf,
+    },
+}
+
+pub(super) fn run(options: &SignerOptions) -> Result<(), Failure> {
+    match &options.command {
+        SignerCommand::New { file } => {
+            let key = SigningKey::create(file).map_err(Failure::Failed)?;
+            print_error(format_args!(
+                "wrote the private key to {}; keep it off the nodes. Its public part belongs into `root` of \
+                 `[history]` in every node.toml, or into `[signers.NAME]` of fleet.toml:",
+                shown(file)
+            ));
+            print(key.public());
+        }
+        SignerCommand::Show { file } => print(SigningKey::read(file).map_err(Failure::Failed)?.public()),
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! What `graticule status` says about the history of documents: changes that are in force on some nodes
+//! only, and a missing leader.
+
+use graticule_node_api::history::{History, HistoryChange};
+
+/// Removes all changes that need no attention. Returns `None` if the fleet has no history.
+pub(super) fn unfinished(mut history: History) -> Option<History> {
+    history.changes.retain(|change| change.state == ROLLING || !change.nodes.is_empty());
+    (history.index > 0).then_some(history)
+}
+
+/// Returns a line for each unfinished change, and one if there is no leader.
+pub(super) fn notes(history: &History) -> Vec<String> {
+    let leaderless = missing_leader(history).map(|note| format!("\n{note}"));
+    history.changes.iter().map(note).chain(leaderless).collect()
+}
+
+/// Returns a warning if the history has no leader.
+pub(in crate::cli) fn missing_leader(history: &History) -> Option<String> {
+    let voters = history.voters.join(", ");
+    history.leader.is_none().then(|| {
+        format!(
+            "documents cannot be changed: their history has no leader; are most of its voters up? {voters}"
+        )
+    })
+}
+
+fn note(change: &HistoryChange) -> String {
+    let (index, nodes) = (change.index, change.nodes.join(", "));
+    if change.state != ROLLING {
+        let reason = change.reason.as_deref().and_then(|reason| reason.lines().next()).unwrap_or_default();
+        return format!("\nchange {index} of documents was halted and stays in force on {nodes}: {reason}");
+    }
+    let place = if nodes.is_empty() { String::new() } else { format!(", and in force on {nodes}") };
+    format!("\nchange {index} of documents is being rolled out{place}")
+}
+
+const ROLLING: &str = "rolling";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn change(index: u64, state: &str, nodes: &[&str]) -> HistoryChange {
+        HistoryChange {
+            index,
+            accepted_ms: 0,
+            note: String::new(),
+            state: state.to_owned(),
+            reason: (state != ROLLING).then(|| "7 of 9 requests failed\nhelp".to_owned()),
+            requests: 0,
+            nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
+            documents: Vec::new(),
+        }
+    }
+
+    fn history(leader: Option<&str>, changes: Vec<HistoryChange>) -> History {
+        let voters = ["eu-1", "us-1"].map(str::to_owned).to_vec();
+        History { index: 9, leader: leader.map(str::to_owned), voters, changes, ..History::default() }
+    }
+
+    #[test]
+    fn only_unfinished_changes_are_mentioned() {
+        let changes = vec![
+            change(9, "rolling", &[]),
+            change(8, "rolling", &["eu-1", "us-1"]),
+            change(7, "halted", &["eu-1"]),
+            change(6, "halted", &[]),
+            change(5, "rolled-back", &[]),
+            change(4, "active", &[]),
+        ];
+        let history = unfinished(history(Some("eu-1"), changes)).unwrap();
+        let expected = [
+            "\nchange 9 of documents is being rolled out",
+            "\nchange 8 of documents is being rolled out, and in force on eu-1, us-1",
+            "\nchange 7 of documents was halted and stays in force on eu-1: 7 of 9 requests failed",
+        ];
+        assert_eq!(notes(&history), expected);
+    }
+
+    #[test]
+    fn missing_leader_is_mentioned() {
+        assert!(notes(&history(None, Vec::new()))[0].contains("no leader"));
+        assert!(notes(&history(Some("eu-1"), Vec::new())).is_empty());
+        assert!(unfinished(History::default()).is_none());
+    }
+}

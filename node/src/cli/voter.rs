@@ -1,0 +1,85 @@
+//! `graticule voter`: the nodes that decide about changes of the fleet's documents.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use graticule_gossip_core::NodeName;
+use graticule_node_api::client;
+use graticule_node_api::history::VoterQuery;
+use tokio::time::Instant;
+
+use super::client::{block_on, call_as};
+use super::output::{print, print_error, print_json};
+use super::{AdminOptions, Failure};
+
+/// Manage the nodes that decide about changes of the fleet's documents.
+#[derive(Debug, clap::Args)]
+pub(super) struct VoterOptions {
+    #[command(subcommand)]
+    command: VoterCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum VoterCommand {
+    /// Make a node a voter; a fleet has 1, 3 or 5, best in different regions
+    Add {
+        /// The node
+        node: NodeName,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Make a voter an ordinary node
+    Remove {
+        /// The voter
+        node: NodeName,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// List the voters and their leader
+    List {
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+}
+
+pub(super) fn run(options: VoterOptions) -> Result<(), Failure> {
+    let (query, admin) = match options.command {
+        VoterCommand::Add { node, admin } => (VoterQuery { add: Some(node), remove: None }, admin),
+        VoterCommand::Remove { node, admin } => (VoterQuery { add: None, remove: Some(node) }, admin),
+        VoterCommand::List { admin } => return list(&admin, 0),
+    };
+    let committed = block_on(call_as(admin.at(), &client::change_voters(&query)))??;
+    if admin.json { print_json(&committed) } else { list(&admin, committed.index) }
+}
+
+/// Prints the voters once the called node has applied the entry at `index`.
+fn list(admin: &AdminOptions, index: u64) -> Result<(), Failure> {
+    let history = block_on(async {
+        let begun = Instant::now();
+        loop {
+            let history = call_as(admin.at(), &client::history()).await?;
+            if history.index >= index || begun.elapsed() >= APPLY_TIME_MAX {
+                return Ok::<_, Failure>(history);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    })??;
+    if admin.json {
+        return print_json(&history.voters);
+    }
+    if history.voters.is_empty() {
+        print("the fleet has no history; begin one with `graticule history found DIR`");
+    }
+    if history.voters.len().is_multiple_of(2) && !history.voters.is_empty() {
+        print_error("an even number of voters tolerates no more losses than one voter less: use 1, 3 or 5");
+    }
+    for voter in &history.voters {
+        let is_leader = history.leader.as_ref() == Some(voter);
+        print(format_args!("{voter}{}", if is_leader { " (leader)" } else { "" }));
+    }
+    Ok(())
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a node may take to apply an entry that the voters have committed.
+const APPLY_TIME_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,107 @@
+//! The private key of a signer, in a file that only its owner can read.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use graticule_gossip_core::MeshName;
+use graticule_node_core::history::{Contents, DocumentPath, Signature, SignedDocument, SignerKey};
+use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey as _};
+
+/// A signer's private key (Ed25519).
+#[derive(Debug)]
+pub(crate) struct SigningKey(KeyPair);
+
+impl SigningKey {
+    /// Creates a key and writes it to a new file, in the PEM form of PKCS #8.
+    pub(crate) fn create(path: &Path) -> Result<Self, String> {
+        let shown = path.display();
+        let pair =
+            KeyPair::generate_for(&PKCS_ED25519).map_err(|error| format!("cannot create a key: {error}"))?;
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        let written = file.and_then(|mut file| {
+            file.write_all(pair.serialize_pem().as_bytes())?;
+            file.sync_all()
+        });
+        match written {
+            Ok(()) => Ok(Self(pair)),
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
+                Err(format!("{shown} exists; choose another file, because a lost key cannot be restored"))
+            }
+            Err(error) => Err(format!("cannot write {shown}: {error}")),
+        }
+    }
+
+    /// Reads a key from a file.
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let shown = path.display();
+        let text = fs::read_to_string(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
+        let advice = "expected the private key of a signer, as `graticule signer new FILE` creates it";
+        let pair = KeyPair::from_pem(&text).map_err(|error| format!("{shown}: {error}; {advice}"))?;
+        if pair.algorithm() == &PKCS_ED25519 {
+            return Ok(Self(pair));
+        }
+        Err(format!("{shown} contains a key of another kind; {advice}"))
+    }
+
+    /// Returns the public key.
+    pub(crate) fn public(&self) -> SignerKey {
+        // An Ed25519 key always has this length.
+        SignerKey::new(self.0.der_bytes().try_into().unwrap_or_default())
+    }
+
+    /// Signs one version of a document.
+    pub(crate) fn sign(
+        &self,
+        mesh: &MeshName,
+        path: DocumentPath,
+        version: u64,
+        contents: Option<Contents>,
+    ) -> Result<SignedDocument, String> {
+        let signed = SignedDocument::signed_bytes(mesh, &path, version, contents.as_deref());
+        let signature = self.0.sign(&signed).map_err(|error| format!("cannot sign {path}: {error}"))?;
+        let signature = signature.try_into().map_err(|_| format!("cannot sign {path}: odd signature"))?;
+        let (key, signature) = (self.public(), Signature::new(signature));
+        Ok(SignedDocument { path, version, contents, key, signature })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signature_belongs_to_mesh_path_version_and_contents() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("signer.key");
+        let created = SigningKey::create(&file).unwrap();
+        let key = SigningKey::read(&file).unwrap();
+        assert_eq!(key.public(), created.public());
+        assert!(SigningKey::create(&file).unwrap_err().contains("exists"));
+
+        let (mesh, other): (MeshName, MeshName) = ("atlas".parse().unwrap(), "other".parse().unwrap());
+        let contents = Contents(bytes::Bytes::from_static(b"version = 3\n"));
+        let path: DocumentPath = "tenants/acme.toml".parse().unwrap();
+        let signed = key.sign(&mesh, path, 3, Some(contents)).unwrap();
+        assert!(signed.is_authentic(&mesh));
+        assert!(!signed.is_authentic(&other));
+        let forged = [
+            SignedDocument { version: 4, ..signed.clone() },
+            SignedDocument { contents: None, ..signed.clone() },
+            SignedDocument { path: "tenants/beta.toml".parse().unwrap(), ..signed.clone() },
+            SignedDocument { key: SignerKey::new([7; 32]), ..signed },
+        ];
+        assert!(forged.iter().all(|forged| !forged.is_authentic(&mesh)));
+    }
+
+    #[test]
+    fn other_files_are_refused_with_advice() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("other.key");
+        fs::write(&file, KeyPair::generate().unwrap().serialize_pem()).unwrap();
+        assert!(SigningKey::read(&file).unwrap_err().contains("another kind"));
+        fs::write(&file, "secret").unwrap();
+        assert!(SigningKey::read(&file).unwrap_err().contains("graticule signer new"));
+    }
+}

@@ -1,0 +1,177 @@
+//! Stores the history on disk, in a small transactional database.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use redb::{
+    Builder, Database, ReadableDatabase, ReadableTable, StorageError, TableDefinition, WriteTransaction,
+};
+
+use crate::world::Disk;
+
+mod backend;
+mod error;
+
+use backend::Backend;
+pub use error::{StoreError, StoreProblem};
+
+/// The history on disk. Calls block until the disk responds: use it on a background thread.
+///
+/// After an error of [`Store::write`], open the store again to continue.
+#[derive(Debug)]
+pub struct Store {
+    path: PathBuf,
+    database: Database,
+}
+
+/// Everything that is on disk.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub struct Contents {
+    /// Single values by name.
+    pub meta: BTreeMap<String, Vec<u8>>,
+    /// The entries of the log, sorted by index.
+    pub log: Vec<(u64, Vec<u8>)>,
+    /// The records, sorted by key.
+    pub records: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+/// Changes that are written in one transaction, all or none, in the order of the fields.
+#[derive(Debug, Default, Clone)]
+pub struct Transaction {
+    /// Values to set.
+    pub meta: Vec<(&'static str, Vec<u8>)>,
+    /// Removes log entries from this index on.
+    pub remove_log_from: Option<u64>,
+    /// Log entries to add or replace.
+    pub log: Vec<(u64, Vec<u8>)>,
+    /// Removes log entries before this index.
+    pub remove_log_until: Option<u64>,
+    /// Records to set, or to remove if the value is `None`.
+    pub records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Transaction {
+    /// Returns whether the transaction changes nothing.
+    pub fn is_empty(&self) -> bool {
+        let Self { meta, remove_log_from, log, remove_log_until, records } = self;
+        let removes = remove_log_from.is_some() || remove_log_until.is_some();
+        meta.is_empty() && log.is_empty() && records.is_empty() && !removes
+    }
+}
+
+impl Store {
+    /// Opens the store at `path` and reads its contents. Creates it if the file is missing or empty. A
+    /// file that is refused is not changed.
+    pub fn open(disk: &dyn Disk, path: &Path) -> Result<(Self, Contents), StoreError> {
+        let opened = open(disk, path);
+        let (database, contents) = opened.map_err(|problem| StoreError { path: path.to_owned(), problem })?;
+        Ok((Self { path: path.to_owned(), database }, contents))
+    }
+
+    /// Writes a transaction, which is durable when this returns. After an error, the file contains either
+    /// all of its changes or none.
+    pub fn write(&mut self, transaction: Transaction) -> Result<(), StoreError> {
+        let written = write(&self.database, transaction);
+        written.map_err(|problem| StoreError { path: self.path.clone(), problem })
+    }
+}
+
+fn open(disk: &dyn Disk, path: &Path) -> Result<(Database, Contents), StoreProblem> {
+    let mut backend = Backend::new(disk.open(path)?);
+    if backend.length()? == 0 {
+        // Replaces the whole file at once, so that a crash leaves no incomplete database. The empty file
+        // stays locked until the new one is.
+        create(&backend)?;
+        disk.replace(path, &backend.contents()?)?;
+        backend = Backend::new(disk.open(path)?);
+    }
+    let database = database(&backend)?;
+    let contents = read(&database)?;
+    backend.apply()?;
+    Ok((database, contents))
+}
+
+fn database(backend: &Backend) -> Result<Database, StoreProblem> {
+    let mut builder = Builder::new();
+    // Without the check, redb may panic on damaged files.
+    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+    Ok(builder.create_with_backend(backend.clone())?)
+}
+
+/// Creates an empty store.
+fn create(backend: &Backend) -> Result<(), StoreProblem> {
+    let database = database(backend)?;
+    let writing = database.begin_write()?;
+    writing.open_table(STORE)?.insert(FORMAT_KEY, FORMAT)?;
+    writing.open_table(META)?;
+    writing.open_table(LOG)?;
+    writing.open_table(RECORDS)?;
+    writing.commit()?;
+    Ok(database.close()?)
+}
+
+fn read(database: &Database) -> Result<Contents, StoreProblem> {
+    let reading = database.begin_read()?;
+    let format = reading.open_table(STORE)?.get(FORMAT_KEY)?.map_or(0, |format| format.value());
+    if format > FORMAT {
+        return Err(StoreProblem::Newer(format));
+    }
+    let (meta, log, records) =
+        (reading.open_table(META)?, reading.open_table(LOG)?, reading.open_table(RECORDS)?);
+    let meta = meta.iter()?.map(|entry| entry.map(|(key, value)| (key.value().into(), value.value().into())));
+    let log = log.iter()?.map(|entry| entry.map(|(index, value)| (index.value(), value.value().into())));
+    let records =
+        records.iter()?.map(|entry| entry.map(|(key, value)| (key.value().into(), value.value().into())));
+    Ok(Contents {
+        meta: meta.collect::<Result<_, StorageError>>()?,
+        log: log.collect::<Result<_, StorageError>>()?,
+        records: records.collect::<Result<_, StorageError>>()?,
+    })
+}
+
+fn write(database: &Database, transaction: Transaction) -> Result<(), StoreProblem> {
+    let mut writing = database.begin_write()?;
+    // Otherwise, redb would take a damaged last transaction for an interrupted one, and undo it.
+    writing.set_two_phase_commit(true);
+    change_tables(&writing, transaction)?;
+    Ok(writing.commit()?)
+}
+
+fn change_tables(writing: &WriteTransaction, transaction: Transaction) -> Result<(), StoreProblem> {
+    let mut meta = writing.open_table(META)?;
+    for (key, value) in transaction.meta {
+        meta.insert(key, value.as_slice())?;
+    }
+    let mut log = writing.open_table(LOG)?;
+    if let Some(first) = transaction.remove_log_from {
+        log.retain_in(first.., |_, _| false)?;
+    }
+    for (index, entry) in transaction.log {
+        log.insert(index, entry.as_slice())?;
+    }
+    if let Some(end) = transaction.remove_log_until {
+        log.retain_in(..end, |_, _| false)?;
+    }
+    let mut records = writing.open_table(RECORDS)?;
+    for (key, value) in transaction.records {
+        match value {
+            Some(value) => records.insert(key.as_slice(), value.as_slice())?,
+            None => records.remove(key.as_slice())?,
+        };
+    }
+    Ok(())
+}
+
+/// Values of the store itself.
+const STORE: TableDefinition<&str, u64> = TableDefinition::new("store");
+const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
+const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
+const RECORDS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("records");
+const FORMAT_KEY: &str = "format";
+/// The newest format that this version reads, and the one that it writes.
+const FORMAT: u64 = 1;
+/// The maximum size of redb's cache.
+const CACHE_BYTES: usize = 4 * 1024 * 1024;
+
+#[cfg(test)]
+mod tests;

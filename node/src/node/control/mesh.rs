@@ -1,0 +1,118 @@
+//! Connects a node with others: gossip, tunnels, and what passes through them.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use graticule_gossip::{Carrier, Codec, Gossip, GossipConfig, Inbound, Outbound, Timing};
+use graticule_gossip_core::{Announcement, MeshAddress};
+use graticule_node_core::config::NodeConfig;
+use tokio::sync::mpsc;
+
+use super::FleetState;
+use crate::admin::{self, AdminState, RemoteCall};
+use crate::node::announce::{self, announcement};
+use crate::node::resources::Resources;
+use crate::node::{StartError, generation, worker};
+use crate::peers::{self, AdminHandler, Mesh, MeshParts, MeshSettings, Seed, Tracking};
+use crate::task::{self, Task};
+
+/// Running gossip with its queues to and from the mesh, and the first announcement.
+pub(super) struct GossipHandles {
+    pub(super) gossip: Gossip,
+    pub(super) said: Announcement,
+    pub(super) outbound: mpsc::Receiver<Outbound>,
+    pub(super) inbound: mpsc::Sender<Inbound>,
+}
+
+/// Creates the record of the peers' state.
+pub(super) fn tracking(resources: &Resources) -> Rc<Tracking> {
+    let snapshot = resources.shared.snapshot();
+    let (region, report) = (resources.identity.own().region, announce::report(&snapshot, false));
+    Rc::new(Tracking::new(resources.world.clone(), &region, &snapshot.policy.fleet, report))
+}
+
+pub(super) fn seeds(config: &NodeConfig) -> Vec<Seed> {
+    (1..).zip(&config.mesh.seeds).map(|(at, seed)| Seed::new(at, seed.to_string())).collect()
+}
+
+pub(super) async fn start_gossip(
+    resources: &Resources,
+    codec: Box<dyn Codec>,
+    seeds: &[Seed],
+) -> Result<GossipHandles, StartError> {
+    let (own, config) = (resources.identity.own(), &resources.config);
+    let advertised = MeshAddress { base: config.mesh.advertise, workers: worker::workers(config) as u16 };
+    let said = announcement(&resources.shared.snapshot(), &own, (resources.generation, advertised), false);
+    let (to_mesh, outbound) = mpsc::channel(GOSSIP_QUEUE_MAX);
+    let (inbound, from_mesh) = mpsc::channel(GOSSIP_QUEUE_MAX);
+    let (world, data) = (resources.world.clone(), config.data.clone());
+    let config = GossipConfig {
+        mesh: own.mesh,
+        announcement: said.clone(),
+        seeds: seeds.iter().map(|seed| seed.alias).collect(),
+        timing: Timing::default(),
+        next_generation: Box::new(move || generation::next(&world, &data)),
+    };
+    let carrier = Carrier { outbound: to_mesh, inbound: from_mesh };
+    let gossip = Gossip::start(config, codec, carrier).await.map_err(StartError::Gossip)?;
+    Ok(GossipHandles { gossip, said, outbound, inbound })
+}
+
+/// Creates the mesh. Other nodes can call the admin API through it.
+pub(super) fn create(
+    resources: &Resources,
+    fleet: &FleetState,
+    gossip_in: mpsc::Sender<Inbound>,
+    (seeds, admin): (Vec<Seed>, Arc<AdminState>),
+) -> Rc<Mesh> {
+    let parts = MeshParts {
+        world: resources.world.clone(),
+        shared: Arc::clone(&resources.shared),
+        identity: resources.identity.clone(),
+        endpoint: resources.endpoint.clone(),
+        tracking: Rc::clone(&fleet.tracking),
+        view: fleet.view.clone(),
+        gossip_in,
+        admin: AdminHandler::new(move |call| admin::answer_remote(Arc::clone(&admin), call)),
+        history: fleet.history.clone(),
+    };
+    let mesh = &resources.config.mesh;
+    let settings = MeshSettings {
+        seeds,
+        dial: mesh.dial.clone(),
+        tunnels_per_region_max: mesh.tunnels_per_region_max as usize,
+    };
+    Mesh::new(parts, settings)
+}
+
+/// Starts the tasks that exchange messages with other nodes.
+pub(super) fn start(
+    resources: &Resources,
+    tracking: Rc<Tracking>,
+    mesh: Rc<Mesh>,
+    (gossip, calls): (mpsc::Receiver<Outbound>, mpsc::Receiver<RemoteCall>),
+) -> [Task; 4] {
+    let Resources { world, config, shared, .. } = resources;
+    let (cores, in_flight_max) = (worker::workers(config) as f64, config.requests_in_flight_max);
+    let load = peers::measure(world.clone(), Arc::clone(shared), tracking, cores, in_flight_max);
+    [
+        task::spawn("mesh", Rc::clone(&mesh).run()),
+        task::spawn("gossip carrier", peers::send_gossip(Rc::clone(&mesh), gossip)),
+        task::spawn("remote admin calls", pass_on_calls(mesh, calls)),
+        task::spawn("load", load),
+    ]
+}
+
+/// Sends admin calls to the nodes that they are for.
+async fn pass_on_calls(mesh: Rc<Mesh>, mut calls: mpsc::Receiver<RemoteCall>) {
+    while let Some(RemoteCall { node, call, may_pass_on, answer }) = calls.recv().await {
+        let mesh = Rc::clone(&mesh);
+        task::spawn_detached("remote admin call", async move {
+            // Fails if the caller has stopped waiting.
+            let _ = answer.send(mesh.call_admin(&node, call, may_pass_on).await);
+        });
+    }
+}
+
+/// Maximum number of queued gossip messages in each direction.
+const GOSSIP_QUEUE_MAX: usize = 1_024;

@@ -1,0 +1,82 @@
+//! What a node reports about itself: metrics, traces, and the state behind the admin API.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use super::{ControlSetup, FleetState};
+use crate::admin::{self, Access, AdminState, MetricsPage, RemoteCall};
+use crate::node::resources::Resources;
+use crate::task::{self, Background, Polls, Task, Threads};
+use crate::telemetry::{self, Export, Metrics, MetricsSources, Resource};
+
+/// Starts to measure how long tasks block this thread, if only the control runtime runs on it.
+pub(super) fn measure_polls(resources: &Resources) -> Arc<Polls> {
+    let polls = Arc::new(Polls::new(Arc::clone(&resources.world.clock)));
+    if resources.threads == Threads::Own {
+        polls.measure();
+    }
+    polls
+}
+
+pub(super) fn metrics(setup: &ControlSetup, fleet: &FleetState, polls: Arc<Polls>) -> Arc<Metrics> {
+    let resources = &setup.resources;
+    Arc::new(Metrics::new(MetricsSources {
+        shared: Arc::clone(&resources.shared),
+        view: fleet.view.clone(),
+        tunnels: fleet.tracking.tunnels(),
+        identity: resources.identity.clone(),
+        certificates: resources.certificates.clone(),
+        history: fleet.history.clone(),
+        access_log: setup.access_log.clone(),
+        spans: setup.spans.as_ref().map(|(counts, _)| Arc::clone(counts)),
+        polls,
+        clock: Arc::clone(&resources.world.clock),
+        tenants_max: resources.config.metrics_tenants_max as usize,
+    }))
+}
+
+/// Starts the export of traces and metrics, if it is configured.
+pub(super) fn export(
+    setup: &mut ControlSetup,
+    metrics: &Arc<Metrics>,
+    background: &Arc<Background>,
+) -> Option<Task> {
+    let Resources { world, config, identity, .. } = &setup.resources;
+    let (otlp, (counts, spans)) = config.otlp.as_ref().zip(setup.spans.take())?;
+    let own = identity.own();
+    let resource = Resource { node: own.node, region: own.region };
+    let (metrics, background) = (Arc::clone(metrics), Arc::clone(background));
+    let export = Export { endpoint: otlp.endpoint.clone(), resource, spans, counts, metrics, background };
+    Some(task::spawn("telemetry export", telemetry::export(world.clone(), export)))
+}
+
+pub(super) fn admin_state(
+    setup: &ControlSetup,
+    fleet: &FleetState,
+    metrics: Arc<Metrics>,
+    (remote, background): (mpsc::Sender<RemoteCall>, Arc<Background>),
+) -> Arc<AdminState> {
+    let Resources { world, config, shared, identity, .. } = &setup.resources;
+    let own = identity.own();
+    Arc::new(AdminState {
+        shared: Arc::clone(shared),
+        departure: Arc::clone(&setup.departure),
+        view: fleet.view.clone(),
+        tunnels: fleet.tracking.tunnels(),
+        remote,
+        node: own.node,
+        region: own.region,
+        clock: Arc::clone(&world.clock),
+        http: setup.addresses.http,
+        https: setup.addresses.https,
+        metrics: MetricsPage::new(move || metrics.now().text()),
+        access: Arc::new(Access::new(config.admin.tokens.clone(), config.admin.listen.ip())),
+        subscribers: Arc::default(),
+        own_lists: Arc::default(),
+        fleet_lists: Arc::default(),
+        watchers: admin::watchers(),
+        background,
+        history: fleet.history.clone(),
+    })
+}

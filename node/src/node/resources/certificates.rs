@@ -1,0 +1,89 @@
+//! Loads the certificates of a node: for the mesh, for clients, and for the admin API.
+
+use std::path::Path;
+
+use graticule_node_core::config::NodeConfig;
+use graticule_node_core::document::{LoadedDocuments, Severity};
+
+use crate::certificates::Certificates;
+use crate::identity::{Identity, IdentityFiles};
+use crate::node::StartError;
+use crate::world::World;
+
+/// Loads the node's identity, whose certificate must name this node.
+pub(in crate::node) fn load_identity(world: &World, config: &NodeConfig) -> Result<Identity, StartError> {
+    let files = IdentityFiles {
+        certificate: config.mesh.certificate.clone(),
+        key: config.mesh.key.clone(),
+        authorities: config.mesh.authorities.clone(),
+    };
+    let identity = Identity::load(files, world)?;
+    let own = identity.own();
+    if own.node != config.name {
+        return Err(StartError::Name(format!(
+            "{}: the configuration names this node `{}`, its certificate `{}`; issue a certificate for the one that is right",
+            config.mesh.certificate.display(),
+            config.name,
+            own.node
+        )));
+    }
+    Ok(identity)
+}
+
+/// Loads the certificates for clients. Unusable pairs are logged and do not affect the others.
+pub(in crate::node) fn load_certificates(
+    world: &World,
+    config: &NodeConfig,
+    loaded: &LoadedDocuments,
+) -> Result<Option<Certificates>, StartError> {
+    let Some((certificates, problems)) = read_certificates(world, config)? else { return Ok(None) };
+    for problem in problems {
+        tracing::error!(%problem, "cannot load a certificate");
+    }
+    if let Some(warning) = certificates.missing_certificate_warning() {
+        tracing::warn!(%warning, "certificates");
+    }
+    for diagnostic in loaded.certificate_faults(&certificates.shown()) {
+        match diagnostic.severity {
+            Severity::Error => tracing::error!(%diagnostic, "certificates"),
+            Severity::Warning => tracing::warn!(%diagnostic, "certificates"),
+        }
+    }
+    Ok(Some(certificates))
+}
+
+/// Reads the certificates for clients, if there is an HTTPS listener, and the problems of unusable pairs.
+pub(in crate::node) fn read_certificates(
+    world: &World,
+    config: &NodeConfig,
+) -> Result<Option<(Certificates, Vec<String>)>, StartError> {
+    let Some((_, directory)) = &config.ingress.https else { return Ok(None) };
+    Certificates::load(directory.clone(), world)
+        .map(Some)
+        .map_err(|error| StartError::Certificates(unlisted(directory, &error)))
+}
+
+/// Loads the certificates of the admin API, or returns those of `clients` if both are in the same
+/// directory.
+pub(in crate::node) fn load_admin_certificates(
+    world: &World,
+    config: &NodeConfig,
+    clients: Option<&Certificates>,
+) -> Result<Option<Certificates>, StartError> {
+    let Some(directory) = &config.admin.certificates else { return Ok(None) };
+    if let Some(clients) = clients.filter(|clients| clients.directory() == directory) {
+        return Ok(Some(clients.clone()));
+    }
+    let loaded = Certificates::load(directory.clone(), world);
+    let (certificates, problems) =
+        loaded.map_err(|error| StartError::AdminCertificates(unlisted(directory, &error)))?;
+    for problem in problems.into_iter().chain(certificates.missing_certificate_warning()) {
+        tracing::error!(%problem, "a certificate of the admin API cannot be used");
+    }
+    Ok(Some(certificates))
+}
+
+/// Returns the error for a directory of certificates that cannot be listed.
+pub(in crate::node) fn unlisted(directory: &Path, error: &std::io::Error) -> String {
+    format!("cannot list {}: {error}; create this directory or correct `certificates`", directory.display())
+}

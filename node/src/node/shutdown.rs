@@ -1,0 +1,132 @@
+//! Drains and shuts down the node in the steps that the core decides, and delays readiness after the
+//! start.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_core::Snapshot;
+use graticule_node_core::mesh::Condition;
+use graticule_node_core::shutdown::{Occupancy, ShutdownOutcome, ShutdownOutput};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::history::HistoryHandle;
+use crate::node_state::{DrainControl, NodeState, Phase};
+use crate::tunnel::ShutdownReason;
+
+/// Carries out the steps of a drain, and sends the result to `ended` when the node has drained.
+pub(super) async fn run(
+    departure: Arc<DrainControl>,
+    shared: Arc<NodeState>,
+    phase: watch::Sender<Phase>,
+    ended: watch::Sender<Option<ShutdownReason>>,
+) {
+    loop {
+        match departure.next().await {
+            ShutdownOutput::Announce => {
+                shared.drain.begin();
+                shared.republish();
+                tracing::info!("draining: reporting not ready, still accepting requests");
+                if is_last(&shared.snapshot()) {
+                    tracing::warn!(
+                        "this is the last usable node of its region; the region's backends will receive no requests"
+                    );
+                }
+            }
+            ShutdownOutput::Retract => {
+                shared.drain.end();
+                shared.republish();
+                tracing::info!("no longer draining");
+            }
+            ShutdownOutput::Close => {
+                shared.drain.close();
+                phase.send_replace(Phase::Closing);
+                tracing::info!("closing: no longer accepting, finishing requests in flight");
+            }
+            ShutdownOutput::End(ending) => {
+                ended.send_replace(Some(shutdown_reason(ending)));
+                return std::future::pending().await;
+            }
+        }
+    }
+}
+
+fn shutdown_reason(ending: ShutdownOutcome) -> ShutdownReason {
+    match ending {
+        ShutdownOutcome::Finished => {
+            tracing::info!("everything is finished");
+            ShutdownReason::Left
+        }
+        ShutdownOutcome::Deadline(Occupancy { connections, requests }) => {
+            tracing::warn!(connections, requests, "drain deadline exceeded; aborting what remains");
+            ShutdownReason::Stopped
+        }
+        ShutdownOutcome::Interrupted(Occupancy { connections, requests }) => {
+            tracing::warn!(connections, requests, "told to end twice: cutting off what is left");
+            ShutdownReason::Stopped
+        }
+    }
+}
+
+/// Marks the node as joining, and therefore not ready, until it reaches every other region and is
+/// reached from there, or until a timeout. If it were ready earlier, it would refuse requests that other
+/// regions can serve, and a rolling restart would stop the next node too early.
+pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>) {
+    let joined = async {
+        until(&shared, |snapshot| unreached(snapshot).is_empty()).await;
+        // A single node that is down delays readiness less than a region.
+        let _ = timeout(EVERY_PEER_TIMEOUT, until(&shared, reaches_every_peer)).await;
+        tokio::time::sleep(DIALLED_BACK_TIME).await;
+        if let Some(history) = history {
+            history.caught_up().await;
+        }
+    };
+    if timeout(JOINING_TIMEOUT, joined).await.is_err() {
+        let regions = unreached(&shared.snapshot());
+        tracing::warn!(?regions, "ready without having reached every region");
+    }
+    shared.joining.send_replace(false);
+    // The supervisor treats a finished task as a failure.
+    std::future::pending::<()>().await;
+}
+
+/// Waits until `holds` returns true for the newest snapshot.
+async fn until(shared: &NodeState, holds: impl Fn(&Snapshot) -> bool) {
+    let mut published = shared.published();
+    while !holds(&shared.snapshot()) {
+        if published.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn reaches_every_peer(snapshot: &Snapshot) -> bool {
+    let mut peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
+    peers.all(|peer| peer.condition != Condition::Unreachable)
+}
+
+/// Returns whether no other node of this node's region is usable.
+fn is_last(snapshot: &Snapshot) -> bool {
+    let own = snapshot.mesh.region(snapshot.here.region);
+    own.is_some_and(|own| own.peers.iter().all(|peer| peer.condition != Condition::Usable))
+}
+
+/// Returns the names of the other regions without a usable node.
+fn unreached(snapshot: &Snapshot) -> BTreeSet<String> {
+    let regions = snapshot.policy.fleet.regions.iter().enumerate();
+    let others = regions.filter(|(at, _)| *at != snapshot.here.region.position());
+    let is_reached = |at: usize| {
+        let peers = snapshot.mesh.regions.get(at).map(|region| &region.peers);
+        peers.is_some_and(|peers| peers.iter().any(|peer| peer.condition == Condition::Usable))
+    };
+    others.filter(|(at, _)| !is_reached(*at)).map(|(_, region)| region.name.to_string()).collect()
+}
+
+/// How long a starting node waits for regions, which can be down.
+const JOINING_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long it then waits for single nodes, which can be down.
+const EVERY_PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time in which other nodes dial this node's control endpoint and workers after it has dialled
+/// them.
+const DIALLED_BACK_TIME: Duration = Duration::from_secs(1);

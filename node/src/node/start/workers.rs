@@ -1,0 +1,136 @@
+//! Starts the workers of a node one after the other, and waits until each has bound its sockets.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use graticule_node_core::config::NodeConfig;
+use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
+
+use crate::certificates::Certificates;
+use crate::gateway::{GatewaySettings, Recorders};
+use crate::ingress::IngressLimits;
+use crate::node::resources::Resources;
+use crate::node::worker::{self, ClientAddresses, WorkerSetup, workers};
+use crate::node::{StartError, Threads, Worker};
+use crate::node_state::Phase;
+use crate::task;
+
+/// The running workers, and the addresses at which all of them accept clients.
+pub(super) struct StartedWorkers {
+    pub(super) running: Vec<Worker>,
+    pub(super) clients: ClientAddresses,
+}
+
+/// Starts all workers. Each has its own `recorders`.
+pub(super) async fn start(
+    resources: &Resources,
+    recorders: impl Fn() -> Recorders,
+    phases: watch::Receiver<Phase>,
+) -> Result<StartedWorkers, StartError> {
+    let Resources { world, config, .. } = resources;
+    let tls = resources.certificates.as_ref().map(Certificates::server_config).transpose();
+    let tls = tls.map_err(|error| StartError::Certificates(format!("the TLS library refused: {error}")))?;
+    let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
+    // Workers bind with `SO_REUSEPORT`, so another such process could take some clients. A bind without
+    // it fails then.
+    for address in std::iter::once(config.ingress.http).chain(https) {
+        drop(worker::listen(world, address, false)?);
+    }
+    let mut started = StartedWorkers { running: Vec::new(), clients: (config.ingress.http, https) };
+    for index in 0..workers(config) {
+        let (http, https) = started.clients;
+        let setup = WorkerSetup {
+            world: world.clone(),
+            shared: Arc::clone(&resources.shared),
+            identity: resources.identity.clone(),
+            http,
+            https: https.zip(tls.clone()),
+            announcing: config.ingress.proxy_protocol.as_slice().into(),
+            mesh: worker_address(config.mesh.listen, index)?,
+            limits: limits(config),
+            settings: settings(config, index),
+            links: resources.pools.clone(),
+            recorders: recorders(),
+        };
+        let (ready, is_ready) = oneshot::channel();
+        started.running.push(spawn(setup, ready, phases.clone(), resources.threads)?);
+        started.clients = bound(index, is_ready).await?;
+    }
+    Ok(started)
+}
+
+/// Waits until a worker has bound its sockets, and returns its addresses for clients.
+async fn bound(
+    index: usize,
+    ready: oneshot::Receiver<Result<ClientAddresses, StartError>>,
+) -> Result<ClientAddresses, StartError> {
+    timeout(worker::START_DEADLINE, ready)
+        .await
+        .map_err(|_| StartError::Thread(format!("worker {index} did not start in time")))?
+        .map_err(|_| StartError::Thread(format!("worker {index} ended while it started")))?
+}
+
+fn worker_address(control: SocketAddr, index: usize) -> Result<SocketAddr, StartError> {
+    let port = u16::try_from(index + 1).ok().and_then(|offset| control.port().checked_add(offset));
+    let port = port.filter(|_| control.port() != 0).ok_or_else(|| {
+        let message = "mesh.listen needs a port with one more free after it for each worker";
+        StartError::Listen(control, std::io::Error::other(message))
+    })?;
+    Ok(SocketAddr::new(control.ip(), port))
+}
+
+fn spawn(
+    setup: WorkerSetup,
+    ready: oneshot::Sender<Result<ClientAddresses, StartError>>,
+    phases: watch::Receiver<Phase>,
+    threads: Threads,
+) -> Result<Worker, StartError> {
+    if threads == Threads::This {
+        return Ok(Worker::Here(task::spawn("worker", worker::run(setup, ready, phases))));
+    }
+    let name = format!("worker-{}", setup.settings.worker);
+    let thread = std::thread::Builder::new().name(name).spawn(move || match task::local_runtime() {
+        Ok(runtime) => runtime.block_on(worker::run(setup, ready, phases)),
+        Err(error) => tracing::error!(%error, "cannot create the runtime of a worker"),
+    });
+    thread.map(|thread| Worker::Thread(Some(thread))).map_err(|error| StartError::Thread(error.to_string()))
+}
+
+pub(super) fn limits(config: &NodeConfig) -> IngressLimits {
+    let mut client = config.ingress.limits;
+    client.connections_max = (client.connections_max / workers(config) as u32).max(1);
+    IngressLimits { client, http2: config.ingress.http2 }
+}
+
+pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {
+    let listened = config.ingress.https.as_ref().map(|(listen, _)| listen.port());
+    GatewaySettings {
+        client_address: config.ingress.client_address.clone(),
+        body_timeout: config.ingress.limits.body_timeout,
+        open_timeout: config.mesh.open_timeout,
+        requests_in_flight_max: (config.requests_in_flight_max / workers(config) as u32).max(1),
+        worker,
+        name: config.name.clone(),
+        ready_path: config.ingress.ready_path.clone(),
+        https_port: config.ingress.redirect_port.or(listened).filter(|port| *port != HTTPS_PORT),
+    }
+}
+
+/// The default port of HTTPS.
+const HTTPS_PORT: u16 = 443;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_port_must_be_followed_by_worker_ports() {
+        let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
+        assert_eq!(worker_address(at(7_400), 1).unwrap(), at(7_402));
+        for (port, index) in [(0, 0), (u16::MAX, 0), (u16::MAX - 1, 1), (7_400, usize::from(u16::MAX))] {
+            let text = worker_address(at(port), index).unwrap_err().to_string();
+            assert!(text.contains("one more free after it for each worker"), "{text}");
+        }
+    }
+}

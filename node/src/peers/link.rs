@@ -1,0 +1,94 @@
+//! Maintains the control tunnel to one peer: dials it, and dials again when it is closed.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_node_core::mesh::Backoff;
+use rand::RngCore;
+use tokio::time::timeout;
+
+use super::{Mesh, Role};
+use crate::identity::ExpectedPeer;
+use crate::node_state::PeerTarget;
+use crate::tunnel::{self, Dial, PeeringError, ShutdownReason, TunnelPurpose};
+
+/// How an established tunnel was closed.
+pub(super) struct ClosedTunnel {
+    /// The reason given by the peer or by this node, or the network error.
+    pub(super) reason: String,
+    /// How long the tunnel was established.
+    pub(super) stood: Duration,
+    /// Set if the peer closed the tunnel because it shuts down.
+    pub(super) shutdown_reason: Option<ShutdownReason>,
+}
+
+impl Mesh {
+    /// Maintains and probes a control tunnel to `target` until its task is dropped.
+    pub(super) async fn keep_link(self: Rc<Self>, target: PeerTarget) {
+        let mut backoff = Backoff::default();
+        let mut chance = self.world.chance.generator();
+        let mut said = None;
+        loop {
+            let mut known = self.links.newest();
+            let met = Rc::clone(&self).dial_and_serve(&target).await;
+            if self.shared.drain.is_finished() {
+                // This node shuts down and has closed the tunnel itself.
+                return;
+            }
+            let reason = match met {
+                Ok(ClosedTunnel { reason, stood, shutdown_reason }) => {
+                    backoff.ended(stood);
+                    known = self.links.newest();
+                    if shutdown_reason == Some(ShutdownReason::Left) {
+                        tracing::info!(node = %target.node, reason, "tunnel closed by a peer that shuts down");
+                    } else {
+                        tracing::warn!(node = %target.node, reason, "tunnel down");
+                    }
+                    said = None;
+                    reason
+                }
+                Err(error) => {
+                    let error = error.to_string();
+                    if said.as_ref() == Some(&error) {
+                        tracing::debug!(node = %target.node, error, "still cannot dial a peer");
+                    } else {
+                        tracing::warn!(node = %target.node, address = %target.base, error, "cannot dial a peer");
+                        said = Some(error.clone());
+                    }
+                    error
+                }
+            };
+            self.tracking.disconnected(target.id, reason);
+            let pause = backoff.next(chance.next_u32());
+            // If the peer dials this node in the meantime, it is reachable again and is dialled without
+            // further delay.
+            let _ = timeout(pause, self.links.newer(&target.node, known)).await;
+        }
+    }
+
+    /// Dials a peer, and serves the tunnel until it is closed.
+    async fn dial_and_serve(self: Rc<Self>, target: &PeerTarget) -> Result<ClosedTunnel, PeeringError> {
+        let expect = ExpectedPeer::node(target.node.clone(), target.region.clone());
+        let admit = |peer: &_| self.admit(peer);
+        let dial = || {
+            let (expect, expected_rtt) = (expect.clone(), target.expected_rtt);
+            let dial = Dial { address: target.base, expect, expected_rtt, carries: TunnelPurpose::Control };
+            tunnel::dial(&self.endpoint, &self.identity, dial, admit)
+        };
+        let seen = Cell::new(self.links.newest());
+        let back = || async {
+            self.links.newer(&target.node, seen.get()).await;
+            seen.set(self.links.newest());
+        };
+        let (connection, peer) = tunnel::dial_with_restart(dial, back, target.expected_rtt).await?;
+        let begun = self.world.clock.now();
+        tracing::info!(node = %target.node, address = %target.base, "tunnel up");
+        self.tracking.connected(target.id);
+        let role = Role::Kept(target.id);
+        let serving = Rc::clone(&self).serve_link(connection.clone(), peer.clone(), role);
+        let (reason, ()) = tokio::join!(tunnel::until_closed(&connection, &peer, admit), serving);
+        let (stood, shutdown_reason) = (self.world.clock.now().since(begun), ShutdownReason::of(&connection));
+        Ok(ClosedTunnel { reason, stood, shutdown_reason })
+    }
+}

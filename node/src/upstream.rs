@@ -1,0 +1,14 @@
+//! The backends of this node's region: connections, health checks and trusted certificates.
+
+pub mod checks;
+mod connections;
+mod executor;
+#[cfg(test)]
+pub(crate) mod testing;
+mod transport;
+mod trust;
+
+pub use connections::{
+    BackendAttempt, Connections, LastAttempt, OutgoingRequest, PoolContext, PooledBody, TargetPool,
+};
+pub use trust::{Trust, authority_files};

@@ -1,0 +1,344 @@
+//! One worker's connections to backends, with load balancing, reuse and retries.
+//!
+//! An HTTP/1.1 connection serves one request at a time, from its selection to the end of the response
+//! body; HTTP/2 connections are shared. Dropping a request before that end closes its connection or
+//! stream at once, so that the backend notices that the client has disconnected. A request that may have
+//! reached a backend is retried only if it may be repeated and the tenant's retry budget allows it.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+
+use graticule_node_core::headers::ConnectionAuth;
+use graticule_node_core::policy::{Pool, PoolIndex, Protocol, TenantIndex};
+use graticule_node_core::pool::{Fault, MemberId, PoolState, SelectionContext, request_key};
+use graticule_node_core::retry::{Failure, Replay, Step};
+use graticule_node_core::shared::{RetryBudget, StreakEvent};
+use graticule_node_core::{Moment, Reason};
+use tokio::sync::mpsc;
+use tokio::task::coop::unconstrained;
+
+use super::Trust;
+use super::transport::{self, ConnectError};
+use crate::body::RequestBody;
+use crate::informational::InformationalSender;
+use crate::message::{Response, UpstreamRequest};
+use crate::task::{self, Task};
+use crate::world::World;
+
+mod backends;
+mod connection;
+mod exchange;
+mod handle;
+mod http1;
+mod http2;
+mod in_flight;
+mod response_body;
+mod response_timeout;
+mod retries;
+mod send;
+mod settings_frame;
+mod sweeper;
+mod upgraded;
+mod upload;
+mod uploads;
+
+use backends::Backends;
+use connection::Connection;
+use exchange::Exchange;
+use handle::{PoolHandle, PoolHandles};
+use http1::Http1;
+use http2::RequestContent;
+use in_flight::InFlight;
+pub use response_body::PooledBody;
+use retries::Attempts;
+use upload::anticipates_content;
+
+/// One worker's connections to recently used backends. Must be created and used on that worker's
+/// runtime.
+#[derive(Debug)]
+pub struct Connections {
+    world: World,
+    trust: Trust,
+    backends: Rc<Backends>,
+    handles: Rc<PoolHandles>,
+    _sweeper: Task,
+}
+
+/// Connects a worker's connections to the control runtime.
+#[derive(Debug, Clone)]
+pub struct PoolContext {
+    /// Receives a report when a streak of failures begins at a backend, or becomes long enough for an
+    /// ejection.
+    pub failing: mpsc::Sender<(MemberId, StreakEvent)>,
+    /// The authorities that verify backends' certificates.
+    pub trust: Trust,
+}
+
+/// The pool that a request is sent to, as of one snapshot.
+#[derive(Debug, Clone, Copy)]
+pub struct TargetPool<'a> {
+    /// The tenant that owns the pool.
+    pub tenant: TenantIndex,
+    /// The index of the pool within the tenant.
+    pub index: PoolIndex,
+    /// The configuration of the pool.
+    pub pool: &'a Pool,
+    /// The state of its backends.
+    pub state: &'a Arc<PoolState>,
+    /// The tenant's retry budget.
+    pub budget: &'a RetryBudget,
+    /// The client's address, for pools that select backends by it.
+    pub client: Option<IpAddr>,
+    /// Records the last attempt, if it is needed for logs.
+    pub trail: Option<&'a LastAttempt>,
+}
+
+/// The last attempt to send a request to a backend.
+pub type LastAttempt = Cell<Option<BackendAttempt>>;
+
+/// An attempt to send a request to a backend.
+#[derive(Debug, Clone, Copy)]
+pub struct BackendAttempt {
+    /// The index of the backend's pool within the tenant.
+    pub pool: PoolIndex,
+    /// The address of the backend.
+    pub backend: SocketAddr,
+    /// The number of attempts so far, including this one.
+    pub attempts: u8,
+}
+
+/// A request to send to a backend.
+#[derive(Debug, Clone, Copy)]
+pub struct OutgoingRequest<'r> {
+    /// The head of the request.
+    pub request: &'r UpstreamRequest,
+    /// The body, or what is sent after an upgrade.
+    pub body: &'r RequestBody,
+    /// Receives informational responses; `None` if they are not wanted.
+    pub listener: Option<&'r InformationalSender>,
+}
+
+/// The result of sending a request to one backend, or to a pool.
+type Sent = Result<Response<PooledBody>, Failure>;
+
+impl TargetPool<'_> {
+    fn note(&self, backend: SocketAddr) {
+        let Some(trail) = self.trail else { return };
+        let before = trail.get().map_or(0, |visit| visit.attempts);
+        trail.set(Some(BackendAttempt { pool: self.index, backend, attempts: before.saturating_add(1) }));
+    }
+}
+
+impl OutgoingRequest<'_> {
+    /// Returns after which failures the request can be sent again.
+    fn replay(&self) -> Replay {
+        self.body.replay(self.request.method.is_idempotent())
+    }
+}
+
+impl Connections {
+    /// Creates an empty set of connections. Must be called on the runtime that will use them.
+    pub fn new(world: &World, links: PoolContext) -> Self {
+        let (backends, handles) = (Rc::new(Backends::default()), Rc::new(PoolHandles::new(links.failing)));
+        // The sweep polls every idle connection, which exceeds tokio's default budget for a task.
+        let sweeping = unconstrained(sweeper::run(Rc::clone(&backends), Rc::clone(&handles)));
+        let sweeper = task::spawn("backend connections", sweeping);
+        Self { world: world.clone(), trust: links.trust, backends, handles, _sweeper: sweeper }
+    }
+
+    /// Returns the number of this worker's requests to `backend`, from its selection to the end of the
+    /// response body.
+    pub fn in_flight(&self, backend: SocketAddr) -> u32 {
+        self.backends.in_flight(backend)
+    }
+
+    /// Sends a request to a backend of the pool and waits for the head of the response, which may arrive
+    /// before the request body is sent.
+    ///
+    /// The pool's balance selects the backend. If it cannot be reached, or fails a request that may be
+    /// repeated, the request is sent to another one, to each at most once, as often as the pool's rule
+    /// and the tenant's budget allow. If there is no other backend, one whose connection broke is tried
+    /// again. A request that reached no backend fails with `BackendUnreachable`, or `Overloaded` if the
+    /// pool is at its limits. `pool.response_timeout` runs while the backend has to act: it restarts
+    /// with each chunk of the request body, and pauses while the client has to send the next one. A
+    /// request body that fails is `BadRequest`.
+    ///
+    /// A 101 response is a failure unless the request asks for an upgrade. After it, the bodies of
+    /// request and response carry the new protocol.
+    pub async fn send(
+        &self,
+        asked: &TargetPool<'_>,
+        chance: u32,
+        outgoing: OutgoingRequest<'_>,
+    ) -> Result<Response<PooledBody>, Failure> {
+        let auth = ConnectionAuth::of_request(&outgoing.request.headers);
+        if auth == ConnectionAuth::NtlmHandshake {
+            // No node supports this handshake, so the request must not be sent elsewhere.
+            return Err(Failure::not_sent(Reason::NtlmNotSupported));
+        }
+        if asked.pool.protocol == Protocol::Http1 && outgoing.body.length().is_none() {
+            Box::pin(read_first(&outgoing)).await;
+        }
+        let handle = self.handles.get(asked, &self.backends);
+        let key = request_key(asked.pool, &outgoing.request.headers, asked.client);
+        let now = self.world.clock.now();
+        let ask = SelectionContext { tried: &[], key, turn: handle.next_turn(), chance, now };
+        let Some(member) = handle.choose(&ask) else {
+            return Err(Failure::not_sent(Reason::BackendUnreachable));
+        };
+        let sending = PoolRequest { connections: self, asked, handle: &handle, outgoing, auth };
+        let first = sending.send_to(member, now).await;
+        let mut attempts = Attempts::new(member, chance);
+        match attempts.next_step(&sending, &first) {
+            Step::Stop => attempts.finish(&sending, first),
+            // Boxed, because retries are rare and would enlarge the future of every request.
+            step @ Step::Retry { .. } => Box::pin(sending.retry(attempts, first, step)).await,
+        }
+    }
+}
+
+/// A request that is being sent to the backends of one pool.
+struct PoolRequest<'a> {
+    connections: &'a Connections,
+    asked: &'a TargetPool<'a>,
+    handle: &'a Rc<PoolHandle>,
+    outgoing: OutgoingRequest<'a>,
+    auth: ConnectionAuth,
+}
+
+impl PoolRequest<'_> {
+    /// Sends the request to one backend, and records the outcome and latency.
+    async fn send_to(&self, member: usize, begun: Moment) -> Sent {
+        self.handle.begin(member, begun);
+        let result = self.exchange_with(member).await;
+        let fault = match &result {
+            Ok(response) => Fault::of_status(response.status().as_u16()),
+            Err(failure) => match failure.fault() {
+                None => return result,
+                Some(Fault::Unreachable) => Some(self.handle.unreachable(member)),
+                fault => fault,
+            },
+        };
+        let now = self.connections.world.clock.now();
+        self.handle.report(member, fault, now.since(begun), now);
+        result
+    }
+
+    /// Sends the request to one backend: on an open connection if there is one, and on a new one if
+    /// there is none or the backend closed the open one before it processed the request.
+    async fn exchange_with(&self, member: usize) -> Sent {
+        let Self { connections, asked, handle, outgoing, auth } = self;
+        let in_flight = connections.enter(handle, member)?;
+        asked.note(in_flight.backend().endpoint.address);
+        let load = RequestContent::of(outgoing, *auth);
+        let in_flight = match connections.find_open_connection(in_flight.backend(), load, outgoing).await {
+            None => in_flight,
+            Some(connection) => {
+                let exchange = Exchange::new(in_flight, connection, *auth);
+                match exchange.run(outgoing, asked.pool.response_timeout).await {
+                    Err(failure) if failure.is_unprocessed() => {
+                        outgoing.body.end_reader();
+                        connections.enter(handle, member)?
+                    }
+                    done => return done,
+                }
+            }
+        };
+        let connection = Box::pin(connections.open(handle, asked.pool, in_flight.backend(), load)).await;
+        let connection = connection.map_err(Failure::not_sent)?;
+        Exchange::new(in_flight, connection, *auth).run(outgoing, asked.pool.response_timeout).await
+    }
+}
+
+/// Determines whether a body of unknown length is empty, which HTTP/1.1 declares in the head. If the
+/// method usually has no content, this waits for the first chunk or the end; with other methods, the
+/// body may begin after the response.
+async fn read_first(outgoing: &OutgoingRequest<'_>) {
+    if outgoing.request.is_upgrade {
+        return;
+    }
+    let may_wait = !anticipates_content(&outgoing.request.method);
+    let first = poll_fn(|cx| match outgoing.body.poll_first(cx) {
+        Poll::Pending if may_wait => Poll::Pending,
+        _ => Poll::Ready(()),
+    });
+    first.await;
+}
+
+impl Connections {
+    fn enter(&self, handle: &Rc<PoolHandle>, member: usize) -> Result<InFlight, Failure> {
+        InFlight::enter(&self.backends, handle, member).ok_or(Failure::not_sent(Reason::Overloaded))
+    }
+
+    /// Returns an open connection that can take the request.
+    async fn find_open_connection(
+        &self,
+        backend: &backends::Backend,
+        load: RequestContent,
+        outgoing: &OutgoingRequest<'_>,
+    ) -> Option<Connection> {
+        match backend.endpoint.protocol {
+            Protocol::Http1 if load == RequestContent::Authentication => None,
+            Protocol::Http1 => {
+                self.backends.take_idle(backend, !outgoing.request.method.is_idempotent()).await
+            }
+            Protocol::Http2 => backend.multiplexed.lane(load).map(Connection::Http2),
+        }
+    }
+
+    /// Opens a connection to a backend.
+    async fn open(
+        &self,
+        handle: &Rc<PoolHandle>,
+        pool: &Pool,
+        backend: &backends::Backend,
+        load: RequestContent,
+    ) -> Result<Connection, Reason> {
+        // Lets the runtime poll its sockets first, so that no connection is opened for a client that has
+        // already disconnected.
+        tokio::task::yield_now().await;
+        let _waiting = handle.connecting().ok_or(Reason::Overloaded)?;
+        let (endpoint, limit) = (&backend.endpoint, pool.connect_timeout);
+        let connect = transport::connect(&*self.world.net, &self.trust, endpoint, limit);
+        let failed = |error: Option<ConnectError>| {
+            let address = endpoint.address;
+            backend.set_unreachable(error.as_ref().map_or(Fault::Unreachable, ConnectError::fault));
+            match error {
+                Some(error @ ConnectError::Untrusted(_)) => {
+                    tracing::warn!(%address, %error, "backend presented an unexpected certificate or protocol");
+                }
+                Some(error) => tracing::debug!(%address, %error, "failed to connect to backend"),
+                None => tracing::debug!(%address, "connection limit of backend reached"),
+            }
+            Reason::BackendUnreachable
+        };
+        match endpoint.protocol {
+            Protocol::Http1 => {
+                let stream = connect.await.map_err(|error| failed(Some(error)))?;
+                // A server that sends data first does not use HTTP. Yielding lets the runtime receive
+                // this data.
+                tokio::task::yield_now().await;
+                let mut connection = Http1::new(stream);
+                if connection.is_ready() {
+                    Ok(Connection::Http1(Box::new(connection)))
+                } else {
+                    Err(failed(Some(ConnectError::Unreachable(io::ErrorKind::ConnectionAborted.into()))))
+                }
+            }
+            Protocol::Http2 => {
+                // The timeout includes the wait for another request that is opening a connection.
+                let opened = tokio::time::timeout(limit, backend.multiplexed.open(load, connect)).await;
+                let opened = opened.unwrap_or(Err(Some(ConnectError::TimedOut)));
+                opened.map(Connection::Http2).map_err(failed)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,64 @@
+//! A request's hold on a connection to a backend, until the response is complete.
+
+use graticule_node_core::headers::ConnectionAuth;
+
+use super::connection::Connection;
+use super::in_flight::InFlight;
+use super::uploads::UploadGuard;
+
+/// One request on one connection. Dropping this closes the connection, or the stream of a shared one;
+/// [`finish`](Self::finish) keeps the connection.
+#[derive(Debug)]
+pub(super) struct Exchange {
+    pub(super) connection: Connection,
+    pub(super) in_flight: InFlight,
+    pub(super) wanted: UploadGuard,
+    /// Whether the connection serves no other exchange, for example because it may be authenticated for
+    /// one client.
+    pub(super) is_single_use: bool,
+}
+
+impl Exchange {
+    /// Creates an exchange without sending anything.
+    pub(super) fn new(in_flight: InFlight, connection: Connection, auth: ConnectionAuth) -> Self {
+        let is_single_use = auth != ConnectionAuth::None;
+        Self { connection, in_flight, wanted: UploadGuard::new(None), is_single_use }
+    }
+
+    /// Ends the exchange after the whole response. The connection is kept for another request if this
+    /// one is complete, too. A backend that has responded early does not receive the rest of the
+    /// request.
+    pub(super) fn finish(self) {
+        if !self.is_single_use {
+            self.in_flight.keep(self.connection);
+        }
+    }
+
+    /// Prevents further exchanges on the connection if it is shared.
+    pub(super) fn retire_shared(&self) {
+        if let Connection::Http2(lane) = &self.connection {
+            lane.retire();
+        }
+    }
+
+    /// Returns the connection, from which the body of an HTTP/1.1 response is read.
+    pub(super) fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
+    /// Returns the connection to read the response body from it.
+    pub(super) fn connection_mut(&mut self) -> &mut Connection {
+        &mut self.connection
+    }
+
+    /// Abandons an upgraded stream whose data the backend does not read. The HTTP library would keep an
+    /// HTTP/2 stream in this state for ever, so its connection is retired.
+    pub(super) fn abandon_blocked_stream(&self) {
+        self.retire_shared();
+    }
+
+    /// Records that the response ended early.
+    pub(super) fn record_truncated_response(&self) {
+        self.in_flight.record_truncated_response();
+    }
+}

@@ -1,0 +1,337 @@
+//! An HTTP/1.1 connection to a backend. The task of a request reads and writes it directly.
+
+use std::cell::Cell;
+use std::fmt;
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use graticule_node_core::http1::{
+    BodyDecoder, BodyPart, Framing, HeadReader, MessageError, RequestLine, ResponseHead, read_response,
+    write_request_head,
+};
+use http::{HeaderMap, Method, StatusCode};
+use http_body::{Body, Frame, SizeHint};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf};
+
+use super::OutgoingRequest;
+use super::response_timeout::{Alarm, ResponseTimeout};
+use super::upload::{Upload, anticipates_content};
+use crate::buffers;
+use crate::http1::{MessageWriter, WriteError};
+use crate::message::{BodyError, UpstreamRequest};
+use crate::task::{self, Task};
+use crate::world::Stream;
+
+/// An open HTTP/1.1 connection. Dropping it closes it.
+pub(super) struct Http1 {
+    io: Io,
+    /// Bytes that were received and not parsed yet.
+    input: BytesMut,
+    /// The number of bytes to reserve for a read.
+    read_bytes: usize,
+    /// The timer for the next response, because a new one would cost more.
+    alarm: Option<Alarm>,
+    /// The body of the current response.
+    body: BodyDecoder,
+    /// Whether the connection can be used for another request after the current response.
+    keep_alive: bool,
+    /// Whether the current task is woken when something arrives.
+    is_watched: bool,
+}
+
+enum Io {
+    Open(Stream),
+    /// The response has begun before the end of the upload, so a task sends the rest.
+    Uploading {
+        reader: ReadHalf<Stream>,
+        /// The other half, once the upload is complete.
+        writer: Rc<Cell<Option<WriteHalf<Stream>>>>,
+        _task: Task,
+    },
+    /// The stream was taken over after an upgrade.
+    Taken,
+}
+
+/// Why there is no response to a request.
+pub(super) enum SendError {
+    /// The backend has not responded in time.
+    Late,
+    /// The body of the request has failed.
+    Body(BodyError),
+    /// The connection or the response is broken.
+    Response(BodyError),
+}
+
+impl Http1 {
+    pub(super) fn new(stream: Stream) -> Self {
+        Self {
+            io: Io::Open(stream),
+            input: BytesMut::new(),
+            read_bytes: READ_BYTES_MIN,
+            alarm: None,
+            body: BodyDecoder::new(Framing::Length(0)),
+            keep_alive: true,
+            is_watched: false,
+        }
+    }
+
+    /// Returns whether another request can be sent: the last exchange is complete, and the backend has
+    /// neither closed the connection nor sent anything else.
+    pub(super) fn is_ready(&mut self) -> bool {
+        self.is_ready_or_wakes(&mut Context::from_waker(Waker::noop()))
+    }
+
+    /// Like [`is_ready`](Self::is_ready), immediately before a request is sent. The task is woken when
+    /// the response arrives.
+    pub(super) fn watch(&mut self, cx: &mut Context<'_>) -> bool {
+        self.is_watched = self.is_ready_or_wakes(cx);
+        self.is_watched
+    }
+
+    fn is_ready_or_wakes(&mut self, cx: &mut Context<'_>) -> bool {
+        let is_reusable = self.is_reusable();
+        let Io::Open(stream) = &mut self.io else { return false };
+        is_reusable && Pin::new(stream).poll_read(cx, &mut ReadBuf::new(&mut [0])).is_pending()
+    }
+
+    /// Returns whether the last exchange is complete and left the connection open. The backend may still
+    /// close it.
+    pub(super) fn is_reusable(&mut self) -> bool {
+        self.join_halves();
+        matches!(self.io, Io::Open(_)) && self.keep_alive && self.body.has_ended() && self.input.is_empty()
+    }
+
+    /// Releases the read buffer before the connection becomes idle.
+    pub(super) fn release_buffer(&mut self) {
+        if self.input.is_empty() {
+            buffers::give_back(std::mem::take(&mut self.input));
+        }
+    }
+
+    /// Sends a request on a connection that [is ready](Self::is_ready), and returns the head of its
+    /// response, which may arrive before the request body is sent. `is_last` announces that no other
+    /// request follows. Fails if the backend has to act and does not for `limit`.
+    pub(super) async fn send(
+        &mut self,
+        outgoing: &OutgoingRequest<'_>,
+        upload: Upload,
+        is_last: bool,
+        limit: Duration,
+    ) -> Result<ResponseHead, SendError> {
+        let is_head = outgoing.request.method == Method::HEAD;
+        let mut timeout = ResponseTimeout::new(limit, upload.progress(), self.alarm.take());
+        let mut upload = writer(outgoing, upload, is_last, buffers::take());
+        let mut reader = HeadReader::default();
+        let head = loop {
+            let head = poll_fn(|cx| match self.poll_exchange(&mut upload, (&mut reader, is_head), cx) {
+                Poll::Pending => timeout.poll(cx).map(|()| Err(SendError::Late)),
+                exchanged @ Poll::Ready(_) => exchanged,
+            });
+            let head = head.await?;
+            if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
+                break head;
+            }
+            if let Some(listener) = outgoing.listener {
+                listener.receive(head.status, head.headers);
+            }
+        };
+        self.alarm = Some(timeout.into_alarm());
+        self.body = BodyDecoder::new(head.framing);
+        self.keep_alive = head.keep_alive && !is_last && !upload.has_failed();
+        if upload.is_pending() && self.body.has_ended() {
+            // The backend has responded without the rest of the request, so the rest is not sent.
+            self.keep_alive = false;
+        } else if upload.is_pending() {
+            self.continue_upload(upload);
+        } else {
+            buffers::give_back(upload.into_buffer());
+        }
+        Ok(head)
+    }
+
+    /// Sends as much of the request as possible, and completes with the next response head.
+    fn poll_exchange(
+        &mut self,
+        upload: &mut MessageWriter<Upload>,
+        (reader, is_head): (&mut HeadReader, bool),
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<ResponseHead, SendError>> {
+        if let Io::Open(stream) = &mut self.io
+            && let Poll::Ready(Err(WriteError::Body(error))) = upload.poll(stream, cx)
+        {
+            return Poll::Ready(Err(SendError::Body(error)));
+        }
+        if std::mem::take(&mut self.is_watched) && !upload.has_failed() {
+            return Poll::Pending;
+        }
+        // A backend may respond and close the connection without reading the whole request.
+        self.poll_head(reader, is_head, cx).map_err(SendError::Response)
+    }
+
+    fn poll_head(
+        &mut self,
+        reader: &mut HeadReader,
+        is_head: bool,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<ResponseHead, BodyError>> {
+        loop {
+            if let Some(head) = reader.read(&mut self.input, |input| read_response(input, is_head))? {
+                return Poll::Ready(Ok(head));
+            }
+            if ready!(self.poll_read(cx))? == 0 {
+                return Poll::Ready(Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()));
+            }
+        }
+    }
+
+    /// Reads the next part of the response's body.
+    pub(super) fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        loop {
+            match self.body.next(&mut self.input)? {
+                Some(BodyPart::Data(data)) => return Poll::Ready(Some(Ok(Frame::data(data)))),
+                Some(BodyPart::Trailers(trailers)) => {
+                    return Poll::Ready(Some(Ok(Frame::trailers(HeaderMap::from(&trailers)))));
+                }
+                None if self.body.has_ended() => return Poll::Ready(None),
+                None => {}
+            }
+            if ready!(self.poll_read(cx))? == 0 {
+                let is_complete = self.body.finish();
+                let error = io::Error::from(io::ErrorKind::UnexpectedEof);
+                return Poll::Ready((!is_complete).then(|| Err(error.into())));
+            }
+        }
+    }
+
+    /// Returns whether the whole response has been read.
+    pub(super) fn is_end_stream(&self) -> bool {
+        self.body.has_ended()
+    }
+
+    pub(super) fn size_hint(&self) -> SizeHint {
+        self.body.remaining().map_or_else(SizeHint::new, SizeHint::with_exact)
+    }
+
+    /// Takes the stream after an upgrade, with the data of the new protocol that was already received.
+    pub(super) fn take_stream(&mut self) -> Option<(Stream, Bytes)> {
+        self.join_halves();
+        match std::mem::replace(&mut self.io, Io::Taken) {
+            Io::Open(stream) => Some((stream, self.input.split().freeze())),
+            Io::Uploading { .. } | Io::Taken => None,
+        }
+    }
+
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if self.input.capacity() == 0 {
+            self.input = buffers::take();
+        }
+        self.input.reserve(self.read_bytes);
+        let read = match &mut self.io {
+            Io::Open(stream) => pin!(stream.read_buf(&mut self.input)).poll(cx),
+            Io::Uploading { reader, .. } => pin!(reader.read_buf(&mut self.input)).poll(cx),
+            Io::Taken => Poll::Ready(Ok(0)),
+        };
+        let read = ready!(read)?;
+        self.read_bytes = if read < READ_BYTES_MIN { READ_BYTES_MIN } else { READ_BYTES_MAX };
+        Poll::Ready(Ok(read))
+    }
+
+    /// Sends the rest of a request in a separate task, so that the upload continues while the client
+    /// does not read the response.
+    fn continue_upload(&mut self, mut upload: MessageWriter<Upload>) {
+        let Io::Open(stream) = std::mem::replace(&mut self.io, Io::Taken) else { return };
+        let (reader, mut sender) = tokio::io::split(stream);
+        let writer = Rc::<Cell<_>>::default();
+        let finished = Rc::clone(&writer);
+        let task = task::spawn("rest of an upload", async move {
+            match poll_fn(|cx| upload.poll(&mut sender, cx)).await {
+                Ok(()) => finished.set(Some(sender)),
+                Err(error) => {
+                    tracing::debug!(%error, "upload ended early");
+                    // The backend must not wait for the rest. If this fails, the connection is closed
+                    // already.
+                    let _ = sender.shutdown().await;
+                }
+            }
+        });
+        self.io = Io::Uploading { reader, writer, _task: task };
+    }
+
+    /// Joins the halves of a stream whose upload is complete.
+    fn join_halves(&mut self) {
+        let Io::Uploading { writer, .. } = &self.io else { return };
+        let Some(writer) = writer.take() else { return };
+        if let Io::Uploading { reader, .. } = std::mem::replace(&mut self.io, Io::Taken) {
+            self.io = Io::Open(reader.unsplit(writer));
+        }
+    }
+}
+
+impl fmt::Debug for Http1 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Http1").field("body", &self.body).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for SendError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Late => f.write_str("no response in time"),
+            Self::Body(error) | Self::Response(error) => error.fmt(f),
+        }
+    }
+}
+
+impl SendError {
+    /// Returns whether recipients could disagree about the end of the response.
+    pub(super) fn is_ambiguous_response(&self) -> bool {
+        let Self::Response(error) = self else { return false };
+        matches!(error.downcast_ref(), Some(MessageError::AmbiguousLength | MessageError::UnsupportedCoding))
+    }
+}
+
+/// Returns a writer of the whole request.
+fn writer(
+    outgoing: &OutgoingRequest<'_>,
+    upload: Upload,
+    is_last: bool,
+    mut head: BytesMut,
+) -> MessageWriter<Upload> {
+    let UpstreamRequest { method, target, headers, .. } = outgoing.request;
+    let framing = if !upload.is_end_stream() {
+        Some(upload.size_hint().exact().map_or(Framing::Chunked, Framing::Length))
+    } else if anticipates_content(method) || headers.contains("content-length") {
+        // RFC 9110, section 8.6. In HTTP/2 and HTTP/3, the end of the stream declares an empty body.
+        Some(Framing::Length(0))
+    } else {
+        None
+    };
+    let line = RequestLine { method, target: target.as_str() };
+    write_request_head(&mut head, line, headers, framing, connection_options(outgoing.request, is_last));
+    MessageWriter::new(head, framing, upload)
+}
+
+/// Lists the headers that concern this connection alone in `Connection`, and adds `close` if no other
+/// request follows (RFC 9110, sections 7.6.1 and 10.1.4).
+fn connection_options(request: &UpstreamRequest, is_last: bool) -> &'static str {
+    match (request.is_upgrade, request.headers.contains("te")) {
+        (true, true) => "upgrade, te",
+        (true, false) => "upgrade",
+        (false, true) if is_last => "close, te",
+        (false, true) => "te",
+        (false, false) if is_last => "close",
+        (false, false) => "",
+    }
+}
+
+/// The number of bytes to reserve for a read from a quiet connection, and from a busy one.
+const READ_BYTES_MIN: usize = 4 * 1024;
+const READ_BYTES_MAX: usize = 32 * 1024;

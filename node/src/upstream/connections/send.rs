@@ -1,0 +1,152 @@
+//! Sends one request on one connection, and waits for the head of its response.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use graticule_node_core::Reason;
+use graticule_node_core::headers;
+use graticule_node_core::retry::Failure;
+use http::StatusCode;
+
+use super::connection::Connection;
+use super::exchange::Exchange;
+use super::http1::SendError;
+use super::response_body::PooledBody;
+use super::response_timeout::ResponseTimeout;
+use super::upgraded::Upgraded;
+use super::upload::Upload;
+use super::uploads::UploadGuard;
+use super::{OutgoingRequest, Sent, http2};
+use crate::body::{self, ReplayRetention};
+use crate::message::Response;
+
+impl Exchange {
+    /// Sends the request and waits for the head of the response. Fails if the backend takes longer than
+    /// `limit`.
+    pub(super) async fn run(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Sent {
+        let is_last = self.is_single_use;
+        let Connection::Http1(connection) = &mut self.connection else {
+            return Box::pin(self.run_http2(outgoing, limit)).await;
+        };
+        let upload = Upload::begin(outgoing, ReplayRetention::Repeatable);
+        self.wanted = UploadGuard::new(upload.progress());
+        let head = match connection.send(outgoing, upload, is_last, limit).await {
+            Ok(head) => head,
+            Err(error) => return Err(self.failed_http1(&error)),
+        };
+        if headers::is_connection_authenticated(&head.headers) {
+            self.is_single_use = true;
+        }
+        let is_switching = head.status == StatusCode::SWITCHING_PROTOCOLS;
+        if is_switching && !outgoing.request.is_upgrade {
+            return Err(BROKEN);
+        }
+        let body =
+            if is_switching { self.upgrade_http1(outgoing).ok_or(BROKEN)? } else { PooledBody::http1(self) };
+        Ok(Response::from_parts(head.status, head.headers, body))
+    }
+
+    /// Takes the connection over after the backend has switched protocols.
+    fn upgrade_http1(mut self, outgoing: &OutgoingRequest<'_>) -> Option<PooledBody> {
+        let Connection::Http1(connection) = &mut self.connection else { return None };
+        let (stream, opening) = connection.take_stream()?;
+        let input = outgoing.body.reader(ReplayRetention::Nothing)?;
+        Some(PooledBody::upgraded(Upgraded::http1(stream, opening, input), self))
+    }
+
+    async fn run_http2(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Sent {
+        let tls = self.in_flight.backend().endpoint.tls.is_some();
+        let Connection::Http2(lane) = &mut self.connection else { return Err(BROKEN) };
+        let asked = http2::upgrade(outgoing.request, lane).transpose().map_err(Failure::sent)?;
+        let upload = Upload::begin(outgoing, ReplayRetention::UntilProcessed);
+        let progress = upload.progress();
+        self.wanted = UploadGuard::new(progress.clone());
+        let mut sending = pin!(lane.send(http2::request(outgoing, asked.as_ref(), upload, tls)));
+        let mut timeout = ResponseTimeout::new(limit, progress, None);
+        let sent = poll_fn(|cx| match sending.as_mut().poll(cx) {
+            Poll::Pending => timeout.poll(cx).map(|()| None),
+            Poll::Ready(sent) => Poll::Ready(Some(sent)),
+        });
+        let mut response = match sent.await.ok_or(LATE)? {
+            Ok(response) => response,
+            Err(error) => return Err(self.failed_http2(&error, outgoing)),
+        };
+        let Some((status, headers)) = http2::head(&response) else {
+            self.warn_of_ambiguous_response();
+            return Err(BROKEN);
+        };
+        if headers::is_connection_authenticated(&headers) {
+            self.retire_shared();
+        }
+        let Some(asked) = asked else {
+            let is_expected = status != StatusCode::SWITCHING_PROTOCOLS;
+            let body = PooledBody::http2(response.into_body(), self);
+            return if is_expected { Ok(Response::from_parts(status, headers, body)) } else { Err(BROKEN) };
+        };
+        if status != StatusCode::OK {
+            // The HTTP library accepts only 200 as agreement. Passing on another success would deny that
+            // there is one.
+            let body = PooledBody::http2(response.into_body(), self);
+            return if status.is_success() {
+                Err(BROKEN)
+            } else {
+                Ok(Response::from_parts(status, headers, body))
+            };
+        }
+        let stream = hyper::upgrade::on(&mut response).await.map_err(|_| BROKEN)?;
+        let input = outgoing.body.reader(ReplayRetention::Nothing).ok_or(BROKEN)?;
+        let upgraded = Upgraded::http2(stream, input);
+        if let Connection::Http2(lane) = &self.connection {
+            lane.track_body(upgraded.progress());
+        }
+        let mut response = Response::from_parts(status, headers, PooledBody::upgraded(upgraded, self));
+        let mut status = status;
+        asked.answer(&mut status, response.headers_mut());
+        *response.status_mut() = status;
+        Ok(response)
+    }
+
+    fn warn_of_ambiguous_response(&self) {
+        let address = self.in_flight.backend().endpoint.address;
+        tracing::warn!(
+            %address,
+            "backend response declares its length twice, or has a transfer coding other than chunked"
+        );
+    }
+
+    /// Returns why there is no response over HTTP/1.1.
+    fn failed_http1(&self, error: &SendError) -> Failure {
+        tracing::debug!(%error, "no response from backend");
+        if error.is_ambiguous_response() {
+            self.warn_of_ambiguous_response();
+        }
+        match error {
+            SendError::Late => LATE,
+            SendError::Body(error) => Failure::sent(body::fault(&**error)),
+            SendError::Response(_) => BROKEN,
+        }
+    }
+
+    /// Returns why there is no response over HTTP/2.
+    fn failed_http2(&self, error: &http2::Error, outgoing: &OutgoingRequest<'_>) -> Failure {
+        tracing::debug!(error = %error.error(), "no response from backend");
+        let is_unprocessed = http2::is_unprocessed(error);
+        if is_unprocessed {
+            self.retire_shared();
+        }
+        if is_unprocessed && outgoing.body.is_whole() {
+            Failure::unprocessed(Reason::BackendFailed)
+        } else if error.error().is_user() {
+            Failure::sent(body::fault(error.error()))
+        } else {
+            BROKEN
+        }
+    }
+}
+
+/// The backend has not responded in time.
+const LATE: Failure = Failure::sent(Reason::BackendTimeout);
+/// The connection or the response is broken.
+const BROKEN: Failure = Failure::sent(Reason::BackendFailed);

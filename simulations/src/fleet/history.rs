@@ -1,0 +1,107 @@
+//! Begins the replicated history of a fleet's documents, and signs documents for it, as an operator does.
+
+use std::io;
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use bytes::Bytes;
+use graticule_gossip_core::MeshName;
+use graticule_node_api::client::{self, Call, Method};
+use graticule_node_api::history::{HistoryDocument, NewHistory, NewRevision, SignedDocument, VoterQuery};
+use graticule_node_core::document::{Source, with_version};
+use graticule_node_core::history::{self, DocumentPath, Signature, SignerKey};
+use http::{Request, header};
+use http_body_util::Full;
+use serde::de::DeserializeOwned;
+
+use super::{Answer, Fleet};
+use crate::plan::{FIRST_VERSION, HOME, MESH};
+
+impl Fleet {
+    /// Starts the first voter with the documents in its directory, and begins the history with them. All
+    /// other nodes get them from there.
+    pub(super) async fn begin_history(&self) -> io::Result<()> {
+        let Some(founder) = self.plan.voters().next() else { return Ok(()) };
+        let (machine, documents) = (self.machine(&founder)?, self.plan.documents());
+        for (path, text) in &documents {
+            machine.host().disk().put(format!("{HOME}/{path}"), text.clone());
+        }
+        machine.start().await?;
+        let signed = documents.iter().map(|(path, text)| sign(path, FIRST_VERSION, Some(text.clone())));
+        let history = NewHistory { documents: signed.collect::<io::Result<_>>()? };
+        self.call(&founder, &client::found_history(&history)).await?;
+        for (path, _) in &documents {
+            machine.host().disk().remove(format!("{HOME}/{path}"));
+        }
+        Ok(())
+    }
+
+    /// Adds the other voters of a history. All nodes must be connected.
+    pub(crate) async fn add_voters(&self) -> io::Result<()> {
+        let voters: Vec<_> = self.plan.voters().collect();
+        for voter in voters.iter().skip(1) {
+            let add = Some(voter.parse().map_err(io::Error::other)?);
+            self.call(&voters[0], &client::change_voters(&VoterQuery { add, remove: None })).await?;
+        }
+        Ok(())
+    }
+
+    async fn call<T: DeserializeOwned>(&self, node: &str, call: &Call<T>) -> io::Result<T> {
+        read(call, &self.ask_admin(node, request(call)?).await?)
+    }
+}
+
+/// Returns the request for a call of the admin API.
+pub(crate) fn request<T: DeserializeOwned>(call: &Call<T>) -> io::Result<Request<Full<Bytes>>> {
+    let method = match call.method() {
+        Method::Get => http::Method::GET,
+        Method::Post => http::Method::POST,
+    };
+    let body = Full::new(Bytes::copy_from_slice(call.body()));
+    let request = Request::builder().method(method).uri(call.path()).header(header::HOST, "localhost");
+    request.body(body).map_err(io::Error::other)
+}
+
+/// Returns the result of a call of the admin API.
+pub(crate) fn read<T: DeserializeOwned>(call: &Call<T>, answer: &Answer) -> io::Result<T> {
+    call.read(answer.status.as_u16(), &answer.body).map_err(io::Error::other)
+}
+
+/// Returns the settings with which nodes take part in the history.
+pub(super) fn settings() -> io::Result<String> {
+    Ok(format!("\n[history]\nroot = [\"{}\"]\n", public_key(&key()?)?))
+}
+
+/// Signs the next version of a document with this text, and the one after it with the current text, as
+/// `graticule apply` does.
+pub(crate) fn revision(known: &HistoryDocument, text: String) -> io::Result<NewRevision> {
+    let next = known.latest + 1;
+    let current = known.text.as_ref().map(|text| {
+        let found = |found| io::Error::other(format!("{found:?}"));
+        with_version(&Source::new(&*known.path, text.clone()), next + 1).map_err(found)
+    });
+    Ok(NewRevision {
+        document: sign(&known.path, next, Some(text))?,
+        fallback: sign(&known.path, next + 1, current.transpose()?)?,
+    })
+}
+
+fn sign(path: &str, version: u64, text: Option<String>) -> io::Result<SignedDocument> {
+    let mesh: MeshName = MESH.parse().map_err(io::Error::other)?;
+    let parsed: DocumentPath = path.parse().map_err(io::Error::other)?;
+    let contents = text.as_ref().map(String::as_bytes);
+    let signed = history::SignedDocument::signed_bytes(&mesh, &parsed, version, contents);
+    let key = key()?;
+    let signature = key.sign(&signed).as_ref().try_into().map_err(io::Error::other)?;
+    let signature = Signature::new(signature).to_string();
+    Ok(SignedDocument { path: path.to_owned(), version, text, key: public_key(&key)?, signature })
+}
+
+/// Returns the key of the only signer, which is the same in every run.
+fn key() -> io::Result<Ed25519KeyPair> {
+    Ed25519KeyPair::from_seed_unchecked(&[7; 32]).map_err(io::Error::other)
+}
+
+fn public_key(key: &Ed25519KeyPair) -> io::Result<String> {
+    let bytes = key.public_key().as_ref().try_into().map_err(io::Error::other)?;
+    Ok(SignerKey::new(bytes).to_string())
+}

@@ -1,0 +1,328 @@
+//! The plan of a simulated fleet, and the configuration and documents derived from it.
+
+use std::fmt::Write;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use graticule_geo::{Coordinates, Country, STARTER_SETS};
+
+use crate::Link;
+
+/// The plan of a fleet.
+#[derive(Debug, Clone)]
+pub struct FleetPlan {
+    /// The regions.
+    pub regions: Vec<RegionPlan>,
+    /// The tenants whose requests are served.
+    pub tenants: Vec<TenantPlan>,
+    /// Maximum number of requests in flight on each node.
+    pub requests_in_flight_max: u32,
+    /// Maximum additional latency of a packet between two nodes, uniformly distributed.
+    pub jitter: Duration,
+    /// The number of voters of the history that the nodes get their documents from, each in another
+    /// region; 0 if documents are files.
+    pub history_voters: u8,
+}
+
+/// A region. Its nodes are named `<region>-1`, `<region>-2` and so on.
+#[derive(Debug, Clone)]
+pub struct RegionPlan {
+    /// The name of the region.
+    pub name: String,
+    /// The country whose law applies.
+    pub country: Country,
+    /// The location of all its hosts.
+    pub coordinates: Coordinates,
+    /// Labels that rules can refer to.
+    pub labels: Vec<String>,
+    /// Number of nodes, 1 to [`RegionPlan::NODES_MAX`].
+    pub nodes: u8,
+    /// Number of backends, 1 to [`RegionPlan::BACKENDS_MAX`].
+    pub backends: u8,
+    /// The response time of its backends.
+    pub backend_latency: Duration,
+}
+
+/// A tenant.
+#[derive(Debug, Clone)]
+pub struct TenantPlan {
+    /// The tenant's ID; its requests are sent to the host `<id>.example`.
+    pub id: String,
+    /// The lines of its document's residency table.
+    pub residency: String,
+    /// The regions where the tenant has a pool.
+    pub pools: Vec<String>,
+    /// How long a backend may take to start its response; the product's default if `None`.
+    pub response_timeout: Option<Duration>,
+}
+
+impl TenantPlan {
+    /// Returns the host name that the tenant's requests are sent to.
+    pub fn host(&self) -> String {
+        format!("{}.example", self.id)
+    }
+
+    /// Returns version `version` of the tenant's document with the rules `residency`. `backends` returns
+    /// the backend addresses of a region; a region without addresses gets no pool.
+    pub fn document(
+        &self,
+        version: u64,
+        residency: &str,
+        backends: impl Fn(&str) -> Vec<SocketAddr>,
+    ) -> String {
+        let mut text = format!(
+            "version = {version}\nid = \"{}\"\n\n[[match]]\nhost = \"{}\"\n\n[residency]\n{residency}\n",
+            self.id,
+            self.host(),
+        );
+        for region in &self.pools {
+            let backends: Vec<_> = backends(region).iter().map(|at| format!("\"{at}\"")).collect();
+            if backends.is_empty() {
+                continue;
+            }
+            // Writing to a string cannot fail.
+            let _ = write!(
+                text,
+                "\n[pools.{region}]\nbackends = [{}]\ncheck = {{ path = \"{CHECK_PATH}\", host = \"{}\" }}\n",
+                backends.join(", "),
+                self.host(),
+            );
+            if let Some(timeout) = self.response_timeout {
+                let _ = writeln!(text, "response_timeout = \"{}ms\"", timeout.as_millis());
+            }
+        }
+        text
+    }
+}
+
+impl RegionPlan {
+    /// Maximum number of nodes in a region.
+    pub const NODES_MAX: u8 = 200;
+    /// Maximum number of backends in a region.
+    pub const BACKENDS_MAX: u8 = 40;
+
+    /// Returns a region with one node and one backend.
+    pub fn new(name: &str, country: Country, coordinates: Coordinates) -> Self {
+        Self {
+            name: name.to_owned(),
+            country,
+            coordinates,
+            labels: Vec::new(),
+            nodes: 1,
+            backends: 1,
+            backend_latency: Duration::ZERO,
+        }
+    }
+
+    /// Returns the names of the region's nodes.
+    pub fn node_names(&self) -> impl Iterator<Item = String> {
+        (1..=self.nodes).map(|number| format!("{}-{number}", self.name))
+    }
+}
+
+impl FleetPlan {
+    /// Default maximum of requests in flight on each node, equal to the product's default.
+    pub const REQUESTS_IN_FLIGHT_MAX: u32 = 10_000;
+
+    /// Returns a region by name.
+    pub fn region(&self, name: &str) -> Option<&RegionPlan> {
+        self.regions.iter().find(|region| region.name == name)
+    }
+
+    /// Returns the region of a node.
+    pub fn region_of(&self, node: &str) -> Option<&RegionPlan> {
+        self.regions.iter().find(|region| region.node_names().any(|name| name == node))
+    }
+
+    /// Returns the names of all nodes, by region.
+    pub fn node_names(&self) -> impl Iterator<Item = String> {
+        self.regions.iter().flat_map(RegionPlan::node_names)
+    }
+
+    /// Returns the properties of the link from one node to another without faults.
+    pub(crate) fn base_link(&self, from: &str, to: &str) -> Option<Link> {
+        let (from, to) = (self.region_of(from)?, self.region_of(to)?);
+        Some(Link { jitter: self.jitter, ..Link::between(from.coordinates, to.coordinates) })
+    }
+
+    /// Returns the nodes that vote about the history of documents.
+    pub(crate) fn voters(&self) -> impl Iterator<Item = String> {
+        let regions = self.regions.iter().take(self.history_voters.into());
+        regions.filter_map(|region| region.node_names().next())
+    }
+
+    /// Returns a tenant by ID.
+    pub fn tenant(&self, id: &str) -> Option<&TenantPlan> {
+        self.tenants.iter().find(|tenant| tenant.id == id)
+    }
+
+    /// Returns the fleet document.
+    pub fn document(&self) -> String {
+        let mut text = format!("version = 1\nmesh = \"{MESH}\"\n");
+        for region in &self.regions {
+            let (latitude, longitude) = (region.coordinates.latitude(), region.coordinates.longitude());
+            let labels: Vec<_> = region.labels.iter().map(|label| format!("\"{label}\"")).collect();
+            let _ = write!(
+                text,
+                "\n[regions.{}]\ncountry = \"{}\"\nlatitude = {latitude}\nlongitude = {longitude}\nlabels = [{}]\n",
+                region.name,
+                region.country,
+                labels.join(", ")
+            );
+        }
+        text + "\n" + STARTER_SETS
+    }
+
+    /// Returns the first versions of all documents, with their paths in the directory of documents.
+    pub(crate) fn documents(&self) -> Vec<(String, String)> {
+        let tenants = self.tenants.iter().map(|tenant| {
+            let text = self.tenant_document(tenant, FIRST_VERSION, &tenant.residency);
+            (tenant_path(&tenant.id), text)
+        });
+        std::iter::once(("fleet.toml".to_owned(), self.document())).chain(tenants).collect()
+    }
+
+    /// Returns a tenant document for a fleet in memory.
+    pub(crate) fn tenant_document(&self, tenant: &TenantPlan, version: u64, residency: &str) -> String {
+        let backends = |name: &str| {
+            let found = (1..).zip(&self.regions).find(|(_, region)| region.name == name);
+            let addresses = found.map(|(number, region)| {
+                (1..=region.backends).map(move |backend| address(number, Role::Backend(backend)))
+            });
+            let addresses = addresses.into_iter().flatten();
+            addresses.map(|address| SocketAddr::new(address, BACKEND_PORT)).collect()
+        };
+        tenant.document(version, residency, backends)
+    }
+
+    /// Returns the DNS names of the seeds that every node is configured with: all nodes of a small
+    /// fleet, and some nodes of a large one, from as many regions as possible.
+    pub(crate) fn seeds(&self) -> Vec<String> {
+        let mut numbered: Vec<_> = self
+            .regions
+            .iter()
+            .flat_map(|region| (1..=region.nodes).zip(region.node_names()))
+            .enumerate()
+            .map(|(at, (number, name))| (number, at, name))
+            .collect();
+        numbered.sort_unstable();
+        numbered.truncate(SEEDS_MAX);
+        numbered.sort_unstable_by_key(|(_, at, _)| *at);
+        numbered.iter().map(|(.., name)| dns_name(name)).collect()
+    }
+
+    /// Returns every node with its address.
+    pub(crate) fn nodes(&self) -> Vec<NodePlan> {
+        let regions = (1..).zip(&self.regions);
+        let nodes = regions.flat_map(|(region, plan)| {
+            (1..=plan.nodes).map(move |node| NodePlan {
+                name: format!("{}-{node}", plan.name),
+                region: plan.clone(),
+                address: address(region, Role::Node(node)),
+            })
+        });
+        nodes.collect()
+    }
+}
+
+/// A node of the fleet.
+#[derive(Debug, Clone)]
+pub(crate) struct NodePlan {
+    pub(crate) name: String,
+    pub(crate) region: RegionPlan,
+    pub(crate) address: IpAddr,
+}
+
+impl NodePlan {
+    /// Returns the node's DNS name.
+    pub(crate) fn dns_name(&self) -> String {
+        dns_name(&self.name)
+    }
+
+    /// Returns the node's `node.toml`, with these names as seeds.
+    pub(crate) fn configuration(&self, seeds: &[String], requests_in_flight_max: u32) -> String {
+        let seeds: Vec<_> = seeds.iter().map(|seed| format!("\"{seed}:{MESH_PORT}\"")).collect();
+        format!(
+            r#"name = "{name}"
+data = "{DATA}"
+documents = "{HOME}"
+workers = 1
+
+[limits]
+requests_in_flight_max = {requests_in_flight_max}
+
+[geo]
+databases = ["{GEO}"]
+embedded = false
+
+[ingress]
+http = "0.0.0.0:{HTTP_PORT}"
+
+[mesh]
+listen = "{address}:{MESH_PORT}"
+seeds = [{seeds}]
+certificate = "{HOME}/node.pem"
+key = "{HOME}/node.key"
+authorities = "{HOME}/ca.pem"
+
+[admin]
+listen = "127.0.0.1:{ADMIN_PORT}"
+
+[access_log]
+path = "{ACCESS_LOG}"
+"#,
+            name = self.name,
+            address = self.address,
+            seeds = seeds.join(", "),
+        )
+    }
+}
+
+/// Returns the path of a tenant's document in the directory of documents.
+pub(crate) fn tenant_path(tenant: &str) -> String {
+    format!("tenants/{tenant}.toml")
+}
+
+/// Returns the DNS name of a node.
+pub(crate) fn dns_name(node: &str) -> String {
+    format!("{node}.nodes.example")
+}
+
+/// The purpose of a host in a region.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Role {
+    Node(u8),
+    Backend(u8),
+    Client,
+}
+
+/// Returns the address of a host in the region with this number.
+pub(crate) fn address(region: u8, role: Role) -> IpAddr {
+    let host = match role {
+        Role::Node(number) => number,
+        Role::Backend(number) => RegionPlan::NODES_MAX + number,
+        Role::Client => 252,
+    };
+    Ipv4Addr::new(10, 0, region, host).into()
+}
+
+/// The version of the documents that a fleet begins with.
+pub(crate) const FIRST_VERSION: u64 = 1;
+pub(crate) const MESH: &str = "simulated";
+pub(crate) const HTTP_PORT: u16 = 80;
+pub(crate) const MESH_PORT: u16 = 7_400;
+pub(crate) const ADMIN_PORT: u16 = 9_901;
+pub(crate) const BACKEND_PORT: u16 = 8_080;
+/// The directory of a node's configuration, certificates and documents.
+pub(crate) const HOME: &str = "/etc/graticule";
+/// The directory of a node's persistent state.
+const DATA: &str = "/var/lib/graticule";
+/// A node's access log.
+pub(crate) const ACCESS_LOG: &str = "/var/log/graticule/access.log";
+/// A node's geo database.
+pub(crate) const GEO: &str = "/var/lib/geo/countries.mmdb";
+/// Maximum number of seeds that nodes are configured with: about as many as an operator would write by
+/// hand.
+const SEEDS_MAX: usize = 12;
+/// The path of health checks.
+pub(crate) const CHECK_PATH: &str = "/healthz";

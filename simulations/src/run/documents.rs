@@ -1,0 +1,230 @@
+//! Observes which documents the nodes of a fleet with a history use, and checks that they agree.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_core::Policy;
+use graticule_node_core::policy::Tenant;
+use tokio::sync::Mutex;
+use tokio::time::sleep_until;
+
+use super::RunContext;
+use super::chronicle::InvariantViolation;
+use crate::judge::{Fate, Sample};
+use crate::plan::FIRST_VERSION;
+use crate::scenario::{Load, Rules, Scenario};
+
+/// The documents of a fleet with a history.
+#[derive(Default)]
+pub(super) struct UsedDocuments {
+    /// What each node used at the last look.
+    by_node: RefCell<BTreeMap<String, Arc<Policy>>>,
+    /// All signed versions, by tenant and version.
+    versions: RefCell<BTreeMap<(String, u64), SignedVersion>>,
+    /// Held by the operator who publishes documents. The next one waits until this rollout has ended.
+    pub(super) operator: Mutex<()>,
+    /// The number of publications whose rollout has not ended.
+    pub(super) rolling: Cell<u32>,
+    /// The tenants whose last change was halted without returning to the previous version.
+    pub(super) halted: RefCell<BTreeSet<String>>,
+}
+
+/// A signed version of a tenant's document.
+#[derive(Clone)]
+pub(super) struct SignedVersion {
+    pub(super) rules: Rules,
+    /// Whether its backends exist.
+    pub(super) works: bool,
+    /// Whether it is rolled out in stages.
+    pub(super) is_staged: bool,
+    /// The first node that used it, and what this node has read.
+    contents: Option<(String, String)>,
+    /// The requests of clients at each edge that used it, and the failed ones among them.
+    requests: BTreeMap<String, (u32, u32)>,
+    /// When so many had failed that the fleet had to notice.
+    noticeable: Option<Duration>,
+}
+
+impl UsedDocuments {
+    pub(super) fn new(scenario: &Scenario) -> Self {
+        let documents = Self::default();
+        for (tenant, rules) in &scenario.rules {
+            documents.sign((tenant, FIRST_VERSION), SignedVersion::new(rules.clone(), true, false));
+        }
+        documents
+    }
+
+    /// Adds a version before a node can use it.
+    pub(super) fn sign(&self, (tenant, version): (&str, u64), signed: SignedVersion) {
+        self.versions.borrow_mut().entry((tenant.to_owned(), version)).or_insert(signed);
+    }
+
+    pub(super) fn version(&self, tenant: &str, version: u64) -> Option<SignedVersion> {
+        self.versions.borrow().get(&(tenant.to_owned(), version)).cloned()
+    }
+}
+
+impl SignedVersion {
+    pub(super) fn new(rules: Rules, works: bool, is_staged: bool) -> Self {
+        Self { rules, works, is_staged, contents: None, requests: BTreeMap::new(), noticeable: None }
+    }
+}
+
+/// Checks the documents that nodes have begun to use since the last call.
+pub(super) fn observe(stage: &RunContext) {
+    if stage.scenario.fleet.history_voters == 0 {
+        return;
+    }
+    for node in stage.scenario.fleet.node_names() {
+        let Some(policy) = stage.driver.documents(&node) else { continue };
+        let before = stage.documents.by_node.borrow_mut().insert(node.clone(), Arc::clone(&policy));
+        if before.as_ref().is_some_and(|before| Arc::ptr_eq(before, &policy)) {
+            continue;
+        }
+        for tenant in &policy.tenants {
+            let before = before.as_ref().and_then(|before| version_of(before, tenant.id.as_str()));
+            used(stage, &node, before, tenant);
+        }
+    }
+}
+
+fn version_of(policy: &Policy, tenant: &str) -> Option<u64> {
+    let tenant = policy.tenants.iter().find(|known| known.id.as_str() == tenant);
+    tenant.map(|tenant| tenant.version.0)
+}
+
+/// Checks the document of a tenant that a node uses after another version, or after a start.
+fn used(stage: &RunContext, node: &str, before: Option<u64>, document: &Tenant) {
+    let (tenant, version) = (document.id.as_str(), document.version.0);
+    if before == Some(version) {
+        return;
+    }
+    stage.count_check();
+    if before.is_some_and(|before| version < before) {
+        let what = format!("{node} returned from version {before:?} of {tenant} to {version}");
+        violation(stage, "versions-never-fall", Some(node), what);
+    }
+    let contents = format!("{document:?}");
+    let mut versions = stage.documents.versions.borrow_mut();
+    let Some(signed) = versions.get_mut(&(tenant.to_owned(), version)) else {
+        let what = format!("{node} uses version {version} of {tenant}, which was never signed");
+        return violation(stage, "one-text-per-version", Some(node), what);
+    };
+    match &signed.contents {
+        None => signed.contents = Some((node.to_owned(), contents)),
+        Some((_, text)) if *text == contents => {}
+        Some((first, _)) => {
+            let what =
+                format!("{node} and {first} have different documents as version {version} of {tenant}");
+            violation(stage, "one-text-per-version", Some(node), what);
+        }
+    }
+    if before.is_some() || version != FIRST_VERSION {
+        stage.chronicle.note("document", node, format!("uses version {version} of {tenant}"));
+        let now = stage.now();
+        let document = (signed.rules.clone(), signed.works);
+        stage.truth.borrow_mut().document_changed((node, tenant), document, now);
+    }
+}
+
+/// Forgets what a node used, because its disk is lost.
+pub(super) fn forget(stage: &RunContext, node: &str) {
+    stage.documents.by_node.borrow_mut().remove(node);
+}
+
+/// Counts the requests of clients at edges that use a document without backends.
+pub(super) fn count_failure(stage: &RunContext, sample: &Sample, load: &Load) {
+    let by_node = stage.documents.by_node.borrow();
+    let Some(version) = by_node.get(&sample.last_edge).and_then(|policy| version_of(policy, &load.tenant))
+    else {
+        return;
+    };
+    let mut versions = stage.documents.versions.borrow_mut();
+    let Some(signed) = versions.get_mut(&(load.tenant.clone(), version)).filter(|signed| !signed.works)
+    else {
+        return;
+    };
+    let has_failed = match &sample.fate {
+        Fate::Answered { status, .. } => *status >= 500,
+        Fate::Refused { status, reason } => *status >= 500 && !EXCUSED.contains(&&**reason),
+        Fate::NoAnswer => false,
+    };
+    let (requests, failures) = signed.requests.entry(sample.last_edge.clone()).or_default();
+    *requests += 1;
+    *failures += u32::from(has_failed);
+    if *failures >= FAILURES_MIN && *failures * FAILURE_SHARE >= *requests {
+        signed.noticeable.get_or_insert(stage.now());
+    }
+}
+
+/// Checks that no node uses a document that does not work, once its failures must have been noticed. Under
+/// other faults, the leader may not learn of them in time.
+pub(super) fn check_withdrawal(stage: &RunContext) {
+    let (now, quiet) = (stage.now(), stage.truth.borrow().last_changes() == (None, None));
+    let mut versions = stage.documents.versions.borrow_mut();
+    let late = versions.iter_mut().filter(|(_, signed)| {
+        signed.is_staged && signed.noticeable.is_some_and(|noticeable| now > noticeable + WITHDRAWN_WITHIN)
+    });
+    for ((tenant, version), signed) in late {
+        // Reports it once.
+        signed.noticeable = None;
+        signed.is_staged = false;
+        let by_node = stage.documents.by_node.borrow();
+        let users = by_node.iter().filter(|(_, policy)| version_of(policy, tenant) == Some(*version));
+        let users: Vec<_> = users.map(|(node, _)| node.as_str()).collect();
+        if quiet && !users.is_empty() {
+            let what = format!(
+                "version {version} of {tenant} has no backends, and {WITHDRAWN_WITHIN:?} after requests failed it is still in use on {}",
+                users.join(", ")
+            );
+            violation(stage, "broken-documents-are-withdrawn", None, what);
+        }
+    }
+}
+
+/// Checks once that all rollouts have ended and all healthy nodes use the same documents, or never if the
+/// scenario ends earlier.
+pub(super) async fn check(stage: Rc<RunContext>) {
+    let scenario = &stage.scenario;
+    if scenario.fleet.history_voters == 0 {
+        return;
+    }
+    sleep_until(stage.zero + scenario.documents_settled()).await;
+    if stage.truth.borrow().is_any_link_affected() {
+        return;
+    }
+    stage.count_check();
+    if stage.documents.rolling.get() > 0 {
+        violation(&stage, "rollouts-end", None, "a published document is still being rolled out".to_owned());
+    }
+    let halted = stage.documents.halted.borrow();
+    let mut first = None;
+    for node in scenario.fleet.node_names() {
+        let is_well = stage.truth.borrow().is_node_healthy(&node);
+        let Some(policy) = stage.driver.documents(&node).filter(|_| is_well) else { continue };
+        let tenants = policy.tenants.iter().filter(|tenant| !halted.contains(tenant.id.as_str()));
+        let versions: Vec<_> = tenants.map(|tenant| (tenant.id.to_string(), tenant.version.0)).collect();
+        let documents = (versions, halted.is_empty().then_some(policy.digest));
+        let (other, expected) = first.get_or_insert_with(|| (node.clone(), documents.clone()));
+        if *expected != documents {
+            let what = format!("{node} uses {documents:?}, and {other} uses {expected:?}");
+            violation(&stage, "documents-converge", Some(&node), what);
+        }
+    }
+}
+
+pub(super) fn violation(stage: &RunContext, invariant: &'static str, node: Option<&str>, what: String) {
+    stage.chronicle.violation(InvariantViolation { invariant, node: node.map(str::to_owned), what });
+}
+
+/// Reasons of refusals that no document causes.
+const EXCUSED: [&str; 3] = ["policy-skew", "draining", "overloaded"];
+/// The number of failed requests at one node that the fleet must notice, if they are at least one of
+/// [`FAILURE_SHARE`].
+const FAILURES_MIN: u32 = 5;
+const FAILURE_SHARE: u32 = 10;
+/// How soon after that no node uses the document any more.
+const WITHDRAWN_WITHIN: Duration = Duration::from_secs(2);

@@ -1,0 +1,81 @@
+//! Describes faults for people.
+
+use std::time::Duration;
+
+use crate::scenario::{DiskFate, Fault, LinkImpairment};
+
+/// Returns a short description of a fault, as shown in reports.
+pub(super) fn words(fault: &Fault) -> String {
+    let list = |names: &[String]| names.join(", ");
+    match fault {
+        Fault::Crash { nodes, disk: DiskFate::Kept } => format!("crash of {}", list(nodes)),
+        Fault::Crash { nodes, disk: DiskFate::Lost } => format!("crash of {}, with the disk", list(nodes)),
+        Fault::Stall { nodes } => format!("stall of {}", list(nodes)),
+        Fault::Drain { nodes } => format!("drain of {}", list(nodes)),
+        Fault::Upgrade { nodes, .. } => format!("upgrade of {}, one by one", list(nodes)),
+        Fault::Cut { from, to } => format!("packets from {} to {} dropped", list(from), list(to)),
+        Fault::Partition { groups } => {
+            let groups: Vec<_> = groups.iter().map(|group| list(group)).collect();
+            format!("partition: {}", groups.join(" | "))
+        }
+        Fault::Link { from, to, weather } => {
+            format!("from {} to {}: {}", list(from), list(to), weather_words(weather))
+        }
+        Fault::Clock { nodes, drift_ppm } => format!("clocks of {} drift by {drift_ppm} ppm", list(nodes)),
+        Fault::Backends { regions, tenant, how } => {
+            let whose = tenant.as_ref().map(|tenant| format!(" of {tenant}")).unwrap_or_default();
+            let mut what = Vec::new();
+            what.extend((!how.latency.is_zero()).then(|| format!("{:?} slower", how.latency)));
+            what.extend((how.errors > 0.0).then(|| format!("{} % errors", how.errors * 100.0)));
+            what.extend(how.down.then(|| "down".to_owned()));
+            format!("backends{whose} in {}: {}", list(regions), what.join(", "))
+        }
+        Fault::Names { nodes, to } if to.is_empty() => format!("names of {} do not resolve", list(nodes)),
+        Fault::Names { nodes, to } => format!("names of {} resolve to {}", list(nodes), list(to)),
+        Fault::Geo { nodes, how } => format!("geo database of {} {how:?}", list(nodes)).to_lowercase(),
+        Fault::Publish { tenant, backends, now, .. } => {
+            let broken = if *backends { "" } else { " without backends" };
+            format!("publication of a document of {tenant}{broken}{}", if *now { ", at once" } else { "" })
+        }
+        Fault::Document { nodes, tenant, .. } => format!("new document of {tenant} on {}", list(nodes)),
+    }
+}
+
+fn weather_words(weather: &LinkImpairment) -> String {
+    let mut words = Vec::new();
+    let mut time = |what: &str, time: Duration| {
+        if !time.is_zero() {
+            words.push(format!("{time:?} {what}"));
+        }
+    };
+    time("longer", weather.latency);
+    time("jitter", weather.jitter);
+    for (what, share) in
+        [("lost", weather.loss), ("twice", weather.duplicates), ("out of order", weather.reordered)]
+    {
+        if share > 0.0 {
+            words.push(format!("{} % {what}", share * 100.0));
+        }
+    }
+    words.extend(weather.bytes_per_second.map(|rate| format!("{rate} bytes/s")));
+    words.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn faults_are_described_with_everything_that_they_change() {
+        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+        let weather = LinkImpairment { latency: Duration::from_millis(40), loss: 0.25, ..Default::default() };
+        let link = Fault::Link { from: names(&["eu-1"]), to: names(&["us-1", "us-2"]), weather };
+        assert_eq!(words(&link), "from eu-1 to us-1, us-2: 40ms longer, 25 % lost");
+        let groups = vec![names(&["eu-1", "eu-2"]), names(&["us-1"])];
+        assert_eq!(words(&Fault::Partition { groups }), "partition: eu-1, eu-2 | us-1");
+        assert_eq!(
+            words(&Fault::Names { nodes: names(&["a"]), to: Vec::new() }),
+            "names of a do not resolve"
+        );
+    }
+}

@@ -1,0 +1,123 @@
+//! Publishes changed documents through the history of the fleet, as an operator does with `graticule apply`.
+
+use std::io;
+use std::time::Duration;
+
+use graticule_node_api::client::{self, Call};
+use graticule_node_api::history::NewChange;
+use serde::de::DeserializeOwned;
+use tokio::time::{sleep, timeout};
+
+use super::RunContext;
+use super::documents::{SignedVersion, violation};
+use crate::fleet::{TenantPlan, history};
+use crate::plan::{self, tenant_path};
+use crate::scenario::{Fault, Rules};
+
+/// A document that is to be published.
+struct Publication<'f> {
+    /// Identifies the change.
+    note: String,
+    tenant: &'f TenantPlan,
+    rules: Rules,
+    works: bool,
+    now: bool,
+}
+
+/// Publishes a document, and waits until its rollout has ended. Repeats what fails, with one node after the
+/// other.
+pub(super) async fn publish(stage: &RunContext, number: u64, fault: &Fault) -> io::Result<()> {
+    let Fault::Publish { tenant, rules, backends, now } = fault else { return Ok(()) };
+    let scenario = &stage.scenario;
+    let rules = rules.as_ref().or_else(|| scenario.rules.get(tenant)).cloned();
+    let (Some(plan), Some(rules)) = (scenario.fleet.tenant(tenant), rules) else { return Ok(()) };
+    let publication =
+        Publication { note: format!("fault {number}"), tenant: plan, rules, works: *backends, now: *now };
+    let documents = &stage.documents;
+    documents.rolling.set(documents.rolling.get() + 1);
+    let operator = documents.operator.lock().await;
+    let result = publication.until_ended(stage).await;
+    drop(operator);
+    documents.rolling.set(documents.rolling.get() - 1);
+    stage.chronicle.note("document", "-", format!("the change of {tenant} is {result}"));
+    if result == "halted" {
+        documents.halted.borrow_mut().insert(tenant.clone());
+    } else {
+        documents.halted.borrow_mut().remove(tenant);
+    }
+    let is_harmless = scenario.faults.iter().all(|timed| matches!(timed.fault, Fault::Publish { .. }));
+    if *backends && result != "active" && is_harmless {
+        let what = format!("the valid document of {tenant} is {result}, although nothing else has happened");
+        violation(stage, "valid-documents-are-kept", None, what);
+    }
+    Ok(())
+}
+
+impl Publication<'_> {
+    /// Returns the state in which the rollout has ended.
+    async fn until_ended(&self, stage: &RunContext) -> String {
+        let mut said = String::new();
+        loop {
+            match self.advance_through_any(stage, &mut said).await {
+                Some(result) if result != "rolling" => return result,
+                _ => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Calls [`advance`](Self::advance) with one node after the other until one responds. Notes an error
+    /// unless it is the one that was `said` last.
+    async fn advance_through_any(&self, stage: &RunContext, said: &mut String) -> Option<String> {
+        let is_up = |node: &String| stage.truth.borrow().can_respond(node);
+        for node in stage.scenario.fleet.node_names().filter(is_up) {
+            let error = match self.advance(stage, &node).await {
+                Ok(result) => return Some(result),
+                Err(error) => format!("cannot publish through {node}: {error}"),
+            };
+            if *said != error {
+                said.clone_from(&error);
+                stage.chronicle.note("document", "-", error);
+            }
+        }
+        None
+    }
+
+    /// Returns the state of the change. If the node does not know it, publishes it through this node.
+    async fn advance(&self, stage: &RunContext, node: &str) -> io::Result<String> {
+        let history = call(stage, node, &client::history()).await?;
+        if let Some(change) = history.changes.into_iter().find(|change| change.note == self.note) {
+            return Ok(change.state);
+        }
+        let path = tenant_path(&self.tenant.id);
+        let documents = call(stage, node, &client::history_documents()).await?;
+        let known = documents.iter().find(|known| known.path == path);
+        let known = known.ok_or_else(|| io::Error::other("it has no document of the tenant"))?;
+        let next = known.latest + 1;
+        let tenant = self.tenant.id.as_str();
+        let current = stage.documents.version(tenant, known.version);
+        stage.documents.sign((tenant, next), SignedVersion::new(self.rules.clone(), self.works, !self.now));
+        if let Some(current) = current {
+            let fallback = SignedVersion::new(current.rules, current.works, current.is_staged);
+            stage.documents.sign((tenant, next + 1), fallback);
+        }
+        let mut text = stage.scenario.fleet.tenant_document(self.tenant, next, &self.rules.document());
+        if !self.works {
+            text = text.replace(&format!(":{}\"", plan::BACKEND_PORT), &format!(":{CLOSED_PORT}\""));
+        }
+        let revisions = vec![history::revision(known, text)?];
+        let change = NewChange { note: self.note.clone(), now: self.now, revisions };
+        call(stage, node, &client::change_documents(&change)).await?;
+        Ok("rolling".to_owned())
+    }
+}
+
+async fn call<T: DeserializeOwned>(stage: &RunContext, node: &str, call: &Call<T>) -> io::Result<T> {
+    let asking = stage.driver.ask_admin(node, history::request(call)?);
+    history::read(call, &timeout(CALL_TIMEOUT, asking).await??)
+}
+
+/// A port of the backends' hosts on which nothing listens.
+const CLOSED_PORT: u16 = 8_081;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The time for a call, after which the next node is asked.
+const CALL_TIMEOUT: Duration = Duration::from_secs(8);

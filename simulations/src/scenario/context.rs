@@ -1,0 +1,82 @@
+//! What is known about a scenario while its parts are read.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_core::document::FleetDocument;
+use graticule_node_core::document::reading::{Diagnostics, Entry, Location, Node, shortened};
+
+use super::{Load, Scenario};
+use crate::plan::FleetPlan;
+
+/// The parts of a scenario that others refer to. Invalid ones are omitted, but their names are known, so
+/// that a wrong latitude does not cause further errors about a missing region.
+pub(super) struct Context<'d> {
+    pub(super) diagnostics: &'d Diagnostics,
+    /// The whole scenario.
+    pub(super) root: &'d Node,
+    /// The valid regions and tenants.
+    pub(super) fleet: FleetPlan,
+    /// The names of invalid regions.
+    pub(super) broken: BTreeSet<String>,
+    /// The fleet document, if all regions are valid.
+    pub(super) document: Option<Arc<FleetDocument>>,
+    /// How long the scenario lasts.
+    pub(super) duration: Duration,
+    /// The valid loads.
+    pub(super) loads: Vec<Load>,
+}
+
+impl<'d> Context<'d> {
+    /// Creates the context of the scenario `root` before any of its parts are known.
+    pub(super) fn new(diagnostics: &'d Diagnostics, root: &'d Node) -> Self {
+        let fleet = FleetPlan {
+            regions: Vec::new(),
+            tenants: Vec::new(),
+            requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
+            jitter: Duration::ZERO,
+            history_voters: 0,
+        };
+        let (broken, duration) = (BTreeSet::new(), Scenario::DURATION_MAX);
+        Self { diagnostics, root, fleet, broken, document: None, duration, loads: Vec::new() }
+    }
+
+    /// Returns the names of all tables in the table `group`, including invalid ones.
+    pub(super) fn names(&self, group: &str) -> impl Iterator<Item = &'d str> + Clone + use<'d> {
+        let tables = entry(self.root, group).and_then(|entry| entry.node.as_table());
+        tables.unwrap_or_default().iter().map(|entry| &*entry.key)
+    }
+
+    /// Returns the location of a key, given with the keys of the tables around it.
+    pub(super) fn location(&self, path: &[&str]) -> Location {
+        let (mut location, mut node) = (self.root.location, self.root);
+        for key in path {
+            if let Some(entry) = entry(node, key) {
+                (location, node) = (entry.location, &entry.node);
+            }
+        }
+        location
+    }
+
+    /// Reports an unknown name, and suggests the most similar one that exists.
+    pub(super) fn unknown<'n>(&self, node: &Node, what: &str, known: impl Iterator<Item = &'n str> + Clone) {
+        let written = node.as_text().unwrap_or_default();
+        let name = written.strip_prefix("label:").unwrap_or(written);
+        if known.clone().next().is_some() {
+            self.diagnostics.unknown(node.location, what, name, known);
+        } else {
+            let message = format!("unknown {what} `{}`", shortened(name));
+            self.diagnostics.error_with(
+                node.location,
+                message,
+                format!("the scenario has no {what} yet: add one"),
+            );
+        }
+    }
+}
+
+/// Returns the entry for a key.
+pub(super) fn entry<'n>(table: &'n Node, key: &str) -> Option<&'n Entry> {
+    table.as_table()?.iter().find(|entry| entry.key == key)
+}

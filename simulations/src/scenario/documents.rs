@@ -1,0 +1,41 @@
+//! Validates the documents of a scenario's fleet with the node's own parser, so that `check` finds all
+//! errors.
+
+use std::sync::Arc;
+
+use graticule_node_core::document::reading::{Location, Node};
+use graticule_node_core::document::{self, Diagnostic, FleetDocument, Source};
+
+use super::context::{Context, entry};
+use crate::plan::TenantPlan;
+
+/// Parses the fleet document as nodes do, and reports errors at the region that they concern.
+pub(super) fn fleet(context: &Context<'_>) -> Option<Arc<FleetDocument>> {
+    let text = context.fleet.document();
+    let (document, found) = document::check_fleet(&Source::new("fleet.toml", text.clone()));
+    for refused in found.iter().filter(|found| found.is_error()) {
+        let lines = text.lines().take(refused.line as usize);
+        let region = lines.filter_map(|line| line.strip_prefix("[regions.")?.strip_suffix(']')).last();
+        let location = region.map_or(Location::Document, |name| context.location(&["regions", name]));
+        report(context, location, "region", refused);
+    }
+    document
+}
+
+/// Reports errors that nodes would find in a tenant document with this residency. `table` has the key
+/// `residency`.
+pub(super) fn tenant(context: &Context<'_>, table: &Node, tenant: &TenantPlan, residency: &str) {
+    let Some(fleet) = &context.document else { return };
+    let text = context.fleet.tenant_document(tenant, 1, residency);
+    let (_, found) = document::check_tenant(&Source::new("tenant.toml", text.clone()), Some(fleet));
+    for refused in found.iter().filter(|found| found.is_error()) {
+        let begun = |part: &str| text.lines().take(refused.line as usize).any(|line| line.starts_with(part));
+        let rules = entry(table, "residency").filter(|_| begun("[residency]") && !begun("[pools."));
+        report(context, rules.map_or(table.location, |rules| rules.node.location), "tenant", refused);
+    }
+}
+
+fn report(context: &Context<'_>, location: Location, what: &str, refused: &Diagnostic) {
+    let message = format!("nodes refuse this {what}: {}", refused.message);
+    context.diagnostics.error_with_optional_help(location, message, refused.help.clone());
+}

@@ -1,0 +1,152 @@
+//! The tables `[fleet]`, `[regions.<name>]` and `[tenants.<id>]`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use graticule_geo::{Coordinates, Country, Label};
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_core::document::reading::{Entry, distinct, name, parsed};
+use graticule_node_core::policy::TenantId;
+use serde_json::json;
+
+use super::context::Context;
+use super::form::{Form, named, table};
+use super::table::written;
+use super::values::{country, form, integer, list, number, time};
+use super::{Rules, documents, select};
+use crate::plan::{RegionPlan, TenantPlan};
+
+written! {
+    /// The settings of all nodes.
+    pub(super) struct FleetSettings {
+        /// Maximum number of requests in flight on each node.
+        pub(super) requests_in_flight_max: u32 = integer(1..=1_000_000).or("10000"),
+        /// Maximum random latency added to every packet between nodes.
+        pub(super) jitter: Duration = time(Duration::ZERO..=Duration::from_secs(1)).optional(),
+        /// The replicated history that the nodes get their documents from; they are files if absent.
+        pub(super) history: Option<HistorySettings> = table::<HistorySettings>().optional(),
+    }
+}
+
+written! {
+    /// The replicated history of the fleet's documents.
+    pub(super) struct HistorySettings {
+        /// Number of voters: the first nodes of the first regions.
+        pub(super) voters: u8 = integer(1..=VOTERS_MAX).or("3"),
+    }
+}
+
+written! {
+    /// A region.
+    struct Region {
+        /// The country whose law applies.
+        country: Country = country().required("\"DE\""),
+        /// The latitude of all its hosts, in degrees.
+        latitude: f64 = number(-90.0..=90.0).required("50.1"),
+        /// The longitude of all its hosts, in degrees.
+        longitude: f64 = number(-180.0..=180.0).required("8.7"),
+        /// Labels that rules and selectors can refer to.
+        labels: Vec<String> = labels().optional(),
+        /// Number of nodes, named NAME-1 and so on.
+        nodes: u8 = integer(1..=RegionPlan::NODES_MAX.into()).or("1"),
+        /// Number of backends.
+        backends: u8 = integer(1..=RegionPlan::BACKENDS_MAX.into()).or("1"),
+        /// Response time of the backends.
+        backend_latency: Duration = time(Duration::ZERO..=Duration::from_mins(1)).optional(),
+    }
+}
+
+written! {
+    /// A tenant.
+    pub(super) struct Tenant {
+        /// The regions that have backends for this tenant.
+        pools: Vec<String> = select::regions().required("[\"region:eu-central\"]"),
+        /// Where requests may be served.
+        residency: Rules = table::<Rules>().required("{ allow = [\"set:EU\"] }"),
+        /// How long a backend may take to start its response.
+        response_timeout: Option<Duration> =
+            time(Duration::from_millis(1)..=Duration::from_mins(10)).optional(),
+    }
+}
+
+/// The valid regions, and the names of invalid ones.
+pub(super) fn regions() -> Form<(Vec<RegionPlan>, BTreeSet<String>)> {
+    let regions = named(region).with("minProperties", 1).with("maxProperties", REGIONS_MAX);
+    regions.then(|context, _, regions| {
+        let (diagnostics, location) = (context.diagnostics, context.location(&["regions"]));
+        if !(1..=REGIONS_MAX).contains(&context.names("regions").count()) {
+            diagnostics.error(location, format!("expected 1 to {REGIONS_MAX} regions"));
+            return None;
+        }
+        let is_broken = |name: &&str| !regions.iter().any(|region: &RegionPlan| region.name == **name);
+        // Other parts of the scenario may use the corrected name already.
+        let broken =
+            context.names("regions").filter(is_broken).flat_map(|name| [name.to_owned(), legal(name)]);
+        let broken = broken.collect();
+        let nodes: usize = regions.iter().map(|region| usize::from(region.nodes)).sum();
+        if nodes > NODES_MAX {
+            let message = format!("expected at most {NODES_MAX} nodes in all regions, found {nodes}");
+            let help = "200 nodes take 10 GB of memory, and larger fleets take more per node";
+            diagnostics.error_with(location, message, help);
+            return None;
+        }
+        Some((regions, broken))
+    })
+}
+
+fn region(context: &Context<'_>, entry: &Entry, written: Option<Region>) -> Option<RegionPlan> {
+    let name = region_name(context, entry)?;
+    let last_node = format!("{name}-{}", written.as_ref().map_or(1, |region| region.nodes));
+    if last_node.parse::<NodeName>().is_err() {
+        let message = format!("no node can be called `{last_node}`: names have at most 63 characters");
+        context.diagnostics.error_with(entry.location, message, "give the region a shorter name");
+        return None;
+    }
+    let Region { country, latitude, longitude, labels, nodes, backends, backend_latency } = written?;
+    let (name, coordinates) = (name.as_str().to_owned(), Coordinates::new(latitude, longitude).ok()?);
+    Some(RegionPlan { name, country, coordinates, labels, nodes, backends, backend_latency })
+}
+
+fn region_name(context: &Context<'_>, entry: &Entry) -> Option<RegionName> {
+    let name = entry.key.parse::<RegionName>();
+    if let Err(error) = &name {
+        let alike = legal(&entry.key);
+        let help = alike.parse::<RegionName>().is_ok().then(|| format!("write `{alike}`"));
+        context.diagnostics.error_with_optional_help(entry.location, error.to_string(), help);
+    }
+    name.ok()
+}
+
+/// Returns a name in the form that region names must have.
+fn legal(name: &str) -> String {
+    name.to_ascii_lowercase().replace(|sign: char| !sign.is_ascii_alphanumeric(), "-")
+}
+
+fn labels() -> Form<Vec<String>> {
+    list(LABELS_MAX, form(|| json!({ "type": "string" }), parsed::<Label>)).then(|context, _, labels| {
+        let labels = distinct(context.diagnostics, labels, Label::as_str);
+        Some(labels.iter().map(|label| label.as_str().to_owned()).collect())
+    })
+}
+
+/// Reads a tenant, and returns it with its rules.
+pub(super) fn tenant(
+    context: &Context<'_>,
+    entry: &Entry,
+    written: Option<Tenant>,
+) -> Option<(TenantPlan, Rules)> {
+    let id: Option<TenantId> = name(context.diagnostics, entry);
+    let Tenant { pools, residency: rules, response_timeout } = written?;
+    let plan =
+        TenantPlan { id: id?.as_str().to_owned(), residency: rules.document(), pools, response_timeout };
+    documents::tenant(context, &entry.node, &plan, &plan.residency);
+    Some((plan, rules))
+}
+
+/// Maximum number of nodes in all regions together; equal to the maximum of `graticule-sim scale`.
+const NODES_MAX: usize = 2_000;
+/// Maximum number of regions. Each has its own network, numbered by one byte of its addresses.
+const REGIONS_MAX: usize = 64;
+const LABELS_MAX: usize = 16;
+/// Maximum number of voters, equal to that of the product.
+const VOTERS_MAX: i64 = 7;
