@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use graticule_node_api::history::HistoryChange;
 use graticule_node_api::{
-    Drained, Event, Forecast, ForecastQuery, Health, List, ListUpdate, LoggedRequest, Node, Pool, Region,
-    Reload, Reported, Session, Status, Tenant, Traffic, Tunnel, Update, Why,
+    Budget, Drained, Event, Forecast, ForecastQuery, Health, List, ListUpdate, LoggedRequest, Node, Pool,
+    Region, Reload, Reported, Session, Status, Tenant, Traffic, Tunnel, Update, Why,
 };
 use serde::{Deserialize, Serialize};
 
@@ -70,6 +70,7 @@ pub struct Fleet {
     pub pools: KeyedList<Reported<Pool>>,
     pub reloads: KeyedList<Reported<Reload>>,
     pub traffic: KeyedList<Reported<Traffic>>,
+    pub budgets: KeyedList<Reported<Budget>>,
     pub events: RecordList<Reported<Event>>,
     pub requests: RecordList<Reported<LoggedRequest>>,
     pub why: Option<Result<Why, String>>,
@@ -139,6 +140,7 @@ impl Fleet {
             ListUpdate::Pools(update) => self.pools.apply(update, now),
             ListUpdate::Reloads(update) => self.reloads.apply(update, now),
             ListUpdate::Traffic(update) => self.traffic.apply(update, now),
+            ListUpdate::Budgets(update) => self.budgets.apply(update, now),
             ListUpdate::Events(update) => self.events.apply(update, now, |event| event.item.time_ms),
             ListUpdate::Requests(update) => {
                 self.requests.apply(update, now, |request| request.item.time.clone());
@@ -162,6 +164,7 @@ impl Fleet {
             List::Pools => self.pools.updated,
             List::Reloads => self.reloads.updated,
             List::Traffic => self.traffic.updated,
+            List::Budgets => self.budgets.updated,
             List::Events => self.events.updated,
             List::Requests => self.requests.updated,
         }

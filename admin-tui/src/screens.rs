@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::fleet::Fleet;
 use crate::theme::Level;
 
+mod budgets;
 mod documents;
 mod events;
 mod nodes;
@@ -28,7 +29,7 @@ mod why;
 pub(crate) use regions::state as region_state;
 
 /// All screens, in the order in which help shows them.
-pub const SCREENS: [Screen; 12] = [
+pub const SCREENS: [Screen; 13] = [
     regions::SCREEN,
     nodes::SCREEN,
     tunnels::SCREEN,
@@ -36,6 +37,7 @@ pub const SCREENS: [Screen; 12] = [
     pools::SCREEN,
     tenants::SCREEN,
     traffic::SCREEN,
+    budgets::SCREEN,
     requests::SCREEN,
     documents::SCREEN,
     rollouts::SCREEN,

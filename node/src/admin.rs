@@ -29,6 +29,8 @@ use crate::task::{self, Background};
 use crate::world::{Clock, Listener, Stream, WriteTimeoutStream};
 
 mod access;
+mod budget_states;
+mod budgets;
 mod connection_slots;
 mod drain;
 mod event_stream;
@@ -235,6 +237,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Events => get(handlers::events),
         Route::Watch => get(handlers::watch),
         Route::Forecast => get(handlers::forecast),
+        Route::Budgets => get(handlers::budgets),
         Route::Session => get(handlers::session),
         Route::Drain | Route::Undrain => post(handlers::drain),
         Route::History => get(history::overview),

@@ -12,6 +12,7 @@ use clap_complete::Shell;
 use graticule_node_core::document::Source;
 
 mod apply;
+mod budget;
 mod ca;
 mod check;
 pub(crate) mod client;
@@ -56,6 +57,8 @@ enum Command {
     Status(status::StatusOptions),
     /// Explain where a request would go, without sending one
     Why(why::WhyOptions),
+    /// Show demand, use and shares of budgets
+    Budget(budget::BudgetOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
     Drain(drain::DrainOptions),
     /// Cancel a shutdown while the node is still running
@@ -122,6 +125,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Ca(options) => ca::run(options),
         Command::Status(options) => status::run(&options.admin),
         Command::Why(options) => why::run(options),
+        Command::Budget(options) => budget::run(options),
         Command::Drain(options) => drain::drain(&options),
         Command::Undrain(options) => drain::undrain(&options),
         Command::Signer(options) => signer::run(&options),

@@ -31,6 +31,7 @@ mod arrival;
 mod date;
 mod dispatch;
 mod facts;
+mod limits;
 mod serving;
 mod slots;
 

@@ -2,6 +2,7 @@
 //! are in force here.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_gossip_core::{MeshName, NodeName};
@@ -9,7 +10,9 @@ use graticule_node_core::history::{
     Catalogue, ChangeReport, DocumentsInForce, Notice, Progress, RejectedDocument, Request, Response,
     SignedDocument, SignerKey, SignerRights, SubmitError,
 };
+use graticule_node_core::lease::{Answer, Ask};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep};
 
 use crate::task::Background;
 
@@ -54,6 +57,8 @@ pub(crate) enum HistoryCall {
     /// A request. One that only the leader can fulfil is forwarded to it, unless another node has already
     /// forwarded it.
     Request { request: Request, is_forwarded: bool, answer: oneshot::Sender<Response> },
+    /// An ask for leases of budgets.
+    Ask { from: NodeName, ask: Ask, reply: oneshot::Sender<Answer> },
     /// Begins a history with these documents.
     Found { documents: Vec<SignedDocument>, answer: oneshot::Sender<Response> },
     /// Continues the history with this node as the only voter, after the others were lost.
@@ -75,6 +80,13 @@ pub(crate) struct TrustedKeys {
     pub(crate) node: NodeName,
     /// The keys of the root signers.
     pub(crate) root: Vec<SignerKey>,
+}
+
+impl HistoryState {
+    /// Returns the names of the voters.
+    pub(crate) fn voters(&self) -> Vec<NodeName> {
+        self.catalogue.voters().filter(|voter| voter.is_voter).map(|voter| voter.node.clone()).collect()
+    }
 }
 
 impl TrustedKeys {
@@ -104,9 +116,23 @@ impl HistoryHandle {
         let _ = self.state.clone().wait_for(|state| has(state) >= state.heard).await;
     }
 
+    /// Waits until the voters are not `voters`.
+    pub(crate) async fn other_voters(&self, voters: &[NodeName]) {
+        if self.state.clone().wait_for(|state| state.voters() != voters).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Returns this node's answer to an ask for leases, unless the ask is dropped.
+    pub(crate) async fn ask_for_leases(&self, from: NodeName, ask: Ask) -> Option<Answer> {
+        let (reply, answer) = oneshot::channel();
+        self.calls.try_send(HistoryCall::Ask { from, ask, reply }).ok()?;
+        answer.await.ok()
+    }
+
     /// Returns the encoded response to a request of another node.
     pub(crate) async fn respond(&self, request: Request) -> Bytes {
-        let response = self.request(request, true).await;
+        let response = self.call(|answer| HistoryCall::Request { request, is_forwarded: true, answer }).await;
         // All documents of a fleet take long to encode.
         let encoded = self.background.run(move || Bytes::from(response.encode())).await;
         encoded.unwrap_or_default()
@@ -123,9 +149,19 @@ impl HistoryHandle {
         let _ = self.calls.try_send(HistoryCall::Notice { from, notice });
     }
 
-    /// Returns the response to a request.
-    pub(crate) async fn request(&self, request: Request, is_forwarded: bool) -> Response {
-        self.call(|answer| HistoryCall::Request { request, is_forwarded, answer }).await
+    /// Returns the leader's response to a request. If there is no leader, it waits for an election.
+    pub(crate) async fn request(&self, request: Request) -> Response {
+        let begun = Instant::now();
+        while begun.elapsed() < ELECTION_TIME_MAX {
+            let request = request.clone();
+            match self.call(|answer| HistoryCall::Request { request, is_forwarded: false, answer }).await {
+                Response::Refused(SubmitError::NotLeader { .. }) => sleep(ELECTION_POLL_INTERVAL).await,
+                response => return response,
+            }
+        }
+        Response::Refused(SubmitError::Unavailable(
+            "no voter can be reached, or they have no leader".to_owned(),
+        ))
     }
 
     /// Begins a history with `documents`.
@@ -145,3 +181,7 @@ impl HistoryHandle {
         if sent { answered.await.unwrap_or_else(|_| stopped()) } else { stopped() }
     }
 }
+
+/// How long a request waits for a leader.
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);

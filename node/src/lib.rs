@@ -14,6 +14,7 @@ pub mod history;
 pub mod http1;
 pub mod informational;
 pub mod ingress;
+mod leases;
 pub mod message;
 pub mod node;
 pub mod node_state;

@@ -20,6 +20,7 @@ use crate::tunnel::{AbortedStreamCount, ShutdownReason};
 
 mod access_log_buffer;
 mod drain_control;
+mod lease_control;
 mod liveness;
 mod reloads;
 mod request_tails;
@@ -27,6 +28,7 @@ mod span_sender;
 
 pub use access_log_buffer::{AccessLogBuffer, LogMessage};
 pub use drain_control::DrainControl;
+pub(crate) use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
 pub use request_tails::{RequestTails, TailReader, TailRecord};
@@ -67,6 +69,7 @@ pub struct NodeState {
     pub documents_rejected: AtomicU64,
     /// The subscriptions of operators to finished requests.
     pub request_tails: RequestTails,
+    pub(crate) leases: LeaseControl,
     load: AtomicU32,
     /// The number of relayed bodies that were aborted because they were read too slowly.
     pub streams_cut: Arc<AbortedStreamCount>,
@@ -102,6 +105,7 @@ impl NodeState {
             reloads: Reloads::default(),
             documents_rejected: AtomicU64::new(0),
             request_tails: RequestTails::default(),
+            leases: LeaseControl::default(),
             load: AtomicU32::new(0),
             streams_cut: Arc::default(),
             pulse: WorkerLiveness::new(workers),

@@ -23,6 +23,7 @@ use crate::world::World;
 
 mod gossip;
 mod history;
+mod leases;
 mod link;
 mod links;
 mod load;
@@ -132,6 +133,16 @@ impl Mesh {
     /// Returns the state that all runtimes of the node share.
     pub(crate) fn shared(&self) -> &NodeState {
         &self.shared
+    }
+
+    /// Returns whether this node takes part in a history.
+    pub(crate) fn has_history(&self) -> bool {
+        self.history.is_some()
+    }
+
+    /// Returns the voters of the history.
+    pub(crate) fn voters(&self) -> Vec<NodeName> {
+        self.history.as_ref().map(|history| history.state().voters()).unwrap_or_default()
     }
 
     /// Returns the control tunnels.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use graticule_node_core::history::replica::Replica;
 use graticule_node_core::history::{Catalogue, DocumentsInForce, Response, Rollouts, SubmitError};
+use graticule_node_core::lease::{Answer, Steward};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::history::documents_disk::DocumentsDisk;
@@ -21,6 +22,7 @@ mod pending;
 mod requests;
 mod rollouts;
 mod start;
+mod stewardship;
 mod task;
 mod voter_change;
 
@@ -38,6 +40,7 @@ pub(crate) struct Driver {
     pending: PendingRequests,
     fetching: Fetching,
     rollouts: Rollouts,
+    steward: Steward<oneshot::Sender<Answer>>,
     voter_change: PendingVoterChange,
     /// Requests that documents be read again.
     reload: mpsc::Sender<oneshot::Sender<()>>,
@@ -77,7 +80,18 @@ impl Driver {
         let (pending, fetching) = (PendingRequests::default(), Fetching::default());
         let rollouts = Rollouts::default();
         let voter_change = PendingVoterChange::default();
-        Self { parts, mesh, calls, pending, fetching, rollouts, voter_change, reload, state }
+        Self {
+            parts,
+            mesh,
+            calls,
+            pending,
+            fetching,
+            rollouts,
+            steward: Steward::default(),
+            voter_change,
+            reload,
+            state,
+        }
     }
 }
 

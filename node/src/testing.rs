@@ -182,6 +182,7 @@ pub(crate) fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[Pe
         mesh: Arc::new(MeshState { regions, preference: Preference::default() }),
         pools,
         tallies: Arc::default(),
+        budgets: Arc::default(),
         here: LocalNode { node: node.parse().unwrap(), region: here },
     }
 }

@@ -203,3 +203,16 @@ fn document_that_a_node_does_not_accept_keeps_its_tenant_on_the_last_good_versio
         expect_all_served(&load.stop().await, 100);
     });
 }
+
+#[test]
+fn change_waits_for_the_election_of_a_leader() {
+    run_test(LIMIT, async {
+        let mut published = start().await;
+        published.add_voters().await;
+        let changed = published.changed("changed", "acme", |text| text + "\n[limits]\nbody_bytes_max = 9\n");
+        let leader = published.fleet.node_mut("eu-central-1");
+        leader.signal("TERM");
+        leader.until_ended(SOON).await;
+        published.apply("us-east-1", &changed, &["--now"]).await.succeeded();
+    });
+}

@@ -59,7 +59,8 @@ fn decision(fleet: &Fleet) -> String {
                 "unknown" => ", from an unknown country".to_owned(),
                 country => format!(", from {country}"),
             };
-            format!("{tenant} {path} at {edge}{client}: {outcome}")
+            let budgets: String = why.budgets.iter().flat_map(|budget| ["; budget ", &budget.name]).collect();
+            format!("{tenant} {path} at {edge}{client}: {outcome}{budgets}")
         }
     }
 }

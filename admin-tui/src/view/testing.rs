@@ -150,6 +150,7 @@ pub(crate) fn events() -> Vec<Event> {
                 reported("us-east-1", "us-east", "globex", &traffic("globex", 12.0, 1.5)),
             ],
         ),
+        budgets(),
         list(List::Requests, (1..=3).map(request)),
         list(
             List::Events,
@@ -226,6 +227,10 @@ pub(crate) fn large() -> Vec<Event> {
         list(List::Rollouts, (1..=300).map(|index| change(index, "active", &[], None))),
         list(List::Reloads, nodes().map(|(node, region)| reported(&node, &region, "documents", &reload()))),
         list(List::Traffic, traffic),
+        list(
+            List::Budgets,
+            nodes().map(|(node, region)| reported(&node, &region, "acme/all", &budget("acme", "exact", 2.0))),
+        ),
         list(List::Requests, (1..=900).map(request)),
         list(List::Events, []),
     ]
@@ -307,6 +312,25 @@ fn reload() -> Value {
         "what": "documents", "successful": false, "refused_for_ms": 185_000,
         "errors": ["tenants/globex.toml:4:1: error: unknown key `alow`\n  help: did you mean `allow`?"],
         "kept": ["globex"], "absent": [],
+    })
+}
+
+fn budgets() -> Event {
+    list(
+        List::Budgets,
+        [
+            reported("eu-central-1", "eu-central", "acme/all", &budget("acme", "exact", 900.0)),
+            reported("us-east-1", "us-east", "acme/all", &budget("acme", "exact", 100.0)),
+            reported("us-east-1", "us-east", "globex/all", &budget("globex", "no-lease", 0.0)),
+        ],
+    )
+}
+
+fn budget(tenant: &str, enforcement: &str, used: f64) -> Value {
+    json!({
+        "tenant": tenant, "name": "all", "limit": "1000/s, burst 200, strict", "shadow": false,
+        "enforcement": enforcement, "share": used / 1_000.0, "demand_per_s": used + 12.0, "used_per_s": used,
+        "steward": "eu-central-1",
     })
 }
 

@@ -5,7 +5,8 @@ use std::marker::PhantomData;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::fleet::{Session, WatchQuery};
+use crate::budgets::{Budget, BudgetQuery};
+use crate::fleet::{Reported, Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
     Committed, HaltQuery, History, HistoryDocument, NewChange, NewHistory, SignedDocument, VoterQuery,
@@ -132,6 +133,11 @@ pub fn why(query: &WhyQuery) -> Call<Why> {
 /// Gets the name and role of the caller's token.
 pub fn session() -> Call<Session> {
     Call::new("/v1/session")
+}
+
+/// Returns the budgets of tenants at every node.
+pub fn budgets(query: &BudgetQuery) -> Call<Vec<Reported<Budget>>> {
+    Call::new(format!("/v1/budgets?{}", encode(query)))
 }
 
 /// Estimates what would happen if nodes left.

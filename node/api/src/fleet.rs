@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::budgets::Budget;
 use crate::history::HistoryChange;
 use crate::types::{Change, Node, Pool, Region, Reload, Tenant, Tunnel};
 
@@ -31,6 +32,8 @@ pub enum List {
     Reloads,
     /// The [`Traffic`] of every node.
     Traffic,
+    /// The [`Budget`]s of every node.
+    Budgets,
     /// The [`Event`]s of every node.
     Events,
     /// The [`LoggedRequest`]s of every node.
@@ -39,7 +42,7 @@ pub enum List {
 
 impl List {
     /// All lists.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Nodes,
         Self::Regions,
         Self::Tenants,
@@ -49,6 +52,7 @@ impl List {
         Self::Pools,
         Self::Reloads,
         Self::Traffic,
+        Self::Budgets,
         Self::Events,
         Self::Requests,
     ];
@@ -65,6 +69,7 @@ impl List {
             Self::Pools => "pools",
             Self::Reloads => "reloads",
             Self::Traffic => "traffic",
+            Self::Budgets => "budgets",
             Self::Events => "events",
             Self::Requests => "requests",
         }
@@ -85,6 +90,7 @@ impl List {
             Self::Pools => checked::<Pool>(item),
             Self::Reloads => checked::<Reload>(item),
             Self::Traffic => checked::<Traffic>(item),
+            Self::Budgets => checked::<Budget>(item),
             Self::Events => checked::<Event>(item),
             Self::Requests => checked::<LoggedRequest>(item),
             Self::Nodes | Self::Regions | Self::Tenants | Self::Rollouts => None,
@@ -310,6 +316,7 @@ pub enum ListUpdate {
     Pools(Update<Reported<Pool>>),
     Reloads(Update<Reported<Reload>>),
     Traffic(Update<Reported<Traffic>>),
+    Budgets(Update<Reported<Budget>>),
     Events(Update<Reported<Event>>),
     Requests(Update<Reported<LoggedRequest>>),
 }
@@ -327,6 +334,7 @@ impl ListUpdate {
             List::Pools => Self::Pools(serde_json::from_slice(data)?),
             List::Reloads => Self::Reloads(serde_json::from_slice(data)?),
             List::Traffic => Self::Traffic(serde_json::from_slice(data)?),
+            List::Budgets => Self::Budgets(serde_json::from_slice(data)?),
             List::Events => Self::Events(serde_json::from_slice(data)?),
             List::Requests => Self::Requests(serde_json::from_slice(data)?),
         })

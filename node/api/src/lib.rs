@@ -3,6 +3,7 @@
 //! The crate performs no I/O: the client creates requests and parses responses, and its caller manages
 //! the connection.
 
+mod budgets;
 pub mod client;
 mod fleet;
 mod forecast;
@@ -12,6 +13,7 @@ mod routes;
 mod tls;
 mod types;
 
+pub use budgets::{Budget, BudgetQuery};
 pub use client::{Call, ClientError, Method};
 pub use fleet::{
     Event, List, ListUpdate, LoggedRequest, Reported, Session, Status, Traffic, Update, WatchEnd, WatchQuery,

@@ -5,6 +5,7 @@ use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
 use crate::Route;
+use crate::budgets::{Budget, BudgetQuery};
 use crate::fleet::{Event, LoggedRequest, Reported, Session, Status, Traffic, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
@@ -90,6 +91,7 @@ fn answer(route: Route, schemas: &mut SchemaGenerator) -> (&'static str, Schema)
         Route::Events => ("text/event-stream", schemas.subschema_for::<Change>()),
         Route::Watch => ("text/event-stream", updates(schemas)),
         Route::Forecast => (json, schemas.subschema_for::<Forecast>()),
+        Route::Budgets => (json, schemas.subschema_for::<Vec<Reported<Budget>>>()),
         Route::Session => (json, schemas.subschema_for::<Session>()),
         Route::Drain | Route::Undrain => (json, schemas.subschema_for::<Vec<Drained>>()),
         Route::History => (json, schemas.subschema_for::<History>()),
@@ -116,6 +118,7 @@ fn updates(schemas: &mut SchemaGenerator) -> Schema {
         schemas.subschema_for::<Update<Reported<Pool>>>(),
         schemas.subschema_for::<Update<Reported<Reload>>>(),
         schemas.subschema_for::<Update<Reported<Traffic>>>(),
+        schemas.subschema_for::<Update<Reported<Budget>>>(),
         schemas.subschema_for::<Update<Reported<Event>>>(),
         schemas.subschema_for::<Update<Reported<LoggedRequest>>>(),
         schemas.subschema_for::<WatchEnd>(),
@@ -127,6 +130,7 @@ fn parameters(route: Route) -> Vec<Value> {
     match route {
         Route::Why => query::<WhyQuery>(),
         Route::Watch => query::<WatchQuery>(),
+        Route::Budgets => query::<BudgetQuery>(),
         Route::Forecast => query::<ForecastQuery>(),
         Route::Drain | Route::Undrain => query::<DrainQuery>(),
         Route::HistoryVoters => query::<VoterQuery>(),

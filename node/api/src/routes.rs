@@ -43,6 +43,7 @@ routes! {
     Events: "/v1/events", "Changes at this node from now on, as server-sent events";
     Watch: "/v1/watch", "Lists of the whole fleet, followed by their changes, as server-sent events";
     Forecast: "/v1/forecast", "The estimated effect of nodes leaving";
+    Budgets: "/v1/budgets", "The budgets of tenants at every node";
     Session: "/v1/session", "The name and role of the caller's token";
     Drain: "/v1/drain", "Drains nodes without losing requests";
     Undrain: "/v1/undrain", "Cancels the drain of nodes that still accept connections";

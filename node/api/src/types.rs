@@ -6,6 +6,8 @@ use graticule_gossip_core::{NodeName, RegionName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::budgets::Budget;
+
 /// The response to `GET /v1/health`, which succeeds whenever the process is running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Health {
@@ -263,6 +265,10 @@ pub struct Why {
     pub record_here: bool,
     /// All regions, ordered by name.
     pub candidates: Vec<Candidate>,
+    /// The budgets that count requests for this path, with their state at the edge. Some may apply only to
+    /// certain methods, headers or queries.
+    #[serde(default)]
+    pub budgets: Vec<Budget>,
 }
 
 /// A candidate region in the response to `GET /v1/why`.

@@ -82,6 +82,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         mesh: Arc::new(mesh(exceptions)),
         pools: Arc::new(pools.states()),
         tallies: Arc::default(),
+        budgets: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: region(0) },
     }
 }

@@ -9,6 +9,7 @@ use graticule_geo::Locator;
 use graticule_gossip_core::NodeName;
 use http::Method;
 
+use crate::budget::Budgets;
 use crate::mesh::{MeshState, TenantLookup};
 use crate::path::NormalizedPath;
 use crate::policy::{AddressMask, Content, Policy, PoolIndex, Tenant, TenantId, TenantIndex};
@@ -210,6 +211,8 @@ pub struct Snapshot {
     pub pools: Arc<PoolStates>,
     /// Counters of every tenant's requests, in the order of the policy's tenants.
     pub tallies: Arc<RequestCounters>,
+    /// The state of the policy's budgets.
+    pub budgets: Arc<Budgets>,
     /// The node that decides.
     pub here: LocalNode,
 }

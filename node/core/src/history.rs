@@ -5,7 +5,6 @@
 
 mod acceptance;
 mod catalogue;
-mod codec;
 mod document_path;
 mod entry;
 mod in_force;

@@ -5,7 +5,9 @@
 
 pub mod access_log;
 pub mod backlog;
+pub mod budget;
 pub mod change_log;
+mod codec;
 pub mod config;
 pub mod decide;
 pub mod document;
@@ -15,6 +17,7 @@ pub mod framing;
 pub mod headers;
 pub mod history;
 pub mod http1;
+pub mod lease;
 pub mod mesh;
 pub mod metrics;
 pub mod otlp;

@@ -12,6 +12,7 @@ use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use crate::{RegionIndex, RegionSet};
 
 mod address_mask;
+mod budget;
 mod certificate_requirements;
 mod claims;
 mod client_country;
@@ -22,6 +23,7 @@ mod pool;
 mod signer;
 
 pub use address_mask::AddressMask;
+pub use budget::{Budget, BudgetLimit, Quota, Rate, RateError};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
 };
@@ -132,6 +134,8 @@ pub struct Tenant {
     pub informational: bool,
     /// The limits for each of its requests.
     pub limits: RequestLimits,
+    /// Its budgets, ordered by name.
+    pub budgets: Vec<Budget>,
     /// How much of client addresses may be recorded, where requests may be recorded at all.
     pub addresses: AddressMask,
 }
@@ -160,6 +164,7 @@ impl Tenant {
             redirect_http: false,
             informational: false,
             limits: RequestLimits::default(),
+            budgets: Vec::new(),
             addresses: AddressMask::Network,
         }
     }
@@ -325,6 +330,12 @@ impl PathPrefix {
     /// Returns whether `path` begins with the prefix.
     pub fn matches(&self, path: &str) -> bool {
         path.strip_prefix(self.0.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Like [`matches`](Self::matches), but ignores the case of ASCII letters.
+    pub(crate) fn matches_in_any_case(&self, path: &str) -> bool {
+        let parts = path.as_bytes().split_at_checked(self.0.len());
+        matches!(parts, Some((start, [] | [b'/', ..])) if start.eq_ignore_ascii_case(self.0.as_bytes()))
     }
 
     /// Returns the prefix without a trailing `/`, so that the root is empty.

@@ -155,6 +155,18 @@ reasons! {
         title: "NTLM authentication is not supported; use Kerberos or another scheme.",
         cause: Cause::Request,
     }
+    /// The request exceeds one of the tenant's budgets.
+    BudgetExceeded {
+        label: "budget-exceeded", status: 429, grpc_status: RESOURCE_EXHAUSTED,
+        proxy_error: "http_request_denied", title: "The request exceeds a budget of the tenant.",
+        cause: Cause::Request,
+    }
+    /// The node has no lease for a strict budget.
+    BudgetUnavailable {
+        label: "budget-unavailable", status: 429, grpc_status: RESOURCE_EXHAUSTED,
+        proxy_error: "http_request_denied", title: "This node has no share of a strict budget now.",
+        cause: Cause::Request,
+    }
 }
 
 /// How a [`Reason`] is reported to clients, operators and metrics, and what it means for retries.
@@ -209,6 +221,8 @@ impl Reason {
     pub(crate) const fn closest_in_0_1_0(self) -> Self {
         match self {
             Self::NtlmNotSupported => Self::NotSupported,
+            // Budgets are enforced by the edge, so their reasons do not occur in tunnels.
+            Self::BudgetExceeded | Self::BudgetUnavailable => Self::NotPermitted,
             known => known,
         }
     }

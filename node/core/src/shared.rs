@@ -3,6 +3,7 @@
 //! Nothing here blocks. All other shared state is in the snapshot, which is replaced as a whole.
 
 mod breaker;
+mod client_buckets;
 mod drain;
 mod in_flight;
 mod rate_limiter;
@@ -13,11 +14,13 @@ mod retry_budget;
 mod slot_waiters;
 mod streak;
 mod suspects;
+mod token_bucket;
 
 #[cfg(all(test, loom))]
 mod loom_tests;
 
 pub use breaker::{Breaker, BreakerGuard};
+pub use client_buckets::ClientBuckets;
 pub use drain::Drain;
 pub use in_flight::{InFlight, InFlightGauges, InFlightGuard};
 pub use rate_limiter::RateLimit;
@@ -28,6 +31,7 @@ pub use retry_budget::RetryBudget;
 pub use slot_waiters::{SlotWaiter, SlotWaiters};
 pub use streak::{Streak, StreakEvent};
 pub use suspects::Suspects;
+pub use token_bucket::{Refill, TokenBucket};
 
 /// The atomic types used here: those of loom when models are checked.
 pub(crate) mod atomic {

@@ -7,10 +7,12 @@
 //! - A request that needs a slot evicts a [stalled](Progress) one, preferably of the client with the most slots.
 //! - A client that holds [half of the slots](share) gets no more. Requests of other clients are queued for the next
 //!   free slot, unless [queueing cannot help](Requests::is_blocked_by_clients).
+//! - A tenant that holds more than half of a worker's slots does not get [its last ones](Crowding).
 //!
 //! Requests that make progress, at whatever pace their client or backend allows, are never evicted.
 
 mod client;
+mod crowding;
 mod holder_key;
 mod holders;
 mod progress;
@@ -18,6 +20,7 @@ mod requests;
 mod shared_slots;
 
 pub use client::ClientKey;
+pub use crowding::Crowding;
 pub use holder_key::{HolderKey, Resource};
 pub use holders::{SlotHolders, WorkerSlotHolders};
 pub use progress::{Progress, SAMPLE_INTERVAL, Sample, Turn};

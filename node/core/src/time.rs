@@ -11,6 +11,9 @@ use std::time::Duration;
 pub struct Moment(u64);
 
 impl Moment {
+    /// A time that no clock reaches.
+    pub const MAX: Self = Self(u64::MAX);
+
     /// Returns the reading `micros` microseconds after the clock's start.
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros)

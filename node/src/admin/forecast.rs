@@ -13,7 +13,6 @@ use graticule_node_core::forecast::{self, RegionNodes, ServedRate};
 use graticule_node_core::mesh::{LOAD_SOFT_LIMIT, TenantLookup};
 use graticule_node_core::policy::{Region, TenantId, TenantIndex};
 use graticule_node_core::{RegionIndex, Snapshot};
-use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::lists::{Audience, FleetList, ListKey};
@@ -49,7 +48,7 @@ async fn rates_are_known(state: &AdminState, status: &Arc<FleetList>, traffic: &
         let list = Arc::clone(status);
         let has_rates =
             |status: &Reported<Status>| status.item.error.is_some() || status.item.received_per_s.is_some();
-        if state.background.run(move || items(&list).iter().all(has_rates)).await != Some(false) {
+        if state.background.run(move || list.items().iter().all(has_rates)).await != Some(false) {
             break;
         }
         let _ = rounds.changed().await;
@@ -94,7 +93,7 @@ fn unknown((kind, title): (&str, &str), what: &str) -> Problem {
 
 fn estimate(state: &AdminState, leaving: &BTreeSet<NodeName>, lists: (&FleetList, &FleetList)) -> Forecast {
     let snapshot = state.shared.snapshot();
-    let (status, traffic) = (items::<Status>(lists.0), items::<Traffic>(lists.1));
+    let (status, traffic) = (lists.0.items::<Status>(), lists.1.items::<Traffic>());
     let answering = status.iter().filter(|status| status.item.error.is_none());
     let status: BTreeMap<_, _> = answering.map(|status| (&status.reporter, &status.item)).collect();
     let nodes = nodes_by_region(&snapshot, &state.view.borrow(), leaving, &status);
@@ -160,10 +159,6 @@ fn described(snapshot: &Snapshot, nodes: &[RegionNodes], forecast: &forecast::Fo
         refused_count: forecast.refused.len(),
         unknown: Vec::new(),
     }
-}
-
-fn items<T: DeserializeOwned>(list: &FleetList) -> Vec<Reported<T>> {
-    list.update(|log| log.entries().filter_map(|(_, item)| serde_json::from_str(item).ok()).collect())
 }
 
 fn served(snapshot: &Snapshot, traffic: &Reported<Traffic>) -> Option<ServedRate> {

@@ -78,6 +78,21 @@ pub(super) async fn forecast(
     forecast.map_or_else(problem, |forecast| Json(forecast).into_response())
 }
 
+pub(super) async fn budgets(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    query: Result<Query<api::BudgetQuery>, QueryRejection>,
+) -> Response {
+    let collected = match query {
+        Err(rejection) => Err(bad_query(&rejection)),
+        Ok(Query(query)) => super::budgets::collect(&state, query, access::bearer(&headers)).await,
+    };
+    match collected {
+        Ok(list) => in_background(state, move |_| Json(list.items::<api::Budget>()).into_response()).await,
+        Err(error) => problem(error),
+    }
+}
+
 pub(super) async fn session(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Json<api::Session> {
     Json(state.access.session(access::bearer(&headers)))
 }

@@ -139,7 +139,7 @@ pub(super) async fn change(
         };
         let revisions = new.revisions.into_iter().map(revision).collect::<Result<_, Problem>>()?;
         let change = Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now };
-        committed(history.request(Request::Submit(Entry::Change(change)), false).await)
+        committed(history.request(Request::Submit(Entry::Change(change))).await)
     };
     respond(changing.await)
 }
@@ -157,7 +157,7 @@ pub(super) async fn voters(
             (None, Some(node)) => (node, false),
             _ => return Err(bad_query("expected add=NODE or remove=NODE")),
         };
-        committed(history.request(Request::SetVoter { node, is_voter }, false).await)
+        committed(history.request(Request::SetVoter { node, is_voter }).await)
     };
     respond(changing.await)
 }
@@ -172,7 +172,7 @@ pub(super) async fn halt(
         let Query(query) = query.map_err(|rejection| bad_query(&rejection_reason(&rejection)))?;
         let change = query.change.parse().map_err(|_| bad_query("expected change=NUMBER"))?;
         let halt = Halt { change, reason: "halted by an operator".to_owned(), is_kept: false };
-        committed(history.request(Request::Submit(Entry::Halt(halt)), false).await)
+        committed(history.request(Request::Submit(Entry::Halt(halt))).await)
     };
     respond(halting.await)
 }

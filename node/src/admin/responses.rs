@@ -19,6 +19,13 @@ pub(super) fn health(state: &AdminState) -> api::Health {
     }
 }
 
+/// Returns the tenant that a query names.
+pub(super) fn find_tenant(snapshot: &Snapshot, id: &str) -> Result<TenantIndex, api::Problem> {
+    let unknown = |detail: String| super::problem(404, "unknown-tenant", "Unknown tenant", detail);
+    let id = id.parse::<TenantId>().map_err(|error| unknown(error.to_string()))?;
+    snapshot.policy.tenant_by_id(&id).ok_or_else(|| unknown(format!("no document has id `{id}`")))
+}
+
 pub(super) fn ready(state: &AdminState) -> api::Ready {
     let reasons: Vec<_> = state.shared.unready_reasons().map(str::to_owned).collect();
     api::Ready { ready: reasons.is_empty(), reasons }

@@ -7,10 +7,9 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, Problem, Why, WhyQuery};
 use graticule_node_core::decide::{ClientCountry, Decision, ExplainedDecision, explain};
 use graticule_node_core::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
-use graticule_node_core::policy::TenantId;
 use graticule_node_core::{RegionIndex, Snapshot, path as paths};
 
-use super::{AdminState, problem, remote};
+use super::{AdminState, budget_states, problem, remote, responses};
 
 /// Explains the decision of this node, or of the edge that the query names.
 pub(super) async fn answer(
@@ -64,10 +63,7 @@ async fn ask(state: &AdminState, edge: NodeName, (raw, token): (&str, Option<&st
 
 fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let snapshot = state.shared.snapshot();
-    let unknown = |detail: String| problem(404, "unknown-tenant", "Unknown tenant", detail);
-    let id = query.tenant.parse::<TenantId>().map_err(|error| unknown(error.to_string()))?;
-    let tenant =
-        snapshot.policy.tenant_by_id(&id).ok_or_else(|| unknown(format!("no document has id `{id}`")))?;
+    let tenant = responses::find_tenant(&snapshot, &query.tenant)?;
     let path = query.path.clone().unwrap_or_else(|| "/".to_owned());
     let matched = paths::read(path.split('?').next().unwrap_or_default()).map_err(|_| {
         bad_query("a path must begin with `/` and must not have dot segments or malformed escapes")
@@ -75,7 +71,11 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let client: Option<IpAddr> = query.ip;
     let query_of = |path: &str| path.split_once('?').map_or(String::new(), |(_, query)| query.to_owned());
     let decided = explain(&snapshot, tenant, (&matched, &query_of(&path)), client);
-    Ok(describe((&snapshot, &state.region), &decided, id.as_str(), path))
+    let (limiters, leases) = (snapshot.budgets.of(tenant).iter(), state.shared.leases.status());
+    let limiters =
+        limiters.filter(|limiter| limiter.budget.covers_path(&matched.path, &matched.alternatives));
+    let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).collect();
+    Ok(Why { budgets, ..describe((&snapshot, &state.region), &decided, &query.tenant, path) })
 }
 
 fn describe(
@@ -97,7 +97,7 @@ fn describe(
     let candidate = |candidate: &graticule_node_core::decide::Candidate| Candidate {
         region: name(candidate.region),
         tier: candidate.tier,
-        cost_ms: super::responses::cost_ms(candidate.cost),
+        cost_ms: responses::cost_ms(candidate.cost),
         verdict: candidate.verdict.label().to_owned(),
     };
     Why {
@@ -116,6 +116,7 @@ fn describe(
         status: reason.map(|row| row.status),
         record_here: decided.rationale.record_here,
         candidates: decided.rationale.candidates.iter().map(candidate).collect(),
+        budgets: Vec::new(),
     }
 }
 

@@ -167,6 +167,7 @@ fn why() -> Why {
         reason: None,
         status: None,
         record_here: false,
+        budgets: Vec::new(),
         candidates: vec![
             candidate("eu", Some(0), 91.25, "chosen"),
             candidate("us", None, 0.0, "not-permitted"),

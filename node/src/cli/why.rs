@@ -7,7 +7,7 @@ use graticule_node_api::{Why, WhyQuery, client};
 
 use super::client::{block_on, call_as};
 use super::output::{print, print_json, table};
-use super::{AdminOptions, Failure};
+use super::{AdminOptions, Failure, budget};
 
 /// Explain where a request would go, without sending one.
 #[derive(Debug, clap::Args)]
@@ -62,8 +62,10 @@ pub(crate) fn explain(why: &Why) -> String {
         ]
     };
     let rows: Vec<_> = why.candidates.iter().map(row).collect();
+    let budgets =
+        if why.budgets.is_empty() { String::new() } else { format!("\n\n{}", budget::totals(&why.budgets)) };
     format!(
-        "{} {} at {} ({}): {outcome}\n{country}; {} {record} record the request\n\n{}",
+        "{} {} at {} ({}): {outcome}\n{country}; {} {record} record the request\n\n{}{budgets}",
         why.tenant,
         why.path,
         why.edge,

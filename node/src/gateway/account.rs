@@ -8,6 +8,7 @@ use std::task::Context;
 use std::time::UNIX_EPOCH;
 
 use graticule_node_core::access_log::{Entry, LastBackend, PersonalData};
+use graticule_node_core::budget::Permits;
 use graticule_node_core::decide::{self, ClientCountry, ExplainedDecision};
 use graticule_node_core::headers::{TraceContext, TraceId, X_REQUEST_ID, without_port};
 use graticule_node_core::outcome::{Outcome, Protocol, Role};
@@ -28,6 +29,8 @@ pub(super) struct RequestRecord {
     gateway: Rc<Gateway>,
     /// Counts the request as in flight until the record is written.
     slot: Slot,
+    /// The same for the tenant's budgets.
+    pub(super) permits: Permits,
     protocol: Protocol,
     begun: Moment,
     accepted: Option<Moment>,
@@ -109,6 +112,7 @@ impl RequestRecord {
         Box::new(Self {
             gateway,
             slot,
+            permits: Permits::new(),
             protocol,
             begun,
             accepted: None,

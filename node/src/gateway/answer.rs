@@ -2,26 +2,15 @@
 
 use bytes::Bytes;
 use graticule_node_core::Reason;
+use graticule_node_core::budget::Exceeded;
 use graticule_node_core::headers::{self, Headers, KnownName, NodeHeaders};
 use graticule_node_core::policy::Tenant;
 use http::StatusCode;
 use http::uri::PathAndQuery;
-use serde::Serialize;
 
 use super::GatewaySettings;
 use crate::message::Response;
 use crate::response_body::ResponseBody;
-
-/// A problem document (RFC 9457).
-#[derive(Serialize)]
-struct Problem<'a> {
-    r#type: String,
-    title: &'a str,
-    status: u16,
-    reason: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    request_id: Option<&'a str>,
-}
 
 /// The format of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,32 +49,44 @@ pub(super) fn refusal(
     if let Some(id) = request_id {
         fields.insert(headers::X_REQUEST_ID, id);
     }
-    let name = &settings.name;
-    let status = format!("{name}; error={}; details=\"{}\"", row.proxy_error, row.label);
+    let status =
+        [settings.name.as_str(), "; error=", row.proxy_error, "; details=\"", row.label, "\""].concat();
     fields.insert(PROXY_STATUS, status);
     response
 }
 
-/// Returns a problem document, with `Retry-After` if a retry may help.
+/// Returns a problem document (RFC 9457), with `Retry-After` if a retry may help.
 fn problem(reason: Reason, request_id: Option<&[u8]>) -> Response<ResponseBody> {
     let row = reason.row();
-    let problem = Problem {
-        r#type: format!("urn:graticule:refusal:{}", row.label),
-        title: row.title,
-        status: row.status,
-        reason: row.label,
-        request_id: request_id.and_then(|id| str::from_utf8(id).ok()),
-    };
-    let body = serde_json::to_vec(&problem).unwrap_or_default();
+    // Floods consist of refusals, so only the part that a client controls is escaped.
+    let status = StatusCode::from_u16(row.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let start = [r#"{"type":"urn:graticule:refusal:"#, row.label, r#"","title":""#, row.title];
+    let rest = [r#"","status":"#, status.as_str(), r#","reason":""#, row.label, "\""];
+    let mut body = Vec::with_capacity(PROBLEM_BYTES_USUAL);
+    start.iter().chain(&rest).for_each(|part| body.extend_from_slice(part.as_bytes()));
+    if let Some(id) = request_id.and_then(|id| str::from_utf8(id).ok()) {
+        body.extend_from_slice(br#","request_id":"#);
+        // Writing a string to memory cannot fail.
+        let _ = serde_json::to_writer(&mut body, id);
+    }
+    body.push(b'}');
     let mut response = Response::new(ResponseBody::own(Bytes::from(body)));
-    *response.status_mut() =
-        http::StatusCode::from_u16(row.status).unwrap_or(http::StatusCode::INTERNAL_SERVER_ERROR);
+    *response.headers_mut() = Headers::with_capacity(PROBLEM_HEADERS_USUAL, PROBLEM_BYTES_USUAL);
+    *response.status_mut() = status;
     let fields = response.headers_mut();
     fields.insert("content-type", "application/problem+json");
     if let Some(wait) = row.retry_after {
         fields.insert("retry-after", wait.as_secs().max(1).to_string());
     }
     response
+}
+
+/// Tells a client which budget it has exceeded, and when to try again.
+pub(super) fn add_rate_limit_headers(fields: &mut Headers, exceeded: &Exceeded<'_>) {
+    let seconds = &exceeded.retry_after_seconds().to_string();
+    fields.append("retry-after", seconds);
+    fields.append("ratelimit", ["\"", &exceeded.limiter.budget.name, "\";r=0;t=", seconds].concat());
+    fields.append("ratelimit-policy", &*exceeded.limiter.policy_header);
 }
 
 /// Returns a gRPC response without messages: a success whose headers are the trailers.
@@ -168,5 +169,8 @@ pub(super) fn add_edge_headers<B>(
 
 /// The content type of gRPC requests, without suffix.
 const GRPC: &[u8] = b"application/grpc";
+/// Room for the body of most refusals, and as much for their headers.
+const PROBLEM_BYTES_USUAL: usize = 384;
+const PROBLEM_HEADERS_USUAL: usize = 8;
 const PROXY_STATUS: &str = "proxy-status";
 const REGION: KnownName = KnownName::new("x-graticule-region: ");

@@ -51,7 +51,6 @@ pub(super) struct Pending {
 }
 
 /// Options of one attempt that only some tenants use.
-#[derive(Default)]
 struct AttemptOptions {
     deadline: Option<Instant>,
     /// Receives the backend's informational responses, if they are passed on.
@@ -107,15 +106,18 @@ impl Pending {
                 // The record keeps the attempt that failed.
                 return self.refuse(self.retries.refusal(Reason::NoCompliantRegion));
             }
-            let asking = self.asking(&snapshot, &decided);
-            self.account_for(&snapshot, &decided, asking.is_ok());
-            let sent = match asking {
-                Err(reason) => Err(Failure::not_sent(reason)),
-                Ok(AttemptOptions { deadline: None, heard: None }) => {
+            if !std::mem::replace(&mut self.is_limited, true)
+                && let Some(refusal) = self.admit(&snapshot, &decided)
+            {
+                return refusal;
+            }
+            self.account_for(&snapshot, &decided, true);
+            let sent = match self.options(&snapshot, &decided) {
+                AttemptOptions { deadline: None, heard: None } => {
                     self.attempt(&snapshot, &decided, None).await
                 }
                 // Boxed, because these options are rare and would enlarge the future of every request.
-                Ok(asking) => Box::pin(self.attempt_with(&snapshot, &decided, asking)).await,
+                options => Box::pin(self.attempt_with(&snapshot, &decided, options)).await,
             };
             let step = self.next_step(&snapshot, decided.decision, &sent);
             match (sent, step) {
@@ -149,11 +151,11 @@ impl Pending {
         &mut self,
         snapshot: &Snapshot,
         decided: &ExplainedDecision,
-        asking: AttemptOptions,
+        options: AttemptOptions,
     ) -> Sent {
         let early = self.facts.early.clone();
         let attempt = async {
-            let Some((mut heads, listener)) = asking.heard.map(InformationalChannel::split) else {
+            let Some((mut heads, listener)) = options.heard.map(InformationalChannel::split) else {
                 return self.attempt(snapshot, decided, None).await;
             };
             let pass_on = |head: &InformationalResponse| {
@@ -163,7 +165,7 @@ impl Pending {
             };
             heads.until(self.attempt(snapshot, decided, Some(&listener)), pass_on).await
         };
-        match asking.deadline {
+        match options.deadline {
             None => attempt.await,
             Some(deadline) => timeout_at(deadline, attempt)
                 .await
@@ -208,21 +210,52 @@ impl Pending {
         step
     }
 
-    /// Applies the tenant's limits, and returns the options for the next attempt.
-    fn asking(&mut self, snapshot: &Snapshot, decided: &ExplainedDecision) -> Result<AttemptOptions, Reason> {
-        let tenant = decided.rationale.tenant.and_then(|tenant| snapshot.policy.tenant(tenant));
-        let Some(tenant) = tenant else { return Ok(AttemptOptions::default()) };
-        if !std::mem::replace(&mut self.is_limited, true) {
-            self.deadline = tenant.limits.request_timeout.map(|timeout| Instant::now() + timeout);
-            if let Some(bytes_max) = tenant.limits.body_bytes_max {
-                if self.body.length().is_some_and(|bytes| bytes > bytes_max) {
-                    return Err(Reason::BodyTooLarge);
-                }
-                self.body.limit(bytes_max);
+    /// Applies the tenant's limits and budgets after the first decision. Returns the refusal, if there is one.
+    fn admit(
+        &mut self,
+        snapshot: &SharedSnapshot,
+        decided: &ExplainedDecision,
+    ) -> Option<Response<ResponseBody>> {
+        let index = decided.rationale.tenant?;
+        let tenant = snapshot.policy.tenant(index)?;
+        // Requests that are not forwarded use up no budget.
+        let is_forwarded = matches!(decided.decision, Decision::Local { .. } | Decision::Relay { .. });
+        let limited =
+            self.limit(tenant).and_then(|()| self.gateway.assign_slot(snapshot, index, self.account.slot()));
+        let refusal = match limited {
+            Err(reason) => self.refuse(reason),
+            Ok(()) if tenant.budgets.is_empty() || !is_forwarded => return None,
+            Ok(()) => self.charge(snapshot, index)?,
+        };
+        self.account_for(snapshot, decided, false);
+        Some(refusal)
+    }
+
+    fn limit(&mut self, tenant: &Tenant) -> Result<(), Reason> {
+        self.deadline = tenant.limits.request_timeout.map(|timeout| Instant::now() + timeout);
+        if let Some(bytes_max) = tenant.limits.body_bytes_max {
+            if self.body.length().is_some_and(|bytes| bytes > bytes_max) {
+                return Err(Reason::BodyTooLarge);
             }
+            self.body.limit(bytes_max);
         }
-        let listens = tenant.informational && self.facts.early.is_some();
-        Ok(AttemptOptions { deadline: self.deadline, heard: listens.then(InformationalChannel::default) })
+        Ok(())
+    }
+
+    /// Charges the request to the tenant's budgets. Returns the refusal, if there is one.
+    fn charge(&mut self, snapshot: &Snapshot, tenant: TenantIndex) -> Option<Response<ResponseBody>> {
+        let charged = self.gateway.charge(snapshot, tenant, &self.facts, self.client);
+        let exceeded = charged.map(|permits| self.account.permits = permits).err()?;
+        let mut refusal = self.refuse(exceeded.reason());
+        answer::add_rate_limit_headers(refusal.headers_mut(), &exceeded);
+        Some(refusal)
+    }
+
+    /// Returns the options for the next attempt.
+    fn options(&self, snapshot: &Snapshot, decided: &ExplainedDecision) -> AttemptOptions {
+        let tenant = decided.rationale.tenant.and_then(|tenant| snapshot.policy.tenant(tenant));
+        let listens = tenant.is_some_and(|tenant| tenant.informational) && self.facts.early.is_some();
+        AttemptOptions { deadline: self.deadline, heard: listens.then(InformationalChannel::default) }
     }
 
     /// Checks the response to an upgrade request, and connects the client's data to an upgraded backend.

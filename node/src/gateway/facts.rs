@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use graticule_node_core::decide::ClientTransport;
 use graticule_node_core::headers::{self, HostName, NewTrace, TraceContext};
+use graticule_node_core::policy::Content;
 use graticule_node_core::{Reason, path};
 use http::uri::PathAndQuery;
 use http::{Method, Version};
@@ -70,6 +71,12 @@ impl RequestFacts {
     /// Returns the path in the form that rules match.
     pub(super) fn path(&self) -> &str {
         self.matched_path.as_deref().unwrap_or_else(|| self.request.target.path())
+    }
+
+    /// Returns the properties that conditions match.
+    pub(super) fn content(&self) -> Content<'_> {
+        let UpstreamRequest { method, target, headers, .. } = &*self.request;
+        Content { method, path: self.path(), query: target.query().unwrap_or_default(), headers }
     }
 
     /// Returns whether the client used TLS, and the server name that it requested.

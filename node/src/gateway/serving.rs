@@ -125,7 +125,9 @@ impl Gateway {
         let relayed =
             RelayedRequest { tenant, content, alternatives: &alternatives, client: country, chance };
         let (tenant, pool) = serve(&snapshot, &relayed)?;
-        let mut account = RequestRecord::begin(self, Protocol::Tunnel, self.slots.take(counted, guard));
+        let slot = self.slots.take(counted, guard);
+        self.assign_slot(&snapshot, tenant, &slot)?;
+        let mut account = RequestRecord::begin(self, Protocol::Tunnel, slot);
         // A node that may serve a request may also record it.
         let (label, region) = ("serve", Some(snapshot.here.region));
         let verdict =

@@ -10,9 +10,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
 
+use graticule_node_core::policy::TenantIndex;
 use graticule_node_core::shared::{Breaker, InFlightGuard};
 use graticule_node_core::slots::{
-    ClientKey, HolderKey, RequestId, Requests, Resource, SAMPLE_INTERVAL, WorkerSlotHolders,
+    ClientKey, Crowding, HolderKey, RequestId, Requests, Resource, SAMPLE_INTERVAL, WorkerSlotHolders,
 };
 
 use crate::body::Traffic;
@@ -39,6 +40,8 @@ pub(super) struct Slots {
     unlogged_evictions: Cell<u32>,
     /// The last result of `is_blocked_by_clients`, with its resource; cleared with every sample.
     blocked_by_clients: Cell<Option<(Resource, bool)>>,
+    /// Which tenant and client hold most of the slots; cleared with every sample.
+    crowding: Cell<Option<Crowding>>,
 }
 
 /// The slots that one request holds: one of the worker's, and one of the pool that it was last sent to.
@@ -70,6 +73,7 @@ impl Slots {
             waiting: Breaker::new(),
             unlogged_evictions: Cell::default(),
             blocked_by_clients: Cell::default(),
+            crowding: Cell::default(),
         })
     }
 
@@ -91,6 +95,7 @@ impl Slots {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             self.requests.borrow_mut().sample(Flow::sample);
             self.blocked_by_clients.set(None);
+            self.crowding.set(None);
             let slowest = |pool| self.requests.borrow().eviction_candidate(Resource::Pool(pool), 0);
             self.shared.slots.waiters.serve(slowest, |id| self.end(id));
             if samples_until_log > 0 {
@@ -143,6 +148,18 @@ impl Slot {
     /// Returns the client whose request holds the slots.
     pub(super) fn client(&self) -> ClientKey {
         self.client
+    }
+
+    pub(super) fn set_tenant(&self, tenant: TenantIndex) {
+        self.slots.requests.borrow_mut().set_tenant(self.id, tenant);
+    }
+
+    /// Returns whether the request may keep one of the worker's last slots: if it is not part of a flood, or
+    /// in place of a stalled request.
+    pub(super) fn may_use_reserve(&self, tenant: TenantIndex) -> bool {
+        let crowding = self.slots.crowding.get().unwrap_or_else(|| self.slots.requests.borrow().crowding());
+        self.slots.crowding.set(Some(crowding));
+        !crowding.includes(tenant, self.client) || self.slots.evict(Resource::Worker, self.client)
     }
 
     /// Sets the counter of the bytes that are read of the request's body.

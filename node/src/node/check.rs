@@ -38,6 +38,8 @@ pub(super) fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
     let mut warnings = warnings::of_mesh(world, config, identity.is_ok());
     if let Ok(loaded) = &documents {
         warnings.extend(directory.authority_warnings(&loaded.documents, world.clock.wall()));
+        let tenants = loaded.documents.tenants.iter().filter(|_| config.history.is_none());
+        warnings.extend(tenants.filter_map(|tenant| tenant.approximate_budget_warning()).take(1));
     }
     let documents = documents.err().map(StartError::Documents);
     let log = access_log_fault(world, config);

@@ -45,6 +45,9 @@ pub(super) async fn run(
                 tracing::info!("closing: no longer accepting, finishing requests in flight");
             }
             ShutdownOutput::End(ending) => {
+                if ending == ShutdownOutcome::Finished {
+                    shared.leases.return_leases().await;
+                }
                 ended.send_replace(Some(shutdown_reason(ending)));
                 return std::future::pending().await;
             }
@@ -80,6 +83,7 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>)
         tokio::time::sleep(DIALLED_BACK_TIME).await;
         if let Some(history) = history {
             history.caught_up().await;
+            shared.leases.steward_found().await;
         }
     };
     if timeout(JOINING_TIMEOUT, joined).await.is_err() {

@@ -107,7 +107,7 @@ pub(crate) async fn call_history(connection: &Connection, request: &Request) -> 
 }
 
 fn send(link: &Link, message: Bytes) {
-    let Ok(slot) = Arc::clone(&link.gossip_slots).try_acquire_owned() else { return };
+    let Ok(slot) = Arc::clone(&link.notice_slots).try_acquire_owned() else { return };
     let connection = link.connection.clone();
     task::spawn_detached("history notice", async move {
         let sending = async {

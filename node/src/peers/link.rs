@@ -60,11 +60,18 @@ impl Mesh {
                 }
             };
             self.tracking.disconnected(target.id, reason);
-            let pause = backoff.next(chance.next_u32());
+            let pause = backoff.next(chance.next_u32()).min(self.pause_max(&target));
             // If the peer dials this node in the meantime, it is reachable again and is dialled without
             // further delay.
             let _ = timeout(pause, self.links.newer(&target.node, known)).await;
         }
+    }
+
+    /// Returns the longest pause before `target` is dialled again. A node that lacks a steward may be rejecting
+    /// requests, so it must not wait for long after a partition has ended.
+    fn pause_max(&self, target: &PeerTarget) -> Duration {
+        let is_urgent = self.shared.leases.status().lacks_steward() && self.voters().contains(&target.node);
+        if is_urgent { URGENT_PAUSE_MAX } else { Duration::MAX }
     }
 
     /// Dials a peer, and serves the tunnel until it is closed.
@@ -92,3 +99,5 @@ impl Mesh {
         Ok(ClosedTunnel { reason, stood, shutdown_reason })
     }
 }
+
+const URGENT_PAUSE_MAX: Duration = Duration::from_millis(250);

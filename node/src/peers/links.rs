@@ -42,6 +42,8 @@ pub struct Link {
     pub(super) pair: Rc<PeerProbing>,
     /// Limits the number of gossip messages that are sent at the same time.
     pub gossip_slots: Arc<Semaphore>,
+    /// The same for notices about the history.
+    pub(super) notice_slots: Arc<Semaphore>,
     /// Measures packet loss.
     pub(super) loss: LossMeter,
     /// The sequence number of the tunnel in this process, from 1.
@@ -106,6 +108,7 @@ impl Links {
             probed,
             pair,
             gossip_slots,
+            notice_slots: Arc::new(Semaphore::new(NOTICES_IN_FLIGHT_MAX)),
             loss: LossMeter::default(),
             number,
         });
@@ -196,6 +199,8 @@ impl Drop for LinkGuard<'_> {
 const LINKS_PER_NODE_MAX: usize = 8;
 /// Maximum number of gossip messages in flight on one tunnel. Further ones are dropped.
 const GOSSIP_UNDER_WAY_MAX: usize = 16;
+/// The same for notices about the history. A steward sends 40 heartbeats a second to each voter.
+const NOTICES_IN_FLIGHT_MAX: usize = 32;
 /// Maximum number of gossip addresses in the table.
 const ADDRESSES_MAX: usize = 8_192;
 

@@ -95,7 +95,7 @@ impl Mesh {
         while let Ok((sender, receiver)) = link.connection.accept_bi().await {
             let (mesh, link) = (Rc::clone(self), Rc::clone(link));
             task::spawn_detached("control stream", async move {
-                let answered = timeout(HISTORY_TIMEOUT, mesh.answer(sender, receiver)).await;
+                let answered = timeout(HISTORY_TIMEOUT, mesh.answer(&link, sender, receiver)).await;
                 if let Err(error) = answered.unwrap_or_else(|_| Err("timed out".into())) {
                     tracing::debug!(node = %link.peer.node, %error, "cannot answer a request on a control tunnel");
                 }
@@ -103,12 +103,20 @@ impl Mesh {
         }
     }
 
-    async fn answer(&self, sender: SendStream, mut receiver: RecvStream) -> Result<(), BodyError> {
+    async fn answer(
+        &self,
+        link: &Link,
+        sender: SendStream,
+        mut receiver: RecvStream,
+    ) -> Result<(), BodyError> {
         let kind = timeout(READ_TIMEOUT, tunnel::kind(&mut receiver)).await??;
-        if kind == StreamKind::History {
-            return self.answer_history(sender, receiver).await;
+        match kind {
+            StreamKind::History => self.answer_history(sender, receiver).await,
+            StreamKind::Lease => {
+                timeout(CALL_TIMEOUT, self.answer_ask(&link.peer.node, sender, receiver)).await?
+            }
+            _ => timeout(CALL_TIMEOUT, self.answer_call(kind, sender, receiver)).await?,
         }
-        timeout(CALL_TIMEOUT, self.answer_call(kind, sender, receiver)).await?
     }
 
     async fn answer_call(

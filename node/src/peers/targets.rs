@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_gossip_core::{Announcement, View};
+use graticule_gossip_core::{Announcement, NodeName, View};
 use graticule_node_core::mesh::{self, PeerId};
 use graticule_node_core::policy::{Fleet, Policy};
 use graticule_node_core::{RegionIndex, Snapshot};
@@ -30,7 +30,8 @@ impl Mesh {
             let seen = Arc::clone(&view.borrow_and_update());
             self.links.learn_view(&seen);
             let snapshot = self.shared.snapshot();
-            let wanted = self.wanted(&snapshot, &seen);
+            let voters = self.voters();
+            let wanted = self.wanted(&snapshot, &seen, &voters);
             self.retarget(&mut kept, &wanted);
             let here = snapshot.policy.fleet.region(snapshot.here.region).map(|region| &region.name);
             let elsewhere = wanted.into_iter().filter(|target| Some(&target.region) != here).collect();
@@ -39,7 +40,15 @@ impl Mesh {
                 biased;
                 changed = view.changed() => if changed.is_err() { return },
                 () = another_policy(&self.shared, &snapshot.policy, &mut published) => {}
+                () = self.other_voters(&voters) => {}
             }
+        }
+    }
+
+    async fn other_voters(&self, voters: &[NodeName]) {
+        match &self.history {
+            Some(history) => history.other_voters(voters).await,
+            None => std::future::pending().await,
         }
     }
 
@@ -65,8 +74,8 @@ impl Mesh {
     /// Returns a limited number of live nodes in each region, and as many that gossip considers dead.
     /// Dead nodes are dialled until gossip forgets them, so that the parts of a partitioned mesh
     /// reconnect. They have a separate limit, so that they do not displace live ones. A connected node
-    /// counts as live regardless of gossip.
-    fn wanted(&self, snapshot: &Snapshot, view: &View) -> Vec<PeerTarget> {
+    /// counts as live regardless of gossip. Voters are always included: each may become leader and steward.
+    fn wanted(&self, snapshot: &Snapshot, view: &View, voters: &[NodeName]) -> Vec<PeerTarget> {
         let fleet = &snapshot.policy.fleet;
         let own = &snapshot.here.node;
         let mut by_region: BTreeMap<_, Vec<&Announcement>> = BTreeMap::new();
@@ -83,7 +92,9 @@ impl Mesh {
             let expected_rtt = expected_rtt(fleet, snapshot.here.region, index);
             let names = members.iter().map(|member| &member.node);
             let chosen = mesh::select(own, names, self.settings.tunnels_per_region_max);
-            let chosen = members.iter().filter(|member| chosen.contains(&&member.node));
+            let chosen = members
+                .iter()
+                .filter(|member| chosen.contains(&&member.node) || voters.contains(&member.node));
             targets.extend(chosen.filter_map(|member| self.target(member, expected_rtt)));
         }
         targets

@@ -8,7 +8,7 @@ use graticule_node_core::history::{
 };
 use tokio::sync::oneshot;
 
-use super::{Driver, rejected, unavailable};
+use super::{Driver, rejected};
 use crate::history::{HistoryCall, saved};
 use crate::task;
 
@@ -56,7 +56,7 @@ impl Driver {
         }
         let mesh = self.mesh.clone();
         task::spawn_detached("history request", async move {
-            let mut response = unavailable("no voter can be reached, or they have no leader");
+            let mut response = Response::Refused(SubmitError::NotLeader { leader: None });
             let mut candidates = std::collections::VecDeque::from(candidates);
             let mut calls_left = FORWARDED_CALLS_MAX;
             while let Some(node) = candidates.pop_front().filter(|_| calls_left > 0) {
@@ -88,7 +88,9 @@ impl Driver {
         let entry = match entry {
             Entry::Change(change) => self.accept(change).await.map(Entry::Change),
             Entry::Halt(Halt { change, reason, .. }) => Ok(Entry::Halt(self.halt(change, reason).await)),
-            Entry::Stage(_) | Entry::Voter(_) => Err("only the leader writes such entries".to_owned()),
+            Entry::Stage(_) | Entry::Voter(_) | Entry::Holders(_) => {
+                Err("only the leader writes such entries".to_owned())
+            }
         };
         let now = self.parts.world.clock.now();
         let proposed = entry.and_then(|entry| {

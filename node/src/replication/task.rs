@@ -27,6 +27,8 @@ impl Driver {
             let now = self.parts.world.clock.now();
             self.parts.replica.tick(now);
             self.execute().await;
+            self.send_leases();
+            self.execute().await;
             self.pending.expire(now, &self.parts.replica);
             self.voter_change.finish(&self.parts.replica, now);
             let is_new =
@@ -69,6 +71,7 @@ impl Driver {
             HistoryCall::Request { request, is_forwarded, answer } => {
                 self.respond(request, is_forwarded, answer).await;
             }
+            HistoryCall::Ask { from, ask, reply } => self.handle_ask(from, &ask, reply).await,
             HistoryCall::Found { documents, answer } => {
                 let response = self.found(documents).await;
                 let _ = answer.send(response);

@@ -20,6 +20,7 @@ use crate::node_state::{NodeState, SpanCounts};
 use crate::task::{self, Polls};
 use crate::world::Clock;
 
+mod budgets;
 mod certificates;
 mod control;
 mod history;
@@ -93,6 +94,7 @@ impl Metrics {
             let unknown_tenant = Role::ALL.map(|role| snapshot.tallies.totals(None, role));
             write_requests(tenants, &unknown_tenant, &mut page);
             write_pools(&snapshot, tenants, pools, &mut page);
+            budgets::write(&snapshot, tenants, &self.sources.shared.leases, &mut page);
         }
         page.family(
             "graticule_backend_events_total",

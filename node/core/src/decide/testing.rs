@@ -128,6 +128,7 @@ pub(crate) fn snapshot(policy: Policy, here: usize) -> Snapshot {
         locator: Arc::new(Locator::default()),
         mesh: Arc::new(mesh),
         tallies: Arc::default(),
+        budgets: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: here },
     }
 }

@@ -12,6 +12,7 @@ use super::{LoadedDocuments, TenantDocument};
 use crate::RegionIndex;
 use crate::policy::{Fleet, Tenant, TenantId};
 
+mod budgets;
 mod differences;
 mod fleet;
 mod part;
@@ -45,8 +46,8 @@ pub enum Changed {
     Tenant(TenantId),
 }
 
-/// The effect of a change on permissions: where requests may be served, recorded or received, and how
-/// much of client addresses may be recorded.
+/// The effect of a change on permissions: where requests may be served, recorded or received, how many
+/// are admitted, and how much of client addresses may be recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
     /// It permits something that was not permitted before, or it is not certain that it does not.

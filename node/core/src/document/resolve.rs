@@ -100,6 +100,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
         redirect_http: document.redirect_http,
         informational: document.informational,
         limits: document.limits,
+        budgets: document.budgets.iter().map(|budget| budget.value.clone()).collect(),
         addresses: document.addresses,
     };
     // Invalid rules do not show which pools are needed.

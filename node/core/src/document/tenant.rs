@@ -13,8 +13,11 @@ use super::table_reader::{Key, Table, key, keys};
 use super::toml_tree::parse;
 use super::value_readers::{boolean, integer, one_of, parsed};
 use super::{Diagnostic, Source};
-use crate::policy::{AddressMask, Claim, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId};
+use crate::policy::{
+    AddressMask, Budget, BudgetLimit, Claim, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId,
+};
 
+mod budgets;
 mod claim;
 mod content;
 mod limits;
@@ -44,6 +47,7 @@ pub struct TenantDocument {
     pub(super) redirect_http: bool,
     pub(super) informational: bool,
     pub(super) limits: RequestLimits,
+    pub(super) budgets: Vec<Located<Budget>>,
     pub(super) addresses: AddressMask,
     digest: Digest,
 }
@@ -106,6 +110,9 @@ impl TenantDocument {
     /// Maximum number of content rules of a tenant.
     pub(crate) const CONTENT_RULES_MAX: usize = 256;
 
+    /// Maximum number of budgets of a tenant.
+    pub(crate) const BUDGETS_MAX: usize = 256;
+
     /// Maximum number of fallback tiers in one table of rules.
     pub(crate) const FALLBACK_TIERS_MAX: usize = 15;
 
@@ -160,6 +167,19 @@ impl TenantDocument {
         pools.filter_map(file).collect()
     }
 
+    /// Returns the warning for a fleet without a history, if the tenant has a fleet-wide budget.
+    pub fn approximate_budget_warning(&self) -> Option<Diagnostic> {
+        let budget =
+            self.budgets.iter().find(|budget| matches!(budget.value.limit, BudgetLimit::Fleet { .. }))?;
+        let diagnostics = Diagnostics::new(&self.file);
+        diagnostics.warn(
+            budget.location,
+            "without a history, budgets are approximate, even strict ones: each live node enforces an equal share",
+            "in a fleet of several nodes, configure `[history]`, so that shares follow demand",
+        );
+        diagnostics.into_diagnostics().pop()
+    }
+
     /// Returns the location of `receive = "allowed"`, if it is set.
     pub(super) fn exclusive_hosts(&self) -> Option<Location> {
         exclusive_hosts(Some(&self.residency), &self.routes)
@@ -172,7 +192,7 @@ impl TenantDocument {
         let named = |(name, at): (&PoolName, &Located<ByRegion>)| {
             Canonical::default().text(name.as_str()).set(at.value.iter().map(pool))
         };
-        Canonical::of("tenant/2")
+        let canonical = Canonical::of("tenant/2")
             .text(self.id.value.as_str())
             .number(self.version.value.0)
             .set(self.claims.iter().map(|claim| claim::canonical(&claim.value)))
@@ -185,7 +205,12 @@ impl TenantDocument {
             .number(u64::from(self.redirect_http))
             .number(u64::from(self.informational))
             .list([limits::canonical(self.limits)])
-            .number(self.addresses as u64)
+            .number(self.addresses as u64);
+        // Documents without budgets have the same digest as in releases without them.
+        if self.budgets.is_empty() {
+            return canonical;
+        }
+        canonical.text("budgets").list(self.budgets.iter().map(|budget| budgets::canonical(&budget.value)))
     }
 }
 
@@ -211,6 +236,7 @@ pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> TenantParseRes
     let redirect_http = table.or("redirect_http", false, boolean);
     let informational = table.or("informational", false, boolean);
     let limits = table.or("limits", RequestLimits::default(), RequestLimits::read);
+    let budgets = table.or("budgets", Vec::new(), budgets::read);
     // How much of client addresses may be recorded, where requests may be recorded at all.
     let address = default(AddressMask::default(), one_of(ADDRESSES));
     let addresses = within("address", address)(&table, "record").unwrap_or_default();
@@ -238,6 +264,7 @@ pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> TenantParseRes
             redirect_http,
             informational,
             limits,
+            budgets,
             addresses,
             digest: Digest([0; 32]),
         };
@@ -274,7 +301,7 @@ const KEYS: &[Key] = &[
     key("residency", "{ allow = [\"set:EU\"] }"),
     keys("route"),
     key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
-    keys("named_pools content expose_region redirect_http informational limits record"),
+    keys("named_pools content expose_region redirect_http informational limits budgets record"),
 ];
 /// How much of client addresses may be recorded, by the names in documents.
 pub(super) const ADDRESSES: &[(&str, AddressMask)] =

@@ -62,3 +62,15 @@ pub(crate) fn errors(tenants: &[Source]) -> String {
 pub(crate) fn shown(diagnostics: &[Diagnostic]) -> String {
     diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
+
+/// Returns a tenant's document whose first line has the inline table `budgets`.
+pub(crate) fn tenant_with_budgets(id: &str, budgets: &str) -> Source {
+    let mut source = tenant(id, "allow = [\"any\"]");
+    source.text = format!("budgets = {{ {budgets} }}\n{}", String::from_utf8_lossy(&source.text)).into();
+    source
+}
+
+/// Returns a policy whose only tenant has these budgets.
+pub(crate) fn policy_with_budgets(budgets: &str) -> crate::Policy {
+    loaded(&[tenant_with_budgets("a", budgets)]).policy
+}

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use graticule_gossip_core::{MeshName, NodeName};
 
-use super::codec;
 use super::document_path::DocumentPath;
 use super::entry::{Change, Entry, Halt, Revision, Scope, Stage};
 use super::signature::SignedDocument;
 use super::signer_rights::{RejectedDocument, SignerRights};
+use crate::codec;
 use crate::policy::{Fleet, SignerKey};
 
 mod record;
@@ -115,6 +115,10 @@ impl Catalogue {
             Entry::Change(change) => self.change(change),
             Entry::Stage(stage) => self.stage(stage),
             Entry::Halt(halt) => self.halt(halt),
+            Entry::Holders(nodes) => {
+                self.put(Record::Holders { modified: index, nodes: nodes.clone() });
+                Ok(())
+            }
             Entry::Voter(change) => {
                 self.put(Record::Voter(VoterRecord::of(change, index)));
                 Ok(())
@@ -276,6 +280,14 @@ impl Catalogue {
     pub fn voters(&self) -> impl Iterator<Item = &VoterRecord> {
         let all = self.records.range(RecordKey::Voter(0)..=RecordKey::Voter(u64::MAX));
         all.filter_map(|(_, record)| if let Record::Voter(voter) = &**record { Some(voter) } else { None })
+    }
+
+    /// Returns the nodes that may hold leases of budgets.
+    pub fn holders(&self) -> &[NodeName] {
+        match self.records.get(&RecordKey::Holders).map(AsRef::as_ref) {
+            Some(Record::Holders { nodes, .. }) => nodes,
+            _ => &[],
+        }
     }
 
     pub(super) fn documents(&self) -> impl Iterator<Item = &DocumentRecord> {

@@ -3,9 +3,9 @@
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
-use super::codec;
 use super::replica::PAYLOAD_BYTES_MAX;
 use super::signature::SignedDocument;
+use crate::codec;
 
 /// An entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -22,6 +22,9 @@ pub enum Entry {
     /// A node that begins or ceases to be a voter.
     #[n(3)]
     Voter(#[n(0)] VoterChange),
+    /// All nodes that may hold leases of budgets from now on.
+    #[n(4)]
+    Holders(#[cbor(n(0), with = "codec::texts")] Vec<NodeName>),
 }
 
 /// New versions of documents that take effect together.

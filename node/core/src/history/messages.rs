@@ -5,10 +5,10 @@ use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
 use super::catalogue::CatalogueUpdate;
-use super::codec;
 use super::entry::Entry;
 use super::rollout::ChangeReport;
 use super::signature::Contents;
+use crate::codec;
 
 /// A message without a response.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]

@@ -31,7 +31,7 @@ mod rounds;
 mod saved;
 mod sending;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod voters;
 
 pub use entry::{LogEntry, PAYLOAD_BYTES_MAX, Position};

@@ -12,8 +12,8 @@ use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 use sha2::{Digest as _, Sha256};
 
-use super::codec;
 use super::document_path::DocumentPath;
+use crate::codec;
 use crate::document::{Canonical, Source, check_fleet};
 use crate::policy::{Digest, Fleet, SignerKey};
 use crate::text::{from_hex, write_hex};

@@ -67,12 +67,12 @@ fn statuses_are_client_or_server_errors() {
     assert_eq!(Reason::ReceiveNotAllowed.row().status, 421);
 }
 
-/// `grpc-message` is percent-encoded. Texts without special characters are sent unchanged.
+/// `grpc-message` is percent-encoded, and problem documents are JSON. Texts are sent unchanged in both.
 #[test]
 fn labels_and_titles_need_no_percent_encoding() {
     for reason in Reason::ALL {
         let Row { label, title, .. } = reason.row();
-        let is_plain = |byte: u8| (b' '..=b'~').contains(&byte) && byte != b'%';
+        let is_plain = |byte: u8| (b' '..=b'~').contains(&byte) && !b"%\"\\".contains(&byte);
         assert!(label.bytes().chain(title.bytes()).all(is_plain), "{reason}");
     }
 }

@@ -56,6 +56,8 @@ const STEPS: &str = "
     tunnel-lost           -      -     -        region  region  region+   node    node    node
     tunnel-timeout        -      -     -        region  region  region+   node    node    node
     ntlm-not-supported    -      -     -        -       -       -         -       region  -
+    budget-exceeded       -      -     -        -       -       -         -       region  -
+    budget-unavailable    -      -     -        -       -       -         -       region  -
 ";
 
 #[test]

@@ -227,3 +227,45 @@ fn rate_limit_holds_for_two_threads() {
         assert!(here != other.join().unwrap(), "exactly one of the threads may proceed");
     });
 }
+
+#[test]
+fn last_token_is_taken_once_while_the_refill_changes() {
+    loom::model(|| {
+        let (bucket, now) = (Arc::new(TokenBucket::with_tokens(1)), Moment::from_millis(1));
+        let workers = [(); 2].map(|()| {
+            let bucket = Arc::clone(&bucket);
+            thread::spawn(move || bucket.take(now).is_ok())
+        });
+        bucket.set(Refill { per_second: 1e6, capacity: 9, until: Moment::MAX }, now);
+        let [first, second] = workers.map(|worker| worker.join().unwrap());
+        assert!(first != second && bucket.take(now).is_err());
+    });
+}
+
+#[test]
+fn worker_never_mixes_the_parameters_of_two_refills() {
+    loom::model(|| {
+        // The new rate with the old starting time would give a thousand tokens.
+        let (bucket, now) = (Arc::new(TokenBucket::with_tokens(0)), Moment::from_millis(1));
+        let worker = {
+            let bucket = Arc::clone(&bucket);
+            thread::spawn(move || bucket.check(now).is_ok())
+        };
+        for capacity in [8, 9] {
+            bucket.set(Refill { per_second: 1e6, capacity, until: Moment::MAX }, now);
+        }
+        assert!(!worker.join().unwrap());
+    });
+}
+
+#[test]
+fn last_token_of_a_client_is_taken_once() {
+    loom::model(|| {
+        let quota = crate::policy::Quota { rate: "1/h".parse().unwrap(), burst: 2 };
+        let table = Arc::new(ClientBuckets::new(1));
+        let take = move || table.take(7, quota, Moment::default()).is_ok();
+        assert!(take());
+        let other = thread::spawn(take.clone());
+        assert_ne!(take(), other.join().unwrap());
+    });
+}

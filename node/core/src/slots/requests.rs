@@ -2,7 +2,8 @@
 
 use std::num::NonZeroU64;
 
-use super::{ClientKey, HolderKey, Progress, Resource, Sample, WorkerSlotHolders};
+use super::{ClientKey, Crowding, HolderKey, Progress, Resource, Sample, WorkerSlotHolders};
+use crate::policy::TenantIndex;
 
 /// One worker's requests in flight. `T` is the worker's own state of a request, which it needs to sample
 /// and to end it.
@@ -25,6 +26,7 @@ pub struct RequestId(u32);
 #[derive(Debug)]
 struct Request<T> {
     client: ClientKey,
+    tenant: Option<TenantIndex>,
     /// The pool in which the request holds a slot, in addition to the worker's slot.
     pool: Option<NonZeroU64>,
     progress: Progress,
@@ -41,13 +43,32 @@ impl<T> Requests<T> {
     /// Adds a request of `client`, which takes one of the worker's slots.
     pub fn enter(&mut self, client: ClientKey, own: T) -> RequestId {
         self.holders.enter(HolderKey::new(Resource::Worker, client));
-        let request = Request { client, pool: None, progress: Progress::default(), is_evicted: false, own };
+        let request = Request {
+            client,
+            tenant: None,
+            pool: None,
+            progress: Progress::default(),
+            is_evicted: false,
+            own,
+        };
         let at = self.free.pop().unwrap_or(self.slots.len() as u32);
         match self.slots.get_mut(at as usize) {
             Some(free) => *free = Some(request),
             None => self.slots.push(Some(request)),
         }
         RequestId(at)
+    }
+
+    /// Sets the tenant of a request.
+    pub fn set_tenant(&mut self, id: RequestId, tenant: TenantIndex) {
+        if let Some(Some(request)) = self.slots.get_mut(id.0 as usize) {
+            request.tenant = Some(tenant);
+        }
+    }
+
+    /// Returns which tenant and client hold most of the slots. This looks at every request.
+    pub fn crowding(&self) -> Crowding {
+        Crowding::of(self.slots.iter().flatten().map(|request| (request.tenant, request.client)))
     }
 
     /// Moves the request's pool slot to `pool`, and releases the slot of the previous pool.

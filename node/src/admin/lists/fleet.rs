@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::UNIX_EPOCH;
 
+use graticule_node_api::Reported;
 use graticule_node_core::change_log::{ChangeLog, Delta, LogPosition};
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::super::AdminState;
@@ -52,6 +54,11 @@ impl FleetList {
     pub(in crate::admin) fn update<T>(&self, change: impl FnOnce(&mut ChangeLog) -> T) -> T {
         // A panic leaves entries that the next round corrects.
         change(&mut self.log.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns all items. Call this on the background thread.
+    pub(in crate::admin) fn items<T: DeserializeOwned>(&self) -> Vec<Reported<T>> {
+        self.update(|log| log.entries().filter_map(|(_, item)| serde_json::from_str(item).ok()).collect())
     }
 
     /// Returns what has changed since `after`. Call this on the background thread.

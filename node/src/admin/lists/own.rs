@@ -12,7 +12,7 @@ use graticule_node_core::change_log::{ChangeLog, Delta, LogPosition};
 use serde::Serialize;
 
 use super::super::events::ObservedState;
-use super::super::{AdminState, history, responses};
+use super::super::{AdminState, budget_states, history, responses};
 use super::rates::{NodeRates, RateSampler};
 use crate::node_state::TailReader;
 
@@ -30,7 +30,7 @@ struct Lists {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::admin) struct ListKey {
     pub(in crate::admin) list: List,
-    /// Selects requests; unused for other lists.
+    /// Selects requests, or budgets by their tenant; unused for other lists.
     pub(in crate::admin) filter: EntryFilter,
     pub(in crate::admin) audience: Audience,
 }
@@ -113,7 +113,7 @@ impl OwnList {
         let now = state.clock.now();
         match &mut self.source {
             Source::Whole => {
-                self.log.replace("", &items(state, key.list, rates));
+                self.log.replace("", &items(state, key, rates));
                 return;
             }
             Source::Events(before, number) => {
@@ -147,9 +147,9 @@ impl OwnList {
 }
 
 /// Returns all items of a list, by key.
-fn items(state: &AdminState, list: List, rates: &mut RateSampler) -> BTreeMap<String, String> {
+fn items(state: &AdminState, key: &ListKey, rates: &mut RateSampler) -> BTreeMap<String, String> {
     let now = state.clock.now();
-    match list {
+    match key.list {
         List::Nodes => by_key(responses::nodes(state), |node| node.name.to_string()),
         List::Regions => by_key(responses::regions(state), |region| region.name.to_string()),
         List::Tenants => by_key(responses::tenants(state), |tenant| tenant.id.clone()),
@@ -170,8 +170,19 @@ fn items(state: &AdminState, list: List, rates: &mut RateSampler) -> BTreeMap<St
             let rates = rates.sample(&state.shared.snapshot(), now);
             by_key(&rates.tenants, |traffic| traffic.tenant.clone())
         }
+        List::Budgets => by_key(budgets(state, key), api::Budget::key),
         List::Events | List::Requests => BTreeMap::new(),
     }
+}
+
+/// Returns the budgets of one tenant, or of all. Other nodes know all budgets, so they get only those in use.
+fn budgets(state: &AdminState, key: &ListKey) -> Vec<api::Budget> {
+    let (snapshot, leases) = (state.shared.snapshot(), state.shared.leases.status());
+    let listed = snapshot.budgets.all().iter().filter(|limiter| match &key.filter.tenant {
+        Some(tenant) => limiter.key.tenant() == tenant,
+        None => key.audience == Audience::Own || budget_states::is_notable(limiter),
+    });
+    listed.map(|limiter| budget_states::describe(limiter, &leases)).collect()
 }
 
 fn by_key<T: Serialize>(

@@ -11,7 +11,7 @@ pub(super) struct Tenant {
     pub(super) id: &'static str,
     pub(super) host: &'static str,
     pub(super) residency: &'static str,
-    /// The contents of the `residency` table in its document.
+    /// The contents of the `residency` table in its document, and the tables that follow it.
     pub(super) rules: &'static str,
     /// The regions in which it has pools.
     pub(super) pools: &'static [&'static str],
@@ -40,7 +40,7 @@ pub(super) static TENANTS: [Tenant; 3] = [
         id: "globe",
         host: "globe.example",
         residency: "anywhere",
-        rules: "allow = [\"any\"]\n",
+        rules: "allow = [\"any\"]\n\n[budgets.search]\npath_prefix = \"/search\"\nrate = \"5/s\"\nburst = 30\n",
         pools: &["eu-central", "us-east", "ap-southeast"],
     },
 ];

@@ -94,6 +94,10 @@ Try, in another terminal:
   {graticule} status --admin {eu_admin}
   {console} --admin http://{eu_admin}
 
+Exceed globe's worldwide budget of 5 searches a second, and see where it is used:
+  curl -s -o /dev/null -w '%{{http_code}} ' -H 'Host: globe.example' 'http://{us}/search?[1-40]'
+  {graticule} budget globe --admin {eu_admin}
+
 Let the EU serve globe as long as it can, on all nodes within half a minute:
   sed -i 's/^allow = .*/allow = ["set:EU"]\nfallback = [["any"]]/' {documents}/tenants/globe.toml
   {graticule} apply {documents} --key {key} --admin {eu_admin}

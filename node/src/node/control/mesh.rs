@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use super::FleetState;
 use crate::admin::{self, AdminState, RemoteCall};
+use crate::leases;
 use crate::node::announce::{self, announcement};
 use crate::node::resources::Resources;
 use crate::node::{StartError, generation, worker};
@@ -91,13 +92,14 @@ pub(super) fn start(
     tracking: Rc<Tracking>,
     mesh: Rc<Mesh>,
     (gossip, calls): (mpsc::Receiver<Outbound>, mpsc::Receiver<RemoteCall>),
-) -> [Task; 4] {
+) -> [Task; 5] {
     let Resources { world, config, shared, .. } = resources;
     let (cores, in_flight_max) = (worker::workers(config) as f64, config.requests_in_flight_max);
     let load = peers::measure(world.clone(), Arc::clone(shared), tracking, cores, in_flight_max);
     [
         task::spawn("mesh", Rc::clone(&mesh).run()),
         task::spawn("gossip carrier", peers::send_gossip(Rc::clone(&mesh), gossip)),
+        task::spawn("leases", leases::run(Rc::clone(&mesh), Arc::clone(&world.clock), resources.generation)),
         task::spawn("remote admin calls", pass_on_calls(mesh, calls)),
         task::spawn("load", load),
     ]

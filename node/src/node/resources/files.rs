@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use graticule_node_core::budget::Budgets;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::decide::{LocalNode, Snapshot};
 use graticule_node_core::document::{DocumentCache, LoadedDocuments};
@@ -64,12 +65,15 @@ fn first_snapshot(
     let policy = Arc::new(loaded.policy.clone());
     let CheckedPolicy { policy, pools } = CheckedPolicy::unchecked(policy, &own.region, world.clock.now());
     let tallies = RequestCounters::new(&policy, worker::workers(config));
+    // Clients cannot know the machine's uptime to the microsecond.
+    let budgets = Arc::new(Budgets::new(&policy, world.clock.now().as_micros()));
     Ok(Snapshot {
         policy,
         locator: Arc::new(locator),
         mesh: Arc::new(MeshState::default()),
         pools,
         tallies: Arc::new(tallies),
+        budgets,
         here: LocalNode { node: own.node.clone(), region },
     })
 }

@@ -55,7 +55,7 @@ fn view(members: &[(&str, &str, bool)]) -> View {
 }
 
 fn wanted(mesh: &Mesh, view: &View) -> Vec<PeerTarget> {
-    mesh.wanted(&mesh.shared.snapshot(), view)
+    mesh.wanted(&mesh.shared.snapshot(), view, &[])
 }
 
 fn names(targets: &[PeerTarget]) -> Vec<&str> {
@@ -173,5 +173,17 @@ fn peer_with_changed_address_stays_tracked() {
         assert!(mesh.tracking.probe_interval(before[0].id).is_some(), "the tracker knows it");
         mesh.retarget(&mut kept, &[]);
         assert!(kept.is_empty() && mesh.tracking.probe_interval(before[0].id).is_none());
+    });
+}
+
+#[test]
+fn voters_are_targets_beyond_the_limit() {
+    run(async {
+        let (mesh, nodes) = (mesh(), ["a", "b", "c", "d", "e", "f"]);
+        let view = view(&nodes.map(|node| (node, "eu", true)));
+        let chosen = wanted(&mesh, &view);
+        let voter = nodes.into_iter().find(|node| !names(&chosen).contains(node)).unwrap();
+        let targets = mesh.wanted(&mesh.shared.snapshot(), &view, &[voter.parse().unwrap()]);
+        assert!(targets.len() == MAX + 1 && names(&targets).contains(&voter));
     });
 }

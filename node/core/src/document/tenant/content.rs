@@ -43,12 +43,18 @@ pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>, known: &[&PoolN
 
 fn rule(diagnostics: &Diagnostics, node: &Node, known: &[&PoolName]) -> Option<RawContentRule> {
     let table = Table::open(diagnostics, node, KEYS)?;
+    let (condition, shares) = (condition(&table), shares(diagnostics, &table, known));
+    Some(RawContentRule { condition: condition?, shares: shares? })
+}
+
+/// Reads `path_prefix`, `methods`, `header` and `query`.
+pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
     let methods = table.optional("methods", list(METHODS_MAX, method));
     if let Some(entry) =
         table.entry("methods").filter(|entry| entry.node.as_list().is_some_and(|items| items.is_empty()))
     {
-        diagnostics.error_with(
+        table.diagnostics().error_with(
             entry.node.location,
             "this rule is about no method",
             "add methods, or leave `methods` out",
@@ -56,7 +62,6 @@ fn rule(diagnostics: &Diagnostics, node: &Node, known: &[&PoolName]) -> Option<R
     }
     let header = table.optional("header", HeaderClaim::read).map(|at| at.value);
     let query = table.optional("query", QueryClaim::read).map(|at| at.value);
-    let shares = shares(diagnostics, &table, known);
     // An invalid condition must not result in a rule for all requests.
     let wrong = |key, read: bool| table.entry(key).is_some() && !read;
     if wrong("path_prefix", path_prefix.is_some())
@@ -67,8 +72,7 @@ fn rule(diagnostics: &Diagnostics, node: &Node, known: &[&PoolName]) -> Option<R
         return None;
     }
     let methods = methods.map_or_else(Vec::new, |at| at.value.into_iter().map(|at| at.value).collect());
-    let condition = ContentCondition { path_prefix, methods, header, query };
-    Some(RawContentRule { condition, shares: shares? })
+    Some(ContentCondition { path_prefix, methods, header, query })
 }
 
 /// Reads `pool` or `split`, exactly one of which must be present.
@@ -158,19 +162,24 @@ fn query_part(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
 impl RawContentRule {
     /// Returns the canonical encoding of the rule.
     pub(super) fn canonical(&self) -> Canonical {
-        let text = |text: &str| Canonical::default().text(text);
-        let header = |header: &HeaderClaim| text(header.name.as_str()).bytes(header.value.as_bytes());
         let share = |(pool, weight): &(Option<PoolName>, u32)| {
-            text(pool.as_ref().map_or(UNNAMED, PoolName::as_str)).number((*weight).into())
+            Canonical::default()
+                .text(pool.as_ref().map_or(UNNAMED, PoolName::as_str))
+                .number((*weight).into())
         };
-        let ContentCondition { path_prefix, methods, header: required, query } = &self.condition;
-        Canonical::default()
-            .maybe(path_prefix.as_ref().map(|prefix| text(prefix.as_str())))
-            .set(methods.iter().map(|method| text(method.as_str())))
-            .maybe(required.as_ref().map(header))
-            .maybe(query.as_ref().map(|query| text(&query.name).text(&query.value)))
-            .set(self.shares.iter().map(share))
+        canonical_condition(&self.condition).set(self.shares.iter().map(share))
     }
+}
+
+pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
+    let text = |text: &str| Canonical::default().text(text);
+    let header = |header: &HeaderClaim| text(header.name.as_str()).bytes(header.value.as_bytes());
+    let ContentCondition { path_prefix, methods, header: required, query } = condition;
+    Canonical::default()
+        .maybe(path_prefix.as_ref().map(|prefix| text(prefix.as_str())))
+        .set(methods.iter().map(|method| text(method.as_str())))
+        .maybe(required.as_ref().map(header))
+        .maybe(query.as_ref().map(|query| text(&query.name).text(&query.value)))
 }
 
 const KEYS: &[Key] = &[keys("path_prefix methods header query pool split")];

@@ -3,7 +3,7 @@
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
-use crate::history::codec;
+use crate::codec;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::{Revision, VoterChange};
 use crate::history::signature::SignedDocument;
@@ -21,6 +21,8 @@ pub(super) enum RecordKey {
     Voter(#[n(0)] u64),
     #[n(3)]
     Recovery,
+    #[n(4)]
+    Holders,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -33,6 +35,14 @@ pub(super) enum Record {
     Voter(#[n(0)] VoterRecord),
     #[n(3)]
     Recovery(#[n(0)] Recovery),
+    /// The nodes that may hold leases of budgets.
+    #[n(4)]
+    Holders {
+        #[n(0)]
+        modified: u64,
+        #[cbor(n(1), with = "codec::texts")]
+        nodes: Vec<NodeName>,
+    },
 }
 
 /// All versions of a document that matter.
@@ -261,6 +271,7 @@ impl Record {
             Self::Change(change) => RecordKey::Change(change.index),
             Self::Voter(voter) => RecordKey::Voter(voter.id),
             Self::Recovery(_) => RecordKey::Recovery,
+            Self::Holders { .. } => RecordKey::Holders,
         }
     }
 
@@ -270,6 +281,7 @@ impl Record {
             Self::Change(change) => change.modified,
             Self::Voter(voter) => voter.modified,
             Self::Recovery(recovery) => recovery.modified,
+            Self::Holders { modified, .. } => *modified,
         }
     }
 }

@@ -19,7 +19,7 @@ fn empty(id: u64) -> Replica {
 }
 
 /// Makes a change on a disk, like a caller of a replica must.
-fn save(disk: &mut SavedLog, save: Save) {
+pub(crate) fn save(disk: &mut SavedLog, save: Save) {
     if let Some(ballot) = save.ballot {
         disk.ballot = ballot;
     }
@@ -49,10 +49,10 @@ fn expected_disk(replica: &Replica) -> SavedLog {
 }
 
 /// A small generator of random numbers for tests.
-struct Chance(u64);
+pub(crate) struct Chance(pub(crate) u64);
 
 impl Chance {
-    fn next(&mut self) -> u64 {
+    pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -60,12 +60,12 @@ impl Chance {
     }
 
     /// Returns a number below `end`.
-    fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn below(&mut self, end: usize) -> usize {
         (self.next() % end as u64) as usize
     }
 
     /// Returns `true` with a probability of `per_mille` in a thousand.
-    fn with(&mut self, per_mille: usize) -> bool {
+    pub(crate) fn with(&mut self, per_mille: usize) -> bool {
         self.below(1_000) < per_mille
     }
 }

@@ -164,6 +164,8 @@ const CASES: &[(&str, &[Case])] = &[
             &["rule for PUT any path added"]),
         Case("expose_region", "limits", "expose_region = false\nlimits",
             &["expose_region false instead of true"]),
+        Case("budgets", "limits", "budgets.all.rate = '5/s'\nlimits",
+            &["- budget all added with 5/s, burst 5"]),
         Case("informational", "limits", "informational = true\nlimits",
             &["informational true instead of false"]),
         Case("redirect_http", "limits", "redirect_http = true\nlimits",

@@ -6,7 +6,7 @@ use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 
 /// Encodes a value.
-pub(super) fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
+pub(crate) fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
     let mut out = Vec::new();
     // Writing to memory cannot fail, and no encoder of this crate returns an error of its own.
     let _ = minicbor::encode(value, &mut out);
@@ -14,20 +14,20 @@ pub(super) fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
 }
 
 /// Decodes a value from exactly `bytes`.
-pub(super) fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, String> {
+pub(crate) fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, String> {
     let mut decoder = Decoder::new(bytes);
     let value = decoder.decode().map_err(|error| error.to_string())?;
     if decoder.position() == bytes.len() { Ok(value) } else { Err("data after the end".to_owned()) }
 }
 
 /// Encodes names and other values as their text.
-pub(super) mod text {
+pub(crate) mod text {
     use std::fmt::Display;
     use std::str::FromStr;
 
     use super::{DecodeError, Decoder, EncodeError, Encoder, Write};
 
-    pub(in crate::history) fn encode<C, T: Display, W: Write>(
+    pub(crate) fn encode<C, T: Display, W: Write>(
         value: &T,
         encoder: &mut Encoder<W>,
         _: &mut C,
@@ -35,7 +35,7 @@ pub(super) mod text {
         encoder.str(&value.to_string())?.ok()
     }
 
-    pub(in crate::history) fn decode<C, T: FromStr<Err: Display>>(
+    pub(crate) fn decode<C, T: FromStr<Err: Display>>(
         decoder: &mut Decoder<'_>,
         _: &mut C,
     ) -> Result<T, DecodeError> {
@@ -44,13 +44,13 @@ pub(super) mod text {
 }
 
 /// Encodes lists of such values.
-pub(super) mod texts {
+pub(crate) mod texts {
     use std::fmt::Display;
     use std::str::FromStr;
 
     use super::{DecodeError, Decoder, EncodeError, Encoder, Write, text};
 
-    pub(in crate::history) fn encode<C, T: Display, W: Write>(
+    pub(crate) fn encode<C, T: Display, W: Write>(
         values: &[T],
         encoder: &mut Encoder<W>,
         context: &mut C,
@@ -59,7 +59,7 @@ pub(super) mod texts {
         values.iter().try_for_each(|value| text::encode(value, encoder, context))
     }
 
-    pub(in crate::history) fn decode<C, T: FromStr<Err: Display>>(
+    pub(crate) fn decode<C, T: FromStr<Err: Display>>(
         decoder: &mut Decoder<'_>,
         context: &mut C,
     ) -> Result<Vec<T>, DecodeError> {
@@ -69,12 +69,12 @@ pub(super) mod texts {
 }
 
 /// Encodes byte strings.
-pub(super) mod bytes {
+pub(crate) mod bytes {
     use ::bytes::Bytes;
 
     use super::{DecodeError, Decoder, EncodeError, Encoder, Write};
 
-    pub(in crate::history) fn encode<C, W: Write>(
+    pub(crate) fn encode<C, W: Write>(
         value: &Bytes,
         encoder: &mut Encoder<W>,
         _: &mut C,
@@ -82,7 +82,7 @@ pub(super) mod bytes {
         encoder.bytes(value)?.ok()
     }
 
-    pub(in crate::history) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Bytes, DecodeError> {
+    pub(crate) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Bytes, DecodeError> {
         decoder.bytes().map(Bytes::copy_from_slice)
     }
 }

@@ -1,0 +1,103 @@
+//! Types for the budgets of tenants.
+
+use std::collections::BTreeMap;
+
+use graticule_gossip_core::NodeName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The query of `GET /v1/budgets`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct BudgetQuery {
+    /// Only this tenant's budgets. Without it, other nodes leave out budgets that they do not use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+}
+
+/// The state of one budget at one node.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Budget {
+    /// The tenant's id.
+    pub tenant: String,
+    /// The name of the budget.
+    pub name: String,
+    /// The limit in words, such as `1000/s, burst 1000, strict`.
+    pub limit: String,
+    /// Whether requests beyond the limit are only counted.
+    pub shadow: bool,
+    /// `local`, `idle`, `exact`, `approximate` or `no-lease`.
+    pub enforcement: String,
+    /// The node's part of the rate, from 0 to 1, if the budget is fleet-wide.
+    pub share: Option<f64>,
+    /// Requests per second that the budget counts.
+    pub demand_per_s: f64,
+    /// Requests per second that are within the budget.
+    pub used_per_s: f64,
+    /// Requests in flight, if the budget limits them.
+    pub in_flight: Option<u32>,
+    /// The node that grants leases, if the budget is fleet-wide and this node reaches one.
+    #[schemars(with = "Option<String>")]
+    pub steward: Option<NodeName>,
+    /// Why even a strict budget may be exceeded, if that is so.
+    pub problem: Option<String>,
+}
+
+impl Budget {
+    /// Returns `TENANT/NAME`.
+    pub fn key(&self) -> String {
+        format!("{}/{}", self.tenant, self.name)
+    }
+
+    /// Returns the limit in words, marked if it rejects nothing.
+    pub fn limit_shown(&self) -> String {
+        format!("{}{}", self.limit, if self.shadow { " (shadow)" } else { "" })
+    }
+
+    /// Sums up the states at several nodes for each budget. A sum has the worst enforcement, and no share.
+    pub fn totals<'b>(states: impl IntoIterator<Item = &'b Self>) -> Vec<Self> {
+        let mut totals = BTreeMap::<_, Self>::new();
+        for state in states {
+            let total = totals.entry((&state.tenant, &state.name));
+            total
+                .and_modify(|total| total.add(state))
+                .or_insert_with(|| Self { share: None, ..state.clone() });
+        }
+        totals.into_values().collect()
+    }
+
+    fn add(&mut self, other: &Self) {
+        let severity = |state: &Self| {
+            ["exact", "approximate", "no-lease"].iter().position(|known| *known == state.enforcement)
+        };
+        if severity(other) > severity(self) {
+            self.enforcement.clone_from(&other.enforcement);
+        }
+        self.demand_per_s += other.demand_per_s;
+        self.used_per_s += other.used_per_s;
+        self.in_flight = self.in_flight.map(|sum| sum.saturating_add(other.in_flight.unwrap_or(0)));
+        self.steward = self.steward.take().or_else(|| other.steward.clone());
+        self.problem = self.problem.take().or_else(|| other.problem.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn totals_add_rates_and_show_the_worst_enforcement() {
+        let state = |name: &str, enforcement: &str, used_per_s| Budget {
+            name: name.to_owned(),
+            enforcement: enforcement.to_owned(),
+            used_per_s,
+            ..Budget::default()
+        };
+        let states = [
+            state("b", "idle", 0.0),
+            state("a", "no-lease", 1.0),
+            state("b", "exact", 2.0),
+            state("a", "exact", 4.0),
+        ];
+        assert_eq!(Budget::totals(&states), [state("a", "no-lease", 5.0), state("b", "exact", 2.0)]);
+    }
+}

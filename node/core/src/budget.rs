@@ -1,0 +1,84 @@
+//! Enforces the budgets of tenants at one node, without locks and without contacting another node.
+//!
+//! The rate at which the buckets of fleet-wide budgets fill is set by [`lease`](crate::lease).
+
+use std::sync::Arc;
+
+use crate::policy::{BudgetLimit, Policy, TenantIndex};
+use crate::shared::ClientBuckets;
+
+mod admission;
+mod key;
+mod limiter;
+mod meter;
+
+pub use admission::{BudgetRequest, Exceeded, Permits};
+pub use key::BudgetKey;
+pub use limiter::Limiter;
+pub use meter::{Enforcement, Meter, Reading};
+
+/// The limiters for all budgets of a policy.
+#[derive(Debug, Default)]
+pub struct Budgets {
+    /// By the position of the tenant, in the order in which requests pass them.
+    by_tenant: Vec<Box<[Arc<Limiter>]>>,
+    /// Ordered by key.
+    all: Vec<Arc<Limiter>>,
+    /// `None` if no budget is per address.
+    clients: Option<Arc<ClientBuckets>>,
+    seed: u64,
+}
+
+impl Budgets {
+    /// The number of clients that a node remembers for all budgets per address together. They take 4 MiB.
+    pub const CLIENTS_MAX: usize = 1 << 18;
+
+    /// Creates the limiters for a node's first policy. Clients must not know `seed`, with which their
+    /// addresses are hashed.
+    pub fn new(policy: &Policy, seed: u64) -> Self {
+        Self { seed, ..Self::default() }.follow(policy)
+    }
+
+    /// Returns the limiters for the next policy. Budgets with the same name keep tokens and counters.
+    pub fn follow(&self, policy: &Policy) -> Self {
+        let mut next = Self { seed: self.seed, ..Self::default() };
+        for tenant in &policy.tenants {
+            let limiters = tenant.budgets.iter().map(|budget| {
+                let key = BudgetKey::new(&tenant.id, &budget.name);
+                let previous = self.get(&key);
+                let same = previous.filter(|previous| previous.budget == *budget).map(Arc::clone);
+                same.unwrap_or_else(|| {
+                    Arc::new(Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed))
+                })
+            });
+            let mut limiters: Box<[_]> = limiters.collect();
+            // What a node's own limits reject is no demand for a share of the fleet's budget.
+            limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
+            next.all.extend_from_slice(&limiters);
+            next.by_tenant.push(limiters);
+        }
+        next.all.sort_by(|one, other| one.key.cmp(&other.key));
+        if next.all.iter().any(|limiter| matches!(limiter.budget.limit, BudgetLimit::PerAddress(_))) {
+            let new = || Arc::new(ClientBuckets::new(Self::CLIENTS_MAX));
+            next.clients = Some(self.clients.as_ref().map_or_else(new, Arc::clone));
+        }
+        next
+    }
+
+    /// Returns all limiters, ordered by key.
+    pub fn all(&self) -> &[Arc<Limiter>] {
+        &self.all
+    }
+
+    /// Returns the limiters of a tenant.
+    pub fn of(&self, tenant: TenantIndex) -> &[Arc<Limiter>] {
+        self.by_tenant.get(tenant.0 as usize).map_or(&[], |limiters| limiters)
+    }
+
+    fn get(&self, key: &BudgetKey) -> Option<&Arc<Limiter>> {
+        self.all.get(self.all.binary_search_by(|limiter| limiter.key.cmp(key)).ok()?)
+    }
+}
+
+#[cfg(test)]
+mod tests;

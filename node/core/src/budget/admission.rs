@@ -1,0 +1,115 @@
+//! Admits a request to all budgets that apply to it, or to none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::Budgets;
+use super::limiter::Limiter;
+use super::meter::Enforcement;
+use crate::policy::{BudgetLimit, Content, TenantIndex};
+use crate::shared::{Breaker, BreakerGuard};
+use crate::slots::ClientKey;
+use crate::{Moment, Reason};
+
+/// The properties of a request that budgets depend on.
+#[derive(Debug, Clone, Copy)]
+pub struct BudgetRequest<'a> {
+    /// Method, path, query and headers.
+    pub content: Content<'a>,
+    /// Other paths that backends may interpret its path as.
+    pub alternatives: &'a [String],
+    /// The client.
+    pub client: ClientKey,
+    /// The current time.
+    pub now: Moment,
+}
+
+/// Counts an admitted request as in flight until it is dropped. Empty unless concurrency is limited.
+pub type Permits = Vec<BreakerGuard<Arc<Breaker>>>;
+
+/// The rejection of a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Exceeded<'b> {
+    /// The first budget that rejects it.
+    pub limiter: &'b Limiter,
+    wait: Duration,
+}
+
+impl Budgets {
+    /// Admits a request of `tenant` if all budgets that apply have room for it.
+    ///
+    /// A rejected request uses none of them, unless another worker has just taken the last token of one.
+    pub fn admit(&self, tenant: TenantIndex, request: &BudgetRequest<'_>) -> Result<Permits, Exceeded<'_>> {
+        let applies = |limiter: &&Limiter| limiter.budget.applies_to(&request.content, request.alternatives);
+        let limiters: SmallVec<[&Limiter; 8]> =
+            self.of(tenant).iter().map(AsRef::as_ref).filter(applies).collect();
+        for &limiter in limiters.iter().filter(|limiter| limiters.len() > 1 && !limiter.budget.shadow) {
+            let checked = self.check(limiter, request).inspect_err(|_| limiter.meter.count(false));
+            checked.map_err(|wait| Exceeded { limiter, wait })?;
+        }
+        let mut permits = Permits::new();
+        for limiter in limiters {
+            let taken = self.take(limiter, request, &mut permits);
+            limiter.meter.count(taken.is_ok());
+            if !limiter.budget.shadow {
+                taken.map_err(|wait| Exceeded { limiter, wait })?;
+            }
+        }
+        Ok(permits)
+    }
+
+    fn check(&self, limiter: &Limiter, request: &BudgetRequest<'_>) -> Result<(), Duration> {
+        match limiter.budget.limit {
+            BudgetLimit::Fleet { .. } => limiter.meter.bucket.check(request.now),
+            BudgetLimit::PerAddress(quota) => self
+                .clients
+                .iter()
+                .try_for_each(|table| table.check(limiter.bucket_of(request.client), quota, request.now)),
+            BudgetLimit::InFlight(max) => {
+                (limiter.meter.in_flight() < max).then_some(()).ok_or(Duration::ZERO)
+            }
+        }
+    }
+
+    fn take(
+        &self,
+        limiter: &Limiter,
+        request: &BudgetRequest<'_>,
+        permits: &mut Permits,
+    ) -> Result<(), Duration> {
+        match limiter.budget.limit {
+            BudgetLimit::Fleet { .. } => limiter.meter.bucket.take(request.now),
+            BudgetLimit::PerAddress(quota) => self
+                .clients
+                .iter()
+                .try_for_each(|table| table.take(limiter.bucket_of(request.client), quota, request.now)),
+            BudgetLimit::InFlight(max) => {
+                permits
+                    .push(Breaker::enter(Arc::clone(&limiter.meter.in_flight), max).ok_or(Duration::ZERO)?);
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Exceeded<'_> {
+    /// Returns the reason for the refusal.
+    pub fn reason(&self) -> Reason {
+        match self.limiter.meter.reading().enforcement {
+            Enforcement::NoLease => Reason::BudgetUnavailable,
+            _ => Reason::BudgetExceeded,
+        }
+    }
+
+    /// Returns after how many seconds another request may succeed; at least 1.
+    pub fn retry_after_seconds(&self) -> u64 {
+        let seconds = self.wait.as_secs().saturating_add((self.wait.subsec_nanos() > 0).into()).max(1);
+        match self.limiter.budget.limit {
+            // A tiny share would mean a very long time, but this request is demand, so the share will grow.
+            BudgetLimit::Fleet { quota, .. } => seconds.min(quota.rate.seconds().into()),
+            BudgetLimit::PerAddress(_) | BudgetLimit::InFlight(_) => seconds,
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The tokens, counters and gauges of one budget, which the threads of a node share.
+
+use std::sync::Arc;
+
+use crate::policy::BudgetLimit;
+use crate::shared::atomic::{AtomicU32, AtomicU64, Ordering};
+use crate::shared::{Breaker, TokenBucket};
+
+/// The state of one budget at one node.
+#[derive(Debug)]
+pub struct Meter {
+    pub(crate) bucket: TokenBucket,
+    pub(super) in_flight: Arc<Breaker>,
+    admitted: AtomicU64,
+    exceeded: AtomicU64,
+    /// The last [`Reading`].
+    gauges: [AtomicU32; 4],
+}
+
+/// The gauges of a budget at one node.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub struct Reading {
+    /// How the budget is enforced.
+    pub enforcement: Enforcement,
+    /// The node's part of the rate of a fleet-wide budget, from 0 to 1.
+    pub share: f32,
+    /// Requests per second that the budget counts.
+    pub demand: f32,
+    /// Requests per second that are within the budget.
+    pub usage: f32,
+}
+
+/// How a node enforces a budget.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum Enforcement {
+    /// The budget applies to each node separately.
+    #[default]
+    Local,
+    /// The node has no requests, and therefore needs no lease.
+    Idle,
+    /// The node spends only what the steward has leased to it.
+    Exact,
+    /// The node spends an equal share or its last one, so the fleet may exceed the budget.
+    Approximate,
+    /// The node rejects all requests, because the budget is strict and it has no lease.
+    NoLease,
+}
+
+impl Meter {
+    pub(super) fn new(limit: BudgetLimit) -> Self {
+        // Rule 11: the bucket of a strict budget is empty after a start.
+        let tokens = if let BudgetLimit::Fleet { quota, strict: false } = limit { quota.burst } else { 0 };
+        let (admitted, exceeded, gauges) = Default::default();
+        Self {
+            bucket: TokenBucket::with_tokens(tokens),
+            in_flight: Arc::new(Breaker::new()),
+            admitted,
+            exceeded,
+            gauges,
+        }
+    }
+
+    /// Returns the number of requests that were within the budget.
+    pub fn admitted(&self) -> u64 {
+        self.admitted.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of requests beyond the budget. A shadow budget has not rejected them.
+    pub fn exceeded(&self) -> u64 {
+        self.exceeded.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of requests in flight, if the budget limits it; otherwise 0.
+    pub fn in_flight(&self) -> u32 {
+        self.in_flight.under_way()
+    }
+
+    /// Returns the gauges, which may belong to two successive samples.
+    pub fn reading(&self) -> Reading {
+        let [enforcement, rates @ ..] = self.gauges.each_ref().map(|gauge| gauge.load(Ordering::Relaxed));
+        let [share, demand, usage] = rates.map(f32::from_bits);
+        let enforcement = Enforcement::ALL.get(enforcement as usize).copied().unwrap_or_default();
+        Reading { enforcement, share, demand, usage }
+    }
+
+    pub(crate) fn publish(&self, Reading { enforcement, share, demand, usage }: Reading) {
+        let values = [enforcement as u32, share.to_bits(), demand.to_bits(), usage.to_bits()];
+        self.gauges.iter().zip(values).for_each(|(gauge, value)| gauge.store(value, Ordering::Relaxed));
+    }
+
+    pub(super) fn count(&self, is_admitted: bool) {
+        (if is_admitted { &self.admitted } else { &self.exceeded }).fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Enforcement {
+    /// All values, in order.
+    pub const ALL: [Self; 5] = [Self::Local, Self::Idle, Self::Exact, Self::Approximate, Self::NoLease];
+
+    /// Returns the label for the admin API and metrics.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Idle => "idle",
+            Self::Exact => "exact",
+            Self::Approximate => "approximate",
+            Self::NoLease => "no-lease",
+        }
+    }
+}

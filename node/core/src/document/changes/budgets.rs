@@ -1,0 +1,79 @@
+//! Compares two versions of a tenant's budgets.
+
+use super::Effect;
+use super::differences::Difference;
+use super::versions::{Versions, paired};
+use crate::policy::Budget;
+
+/// Returns one difference for each budget that was added, removed or changed.
+pub(super) fn differences(before: &[Budget], after: &[Budget]) -> Vec<Difference> {
+    let [before, after] = [before, after].map(|budgets| budgets.iter().map(|budget| (&*budget.name, budget)));
+    let difference = |(name, versions): (&str, Versions<&Budget>)| {
+        let unless_shadow = |budget: &Budget, effect| if budget.shadow { Effect::Neutral } else { effect };
+        let (effect, text) = match versions {
+            Versions::Both(old, new) if old == new => return None,
+            Versions::Both(old, new) => (effect(old, new), change(old, new)),
+            Versions::Added(new) => {
+                (unless_shadow(new, Effect::Narrows), format!("added with {}", limit(new)))
+            }
+            Versions::Removed(old) => (unless_shadow(old, Effect::Widens), "removed".to_owned()),
+        };
+        Some(Difference::new(effect, format!("budget {name} {text}")))
+    };
+    paired(before, after).filter_map(difference).collect()
+}
+
+fn effect(old: &Budget, new: &Budget) -> Effect {
+    match (new.is_within(old), old.is_within(new)) {
+        (true, true) => Effect::Neutral,
+        (true, false) => Effect::Narrows,
+        (false, _) => Effect::Widens,
+    }
+}
+
+fn change(old: &Budget, new: &Budget) -> String {
+    let (before, after) = (limit(old), limit(new));
+    let limits = (before != after).then(|| format!("allows {after} instead of {before}"));
+    let requests = (old.condition != new.condition).then(|| "counts other requests".to_owned());
+    requests.into_iter().chain(limits).collect::<Vec<_>>().join(" and ")
+}
+
+fn limit(budget: &Budget) -> String {
+    format!("{}{}", budget.limit, if budget.shadow { " (shadow)" } else { "" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::policy_with_budgets;
+
+    fn compared(before: &str, after: &str) -> Vec<Difference> {
+        let [before, after] = [before, after].map(policy_with_budgets);
+        differences(&before.tenants[0].budgets, &after.tenants[0].budgets)
+    }
+
+    #[test]
+    fn budget_that_may_admit_more_widens() {
+        let base = "a = { rate = '60/m' }";
+        for (stricter, wider) in [
+            (base, ""),
+            (base, "a = { rate = '2/s', burst = 1 }"),
+            (base, "a = { rate = '60/m', burst = 2 }"),
+            (base, "a = { rate = '1/h', shadow = true }"),
+            ("a = { rate = '1/s', strict = true }", base),
+            ("a = { in_flight_max = 1 }", "a = { in_flight_max = 2 }"),
+        ] {
+            assert_eq!(compared(stricter, wider)[0].effect, Effect::Widens, "{wider}");
+            assert_eq!(compared(wider, stricter)[0].effect, Effect::Narrows, "{wider}");
+        }
+        assert_eq!(compared(base, "a = { rate = '1/s' }")[0].effect, Effect::Neutral);
+        assert_eq!(compared(base, base), []);
+    }
+
+    #[test]
+    fn other_condition_widens_even_with_a_lower_rate() {
+        let found = compared("a = { rate = '9/s' }", "a = { rate = '1/s', methods = ['PUT'] }");
+        let text = "budget a counts other requests and allows 1/s, burst 1 instead of 9/s, burst 9";
+        assert_eq!(found, [Difference::new(Effect::Widens, text)]);
+    }
+}

@@ -1,0 +1,155 @@
+//! `[budgets.NAME]`: limits for the rate or the concurrency of requests.
+
+use super::{TenantDocument, content};
+use crate::document::canonical::Canonical;
+use crate::document::diagnostics::{Diagnostics, Located, shortened};
+use crate::document::table_reader::{Key, Table, at_most, entries, key, keys};
+use crate::document::toml_tree::{Entry, Node};
+use crate::document::value_readers::{boolean, count, mismatch, one_of};
+use crate::policy::{Budget, BudgetLimit, Quota, Rate};
+
+/// Reads all budgets of a tenant, ordered by name.
+pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Budget>>> {
+    let entries = at_most(diagnostics, entries(diagnostics, node)?, TenantDocument::BUDGETS_MAX, "budgets");
+    let located =
+        |entry: &Entry| Some(Located { value: budget(diagnostics, entry)?, location: entry.location });
+    Some(entries.iter().filter_map(located).collect())
+}
+
+fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
+    if entry.node.as_table().is_none() {
+        let message = format!("expected a table for each budget, found {}", entry.node.kind());
+        diagnostics.error_with(entry.location, message, "give the budget a name: `[budgets.all]`");
+        return None;
+    }
+    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let (name, condition) = (name(diagnostics, entry), content::condition(&table));
+    let limit =
+        if table.entry("in_flight_max").is_some() { concurrency_limit(&table) } else { rate_limit(&table) };
+    let shadow = table.or("shadow", false, boolean);
+    Some(Budget { name: name?, condition: condition?, limit: limit?, shadow })
+}
+
+fn name(diagnostics: &Diagnostics, entry: &Entry) -> Option<Box<str>> {
+    let is_legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+    if (1..=NAME_BYTES_MAX).contains(&entry.key.len()) && entry.key.bytes().all(is_legal) {
+        return Some(entry.key.as_str().into());
+    }
+    let expected = format!("a name of 1 to {NAME_BYTES_MAX} of a-z, 0-9, `-` and `_`");
+    diagnostics.error(entry.location, format!("expected {expected}, found `{}`", shortened(&entry.key)));
+    None
+}
+
+fn concurrency_limit(table: &Table<'_>) -> Option<BudgetLimit> {
+    for entry in ["rate", "burst", "per", "strict"].into_iter().filter_map(|key| table.entry(key)) {
+        let message = format!("`{}` does not apply to a budget with `in_flight_max`", entry.key);
+        table.diagnostics().error_with(entry.location, message, "limit the rate in a budget of its own");
+    }
+    Some(BudgetLimit::InFlight(table.optional("in_flight_max", count(1..=IN_FLIGHT_MAX))?.value))
+}
+
+fn rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
+    let burst = table.optional("burst", count(1..=Rate::REQUESTS_MAX));
+    let strict = table.optional("strict", boolean).filter(|strict| strict.value);
+    let is_per_address = table.or("per", false, one_of(&[("tenant", false), ("address", true)]));
+    let rate = table.required("rate", rate)?.value;
+    let quota =
+        Quota { rate, burst: burst.map_or(rate.requests().div_ceil(rate.seconds()), |burst| burst.value) };
+    if !is_per_address {
+        return Some(BudgetLimit::Fleet { quota, strict: strict.is_some() });
+    }
+    if let Some(strict) = strict {
+        let message = "a budget per address cannot be strict, because each node counts its own clients";
+        table.diagnostics().error_with(strict.location, message, "remove `strict` or `per`");
+    }
+    Some(BudgetLimit::PerAddress(quota))
+}
+
+fn rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
+    let rate = node.as_text().and_then(|text| text.parse().ok());
+    if rate.is_none() {
+        let expected = format!(
+            "a rate such as \"1000/s\", \"10/m\" or \"5/h\", of 1 to {} requests",
+            Rate::REQUESTS_MAX
+        );
+        mismatch(diagnostics, node, &expected);
+    }
+    rate
+}
+
+pub(super) fn canonical(budget: &Budget) -> Canonical {
+    let quota = |kind, Quota { rate, burst }| {
+        Canonical::of(kind).number(rate.requests().into()).number(rate.seconds().into()).number(burst.into())
+    };
+    let limit = match budget.limit {
+        BudgetLimit::Fleet { quota: fleet, strict } => quota("fleet", fleet).number(strict.into()),
+        BudgetLimit::PerAddress(each) => quota("address", each),
+        BudgetLimit::InFlight(requests) => Canonical::of("in-flight").number(requests.into()),
+    };
+    content::canonical_condition(&budget.condition)
+        .text(&budget.name)
+        .list([limit])
+        .number(budget.shadow.into())
+}
+
+const KEYS: &[Key] = &[
+    key("rate", "\"1000/s\""),
+    keys("burst per strict shadow in_flight_max path_prefix methods header query"),
+];
+const NAME_BYTES_MAX: usize = 63;
+const IN_FLIGHT_MAX: u32 = 1_000_000;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use crate::document::check_tenant;
+    use crate::document::testing::{shown, tenant_with_budgets};
+
+    fn read(budgets: &str) -> Result<String, String> {
+        let (document, found) = check_tenant(&tenant_with_budgets("a", budgets), None);
+        document.map(|document| document.budgets[0].value.limit.to_string()).ok_or_else(|| shown(&found))
+    }
+
+    #[test]
+    fn burst_is_the_rate_of_one_second_by_default() {
+        assert_eq!(read("a = { rate = '1000/s', strict = true }").unwrap(), "1000/s, burst 1000, strict");
+        assert_eq!(read("a = { rate = '90/m', per = 'address' }").unwrap(), "90/m per address, burst 2");
+        assert_eq!(read("a = { rate = '1/h', burst = 5 }").unwrap(), "1/h, burst 5");
+    }
+
+    #[test]
+    fn mistakes_are_reported_with_their_place() {
+        for (wrong, expected) in [
+            ("rate = '5/s'", "give the budget a name"),
+            ("a = {}", "add `rate = \"1000/s\"`"),
+            ("a = { rate = 5 }", "a rate such as"),
+            ("a = { rate = '5/s', burst = 0 }", "from 1 to"),
+            ("a = { rate = '5/s', per = 'adress' }", "did you mean `address`"),
+            ("a = { rate = '5/s', per = 'address', strict = true }", "cannot be strict"),
+            ("a = { rate = '5/s', in_flight_max = 2 }", "a budget of its own"),
+            ("a = { rate = '5/s', methods = ['get'] }", "in capitals"),
+            ("'a\"b' = { rate = '5/s' }", "expected a name"),
+        ] {
+            let error = read(wrong).unwrap_err();
+            assert!(error.contains("tenants/a.toml:1:") && error.contains(expected), "{wrong}: {error}");
+        }
+    }
+
+    #[test]
+    fn every_key_is_part_of_the_digest() {
+        let keys = [
+            "burst = 5",
+            "burst = 6",
+            "strict = true",
+            "shadow = true",
+            "per = 'address'",
+            "path_prefix = '/a'",
+        ];
+        let digest = |key| {
+            let source = tenant_with_budgets("a", &format!("a = {{ rate = '5/s', {key} }}"));
+            check_tenant(&source, None).0.unwrap().digest()
+        };
+        assert_eq!(BTreeSet::from(keys.map(digest)).len(), keys.len());
+    }
+}

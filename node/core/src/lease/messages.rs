@@ -1,0 +1,144 @@
+//! The messages between a node and the steward.
+
+use graticule_gossip_core::NodeName;
+use minicbor::{Decode, Encode};
+
+use super::portion::Portion;
+use crate::budget::BudgetKey;
+use crate::codec;
+
+/// A node's request for leases, and its report of those that it holds.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Ask {
+    #[n(0)]
+    pub(super) number: AskNumber,
+    #[n(1)]
+    pub(super) reign: Option<ReignId>,
+    /// Whether this reign has granted all leases of the node that are not listed.
+    #[n(2)]
+    pub(super) is_whole: bool,
+    /// Whether the node holds nothing and wants nothing.
+    #[n(3)]
+    pub(super) is_leaving: bool,
+    #[n(4)]
+    pub(super) budgets: Vec<Listing>,
+}
+
+/// Orders the asks of one node, across restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Encode, Decode)]
+pub(super) struct AskNumber {
+    /// The generation of the process, which is written to disk when it starts.
+    #[n(0)]
+    pub(super) generation: u64,
+    #[n(1)]
+    pub(super) sequence: u64,
+}
+
+/// Identifies a reign. A term alone does not, because it can occur again in a recovered history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(super) struct ReignId {
+    #[n(0)]
+    pub(super) term: u64,
+    #[n(1)]
+    pub(super) voter: u64,
+}
+
+/// One budget in an ask.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Listing {
+    #[cbor(n(0), with = "codec::text")]
+    pub(super) key: BudgetKey,
+    /// The burst of the whole budget in the node's document.
+    #[n(1)]
+    pub(super) burst: u32,
+    #[n(2)]
+    pub(super) held: Portion,
+    /// The share that the node could use; `None` if it wants no lease.
+    #[n(3)]
+    pub(super) demand: Option<u32>,
+}
+
+/// The response to an [`Ask`].
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Answer {
+    #[n(0)]
+    pub(super) number: AskNumber,
+    #[n(1)]
+    pub(super) outcome: AskOutcome,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(super) enum AskOutcome {
+    #[n(0)]
+    Leases(#[n(0)] Leases),
+    /// The ask has to name this reign.
+    #[n(1)]
+    OtherReign(#[n(0)] ReignId),
+    /// The recipient is not the steward. It names the leader, if it knows one.
+    #[n(2)]
+    NotSteward(#[n(0)] Option<String>),
+    /// A process that has started later uses the same node name.
+    #[n(3)]
+    Superseded,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Leases {
+    /// One for each budget of the ask, in its order.
+    #[n(0)]
+    pub(super) grants: Vec<Grant>,
+    /// Budgets that the node should list soon, because its fair portion has changed.
+    #[cbor(n(1), with = "codec::texts")]
+    pub(super) outdated: Vec<BudgetKey>,
+    /// The steward's clock at the decision, in microseconds.
+    #[n(2)]
+    pub(super) clock: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Grant {
+    #[n(0)]
+    pub(super) portion: Portion,
+    /// Whether the node will get more as soon as others have given it up.
+    #[n(1)]
+    pub(super) is_partial: bool,
+}
+
+impl Ask {
+    /// The maximum number of budgets in an ask.
+    pub const BUDGETS_MAX: usize = 1_024;
+    /// The maximum size of an encoded ask or answer.
+    pub const BYTES_MAX: usize = Self::BUDGETS_MAX * (BudgetKey::BYTES_MAX + 64);
+
+    /// Encodes the ask.
+    pub fn encode(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes an ask, and checks its size.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let ask: Self = codec::decode(bytes)?;
+        (ask.budgets.len() <= Self::BUDGETS_MAX).then_some(ask).ok_or_else(|| "too many budgets".to_owned())
+    }
+
+    /// Returns the answer of a node that is not the steward.
+    pub fn redirect(&self, leader: Option<&NodeName>) -> Answer {
+        self.answer(AskOutcome::NotSteward(leader.map(ToString::to_string)))
+    }
+
+    pub(super) fn answer(&self, outcome: AskOutcome) -> Answer {
+        Answer { number: self.number, outcome }
+    }
+}
+
+impl Answer {
+    /// Encodes the answer.
+    pub fn encode(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes an answer.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        codec::decode(bytes)
+    }
+}

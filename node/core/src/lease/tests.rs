@@ -1,0 +1,7 @@
+//! Tests of the protocol, with real replicas, holders and buckets in virtual time.
+
+mod cluster;
+mod faults;
+mod lifecycle;
+mod messages;
+mod rules;

@@ -1,0 +1,160 @@
+//! Budgets: limits for the rate or the concurrency of a tenant's requests.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::content::{Content, ContentCondition};
+
+/// A limit for those requests of a tenant that match a condition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Budget {
+    /// Its name: 1 to 63 of `a-z`, `0-9`, `-` and `_`.
+    pub name: Box<str>,
+    /// The requests that it counts.
+    pub condition: ContentCondition,
+    /// What it limits.
+    pub limit: BudgetLimit,
+    /// Whether requests beyond the limit are only counted, and not rejected.
+    pub shadow: bool,
+}
+
+/// What a budget limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BudgetLimit {
+    /// The rate at all nodes together.
+    Fleet {
+        /// Rate and burst.
+        quota: Quota,
+        /// Whether a node without a lease rejects all requests.
+        strict: bool,
+    },
+    /// The rate of each client at each edge.
+    PerAddress(Quota),
+    /// The number of requests in flight at each edge.
+    InFlight(u32),
+}
+
+/// Permits `rate` x time + `burst` requests in any time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Quota {
+    /// The sustained rate.
+    pub rate: Rate,
+    /// The number of requests that may arrive at once; at least 1.
+    pub burst: u32,
+}
+
+/// A number of requests per second, minute or hour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Rate {
+    requests: u32,
+    seconds: u32,
+}
+
+/// The error for a text that is not a rate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RateError;
+
+impl Budget {
+    /// Returns whether the budget counts a request. So that no spelling of a path evades it, letter case
+    /// is ignored, and it is enough that one of the path's `alternatives` matches.
+    pub fn applies_to(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
+        self.covers_path(content.path, alternatives) && self.condition.matches_except_path(content)
+    }
+
+    /// Returns whether the budget counts some requests for a path.
+    pub fn covers_path(&self, path: &str, alternatives: &[String]) -> bool {
+        let mut paths = [path].into_iter().chain(alternatives.iter().map(String::as_str));
+        let prefix = self.condition.path_prefix.as_ref();
+        prefix.is_none_or(|prefix| paths.any(|path| prefix.matches_in_any_case(path)))
+    }
+
+    /// Returns whether it rejects at least the requests that `other` rejects.
+    pub(crate) fn is_within(&self, other: &Self) -> bool {
+        use BudgetLimit::{Fleet, InFlight, PerAddress};
+        let is_lower = match (self.limit, other.limit) {
+            (Fleet { quota, strict }, Fleet { quota: other, strict: other_strict }) => {
+                quota.is_within(other) && (strict || !other_strict)
+            }
+            (PerAddress(quota), PerAddress(other)) => quota.is_within(other),
+            (InFlight(requests), InFlight(other)) => requests <= other,
+            _ => false,
+        };
+        other.shadow || !self.shadow && is_lower && self.condition == other.condition
+    }
+}
+
+impl Quota {
+    fn is_within(self, other: Self) -> bool {
+        self.rate.per_second() <= other.rate.per_second() && self.burst <= other.burst
+    }
+}
+
+impl Rate {
+    /// The maximum number of requests in a rate, and in a burst.
+    pub const REQUESTS_MAX: u32 = 100_000_000;
+
+    /// Returns the number of requests in one period.
+    pub fn requests(self) -> u32 {
+        self.requests
+    }
+
+    /// Returns the length of the period in seconds.
+    pub fn seconds(self) -> u32 {
+        self.seconds
+    }
+
+    /// Returns the number of requests per second.
+    pub fn per_second(self) -> f64 {
+        f64::from(self.requests) / f64::from(self.seconds)
+    }
+}
+
+impl FromStr for Rate {
+    type Err = RateError;
+
+    fn from_str(text: &str) -> Result<Self, RateError> {
+        let (requests, unit) = text.split_once('/').ok_or(RateError)?;
+        let requests = requests.trim().replace('_', "").parse().map_err(|_| RateError)?;
+        let (seconds, _) =
+            UNITS.into_iter().find(|(_, names)| names.contains(&unit.trim())).ok_or(RateError)?;
+        (1..=Self::REQUESTS_MAX).contains(&requests).then_some(Self { requests, seconds }).ok_or(RateError)
+    }
+}
+
+impl fmt::Display for Rate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unit = UNITS.into_iter().find(|(seconds, _)| *seconds == self.seconds);
+        write!(f, "{}/{}", self.requests, unit.map_or("", |(_, [name, ..])| name))
+    }
+}
+
+impl fmt::Display for BudgetLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fleet { quota: Quota { rate, burst }, strict } => {
+                write!(f, "{rate}, burst {burst}{}", if *strict { ", strict" } else { "" })
+            }
+            Self::PerAddress(Quota { rate, burst }) => write!(f, "{rate} per address, burst {burst}"),
+            Self::InFlight(requests) => write!(f, "{requests} in flight per node"),
+        }
+    }
+}
+
+/// The periods of rates in seconds, with their names.
+const UNITS: [(u32, [&str; 3]); 3] =
+    [(1, ["s", "sec", "second"]), (60, ["m", "min", "minute"]), (3_600, ["h", "hr", "hour"])];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rate_is_read_as_people_write_it() {
+        for (written, shown) in [("5/s", "5/s"), ("1_000 / min", "1000/m"), (" 7/hour", "7/h")] {
+            assert_eq!(written.parse::<Rate>().unwrap().to_string(), shown);
+        }
+        for wrong in ["", "5", "0/s", "-1/s", "1.5/s", "5/d", "5/ms", "100000001/s", "1,000/s"] {
+            assert_eq!(wrong.parse::<Rate>(), Err(RateError), "{wrong}");
+        }
+    }
+}

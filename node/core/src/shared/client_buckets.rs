@@ -1,0 +1,114 @@
+//! The token buckets of single clients, in a table of fixed size that all workers share.
+//!
+//! A bucket is stored as the time at which it is full again (GCRA). A new client replaces the entry of its
+//! set that is full first, so the table keeps the busiest clients, and a forgotten one is never limited too
+//! much. Workers that add clients to one set at the same moment can miscount one request.
+
+use std::time::Duration;
+
+use super::atomic::{AtomicU64, Ordering};
+use crate::Moment;
+use crate::policy::Quota;
+
+/// A lock-free, set-associative table of token buckets. Keys must be uniformly distributed hashes.
+#[derive(Debug)]
+pub struct ClientBuckets {
+    sets: Box<[[Entry; WAYS]]>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    key: AtomicU64,
+    /// When the bucket is full, in nanoseconds.
+    full_at: AtomicU64,
+}
+
+impl ClientBuckets {
+    /// Creates a table for this number of clients. An empty table limits nothing.
+    pub fn new(clients: usize) -> Self {
+        Self { sets: (0..clients.div_ceil(WAYS)).map(|_| Default::default()).collect() }
+    }
+
+    /// Checks that a client has a token, without taking it. The error is the time until the next one.
+    pub fn check(&self, key: u64, quota: Quota, now: Moment) -> Result<(), Duration> {
+        self.find(key).map_or(Ok(()), |entry| take(entry.full_at(), quota, now).map(drop))
+    }
+
+    /// Takes one of a client's tokens. The error is the time until the next one.
+    pub fn take(&self, key: u64, quota: Quota, now: Moment) -> Result<(), Duration> {
+        let Some(entry) = self.find(key).or_else(|| self.insert(key)) else { return Ok(()) };
+        loop {
+            let full_at = entry.full_at();
+            if entry.replace(full_at, take(full_at, quota, now)?) {
+                return Ok(());
+            }
+        }
+    }
+
+    fn set(&self, key: u64) -> &[Entry] {
+        (key as usize).checked_rem(self.sets.len()).map_or(&[], |at| &self.sets[at])
+    }
+
+    fn find(&self, key: u64) -> Option<&Entry> {
+        self.set(key).iter().find(|entry| entry.key.load(Ordering::Acquire) == key)
+    }
+
+    fn insert(&self, key: u64) -> Option<&Entry> {
+        let entries = self.set(key).iter().map(|entry| (entry.full_at(), entry));
+        let (full_at, entry) = entries.min_by_key(|(full_at, _)| *full_at)?;
+        if !entry.replace(full_at, 0) {
+            return self.find(key);
+        }
+        entry.key.store(key, Ordering::Release);
+        Some(entry)
+    }
+}
+
+impl Entry {
+    fn full_at(&self) -> u64 {
+        self.full_at.load(Ordering::Relaxed)
+    }
+
+    fn replace(&self, from: u64, to: u64) -> bool {
+        self.full_at.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+    }
+}
+
+/// Returns when a bucket is full after one more token was taken.
+fn take(full_at: u64, Quota { rate, burst }: Quota, now: Moment) -> Result<u64, Duration> {
+    let now = now.as_micros().saturating_mul(1_000);
+    let interval = (u64::from(rate.seconds()) * 1_000_000_000).div_ceil(rate.requests().into());
+    let next = full_at.max(now).saturating_add(interval);
+    match (next - now).saturating_sub(interval.saturating_mul(burst.into())) {
+        0 => Ok(next),
+        wait => Err(Duration::from_nanos(wait)),
+    }
+}
+
+/// The number of entries in which a key can be.
+const WAYS: usize = 8;
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+
+    fn quota() -> Quota {
+        Quota { rate: "10/m".parse().expect("a rate"), burst: 2 }
+    }
+
+    #[test]
+    fn each_client_has_its_own_burst_and_rate() {
+        let table = ClientBuckets::new(8);
+        let take = |key, seconds: u64| table.take(key, quota(), Moment::from_millis(seconds * 1_000));
+        assert_eq!([take(1, 0), take(1, 0), take(1, 2)], [Ok(()), Ok(()), Err(Duration::from_secs(4))]);
+        assert_eq!([take(2, 2), take(1, 6), take(1, 6)], [Ok(()), Ok(()), Err(Duration::from_secs(6))]);
+    }
+
+    #[test]
+    fn busy_client_is_not_displaced_by_many_others() {
+        let (table, now) = (ClientBuckets::new(16), Moment::default());
+        while table.take(1, quota(), now).is_ok() {}
+        assert!((2..10_000).all(|key| table.take(key, quota(), now).is_ok()));
+        assert!(table.check(1, quota(), now).is_err());
+    }
+}

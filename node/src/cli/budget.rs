@@ -1,0 +1,83 @@
+//! `graticule budget`: shows how much of their budgets tenants use.
+
+use std::collections::BTreeSet;
+
+use graticule_node_api::{Budget, BudgetQuery, Reported, client};
+
+use super::client::{block_on, call_as};
+use super::output::{print, print_error, print_json, table};
+use super::{AdminOptions, Failure};
+
+/// Show the budgets of all tenants, or those of one tenant at each node.
+#[derive(Debug, clap::Args)]
+pub(super) struct BudgetOptions {
+    /// Show this tenant's budgets at each node
+    tenant: Option<String>,
+    #[command(flatten)]
+    admin: AdminOptions,
+}
+
+pub(super) fn run(BudgetOptions { tenant, admin }: BudgetOptions) -> Result<(), Failure> {
+    let query = BudgetQuery { tenant };
+    let mut states = block_on(call_as(admin.at(), &client::budgets(&query)))??;
+    if admin.json {
+        return print_json(&states);
+    }
+    if states.is_empty() {
+        print("no budgets; add `[budgets.all]` with `rate = \"1000/s\"` to a tenant's document");
+        return Ok(());
+    }
+    print(totals(&Budget::totals(states.iter().map(|state| &state.item))));
+    if query.tenant.is_some() {
+        states.sort_by(|one, other| one.item.name.cmp(&other.item.name));
+        print(format_args!("\n{}", by_node(&states)));
+    }
+    let problems = states.iter().filter_map(|state| Some((&state.reporter, state.item.problem.as_ref()?)));
+    for (node, problem) in problems.collect::<BTreeSet<_>>() {
+        print_error(format_args!("warning: {node}: {}", problem.escape_debug()));
+    }
+    Ok(())
+}
+
+/// Returns a table with one row for each budget.
+pub(super) fn totals(budgets: &[Budget]) -> String {
+    let row = |budget: &Budget| {
+        let (demand, used) = (rate(budget.demand_per_s), rate(budget.used_per_s));
+        vec![
+            budget.key(),
+            budget.limit_shown(),
+            demand,
+            used,
+            budget.enforcement.clone(),
+            or_dash(budget.steward.as_ref()),
+        ]
+    };
+    let rows: Vec<_> = budgets.iter().map(row).collect();
+    table(&["BUDGET", "LIMIT", "DEMAND/S", "USED/S", "ENFORCEMENT", "STEWARD"], &rows)
+}
+
+fn by_node(states: &[Reported<Budget>]) -> String {
+    let row = |Reported { reporter, item, .. }: &Reported<Budget>| {
+        let share = or_dash(item.share.map(|share| format!("{:.1} %", share * 100.0)));
+        let (demand, used) = (rate(item.demand_per_s), rate(item.used_per_s));
+        vec![
+            item.key(),
+            reporter.to_string(),
+            share,
+            demand,
+            used,
+            or_dash(item.in_flight),
+            item.enforcement.clone(),
+        ]
+    };
+    let rows: Vec<_> = states.iter().map(row).collect();
+    table(&["BUDGET", "NODE", "SHARE", "DEMAND/S", "USED/S", "IN FLIGHT", "ENFORCEMENT"], &rows)
+}
+
+fn rate(per_second: f64) -> String {
+    format!("{per_second:.1}")
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}

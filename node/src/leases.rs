@@ -1,0 +1,82 @@
+//! Drives this node's holder of leases: samples its budgets, and exchanges messages with the steward.
+
+use std::future::pending;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use graticule_gossip_core::Generation;
+use graticule_node_core::Moment;
+use graticule_node_core::budget::Budgets;
+use graticule_node_core::lease::{Answer, Holder};
+use tokio::time::{Instant, sleep_until};
+
+use crate::node_state::LeaseStatus;
+use crate::peers::Mesh;
+use crate::world::Clock;
+
+/// The exchange of the last ask, which results in `None` if it fails.
+type Exchange = Pin<Box<dyn Future<Output = Option<Answer>>>>;
+
+struct Driver {
+    mesh: Rc<Mesh>,
+    holder: Holder,
+    budgets: Arc<Budgets>,
+    exchange: Exchange,
+    next_sample: Instant,
+}
+
+/// Maintains the buckets of all budgets until the future is dropped.
+pub(crate) async fn run(mesh: Rc<Mesh>, clock: Arc<dyn Clock>, generation: Generation) {
+    let control = &mesh.shared().leases;
+    let mut driver = Driver {
+        mesh: Rc::clone(&mesh),
+        holder: Holder::new(generation, mesh.has_history()),
+        budgets: Arc::default(),
+        exchange: Box::pin(pending()),
+        next_sample: Instant::now(),
+    };
+    loop {
+        driver.step(clock.now());
+        tokio::select! {
+            biased;
+            answer = &mut driver.exchange => {
+                driver.exchange = Box::pin(pending());
+                match answer {
+                    Some(answer) => driver.holder.handle_answer(answer, clock.now()),
+                    None => driver.holder.handle_failure(clock.now()),
+                }
+            }
+            () = control.leaving.notified() => driver.holder.leave(clock.now()),
+            () = control.budgets_replaced.notified() => driver.next_sample = Instant::now(),
+            () = sleep_until(driver.next_sample), if !driver.budgets.all().is_empty() => {}
+        }
+    }
+}
+
+impl Driver {
+    fn step(&mut self, now: Moment) {
+        if self.next_sample <= Instant::now() {
+            self.sample(now);
+        }
+        if let Some((recipient, ask)) = self.holder.poll_ask(&self.mesh.voters(), now) {
+            let mesh = Rc::clone(&self.mesh);
+            self.exchange = Box::pin(async move { mesh.ask_for_leases(&recipient, ask).await });
+        }
+        self.mesh.shared().leases.publish(LeaseStatus {
+            needs_steward: self.holder.needs_steward(),
+            steward: self.holder.steward(now).cloned(),
+            violation: self.holder.violation(),
+        });
+    }
+
+    fn sample(&mut self, now: Moment) {
+        let budgets = &self.mesh.shared().snapshot().budgets;
+        if !Arc::ptr_eq(budgets, &self.budgets) {
+            self.holder.follow(budgets, now);
+            self.budgets = Arc::clone(budgets);
+        }
+        self.holder.sample(self.mesh.serving_nodes(), now);
+        self.next_sample = Instant::now() + Holder::SAMPLE_INTERVAL;
+    }
+}

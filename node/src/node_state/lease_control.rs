@@ -1,0 +1,76 @@
+//! What the task that holds leases shares with the rest of the node.
+
+use std::sync::atomic::AtomicU64;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_core::lease::{ANSWER_TIMEOUT, Violation};
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+/// Signals to the task that holds leases, and its state.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseControl {
+    /// The snapshot has other budgets.
+    pub(crate) budgets_replaced: Notify,
+    /// The node has finished its last request.
+    pub(crate) leaving: Notify,
+    /// The number of asks that were sent to other nodes.
+    pub(crate) asks: AtomicU64,
+    /// The size of these asks and their answers.
+    pub(crate) bytes: AtomicU64,
+    status: watch::Sender<LeaseStatus>,
+}
+
+/// The state of a node's contact with the steward.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct LeaseStatus {
+    /// Whether the node asks for leases.
+    pub(crate) needs_steward: bool,
+    /// The node that has granted leases lately.
+    pub(crate) steward: Option<NodeName>,
+    pub(crate) violation: Option<Violation>,
+}
+
+impl LeaseStatus {
+    pub(crate) fn lacks_steward(&self) -> bool {
+        self.needs_steward && self.steward.is_none()
+    }
+}
+
+impl LeaseControl {
+    pub(crate) fn status(&self) -> LeaseStatus {
+        self.status.borrow().clone()
+    }
+
+    /// Replaces the status, and logs what has changed.
+    pub(crate) fn publish(&self, status: LeaseStatus) {
+        let before = self.status();
+        if let Some(violation) = status.violation.filter(|_| status.violation != before.violation) {
+            tracing::error!(%violation, "budgets may be exceeded");
+        }
+        match &status.steward {
+            same if *same == before.steward || !status.needs_steward => {}
+            Some(steward) => tracing::info!(%steward, "leasing budgets from the steward"),
+            None => tracing::warn!("cannot reach a steward; strict budgets reject all requests"),
+        }
+        self.status.send_replace(status);
+    }
+
+    /// Waits until the steward has granted leases, if the node needs any.
+    pub(crate) async fn steward_found(&self) {
+        self.until(|status| !status.lacks_steward()).await;
+    }
+
+    /// Returns all leases, so that other nodes need not wait until they end.
+    pub(crate) async fn return_leases(&self) {
+        self.leaving.notify_one();
+        let _ =
+            timeout(ANSWER_TIMEOUT, self.until(|status| !status.needs_steward || status.steward.is_none()))
+                .await;
+    }
+
+    async fn until(&self, holds: impl FnMut(&LeaseStatus) -> bool) {
+        // The sender outlives the receiver, so this cannot fail.
+        let _ = self.status.subscribe().wait_for(holds).await;
+    }
+}
