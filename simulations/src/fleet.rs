@@ -27,7 +27,7 @@ pub(crate) mod history;
 mod machine;
 
 use crate::plan::{self, ACCESS_LOG, ADMIN_PORT, BACKEND_PORT, GEO, HOME, NodePlan, Role, tenant_path};
-pub use crate::plan::{FleetPlan, RegionPlan, TenantPlan};
+pub use crate::plan::{BudgetPlan, FleetPlan, RegionPlan, TenantPlan};
 pub(crate) use crate::plan::{HTTP_PORT, MESH, MESH_PORT};
 pub use backend::ReceivedRequest;
 use backend::{Journal, Site};

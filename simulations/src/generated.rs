@@ -62,9 +62,32 @@ pub fn text_with_history(seed: u64) -> String {
     text
 }
 
+/// Returns the text of a seed's scenario in which demand exceeds a strict budget and moves between regions.
+/// Every clock drifts as much as budgets tolerate.
+pub fn text_with_budget(seed: u64) -> String {
+    let mut chance = generator(seed, Purpose::Fault, &[2]);
+    let mut text =
+        format!("title = \"A budget and generated faults of seed {seed}\"\nseed = {seed}\n{BUDGET_STAGE}");
+    for region in REGIONS {
+        let drift = one_of(&mut chance, &["-1000", "1000"]);
+        let keys = format!("nodes = [\"region:{region}\"]\ndrift_ppm = {drift}");
+        let _ = write!(text, "\n[[fault]]\nkind = \"clock\"\nat = \"0s\"\n{keys}\n");
+    }
+    for _ in 0..=chance.random_range(FAULTS) {
+        let (at_ms, lasts_ms) = (chance.random_range(500..18_000), chance.random_range(LASTING_MS));
+        let kind = chance.random_range(0..PROCESS_AND_NETWORK_KINDS);
+        let keys = fault_of_kind(kind, &mut chance, 2);
+        let _ = write!(text, "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{keys}");
+    }
+    text
+}
+
 /// Returns the keys of one fault. Each region has this number of `nodes`.
 fn fault(chance: &mut SmallRng, nodes: u32) -> String {
-    let kind = chance.random_range(0..KINDS);
+    fault_of_kind(chance.random_range(0..KINDS), chance, nodes)
+}
+
+fn fault_of_kind(kind: u32, chance: &mut SmallRng, nodes: u32) -> String {
     let (count, nodes) = (nodes, some_nodes(chance, nodes));
     match kind {
         0 | 1 => format!("kind = \"crash\"\nnodes = {nodes}\n"),
@@ -139,8 +162,10 @@ fn one_of<'w>(chance: &mut SmallRng, words: &[&'w str]) -> &'w str {
 }
 
 const REGIONS: [&str; 3] = ["eu-central", "us-east", "eu-west"];
-/// Number of cases in `fault`.
+/// Number of cases in `fault_of_kind`.
 const KINDS: u32 = 17;
+/// The first of these are crashes, stalls and faults of links.
+const PROCESS_AND_NETWORK_KINDS: u32 = 10;
 /// Number of faults in one scenario.
 const FAULTS: std::ops::RangeInclusive<u32> = 1..=5;
 /// Faults start in the first half, which leaves time for all nodes to agree again.
@@ -152,6 +177,8 @@ const STAGE: &str = include_str!("generated/stage.toml");
 
 /// The same for a fleet with a history of documents.
 const HISTORY_STAGE: &str = include_str!("generated/history.toml");
+/// The same for a fleet with a budget.
+const BUDGET_STAGE: &str = include_str!("generated/budgets.toml");
 /// Documents that are published: broken, stricter and equal ones.
 const PUBLISHED: [&str; 5] = [
     "tenant = \"berlin\"\nbackends = \"unreachable\"\n",
@@ -179,6 +206,7 @@ mod tests {
             );
             let made = parse(seed, text_with_history(seed)).unwrap();
             assert!(made.faults.len() > 1 && made.documents_settled() <= made.duration, "{seed}");
+            assert!(parse(seed, text_with_budget(seed)).unwrap().faults.len() > 4, "{seed}");
         }
     }
 

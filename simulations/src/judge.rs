@@ -142,6 +142,12 @@ fn measure(objective: &Objective, samples: &[&Sample]) -> Measured {
             nth(&times, *quantile)
                 .map_or_else(|| Measured::nothing("none served"), |nth| Measured::time(nth, *most))
         }
+        Demand::Throughput { least, most } => {
+            let served = samples.iter().filter(|sample| sample.fate.is_served()).count();
+            let rate = served as f64 / objective.until.saturating_sub(objective.from).as_secs_f64();
+            let met = (*least..=most.unwrap_or(f64::MAX)).contains(&rate);
+            Measured { met, value: Some(rate), text: format!("{rate:.1} per second") }
+        }
         Demand::Served { by, least } => {
             let (mut answered, mut by_these) = (0u64, 0u64);
             for region in samples.iter().filter_map(|sample| sample.fate.region()) {

@@ -54,6 +54,19 @@ pub struct TenantPlan {
     pub pools: Vec<String>,
     /// How long a backend may take to start its response; the product's default if `None`.
     pub response_timeout: Option<Duration>,
+    /// The budget for all its requests.
+    pub budget: Option<BudgetPlan>,
+}
+
+/// A fleet-wide budget.
+#[derive(Debug, Clone, Copy)]
+pub struct BudgetPlan {
+    /// The rate.
+    pub per_second: u32,
+    /// The number of requests that may arrive at once.
+    pub burst: u32,
+    /// Whether it is never exceeded.
+    pub strict: bool,
 }
 
 impl TenantPlan {
@@ -90,6 +103,12 @@ impl TenantPlan {
             if let Some(timeout) = self.response_timeout {
                 let _ = writeln!(text, "response_timeout = \"{}ms\"", timeout.as_millis());
             }
+        }
+        if let Some(BudgetPlan { per_second, burst, strict }) = self.budget {
+            let _ = write!(
+                text,
+                "\n[budgets.all]\nrate = \"{per_second}/s\"\nburst = {burst}\nstrict = {strict}\n"
+            );
         }
         text
     }

@@ -163,6 +163,7 @@ pub(crate) async fn perform(
     sleep_until(zero + stage.scenario.duration).await;
     stage.until_answered().await;
     growth::check(&stage);
+    invariants::within_budgets(&stage);
     records::read(&stage);
     drop((watching, faults, records, agreement, equality));
     stage.outcome()

@@ -3,6 +3,7 @@
 /// Names and texts of the scenarios, ordered by name.
 pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("backends-flap", include_str!("../scenarios/backends-flap.toml")),
+    ("budget-follows-demand", include_str!("../scenarios/budget-follows-demand.toml")),
     ("clocks-drift", include_str!("../scenarios/clocks-drift.toml")),
     ("continents-parted", include_str!("../scenarios/continents-parted.toml")),
     ("document-broken", include_str!("../scenarios/document-broken.toml")),
@@ -20,6 +21,7 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("rolling-upgrade", include_str!("../scenarios/rolling-upgrade.toml")),
     ("rules-narrowed", include_str!("../scenarios/rules-narrowed.toml")),
     ("stalled-node", include_str!("../scenarios/stalled-node.toml")),
+    ("steward-lost", include_str!("../scenarios/steward-lost.toml")),
 ];
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ fn plan(nodes_per_region: u8) -> FleetPlan {
         residency: format!("allow = [\"country:{country}\"]"),
         pools: vec![region.to_owned()],
         response_timeout: None,
+        budget: None,
     };
     FleetPlan {
         regions: vec![region("eu-central", "DE", 50.11, 8.68), region("us-east", "US", 39.04, -77.49)],

@@ -28,6 +28,7 @@ fn plan() -> FleetPlan {
             residency: "allow = [\"any\"]".to_owned(),
             pools: vec!["eu-central".to_owned()],
             response_timeout: None,
+            budget: None,
         }],
     }
 }

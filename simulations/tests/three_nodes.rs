@@ -43,6 +43,7 @@ fn plan(third: &str) -> FleetPlan {
         residency: residency.to_owned(),
         pools: pools.iter().map(|&region| region.to_owned()).collect(),
         response_timeout: None,
+        budget: None,
     };
     let third_region = match third {
         "ap-southeast" => region(third, "SG", 1.29, 103.85),

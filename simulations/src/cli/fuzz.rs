@@ -24,6 +24,9 @@ pub(super) struct FuzzOptions {
     /// Change a document of a fleet with a history, and let faults interrupt the rollout
     #[arg(long)]
     history: bool,
+    /// Overload a strict budget, and check that no fault lets the fleet exceed it
+    #[arg(long, conflicts_with = "history")]
+    budget: bool,
     #[command(flatten)]
     shown: ShowOptions,
 }
@@ -31,6 +34,8 @@ pub(super) struct FuzzOptions {
 pub(super) fn run(options: &FuzzOptions) -> Result<(), Failure> {
     let (text, command): (fn(u64) -> String, _) = if options.history {
         (generated::text_with_history, "graticule-sim fuzz --history")
+    } else if options.budget {
+        (generated::text_with_budget, "graticule-sim fuzz --budget")
     } else {
         (generated::text, "graticule-sim fuzz")
     };

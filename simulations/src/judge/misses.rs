@@ -34,7 +34,7 @@ fn against<'s>(objective: &Objective, samples: &[&'s Sample]) -> Vec<&'s Sample>
     };
     let unserved = |sample: &Sample| !sample.fate.is_served();
     match &objective.demand {
-        Demand::Availability { .. } => those(&unserved),
+        Demand::Availability { .. } | Demand::Throughput { .. } => those(&unserved),
         Demand::Recovery { within, slower_than } => {
             let failed = |sample: &Sample| unserved(sample) || is_slow(sample, *slower_than);
             let late = |sample: &Sample| failed(sample) && after(objective, sample) > *within;

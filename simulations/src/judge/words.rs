@@ -38,6 +38,8 @@ fn limit(demand: &Demand) -> String {
         }
         Demand::Refusals { only, .. } => format!("{} alone", only.join(", ")),
         Demand::Latency { quantile, most } => format!("{} within {most:?}", percent(*quantile)),
+        Demand::Throughput { least, most: None } => format!("at least {least} per second"),
+        Demand::Throughput { least, most: Some(most) } => format!("{least} to {most} per second"),
         Demand::Served { by, least } => format!("at least {} by {}", percent(*least), by.join(", ")),
     }
 }

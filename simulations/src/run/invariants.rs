@@ -10,12 +10,14 @@ use crate::judge::Sample;
 use crate::scenario::{Load, marked};
 
 mod availability;
+mod budgets;
 mod draining;
 mod gossip;
 mod latency;
 mod residency;
 
 use availability::answered_if_possible;
+pub(super) use budgets::within_budgets;
 use draining::{not_by_who_leaves, not_from_who_has_left};
 pub(super) use gossip::called_dead;
 use latency::answered_in_time;

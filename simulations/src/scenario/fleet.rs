@@ -12,9 +12,9 @@ use serde_json::json;
 use super::context::Context;
 use super::form::{Form, named, table};
 use super::table::written;
-use super::values::{country, form, integer, list, number, time};
+use super::values::{boolean, country, form, integer, list, number, time};
 use super::{Rules, documents, select};
-use crate::plan::{RegionPlan, TenantPlan};
+use crate::plan::{BudgetPlan, RegionPlan, TenantPlan};
 
 written! {
     /// The settings of all nodes.
@@ -66,6 +66,20 @@ written! {
         /// How long a backend may take to start its response.
         response_timeout: Option<Duration> =
             time(Duration::from_millis(1)..=Duration::from_mins(10)).optional(),
+        /// The budget for all its requests at all nodes together.
+        budget: Option<Budget> = table::<Budget>().optional(),
+    }
+}
+
+written! {
+    /// A fleet-wide budget.
+    struct Budget {
+        /// The rate.
+        per_second: u32 = integer(1..=1_000_000).required("100"),
+        /// The number of requests that may arrive at once; those of one second if absent.
+        burst: Option<u32> = integer::<u32>(1..=1_000_000).optional(),
+        /// Whether it is never exceeded, which needs a history.
+        strict: bool = boolean().or("false"),
     }
 }
 
@@ -136,9 +150,19 @@ pub(super) fn tenant(
     written: Option<Tenant>,
 ) -> Option<(TenantPlan, Rules)> {
     let id: Option<TenantId> = name(context.diagnostics, entry);
-    let Tenant { pools, residency: rules, response_timeout } = written?;
-    let plan =
-        TenantPlan { id: id?.as_str().to_owned(), residency: rules.document(), pools, response_timeout };
+    let Tenant { pools, residency: rules, response_timeout, budget } = written?;
+    let budget = budget.map(|Budget { per_second, burst, strict }| BudgetPlan {
+        per_second,
+        burst: burst.unwrap_or(per_second),
+        strict,
+    });
+    let plan = TenantPlan {
+        id: id?.as_str().to_owned(),
+        residency: rules.document(),
+        pools,
+        response_timeout,
+        budget,
+    };
     documents::tenant(context, &entry.node, &plan, &plan.residency);
     Some((plan, rules))
 }

@@ -10,7 +10,7 @@ use super::context::{Context, entry};
 use super::form::{Form, Kind};
 use super::period::{begin, end};
 use super::table::written;
-use super::values::{list, name_in, share, span, text};
+use super::values::{list, name_in, number, share, span, text};
 use super::{Load, select};
 
 written! {
@@ -66,6 +66,13 @@ written! {
             by: Vec<String> = select::regions().required("[\"region:eu-central\"]"),
             /// The share.
             least: f64 = share().or("1"),
+        },
+        /// On average, this many requests per second are served.
+        Throughput as "throughput" {
+            /// The minimum.
+            least: f64 = number(0.0..=1e9).required("95"),
+            /// The maximum; no limit if absent.
+            most: Option<f64> = number(0.0..=1e9).optional(),
         },
     }
 }

@@ -1,0 +1,112 @@
+//! Checks that no window of any length has more admissions than a strict budget allows.
+//!
+//! A request was admitted at some time between its sending and its arrival at a backend, so it counts for the
+//! windows that contain both.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::violation;
+use crate::run::RunContext;
+use crate::scenario::{Fault, marked};
+
+/// Checks all requests that backends have received.
+pub(in crate::run) fn within_budgets(stage: &RunContext) {
+    let fleet = &stage.scenario.fleet;
+    let drifts =
+        |fault: &Fault| matches!(fault, Fault::Clock { drift_ppm, .. } if drift_ppm.abs() > DRIFT_PPM_MAX);
+    let has_history = fleet.history_voters > 0 && stage.driver.world() == crate::outcome::World::Memory;
+    if !has_history || stage.scenario.faults.iter().any(|timed| drifts(&timed.fault)) {
+        return;
+    }
+    for tenant in &fleet.tenants {
+        let Some(budget) = tenant.budget.filter(|budget| budget.strict) else { continue };
+        stage.count_check();
+        let rate = f64::from(budget.per_second) * (1.0 + f64::from(DRIFT_PPM_MAX) / 1e6);
+        let burst = budget.burst.max(fleet.node_names().count() as u32);
+        let (excess, end) = largest_excess(admissions(stage, &tenant.host()), rate);
+        if excess > f64::from(burst) + 1e-6 {
+            let what = format!(
+                "{} got {excess:.1} requests more than its rate in a window until {end:?}; its burst is {burst}",
+                tenant.id
+            );
+            violation(stage, "within-budget", None, what);
+        }
+    }
+}
+
+/// Returns when each request for `host` was sent, and when it first reached a backend.
+fn admissions(stage: &RunContext, host: &str) -> Vec<(Duration, Duration)> {
+    let mut first = BTreeMap::new();
+    for receipt in stage.driver.received_from(0) {
+        if receipt.host == host && marked(&receipt.target).is_some() {
+            let times = (super::sent_of(stage, &receipt.target), stage.chronicle.since_beginning(receipt.at));
+            first.entry(receipt.target).or_insert(times);
+        }
+    }
+    first.into_values().collect()
+}
+
+/// Returns the maximum of `admissions - rate x length` over all windows, with the end of that window.
+///
+/// The score of a start is `rate x start` plus the admissions since. An admission counts for all starts up to
+/// its own, so a start matters only while it leads over all earlier ones. `leads` has by how much.
+fn largest_excess(admissions: Vec<(Duration, Duration)>, rate: f64) -> (f64, Duration) {
+    let mut events: Vec<_> =
+        admissions.into_iter().flat_map(|(sent, end)| [(sent, None), (end, Some(sent))]).collect();
+    events.sort_unstable();
+    let (mut leads, mut best, mut largest) = (BTreeMap::new(), 0.0, (0.0, Duration::ZERO));
+    for (now, completed) in events {
+        let allowance = rate * now.as_secs_f64();
+        match completed {
+            None if allowance > best => {
+                leads.insert(now, allowance - best);
+                best = allowance;
+            }
+            None => {}
+            Some(sent) => best += shorten_leads(&mut leads, sent),
+        }
+        if best - allowance > largest.0 {
+            largest = (best - allowance, now);
+        }
+    }
+    largest
+}
+
+/// Takes one admission from the leads of the starts after `sent`, and returns what remains of it.
+fn shorten_leads(leads: &mut BTreeMap<Duration, f64>, sent: Duration) -> f64 {
+    let mut rest = 1.0;
+    while let Some((&start, lead)) = leads.range_mut(sent + Duration::from_nanos(1)..).next() {
+        if *lead > rest {
+            *lead -= rest;
+            return 0.0;
+        }
+        rest -= *lead;
+        leads.remove(&start);
+    }
+    rest
+}
+
+/// The drift of clocks that budgets tolerate.
+const DRIFT_PPM_MAX: i32 = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn result_is_that_of_trying_every_window(times in prop::collection::vec((0..60u64, 0..20u64), 0..40), rate in 1.0..2_000.0) {
+            let admissions: Vec<_> = times.iter().map(|(at, took)| (Duration::from_millis(*at), Duration::from_millis(at + took))).collect();
+            let windows = admissions.iter().flat_map(|(start, _)| admissions.iter().map(move |(_, end)| (*start, *end)));
+            let excess = |(start, end): (Duration, Duration)| {
+                let inside = admissions.iter().filter(|(sent, received)| start <= *sent && *received <= end);
+                inside.count() as f64 - rate * end.saturating_sub(start).as_secs_f64()
+            };
+            let expected = windows.map(excess).fold(0.0, f64::max);
+            prop_assert!((largest_excess(admissions, rate).0 - expected).abs() < 1e-6);
+        }
+    }
+}
