@@ -199,3 +199,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has rejected documents because of their signatures"
           action: Its log names document, version and reason. If no signer has tried to publish it, a key or a node may be compromised.
+      - alert: GraticuleBudgetWithoutLease
+        expr: graticule_budgets{enforcement="no-lease"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} rejects all requests of strict budgets"
+          action: It gets no leases. graticule voter list shows whether there is a leader, and graticule status whether it is reachable.
+      - alert: GraticuleBudgetsApproximate
+        expr: graticule_lease_steward == 0 or graticule_lease_assumption_violated == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} may exceed budgets"
+          action: It has no steward, its clock drifts, or its name is used twice. graticule budget TENANT shows which.

@@ -339,3 +339,24 @@ tests:
           - {labels: '{alertname="GraticulePoolFull"}', value: 1}
           - {labels: '{alertname="GraticuleRetriesExhausted"}', value: 1}
           - {labels: '{alertname="GraticuleBackendEjected"}', value: 1}
+
+  - name: a node has no steward, another has a drifting clock, and a third lacks a lease only for a moment
+    interval: 1m
+    input_series:
+      - series: graticule_budgets{instance="a",enforcement="no-lease"}
+        values: 2x9
+      - series: graticule_lease_steward{instance="a"}
+        values: 0x9
+      - series: graticule_lease_assumption_violated{instance="b"}
+        values: 1x9
+      - series: graticule_budgets{instance="c",enforcement="no-lease"}
+        values: 0x4 1 0x4
+      - series: graticule_lease_steward{instance="c",steward="c"}
+        values: 1x9
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="GraticuleBudgetWithoutLease",instance="a"}', value: 1}
+          - {labels: '{alertname="GraticuleBudgetsApproximate",instance="a"}', value: 1}
+          - {labels: '{alertname="GraticuleBudgetsApproximate",instance="b"}', value: 1}
