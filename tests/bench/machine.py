@@ -8,6 +8,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -74,6 +75,20 @@ def build_graticule(profile="release", programs=("graticule",)):
     command = ["cargo", "metadata", "--format-version", "1", "--no-deps"]
     metadata = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=True)
     return Path(json.loads(metadata.stdout)["target_directory"]) / profile / "graticule"
+
+
+def until(what, holds, seconds_max=300):
+    """Returns the seconds until `holds` returns a true value."""
+    begun = time.monotonic()
+    while True:
+        try:
+            if holds():
+                return time.monotonic() - begun
+        except OSError:
+            pass
+        if time.monotonic() - begun > seconds_max:
+            raise Unable(f"{what}: not after {seconds_max} s")
+        time.sleep(0.02)
 
 
 def cores():

@@ -39,7 +39,12 @@ def backend(processes, core):
 def nginx(processes, core, backend_port, logs=False):
     """Starts nginx with one worker."""
     port = tcp_port()
-    process = serve(processes, "nginx", core, f"""
+    return Chain("nginx", port, [serve(processes, "nginx", core, nginx_proxy(port, backend_port), logs)])
+
+
+def nginx_proxy(port, backend_port):
+    """Returns the configuration with which nginx forwards requests to the backend."""
+    return f"""
         upstream backend {{
             server 127.0.0.1:{backend_port};
             keepalive {IDLE_CONNECTIONS};
@@ -52,8 +57,7 @@ def nginx(processes, core, backend_port, logs=False):
                 proxy_http_version 1.1;
                 proxy_set_header Connection "";
             }}
-        }}""", logs)
-    return Chain("nginx", port, [process])
+        }}"""
 
 
 def serve(processes, name, core, servers, logs=False):

@@ -1,0 +1,113 @@
+"""Fleets of Graticule, HAProxy and nginx with a rate limit, all on one core and without access logs."""
+
+import socket
+import subprocess
+import time
+import urllib.request
+from dataclasses import dataclass
+
+import peers
+from fleet import local
+from machine import Unable, cores, tcp_port, udp_block, until
+from processes import Process
+
+REGIONS = ("a", "b", "c")
+
+
+@dataclass
+class Node:
+    """One proxy with its ports."""
+
+    process: Process
+    port: int
+    admin: int = 0
+
+    def get(self, path):
+        with urllib.request.urlopen(f"http://{local(self.admin)}{path}", timeout=60) as response:
+            return response.read().decode()
+
+    def metrics(self, *names):
+        """Returns the values of metrics without labels, and 0 for those that are missing."""
+        values = dict(line.rsplit(" ", 1) for line in self.get("/metrics").splitlines() if line)
+        return [float(values.get(name, 0)) for name in names]
+
+
+def graticule(processes, backend, binary, budgets, size=3, pools=3):
+    """Starts a fleet with three voters. `budgets` has the keys of a budget for each tenant, which is served at /ID."""
+    home = processes.directory / "fleet"
+
+    def run(*words):
+        done = subprocess.run([binary, *words], cwd=home, capture_output=True, text=True)
+        if done.returncode != 0:
+            raise Unable(f"`graticule {' '.join(words)}` failed:\n{done.stderr[-2000:]}")
+        return done.stdout.strip()
+
+    write_documents(home, backend, budgets, REGIONS[:pools])
+    run("ca", "init", "authority", "--mesh", "bench")
+    root, nodes, mesh = run("signer", "new", "root.key"), [], [udp_block(2) for _ in range(size)]
+    for number in range(size):
+        name, port, admin = f"node-{number}", tcp_port(), tcp_port()
+        own = ("--region", REGIONS[number % 3], "--node", name)
+        run("init", ".", *own)
+        run("ca", "issue", "--ca", "authority", *own, "--out", "certificates")
+        settings = {"workers": 1, "ingress.http": local(port), "admin.listen": local(admin), "history.root": root,
+                    "mesh.listen": local(mesh[number]), "mesh.advertise": local(mesh[number]), "mesh.seeds": local(mesh[0])}
+        command = [binary, "node", "--config", home / f"{name}.toml", *(f"--set={key}={value}" for key, value in settings.items())]
+        nodes.append(Node(processes.start(name, command, set(cores())), port, admin))
+    until("all nodes run", lambda: all(node.get("/v1/health") for node in nodes))
+    run("history", "found", ".", "--key", "root.key", "--admin", local(nodes[0].admin))
+    until("all nodes have the history", lambda: all('"node-0"' in node.get("/v1/history") for node in nodes))
+    for voter in ("node-1", "node-2"):
+        run("voter", "add", voter, "--admin", local(nodes[0].admin))
+    until("all nodes are ready", lambda: all(node.get("/v1/ready") for node in nodes))
+    for node in nodes:
+        node.process.move({cores()[1]})
+    return settled(nodes)
+
+
+def write_documents(home, backend, budgets, pools):
+    (home / "tenants").mkdir(parents=True)
+    regions = "".join(f"regions.{name} = {{ country = 'DE', latitude = 50, longitude = 8 }}\n" for name in REGIONS)
+    (home / "fleet.toml").write_text(f"version = 1\nmesh = 'bench'\n{regions}")
+    rules = "residency.allow = ['any']\n" + "".join(f"pools.{name}.backends = ['{local(backend)}']\n" for name in pools)
+    for tenant, keys in budgets.items():
+        head = f"version = 1\nid = '{tenant}'\nmatch = [{{ path_prefix = '/{tenant}' }}]\n"
+        (home / "tenants" / f"{tenant}.toml").write_text(head + rules + (f"budgets.all = {{ {keys} }}\n" if keys else ""))
+
+
+def haproxy(processes, backend, rate):
+    """Starts three HAProxies that count admitted requests in one stick table, which they replicate as peers."""
+    members = "\n".join(f"peer {name} {local(tcp_port())}" for name in REGIONS)
+    ports = {name: tcp_port() for name in REGIONS}
+    return settled([Node(peers.start_haproxy(processes, name, cores()[1], f"""
+    global
+        localpeer {name}
+    peers fleet
+        {members}
+    listen hop
+        bind {local(port)}
+        stick-table type integer size 10 expire 10s peers fleet store gpc0,gpc0_rate(1s)
+        http-request track-sc0 int(1)
+        http-request return status 429 if {{ sc_gpc0_rate(0) ge {rate} }}
+        http-request sc-inc-gpc0(0)
+        http-reuse always
+        server backend {local(backend)}
+    """), port) for name, port in ports.items()])
+
+
+def nginx(processes, backend, rate, burst):
+    """Starts three nginx, which share nothing."""
+    ports = {name: tcp_port() for name in REGIONS}
+    return settled([Node(peers.serve(processes, name, cores()[1], f"""
+        limit_req_zone all zone=all:1m rate={rate}r/s;
+        limit_req zone=all burst={burst} nodelay;
+        limit_req_status 429;
+        limit_req_log_level info;
+        {peers.nginx_proxy(port, backend)}"""), port) for name, port in ports.items()])
+
+
+def settled(nodes):
+    """Waits until all nodes listen, and have had time to find each other."""
+    until("all nodes listen", lambda: [socket.create_connection(("127.0.0.1", node.port)).close() for node in nodes])
+    time.sleep(3)
+    return nodes
