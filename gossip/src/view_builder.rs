@@ -42,21 +42,21 @@ pub(crate) struct ViewUpdate {
 }
 
 /// Builds the view from `chitchat`'s state.
-pub(crate) fn build_view(chitchat: &Chitchat, witness: &ViewContext<'_>) -> ViewUpdate {
+pub(crate) fn build_view(chitchat: &Chitchat, context: &ViewContext<'_>) -> ViewUpdate {
     let mut builder = ViewBuilder::default();
     let mut update = ViewUpdate::default();
-    builder.add_member(Member { announcement: witness.own.clone(), alive: true });
+    builder.add_member(Member { announcement: context.own.clone(), alive: true });
     let live: HashSet<_> = chitchat.live_nodes().collect();
     for (id, state) in chitchat.node_states() {
         let alive = live.contains(id);
-        if let Err(rejection) = witness.add(&mut builder, id, state, alive) {
+        if let Err(rejection) = context.add(&mut builder, id, state, alive) {
             update.rejected += 1;
             update.example.get_or_insert_with(|| format!("{}: {rejection}", written(id)));
         }
     }
     update.view = builder.build();
-    if witness.doubts_itself {
-        keep(&mut update.view, witness.held);
+    if context.doubts_itself {
+        keep(&mut update.view, context.held);
     }
     update
 }

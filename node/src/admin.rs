@@ -62,7 +62,7 @@ pub struct AdminState {
     /// Snapshot, load and drain state.
     pub shared: Arc<NodeState>,
     /// Receives drain and undrain commands.
-    pub departure: Arc<DrainControl>,
+    pub drain_control: Arc<DrainControl>,
     /// The members of the mesh that gossip knows.
     pub view: watch::Receiver<Arc<View>>,
     /// The peers that control tunnels are kept to.

@@ -93,19 +93,24 @@ pub struct Gateway {
 #[derive(Debug)]
 struct ActivePolicy {
     policy: Arc<Policy>,
-    tallies: Arc<RequestCounters>,
+    request_counters: Arc<RequestCounters>,
     /// This node's region in the policy.
     region: RegionIndex,
 }
 
 impl ActivePolicy {
     fn of(snapshot: &Snapshot) -> Self {
-        let Snapshot { policy, tallies, here, .. } = snapshot;
-        Self { policy: Arc::clone(policy), tallies: Arc::clone(tallies), region: here.region }
+        let Snapshot { policy, request_counters, here, .. } = snapshot;
+        Self {
+            policy: Arc::clone(policy),
+            request_counters: Arc::clone(request_counters),
+            region: here.region,
+        }
     }
 
     fn is_of(&self, snapshot: &Snapshot) -> bool {
-        Arc::ptr_eq(&self.policy, &snapshot.policy) && Arc::ptr_eq(&self.tallies, &snapshot.tallies)
+        Arc::ptr_eq(&self.policy, &snapshot.policy)
+            && Arc::ptr_eq(&self.request_counters, &snapshot.request_counters)
     }
 }
 
@@ -161,8 +166,8 @@ impl Gateway {
 
     /// Flushes the buffer of the access log.
     pub fn flush(&self) {
-        if let Some(lane) = &self.recorders.access_log {
-            lane.flush();
+        if let Some(buffer) = &self.recorders.access_log {
+            buffer.flush();
         }
     }
 
@@ -173,14 +178,14 @@ impl Gateway {
 
     /// Writes an entry to the access log, and to the consumers that watch requests.
     fn record(&self, entry: &Entry<'_>, now: Moment) {
-        if let Some(lane) = &self.recorders.access_log {
-            lane.write(entry);
+        if let Some(buffer) = &self.recorders.access_log {
+            buffer.write(entry);
         }
         self.shared.request_tails.record(entry, now);
     }
 
     fn count(&self, active: &ActivePolicy, tenant: Option<TenantIndex>, outcome: &Outcome) {
-        active.tallies.count(tenant, self.settings.worker, outcome);
+        active.request_counters.count(tenant, self.settings.worker, outcome);
     }
 
     /// Returns the newest snapshot. Writes no shared memory while nothing has changed.
@@ -221,7 +226,7 @@ impl Gateway {
         let rule = &self.settings.client_address;
         let client = by_address.then(|| headers::forwarded_client_address(headers, rule)).flatten();
         let (state, budget) = (pools.pool(index)?, &*pools.budget);
-        Some(TargetPool { tenant, index, pool, state, budget, client, trail: None })
+        Some(TargetPool { tenant, index, pool, state, budget, client, last_attempt: None })
     }
 
     fn chance(&self) -> u32 {

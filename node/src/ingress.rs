@@ -103,7 +103,7 @@ pub struct ListenerConfig {
 /// ends, even if this future is dropped. `open` counts them, and the listeners as one more while they
 /// accept.
 pub async fn run<H: Handler>(
-    entrances: Vec<ListenerConfig>,
+    listeners: Vec<ListenerConfig>,
     limits: IngressLimits,
     handler: Rc<H>,
     (open, mut phase): (InFlight, watch::Receiver<Phase>),
@@ -112,16 +112,16 @@ pub async fn run<H: Handler>(
     let slots = Arc::new(Semaphore::new(limits.client.connections_max as usize));
     let closing = ShutdownSignal::default();
     let server = Rc::new(Server::new(limits, handler, closing.clone()));
-    let door = Acceptor { entrances, turn: Cell::new(0), slots, server, open, closing };
+    let acceptor = Acceptor { listeners, turn: Cell::new(0), slots, server, open, closing };
     tokio::select! {
         biased;
         // An error means that the node has been dropped.
         _ = phase.wait_for(|phase| *phase != Phase::Serving) => {}
-        () = door.accept() => {}
+        () = acceptor.accept() => {}
     }
-    door.closing.begin();
-    door.accept_queued().await;
-    drop((door, listening));
+    acceptor.closing.begin();
+    acceptor.accept_queued().await;
+    drop((acceptor, listening));
     // A task that completes is treated as a failure.
     std::future::pending::<()>().await;
 }
@@ -135,7 +135,7 @@ struct Accepted {
 
 /// Accepts connections from all listeners of a worker.
 struct Acceptor<H> {
-    entrances: Vec<ListenerConfig>,
+    listeners: Vec<ListenerConfig>,
     /// The number of polls so far. Each begins with the next listener, for fairness.
     turn: Cell<usize>,
     slots: Arc<Semaphore>,
@@ -174,8 +174,8 @@ impl<H: Handler> Acceptor<H> {
 
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<Accepted>> {
         self.turn.set(self.turn.get().wrapping_add(1));
-        let first = self.turn.get() % self.entrances.len().max(1);
-        let (after, before) = self.entrances.split_at(first);
+        let first = self.turn.get() % self.listeners.len().max(1);
+        let (after, before) = self.listeners.split_at(first);
         for ListenerConfig { listener, announcing, tls } in before.iter().chain(after) {
             if let Poll::Ready(accepted) = listener.poll_accept(cx) {
                 let passed_on_by = |peer: SocketAddr| {

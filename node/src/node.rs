@@ -49,7 +49,7 @@ pub enum GossipCodec {
 pub struct Node {
     addresses: Addresses,
     shared: Arc<NodeState>,
-    departure: Arc<DrainControl>,
+    drain_control: Arc<DrainControl>,
     view: watch::Receiver<Arc<View>>,
     ended: watch::Receiver<Option<ShutdownReason>>,
     /// Requests a reload of certificates and documents, and of geo databases.
@@ -175,7 +175,7 @@ impl Node {
 
     /// Returns the control for draining and shutting down the node.
     pub fn drain_control(&self) -> &Arc<DrainControl> {
-        &self.departure
+        &self.drain_control
     }
 
     /// Returns the members of the mesh according to gossip.
@@ -215,7 +215,7 @@ impl Node {
     /// supervisor of the process. Must be called on the control runtime, whose own liveness is thereby
     /// checked as well.
     pub(crate) async fn ailments(&self, limit: Duration) -> Vec<String> {
-        let silent = self.shared.pulse.silent(limit).await;
+        let silent = self.shared.liveness.silent(limit).await;
         let workers = silent.into_iter().map(|worker| format!("worker {worker} does not answer"));
         let ended = self.control.iter().any(Task::has_ended);
         workers.chain(ended.then(|| "a task of the control runtime has stopped".to_owned())).collect()

@@ -74,7 +74,7 @@ pub struct NodeState {
     /// The number of relayed bodies that were aborted because they were read too slowly.
     pub streams_cut: Arc<AbortedStreamCount>,
     /// The liveness of the workers.
-    pub pulse: WorkerLiveness,
+    pub liveness: WorkerLiveness,
 }
 
 /// The refusals that workers receive from peers, each with the peer and the tenant of the refused
@@ -108,7 +108,7 @@ impl NodeState {
             leases: LeaseControl::default(),
             load: AtomicU32::new(0),
             streams_cut: Arc::default(),
-            pulse: WorkerLiveness::new(workers),
+            liveness: WorkerLiveness::new(workers),
         };
         (shared, met)
     }

@@ -19,7 +19,7 @@ use crate::upstream::PooledBody;
 #[derive(Debug)]
 pub struct ResponseBody {
     kind: Kind,
-    witness: Option<Box<dyn BodyObserver>>,
+    observer: Option<Box<dyn BodyObserver>>,
     input: Option<UpgradeInput>,
 }
 
@@ -65,17 +65,17 @@ impl fmt::Debug for Kind {
 impl ResponseBody {
     /// Creates a body that this node has generated.
     pub fn own(body: Bytes) -> Self {
-        Self { kind: Kind::Own(Box::new(Full::new(body))), witness: None, input: None }
+        Self { kind: Kind::Own(Box::new(Full::new(body))), observer: None, input: None }
     }
 
     /// Wraps the body of a response from a backend of this region.
     pub fn backend(body: PooledBody) -> Self {
-        Self { kind: Kind::Backend(body), witness: None, input: None }
+        Self { kind: Kind::Backend(body), observer: None, input: None }
     }
 
     /// Wraps the body of a response from another region.
     pub fn tunnel(body: Pin<Box<dyn RelayedBody>>) -> Self {
-        Self { kind: Kind::Tunnel(body), witness: None, input: None }
+        Self { kind: Kind::Tunnel(body), observer: None, input: None }
     }
 
     /// Wraps any body.
@@ -84,7 +84,7 @@ impl ResponseBody {
     where
         B: Body<Data = Bytes, Error: Into<BodyError>> + Send + 'static,
     {
-        Self { kind: Kind::Test(body::boxed(body)), witness: None, input: None }
+        Self { kind: Kind::Test(body::boxed(body)), observer: None, input: None }
     }
 
     /// Sets the destination of the client's data after an upgrade.
@@ -98,11 +98,11 @@ impl ResponseBody {
     }
 
     /// Sets the observer of the body.
-    pub fn watch(&mut self, mut witness: Box<dyn BodyObserver>) {
+    pub fn watch(&mut self, mut observer: Box<dyn BodyObserver>) {
         if self.is_end_stream() {
-            witness.ended();
+            observer.ended();
         }
-        self.witness = Some(witness);
+        self.observer = Some(observer);
     }
 
     /// Returns when a peer accepted the request, if one did.
@@ -138,23 +138,23 @@ impl Body for ResponseBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let body = self.get_mut();
-        if let Some(witness) = &mut body.witness {
-            witness.asked(cx);
+        if let Some(observer) = &mut body.observer {
+            observer.asked(cx);
         }
         let frame = ready!(body.poll_kind(cx));
-        if let Some(witness) = &mut body.witness {
+        if let Some(observer) = &mut body.observer {
             match &frame {
-                Some(Ok(frame)) => witness.passed(frame.data_ref().map_or(0, Bytes::len)),
+                Some(Ok(frame)) => observer.passed(frame.data_ref().map_or(0, Bytes::len)),
                 Some(Err(_)) => {}
-                None => witness.ended(),
+                None => observer.ended(),
             }
         }
         // A consumer that knows the length does not poll again.
         if (body.is_end_stream() || body.size_hint().exact() == Some(0))
-            && let Some(witness) = &mut body.witness
+            && let Some(observer) = &mut body.observer
             && !matches!(frame, Some(Err(_)))
         {
-            witness.ended();
+            observer.ended();
         }
         Poll::Ready(frame)
     }

@@ -181,7 +181,7 @@ pub(crate) fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[Pe
         locator: Arc::new(Locator::default()),
         mesh: Arc::new(MeshState { regions, preference: Preference::default() }),
         pools,
-        tallies: Arc::default(),
+        request_counters: Arc::default(),
         budgets: Arc::default(),
         here: LocalNode { node: node.parse().unwrap(), region: here },
     }

@@ -15,7 +15,7 @@ use graticule::task;
 use tokio::time::{Instant, sleep};
 
 use crate::outcome::Outcome;
-use crate::run::chronicle::EventRecorder;
+use crate::run::recorder::EventRecorder;
 use crate::run::{SETTLING, perform};
 use crate::scenario::Scenario;
 
@@ -76,18 +76,18 @@ pub async fn run(
     phase: &Cell<Phase>,
 ) -> io::Result<LiveRun> {
     let origin = Instant::now();
-    let chronicle = EventRecorder::new(origin);
+    let recorder = EventRecorder::new(origin);
     let fleet = Rc::new(LiveFleet::prepare(&scenario.fleet, (seed, origin), programs).await?);
     let logs = Rc::new(RefCell::new(logs::Logs::default()));
-    let _reading = task::spawn("logs", logs::read(Rc::clone(&logs), Rc::clone(&fleet), chronicle.clone()));
+    let _reading = task::spawn("logs", logs::read(Rc::clone(&logs), Rc::clone(&fleet), recorder.clone()));
     fleet.start_all().await?;
     let _observing: Vec<_> = (0..fleet.nodes.len()).map(|node| observer::spawn(&fleet, node)).collect();
     sleep(SETTLING).await;
     let latest = lag::Latest::default();
-    let _lag = task::spawn("lag", lag::watch(Rc::clone(&latest), chronicle.clone()));
+    let _lag = task::spawn("lag", lag::watch(Rc::clone(&latest), recorder.clone()));
     phase.set(Phase::Playing(Instant::now()));
-    let live = Live::new(Rc::clone(&fleet), chronicle.clone());
-    let outcome = perform(scenario.clone(), seed, Box::new(live), chronicle).await;
+    let live = Live::new(Rc::clone(&fleet), recorder.clone());
+    let outcome = perform(scenario.clone(), seed, Box::new(live), recorder).await;
     let late = Some(latest.get()).filter(|late| *late >= lag::TOLD_FROM);
     Ok(LiveRun { outcome, late })
 }

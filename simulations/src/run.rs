@@ -17,7 +17,6 @@ use crate::judge::{self, Sample};
 use crate::outcome::{NodeFacts, Outcome, StartFacts};
 use crate::scenario::Scenario;
 
-pub(crate) mod chronicle;
 mod clients;
 mod convergence;
 mod documents;
@@ -28,14 +27,15 @@ mod invariants;
 pub(crate) mod log;
 mod memory;
 mod publications;
+pub(crate) mod recorder;
 mod records;
 mod truth;
 mod watch;
 
-use chronicle::EventRecorder;
 use documents::UsedDocuments;
 use driver::Driver;
 use memory::Memory;
+use recorder::EventRecorder;
 use truth::GroundTruth;
 
 /// The state that all tasks of a run share.
@@ -45,7 +45,7 @@ struct RunContext {
     driver: Box<dyn Driver>,
     /// When load began, in the time of the run's environment.
     zero: Instant,
-    chronicle: EventRecorder,
+    recorder: EventRecorder,
     truth: RefCell<GroundTruth>,
     samples: RefCell<Vec<Sample>>,
     /// When each load's requests were sent, by request number.
@@ -112,8 +112,8 @@ async fn rehearse(
     seed: u64,
     prepare: impl FnOnce(&Simulation, &Fleet),
 ) -> io::Result<Outcome> {
-    let chronicle = EventRecorder::new(Instant::now() - simulation.elapsed());
-    let _log = log::listen(&chronicle);
+    let recorder = EventRecorder::new(Instant::now() - simulation.elapsed());
+    let _log = log::listen(&recorder);
     let fleet = Fleet::start(&simulation, &scenario.fleet).await?;
     let (agreed, whole) = tokio::try_join!(
         fleet.wait_until_agreed(WHOLE_TIME_MAX),
@@ -122,7 +122,7 @@ async fn rehearse(
     fleet.add_voters().await?;
     sleep(SETTLING).await;
     prepare(&simulation, &fleet);
-    let outcome = perform(scenario, seed, Box::new(Memory::new(simulation, fleet)), chronicle).await;
+    let outcome = perform(scenario, seed, Box::new(Memory::new(simulation, fleet)), recorder).await;
     let start = StartFacts { agreed_ms: agreed.as_millis() as u64, whole_ms: whole.as_millis() as u64 };
     Ok(Outcome { start: Some(start), ..outcome })
 }
@@ -132,9 +132,9 @@ pub(crate) async fn perform(
     scenario: Scenario,
     seed: u64,
     driver: Box<dyn Driver>,
-    chronicle: EventRecorder,
+    recorder: EventRecorder,
 ) -> Outcome {
-    chronicle.begin();
+    recorder.begin();
     let (truth, documents) = (RefCell::new(GroundTruth::new(&scenario)), UsedDocuments::new(&scenario));
     let zero = Instant::now();
     let (samples, waiting, invariant_checks) = Default::default();
@@ -144,7 +144,7 @@ pub(crate) async fn perform(
         seed,
         driver,
         zero,
-        chronicle,
+        recorder,
         truth,
         samples,
         sent,
@@ -221,7 +221,7 @@ impl RunContext {
             views: Vec::new(),
             trace: Vec::new(),
         };
-        self.chronicle.tell(&mut outcome);
+        self.recorder.tell(&mut outcome);
         outcome.passed = outcome.verdict();
         outcome
     }

@@ -114,14 +114,14 @@ fn refusal_has_a_grpc_status() {
 #[test]
 fn deadline_ends_the_call_at_client_and_backend() {
     run_test(Duration::from_mins(1), async {
-        let (fleet, under_way) = fleet().await;
+        let (fleet, in_flight) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut request = message("");
             request.set_timeout(Duration::from_millis(300));
             let late = client(&fleet, edge).await.unary::<_, Bytes, _>(request, path("Forever"), Raw).await;
             let code = late.unwrap_err().code();
             assert!([Code::DeadlineExceeded, Code::Cancelled].contains(&code), "{code:?}");
-            over(&under_way).await;
+            over(&in_flight).await;
         }
     });
 }
@@ -129,19 +129,19 @@ fn deadline_ends_the_call_at_client_and_backend() {
 #[test]
 fn cancelled_call_ends_at_the_backend() {
     run_test(Duration::from_mins(1), async {
-        let (fleet, under_way) = fleet().await;
+        let (fleet, in_flight) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut client = client(&fleet, edge).await;
             let call = client.unary::<_, Bytes, _>(message(""), path("Forever"), Raw);
             assert!(tokio::time::timeout(Duration::from_millis(500), call).await.is_err());
-            over(&under_way).await;
+            over(&in_flight).await;
         }
     });
 }
 
-async fn over(under_way: &AtomicUsize) {
+async fn over(in_flight: &AtomicUsize) {
     eventually("the backend has stopped", Duration::from_secs(5), async || {
-        match under_way.load(Ordering::SeqCst) {
+        match in_flight.load(Ordering::SeqCst) {
             0 => Ok(()),
             calls => Err(calls),
         }
@@ -171,12 +171,12 @@ async fn client_of(fleet: &Fleet, edge: &str, host: &str) -> tonic::client::Grpc
 
 /// Starts two regions, and a backend in `eu-central` that counts its calls in progress.
 async fn fleet() -> (Fleet, Arc<AtomicUsize>) {
-    let under_way = Arc::<AtomicUsize>::default();
-    let backend = backend(Test(Arc::clone(&under_way))).await;
+    let in_flight = Arc::<AtomicUsize>::default();
+    let backend = backend(Test(Arc::clone(&in_flight))).await;
     let fleet = SingleBackendFleet { pool: "protocol = \"http2\"", ..SingleBackendFleet::default() }
         .fleet("calls", backend)
         .await;
-    (fleet, under_way)
+    (fleet, in_flight)
 }
 
 async fn backend(test: Test) -> SocketAddr {

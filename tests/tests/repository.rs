@@ -79,7 +79,7 @@ fn every_crate_uses_the_lints_of_the_workspace() {
 
 #[test]
 fn pure_crates_perform_no_io() {
-    const WORLDLY: [&str; 12] = [
+    const IO_CRATES: [&str; 12] = [
         "async-std",
         "axum",
         "getrandom",
@@ -93,7 +93,7 @@ fn pure_crates_perform_no_io() {
         "tokio",
         "tracing",
     ];
-    const DOORS: [&str; 14] = [
+    const IO_CALLS: [&str; 14] = [
         "Instant::now",
         "SystemTime",
         "TcpListener",
@@ -110,13 +110,13 @@ fn pure_crates_perform_no_io() {
         "RandomState",
     ];
     for directory in PURE {
-        let worldly: Vec<_> =
-            dependencies(directory).into_iter().filter(|name| WORLDLY.contains(&name.as_str())).collect();
-        assert!(worldly.is_empty(), "{directory} depends on {worldly:?}");
+        let io_crates: Vec<_> =
+            dependencies(directory).into_iter().filter(|name| IO_CRATES.contains(&name.as_str())).collect();
+        assert!(io_crates.is_empty(), "{directory} depends on {io_crates:?}");
         for source in production_of(directory) {
             let code = source.production();
-            let doors: Vec<_> = DOORS.iter().filter(|door| code.contains(*door)).collect();
-            assert!(doors.is_empty(), "{} uses {doors:?}", source.path);
+            let calls: Vec<_> = IO_CALLS.iter().filter(|call| code.contains(*call)).collect();
+            assert!(calls.is_empty(), "{} uses {calls:?}", source.path);
             assert!(!has_word(&code, "async"), "{} is asynchronous", source.path);
         }
     }

@@ -81,7 +81,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         locator: Arc::new(Locator::default()),
         mesh: Arc::new(mesh(exceptions)),
         pools: Arc::new(pools.states()),
-        tallies: Arc::default(),
+        request_counters: Arc::default(),
         budgets: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: region(0) },
     }

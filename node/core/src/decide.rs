@@ -210,7 +210,7 @@ pub struct Snapshot {
     /// The state of this region's backends.
     pub pools: Arc<PoolStates>,
     /// Counters of every tenant's requests, in the order of the policy's tenants.
-    pub tallies: Arc<RequestCounters>,
+    pub request_counters: Arc<RequestCounters>,
     /// The state of the policy's budgets.
     pub budgets: Arc<Budgets>,
     /// The node that decides.

@@ -22,7 +22,7 @@ pub const UNKNOWN_REGION: PeerRefusal =
 pub const SAME_NAME: PeerRefusal = PeerRefusal { code: 0x103, text: "both ends have the same node name" };
 /// The peer's certificate expired while the connection was open.
 pub const EXPIRED: PeerRefusal =
-    PeerRefusal { code: 0x104, text: "the certificate expired while the connection stood" };
+    PeerRefusal { code: 0x104, text: "the certificate expired while the connection was open" };
 /// A node with the same name is connected with a certificate for another region.
 pub const OTHER_REGION: PeerRefusal =
     PeerRefusal { code: 0x105, text: "a node of this name is connected from another region" };

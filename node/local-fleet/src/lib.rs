@@ -77,10 +77,10 @@ async fn connect(
     let pairs = (0..nodes.len()).flat_map(|from| (0..nodes.len()).map(move |to| (from, to)));
     let links = pairs.filter(|(from, to)| from != to);
     let links: Vec<_> = links.filter_map(|(from, to)| Some((from, to, link(from, to)?))).collect();
-    let route = |(_, to, weather): &(usize, usize, LinkConditions)| Route {
+    let route = |(_, to, conditions): &(usize, usize, LinkConditions)| Route {
         target: nodes[*to].mesh,
         ports: MESH_PORTS,
-        weather: Arc::clone(weather),
+        conditions: Arc::clone(conditions),
     };
     let (relays, addresses) = Relays::start(links.iter().map(route).collect()).await?;
     let mut dialled = vec![Vec::new(); nodes.len()];

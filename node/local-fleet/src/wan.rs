@@ -21,7 +21,7 @@ pub use relays::{Relays, Route};
 pub struct Link {
     sockets: Vec<UdpSocket>,
     target: SocketAddr,
-    weather: LinkConditions,
+    conditions: LinkConditions,
 }
 
 /// Returns the delay of each copy of a datagram of the given size in bytes. Without copies, the datagram
@@ -45,10 +45,10 @@ pub(crate) fn constant_delay(one_way: Duration) -> LinkConditions {
 impl Link {
     /// Binds a link to `ports` consecutive loopback ports, which lead to the same number of ports from
     /// `target` on.
-    pub fn bind(target: SocketAddr, ports: u16, weather: LinkConditions) -> io::Result<Self> {
+    pub fn bind(target: SocketAddr, ports: u16, conditions: LinkConditions) -> io::Result<Self> {
         let sockets = consecutive(ports)?;
         let sockets = sockets.into_iter().map(UdpSocket::from_std).collect::<io::Result<_>>()?;
-        Ok(Self { sockets, target, weather })
+        Ok(Self { sockets, target, conditions })
     }
 
     /// Returns the address with the first of its ports.
@@ -61,7 +61,7 @@ impl Link {
         for (at, socket) in self.sockets.into_iter().enumerate() {
             let mut target = self.target;
             target.set_port(self.target.port() + at as u16);
-            task::spawn_detached("wan link", relay(Arc::new(socket), target, Arc::clone(&self.weather)));
+            task::spawn_detached("wan link", relay(Arc::new(socket), target, Arc::clone(&self.conditions)));
         }
     }
 }
@@ -99,7 +99,7 @@ struct DelayedDatagram {
 }
 
 /// Forwards the datagrams that arrive at `socket`, with one flow for each sender.
-async fn relay(socket: Arc<UdpSocket>, target: SocketAddr, weather: LinkConditions) {
+async fn relay(socket: Arc<UdpSocket>, target: SocketAddr, conditions: LinkConditions) {
     let mut flows: HashMap<SocketAddr, DatagramDelayer> = HashMap::new();
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     loop {
@@ -110,7 +110,7 @@ async fn relay(socket: Arc<UdpSocket>, target: SocketAddr, weather: LinkConditio
         }
         let flow = match flows.get_mut(&from) {
             Some(flow) => flow,
-            None => match open_flow(&socket, from, target, &weather).await {
+            None => match open_flow(&socket, from, target, &conditions).await {
                 Ok(flow) => flows.entry(from).or_insert(flow),
                 Err(error) => {
                     tracing::warn!(%error, "cannot forward datagrams of a new sender");
@@ -125,14 +125,14 @@ async fn relay(socket: Arc<UdpSocket>, target: SocketAddr, weather: LinkConditio
 /// Applies delay, duplication and loss to the datagrams of one direction of a flow.
 struct DatagramDelayer {
     way: Direction,
-    weather: LinkConditions,
+    conditions: LinkConditions,
     queue: mpsc::Sender<DelayedDatagram>,
     departed: u64,
 }
 
 impl DatagramDelayer {
     fn delay(&mut self, datagram: &[u8]) {
-        for late in (self.weather)(self.way, datagram.len()).into_iter().flatten() {
+        for late in (self.conditions)(self.way, datagram.len()).into_iter().flatten() {
             self.departed += 1;
             let passing =
                 DelayedDatagram { arrives: now() + late, number: self.departed, datagram: datagram.to_vec() };
@@ -147,12 +147,12 @@ async fn open_flow(
     socket: &Arc<UdpSocket>,
     from: SocketAddr,
     target: SocketAddr,
-    weather: &LinkConditions,
+    conditions: &LinkConditions,
 ) -> io::Result<DatagramDelayer> {
     let upstream = Arc::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?);
     let direction = |way| {
         let (queue, arrivals) = mpsc::channel(QUEUE_DATAGRAMS_MAX);
-        (DatagramDelayer { way, weather: Arc::clone(weather), queue, departed: 0 }, arrivals)
+        (DatagramDelayer { way, conditions: Arc::clone(conditions), queue, departed: 0 }, arrivals)
     };
     let ((there, arrivals), (back, back_arrivals)) =
         (direction(Direction::There), direction(Direction::Back));
@@ -175,19 +175,19 @@ async fn receive(socket: Arc<UdpSocket>, mut departures: DatagramDelayer) {
 
 /// Delivers each datagram at its time of arrival, which can reorder them.
 async fn deliver(socket: Arc<UdpSocket>, to: SocketAddr, mut queue: mpsc::Receiver<DelayedDatagram>) {
-    let mut under_way = BinaryHeap::new();
+    let mut in_flight = BinaryHeap::new();
     loop {
-        let next = under_way.peek().map(|Reverse(DelayedDatagram { arrives, .. })| *arrives);
+        let next = in_flight.peek().map(|Reverse(DelayedDatagram { arrives, .. })| *arrives);
         tokio::select! {
             biased;
             () = sleep_until(next.unwrap_or_else(now)), if next.is_some() => {
-                if let Some(Reverse(passing)) = under_way.pop() {
+                if let Some(Reverse(passing)) = in_flight.pop() {
                     // Fails if the target node is down. Its datagrams are lost, as in a real network.
                     let _ = socket.send_to(&passing.datagram, to).await;
                 }
             }
-            departed = queue.recv(), if under_way.len() < QUEUE_DATAGRAMS_MAX => match departed {
-                Some(passing) => under_way.push(Reverse(passing)),
+            departed = queue.recv(), if in_flight.len() < QUEUE_DATAGRAMS_MAX => match departed {
+                Some(passing) => in_flight.push(Reverse(passing)),
                 None => return,
             }
         }
@@ -213,9 +213,9 @@ mod tests {
     use super::*;
 
     /// Returns the sockets of a client and a server, and the address of the link between them.
-    async fn linked(weather: LinkConditions) -> (UdpSocket, UdpSocket, SocketAddr) {
+    async fn linked(conditions: LinkConditions) -> (UdpSocket, UdpSocket, SocketAddr) {
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let link = Link::bind(server.local_addr().unwrap(), 1, weather).unwrap();
+        let link = Link::bind(server.local_addr().unwrap(), 1, conditions).unwrap();
         let base = link.base().unwrap();
         link.start();
         (UdpSocket::bind("127.0.0.1:0").await.unwrap(), server, base)

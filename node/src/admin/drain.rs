@@ -45,8 +45,8 @@ pub(super) async fn answer(
 
 /// Applies a command to this node, also for calls that another node has forwarded.
 pub(super) fn here(state: &AdminState, input: ShutdownInput) -> Drained {
-    let error = state.departure.tell(input).err().map(|error| error.to_string());
-    let label = state.departure.stage().label().to_owned();
+    let error = state.drain_control.tell(input).err().map(|error| error.to_string());
+    let label = state.drain_control.stage().label().to_owned();
     Drained { node: state.node.clone(), stage: Some(label), error, warning: None }
 }
 

@@ -164,9 +164,9 @@ fn pool(tenant: &Tenant, index: PoolIndex, (document, state): (&Pool, &PoolState
         tenant: tenant.id.to_string(),
         name: tenant.pool_name(index).map(ToString::to_string),
         panic: state.is_panic(),
-        requests: state.counts().requests.under_way(),
+        requests: state.counts().requests.in_flight(),
         requests_max: document.limits.requests_max,
-        connecting: state.counts().connecting.under_way(),
+        connecting: state.counts().connecting.in_flight(),
         connecting_max: document.limits.connecting_max,
         backends: state.members().iter().enumerate().map(backend).collect(),
     }

@@ -73,7 +73,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
     let shared = Arc::new(shared);
     let settings = ShutdownSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
     let state = AdminState {
-        departure: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
+        drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
         shared,
         view: watch::channel(Arc::new(View { members })).1,
         tunnels: watch::channel(Arc::new(tunnels)).1,

@@ -41,7 +41,7 @@ pub(super) struct RequestRecord {
     traffic: Option<Traffic>,
     outcome: Outcome,
     /// The last attempt to send the request to a backend.
-    trail: LastAttempt,
+    last_attempt: LastAttempt,
     /// Known only if the request is logged, traced or watched.
     head: Option<LoggedHead>,
     /// Whether the request gets a span; `None` until this is decided.
@@ -120,7 +120,7 @@ impl RequestRecord {
             decided,
             traffic,
             outcome,
-            trail: LastAttempt::default(),
+            last_attempt: LastAttempt::default(),
             head,
             spans: None,
         })
@@ -151,13 +151,13 @@ impl RequestRecord {
     }
 
     /// Returns the cell that records the last attempt to send the request to a backend.
-    pub(super) fn trail(&self) -> &LastAttempt {
-        &self.trail
+    pub(super) fn last_attempt(&self) -> &LastAttempt {
+        &self.last_attempt
     }
 
     /// Records a decision, and counts the attempt that follows from it.
     pub(super) fn begin_attempt(&mut self, snapshot: &Snapshot, verdict: DecisionSummary) {
-        self.trail.set(None);
+        self.last_attempt.set(None);
         self.decided = Some((self.gateway.active(snapshot), verdict));
         if verdict.region.is_some() {
             self.outcome.attempts = self.outcome.attempts.saturating_add(1);
@@ -168,8 +168,8 @@ impl RequestRecord {
     /// parent span.
     pub(super) fn span(&mut self) -> Option<u64> {
         let span = self.traced().map(|(head, ..)| head.span.max(1))?;
-        let lane = self.gateway.recorders.traces.as_ref()?;
-        self.spans.get_or_insert_with(|| lane.admits(self.begun)).then_some(span)
+        let traces = self.gateway.recorders.traces.as_ref()?;
+        self.spans.get_or_insert_with(|| traces.admits(self.begun)).then_some(span)
     }
 
     /// Returns the data of a span, if the request is traced and the tenant's rules allow recording it
@@ -217,7 +217,7 @@ impl RequestRecord {
     }
 
     fn trace(&self, outcome: Outcome) {
-        let (Some(lane), Some((head, context, owner, addresses))) =
+        let (Some(traces), Some((head, context, owner, addresses))) =
             (&self.gateway.recorders.traces, self.traced())
         else {
             return;
@@ -229,7 +229,7 @@ impl RequestRecord {
         let region = self.decided.as_ref().and_then(|(active, verdict)| {
             active.policy.fleet.region(verdict.region?).map(|region| region.name.clone())
         });
-        lane.push(Span {
+        traces.push(Span {
             trace: context.trace,
             parent: parent_span(context, head.span),
             id: head.span.max(1),
@@ -248,7 +248,7 @@ impl RequestRecord {
 
     /// Returns the backend of the last attempt.
     fn asked<'a>(&self, owner: &'a Tenant) -> Option<LastBackend<'a>> {
-        let BackendAttempt { pool, backend: address, attempts } = self.trail.get()?;
+        let BackendAttempt { pool, backend: address, attempts } = self.last_attempt.get()?;
         let pool = owner.pool_name(pool).map_or("default", PoolName::as_str);
         Some(LastBackend { pool, address, attempts })
     }

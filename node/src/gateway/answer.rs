@@ -36,12 +36,12 @@ impl ErrorFormat {
 /// Returns the response to a refused request, with `Proxy-Status`.
 pub(super) fn refusal(
     settings: &GatewaySettings,
-    manner: ErrorFormat,
+    error_format: ErrorFormat,
     reason: Reason,
     request_id: Option<&[u8]>,
 ) -> Response<ResponseBody> {
     let row = reason.row();
-    let mut response = match manner {
+    let mut response = match error_format {
         ErrorFormat::Http => problem(reason, request_id),
         ErrorFormat::Grpc => trailers_only(reason),
     };
@@ -104,10 +104,10 @@ fn trailers_only(reason: Reason) -> Response<ResponseBody> {
 /// overloaded, because what follows may not be a request.
 pub(super) fn refuse_unread(
     settings: &GatewaySettings,
-    manner: ErrorFormat,
+    error_format: ErrorFormat,
     reason: Reason,
 ) -> Response<ResponseBody> {
-    let mut response = refusal(settings, manner, reason, None);
+    let mut response = refusal(settings, error_format, reason, None);
     if reason != Reason::Overloaded {
         response.headers_mut().insert("connection", "close");
     }

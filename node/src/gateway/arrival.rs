@@ -62,7 +62,7 @@ impl Gateway {
         client: &Client,
         guard: InFlightGuard,
     ) -> FutureResponse {
-        let (protocol, manner) = (Protocol::of(request.version), ErrorFormat::of(&request.headers));
+        let (protocol, error_format) = (Protocol::of(request.version), ErrorFormat::of(&request.headers));
         let facts = facts::read(&self, request, client);
         let address = facts.as_ref().ok().and_then(|(facts, _)| facts.client).unwrap_or(client.address);
         let slot = self.slots.take(ClientKey::of(address), guard);
@@ -71,14 +71,14 @@ impl Gateway {
         let (facts, body) = match facts {
             Ok(facts) => facts,
             Err(reason) => {
-                let mut response = answer::refuse_unread(&self.settings, manner, reason);
+                let mut response = answer::refuse_unread(&self.settings, error_format, reason);
                 account.refused(reason);
                 account.answers(&mut response);
                 return self.respond(response);
             }
         };
 
-        let mut pending = Pending::new(Rc::clone(&self), facts, manner, body, account);
+        let mut pending = Pending::new(Rc::clone(&self), facts, error_format, body, account);
         Box::pin(async move {
             let response = eviction.unless_evicted(pending.route()).await;
             let mut response = response.unwrap_or_else(|| pending.refuse(Reason::RequestTimeout));

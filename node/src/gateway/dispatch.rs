@@ -33,7 +33,7 @@ pub(super) struct Pending {
     /// The client that the request is counted for.
     client: ClientKey,
     /// The format of an error response.
-    manner: ErrorFormat,
+    error_format: ErrorFormat,
     body: RequestBody,
     /// The destination of the client's data if the connection is upgraded.
     input: Option<UpgradeInput>,
@@ -65,7 +65,7 @@ impl Pending {
     pub(super) fn new(
         gateway: Rc<Gateway>,
         facts: RequestFacts,
-        manner: ErrorFormat,
+        error_format: ErrorFormat,
         upload: ingress::Upload,
         mut account: Box<RequestRecord>,
     ) -> Self {
@@ -83,7 +83,7 @@ impl Pending {
             gateway,
             facts,
             client,
-            manner,
+            error_format,
             body,
             input,
             deadline: None,
@@ -319,7 +319,7 @@ impl Pending {
 
     pub(super) fn refuse(&mut self, reason: Reason) -> Response<ResponseBody> {
         self.account.refused(reason);
-        answer::refusal(&self.gateway.settings, self.manner, reason, self.request_id())
+        answer::refusal(&self.gateway.settings, self.error_format, reason, self.request_id())
     }
 
     /// Redirects the client to HTTPS.
@@ -349,7 +349,7 @@ impl Pending {
             let queued = Box::pin(slot.queue_for_pool(&asked, !self.has_other_region(here)));
             queued.await.map_err(Failure::not_sent)?;
         }
-        let asked = TargetPool { trail: Some(self.account.trail()), ..asked };
+        let asked = TargetPool { last_attempt: Some(self.account.last_attempt()), ..asked };
         let outgoing = OutgoingRequest { request: &self.facts.request, body: &self.body, listener };
         let response = self.gateway.backends.send(&asked, self.gateway.chance(), outgoing).await?;
         let mut response = response.map(ResponseBody::backend);

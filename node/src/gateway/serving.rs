@@ -83,7 +83,7 @@ impl RelayHandler for Gateway {
             let outgoing = OutgoingRequest { request: &request, body: &body, listener: listener.as_ref() };
             let sent = match self.asked(&snapshot, (tenant, pool), &request.headers) {
                 Some(asked) => {
-                    let asked = TargetPool { trail: Some(account.trail()), ..asked };
+                    let asked = TargetPool { last_attempt: Some(account.last_attempt()), ..asked };
                     self.send_to_backend(account.slot(), &asked, outgoing).await
                 }
                 None => Err(Reason::NoCompliantRegion),

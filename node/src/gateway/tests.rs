@@ -66,8 +66,8 @@ impl TestNode {
         body_timeout: Duration,
     ) -> Self {
         let world = World::system();
-        let tallies = Arc::new(RequestCounters::new(&snapshot.policy, 1));
-        let snapshot = Snapshot { tallies, ..snapshot };
+        let request_counters = Arc::new(RequestCounters::new(&snapshot.policy, 1));
+        let snapshot = Snapshot { request_counters, ..snapshot };
         let name = snapshot.here.node.clone();
         let (shared, refusals) = NodeState::new(snapshot, 1);
         let in_flight = shared.in_flight.worker(0).unwrap();

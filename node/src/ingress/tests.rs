@@ -23,7 +23,7 @@ mod tls;
 /// Responds with the client's address and the size of the request body.
 #[derive(Default)]
 struct Sizes {
-    under_way: Cell<usize>,
+    in_flight: Cell<usize>,
     /// Requests that were refused before they reached the handler.
     refused: RefCell<Vec<(Version, Reason)>>,
     /// Floods for which clients were disconnected.
@@ -40,9 +40,9 @@ impl Handler for Sizes {
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
         let peer = client.address;
         async move {
-            self.under_way.set(self.under_way.get() + 1);
+            self.in_flight.set(self.in_flight.get() + 1);
             let size = request.body.collect().await.map(|body| body.to_bytes().len());
-            self.under_way.set(self.under_way.get() - 1);
+            self.in_flight.set(self.in_flight.get() - 1);
             Response::new(ResponseBody::own(Bytes::from(format!("{peer} {size:?}"))))
         }
     }
@@ -288,9 +288,9 @@ fn client_disconnect_cancels_upload() {
         let (address, handler, _running) = start(limits());
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\nabc").await.unwrap();
-        eventually("the handler gets the request", || handler.under_way.get() == 1).await;
+        eventually("the handler gets the request", || handler.in_flight.get() == 1).await;
         drop(stream);
-        eventually("the request is cancelled", || handler.under_way.get() == 0).await;
+        eventually("the request is cancelled", || handler.in_flight.get() == 0).await;
     });
 }
 
@@ -313,7 +313,7 @@ impl Drop for UnderWay {
 /// Responds with an endless body.
 #[derive(Default)]
 struct EndlessHandler {
-    under_way: Rc<Cell<usize>>,
+    in_flight: Rc<Cell<usize>>,
 }
 
 impl Handler for EndlessHandler {
@@ -323,9 +323,9 @@ impl Handler for EndlessHandler {
         _: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
         let (sender, body) = crate::upstream::testing::channel();
-        let under_way = UnderWay::begin(&self.under_way);
+        let in_flight = UnderWay::begin(&self.in_flight);
         task::spawn_detached("talk", async move {
-            let _under_way = under_way;
+            let _in_flight = in_flight;
             let piece = Bytes::from(vec![b'x'; 64 * 1024]);
             while sender.send(Ok(http_body::Frame::data(piece.clone()))).await.is_ok() {}
         });
@@ -354,10 +354,10 @@ fn client_that_does_not_read_its_response_is_disconnected() {
         idle.write_all(format!("{GET}\r\n").as_bytes()).await.unwrap();
         let mut reader = TcpStream::connect(address).await.unwrap();
         reader.write_all(format!("{GET}\r\n").as_bytes()).await.unwrap();
-        eventually("both are answered", || talker.under_way.get() == 2).await;
+        eventually("both are answered", || talker.in_flight.get() == 2).await;
         let mut piece = vec![0; 256 * 1024];
         let begun = tokio::time::Instant::now();
-        while talker.under_way.get() == 2 {
+        while talker.in_flight.get() == 2 {
             reader.read_exact(&mut piece).await.unwrap();
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -388,7 +388,7 @@ fn shutdown_closes_idle_connections_and_announces_last_response() {
         assert!(!before.contains("connection: close"), "{before}");
         let mut busy = TcpStream::connect(address).await.unwrap();
         busy.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 3\r\n\r\na").await.unwrap();
-        eventually("its request is under way", || handler.under_way.get() == 1).await;
+        eventually("its request is under way", || handler.in_flight.get() == 1).await;
         let mut late = TcpStream::connect(address).await.unwrap();
 
         running.phase.send_replace(Phase::Closing);

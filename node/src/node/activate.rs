@@ -70,17 +70,18 @@ impl Activation {
     ) -> Option<()> {
         let (before, following) = (self.shared.snapshot(), Arc::clone(&policy));
         replaced.push(before.pools.clone());
-        replaced.push(before.tallies.clone());
+        replaced.push(before.request_counters.clone());
         replaced.push(before.budgets.clone());
-        let follow =
-            move || (before.tallies.follow(&before.policy, &following), before.budgets.follow(&following));
-        let (tallies, budgets) = self.background.run(follow).await?;
+        let follow = move || {
+            (before.request_counters.follow(&before.policy, &following), before.budgets.follow(&following))
+        };
+        let (request_counters, budgets) = self.background.run(follow).await?;
         let mesh = self.tracking.set_fleet(&policy.fleet);
         tracing::info!(version = policy.fleet.version.0, digest = %policy.digest, "documents activated");
         self.shared.update(|snapshot| {
             snapshot.here.region = region;
             (snapshot.policy, snapshot.pools, snapshot.mesh) = (policy, pools, mesh);
-            (snapshot.tallies, snapshot.budgets) = (Arc::new(tallies), Arc::new(budgets));
+            (snapshot.request_counters, snapshot.budgets) = (Arc::new(request_counters), Arc::new(budgets));
         });
         self.shared.leases.budgets_replaced.notify_one();
         Some(())

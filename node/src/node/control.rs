@@ -34,7 +34,7 @@ use observability::{admin_state, export, measure_polls, metrics};
 pub(super) struct ControlSetup {
     pub(super) resources: Resources,
     pub(super) addresses: Addresses,
-    pub(super) departure: Arc<DrainControl>,
+    pub(super) drain_control: Arc<DrainControl>,
     /// Requests that documents be read again.
     pub(super) reload: mpsc::Sender<oneshot::Sender<()>>,
     pub(super) reloads: ReloadRequests,

@@ -17,13 +17,13 @@ use crate::tunnel::ShutdownReason;
 
 /// Carries out the steps of a drain, and sends the result to `ended` when the node has drained.
 pub(super) async fn run(
-    departure: Arc<DrainControl>,
+    drain_control: Arc<DrainControl>,
     shared: Arc<NodeState>,
     phase: watch::Sender<Phase>,
     ended: watch::Sender<Option<ShutdownReason>>,
 ) {
     loop {
-        match departure.next().await {
+        match drain_control.next().await {
             ShutdownOutput::Announce => {
                 shared.drain.begin();
                 shared.republish();

@@ -29,12 +29,12 @@ pub(super) async fn start(
     let access_log = open_access_log(&resources)?;
     let (traces, spans) = config.otlp.as_ref().map(span_sender).unzip();
     let recorders =
-        || Recorders { access_log: access_log.as_ref().map(AccessLog::lane), traces: traces.clone() };
+        || Recorders { access_log: access_log.as_ref().map(AccessLog::buffer), traces: traces.clone() };
     let (phase, phases) = watch::channel(Phase::Serving);
     let workers = workers::start(&resources, recorders, phases).await?;
     shared.joining.send_replace(!config.mesh.seeds.is_empty());
 
-    let departure = Arc::new(DrainControl::new(&resources.world, Arc::clone(&shared), config.drain));
+    let drain_control = Arc::new(DrainControl::new(&resources.world, Arc::clone(&shared), config.drain));
     let (reload, reloads) = mpsc::channel(RELOADS_MAX);
     let (reload_databases, reloads_of_databases) = mpsc::channel(RELOADS_MAX);
     let parting = Some(EndpointGuard::new(resources.endpoint.clone()));
@@ -43,7 +43,7 @@ pub(super) async fn start(
     let setup = ControlSetup {
         resources,
         addresses,
-        departure: Arc::clone(&departure),
+        drain_control: Arc::clone(&drain_control),
         reload: reload.clone(),
         reloads: [reloads, reloads_of_databases],
         access_log: access_log.as_ref().map(AccessLog::counts),
@@ -51,13 +51,13 @@ pub(super) async fn start(
     };
     let Control { tasks: mut control, view, history } = control::start(setup, codec.open().await?).await?;
     let (ending, ended) = watch::channel(None);
-    let leaving = shutdown::run(Arc::clone(&departure), Arc::clone(&shared), phase.clone(), ending);
+    let leaving = shutdown::run(Arc::clone(&drain_control), Arc::clone(&shared), phase.clone(), ending);
     let joining = shutdown::join(Arc::clone(&shared), history);
     control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
     Ok(Node {
         addresses,
         shared,
-        departure,
+        drain_control,
         view,
         ended,
         reload: [reload, reload_databases],

@@ -62,7 +62,7 @@ pub(super) async fn run(
     let is_well = || !tasks.iter().any(Task::has_ended);
     let ended = tokio::select! {
         ended = phase.wait_for(|phase| matches!(phase, Phase::Ended(_))) => ended.map(|phase| *phase),
-        never = shared.pulse.answer(index, is_well) => match never {},
+        never = shared.liveness.answer(index, is_well) => match never {},
     };
     let shutdown_reason = match ended {
         Ok(Phase::Ended(shutdown_reason)) => shutdown_reason,
@@ -109,12 +109,12 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     } = setup;
     let index = settings.worker;
     let (plain, http) = listen(&world, http, true)?;
-    let mut entrances =
+    let mut listeners =
         vec![ListenerConfig { listener: plain, announcing: Arc::clone(&announcing), tls: None }];
     let mut address = (http, None);
     if let Some((https, tls)) = https {
         let (secured, https) = listen(&world, https, true)?;
-        entrances.push(ListenerConfig { listener: secured, announcing, tls: Some(tls) });
+        listeners.push(ListenerConfig { listener: secured, announcing, tls: Some(tls) });
         address.1 = Some(https);
     }
     let server = (identity.server_config()?, &identity.tunnel_secret());
@@ -150,7 +150,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
             "snapshots",
             refresh(Arc::clone(&dialler.shared), Rc::clone(&tunnels), Rc::clone(&gateway)),
         ),
-        task::spawn("ingress", ingress::run(entrances, limits, gateway, (open, phase.clone()))),
+        task::spawn("ingress", ingress::run(listeners, limits, gateway, (open, phase.clone()))),
         task::spawn("tunnel acceptor", accepting),
         task::spawn("tunnel targets", retarget(dialler, tunnels)),
     ];

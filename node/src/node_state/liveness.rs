@@ -66,25 +66,25 @@ mod tests {
     #[test]
     fn unresponsive_and_unhealthy_workers_are_returned() {
         run(async {
-            let (pulse, well) = (Rc::new(WorkerLiveness::new(3)), Rc::new(Cell::new(true)));
+            let (liveness, well) = (Rc::new(WorkerLiveness::new(3)), Rc::new(Cell::new(true)));
             let answering: Vec<_> = [0, 2]
                 .map(|worker| {
-                    let (pulse, well) = (Rc::clone(&pulse), Rc::clone(&well));
+                    let (liveness, well) = (Rc::clone(&liveness), Rc::clone(&well));
                     task::spawn("worker", async move {
-                        let _: Infallible = pulse.answer(worker, || worker == 0 || well.get()).await;
+                        let _: Infallible = liveness.answer(worker, || worker == 0 || well.get()).await;
                     })
                 })
                 .into();
             // Lets both workers wait for a check.
             tokio::task::yield_now().await;
             let limit = Duration::from_millis(60);
-            assert_eq!(pulse.silent(limit).await, [1]);
+            assert_eq!(liveness.silent(limit).await, [1]);
             well.set(false);
-            assert_eq!(pulse.silent(limit).await, [1, 2]);
+            assert_eq!(liveness.silent(limit).await, [1, 2]);
             well.set(true);
-            assert_eq!(pulse.silent(limit).await, [1]);
+            assert_eq!(liveness.silent(limit).await, [1]);
             drop(answering);
-            assert_eq!(pulse.silent(limit).await, [0, 1, 2]);
+            assert_eq!(liveness.silent(limit).await, [0, 1, 2]);
         });
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct ClosedTunnel {
     /// The reason given by the peer or by this node, or the network error.
     pub(super) reason: String,
     /// How long the tunnel was established.
-    pub(super) stood: Duration,
+    pub(super) lifetime: Duration,
     /// Set if the peer closed the tunnel because it shuts down.
     pub(super) shutdown_reason: Option<ShutdownReason>,
 }
@@ -37,8 +37,8 @@ impl Mesh {
                 return;
             }
             let reason = match met {
-                Ok(ClosedTunnel { reason, stood, shutdown_reason }) => {
-                    backoff.ended(stood);
+                Ok(ClosedTunnel { reason, lifetime, shutdown_reason }) => {
+                    backoff.ended(lifetime);
                     known = self.links.newest();
                     if shutdown_reason == Some(ShutdownReason::Left) {
                         tracing::info!(node = %target.node, reason, "tunnel closed by a peer that shuts down");
@@ -95,8 +95,9 @@ impl Mesh {
         let role = Role::Kept(target.id);
         let serving = Rc::clone(&self).serve_link(connection.clone(), peer.clone(), role);
         let (reason, ()) = tokio::join!(tunnel::until_closed(&connection, &peer, admit), serving);
-        let (stood, shutdown_reason) = (self.world.clock.now().since(begun), ShutdownReason::of(&connection));
-        Ok(ClosedTunnel { reason, stood, shutdown_reason })
+        let (lifetime, shutdown_reason) =
+            (self.world.clock.now().since(begun), ShutdownReason::of(&connection));
+        Ok(ClosedTunnel { reason, lifetime, shutdown_reason })
     }
 }
 

@@ -95,7 +95,7 @@ impl Links {
         if links.len() >= LINKS_PER_NODE_MAX {
             return Err(refusal::TOO_MANY);
         }
-        let gossip_slots = Arc::new(Semaphore::new(GOSSIP_UNDER_WAY_MAX));
+        let gossip_slots = Arc::new(Semaphore::new(GOSSIP_IN_FLIGHT_MAX));
         let number = self.numbered.get() + 1;
         self.numbered.set(number);
         let shared = links.first().map(|link| Rc::clone(&link.pair));
@@ -198,7 +198,7 @@ impl Drop for LinkGuard<'_> {
 /// overlap new ones.
 const LINKS_PER_NODE_MAX: usize = 8;
 /// Maximum number of gossip messages in flight on one tunnel. Further ones are dropped.
-const GOSSIP_UNDER_WAY_MAX: usize = 16;
+const GOSSIP_IN_FLIGHT_MAX: usize = 16;
 /// The same for notices about the history. A steward sends 40 heartbeats a second to each voter.
 const NOTICES_IN_FLIGHT_MAX: usize = 32;
 /// Maximum number of gossip addresses in the table.

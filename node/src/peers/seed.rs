@@ -40,8 +40,8 @@ impl Mesh {
             }
             match met {
                 Ok(None) => backoff.ended(Duration::ZERO),
-                Ok(Some(ClosedTunnel { reason, stood, .. })) => {
-                    backoff.ended(stood);
+                Ok(Some(ClosedTunnel { reason, lifetime, .. })) => {
+                    backoff.ended(lifetime);
                     said = None;
                     tracing::info!(
                         seed = seed.host_and_port,
@@ -68,8 +68,9 @@ impl Mesh {
         self.links.learn_address(seed.alias, &peer.node);
         let serving = Rc::clone(self).serve_link(connection.clone(), peer.clone(), Role::Seed);
         let (reason, ()) = tokio::join!(tunnel::until_closed(&connection, &peer, admit), serving);
-        let (stood, shutdown_reason) = (self.world.clock.now().since(begun), ShutdownReason::of(&connection));
-        Ok(Some(ClosedTunnel { reason, stood, shutdown_reason }))
+        let (lifetime, shutdown_reason) =
+            (self.world.clock.now().since(begun), ShutdownReason::of(&connection));
+        Ok(Some(ClosedTunnel { reason, lifetime, shutdown_reason }))
     }
 
     /// Dials the addresses of a seed in order until one accepts the connection. Returns `None` if all of

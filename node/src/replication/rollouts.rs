@@ -141,7 +141,7 @@ fn tenant_report(tenant: TenantIndex, snapshot: &Snapshot) -> TenantReport {
     let lacks_backends = snapshot.pools.of(tenant).is_some_and(TenantPools::is_exhausted);
     let mut report = TenantReport { lacks_backends, ..TenantReport::default() };
     for role in Role::ALL {
-        let totals = snapshot.tallies.totals(Some(tenant), role);
+        let totals = snapshot.request_counters.totals(Some(tenant), role);
         let excused: u64 = EXCUSED.iter().map(|reason| totals.reasons[*reason as usize]).sum();
         report.requests += totals.classes.iter().sum::<u64>();
         report.failures += totals.classes[Class::ServerError as usize].saturating_sub(excused);

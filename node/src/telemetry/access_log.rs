@@ -83,7 +83,7 @@ impl AccessLog {
     }
 
     /// Returns the queue for the lines of one worker.
-    pub fn lane(&self) -> AccessLogBuffer {
+    pub fn buffer(&self) -> AccessLogBuffer {
         AccessLogBuffer::new(self.batches.clone(), Arc::clone(&self.counts.dropped))
     }
 
@@ -99,7 +99,7 @@ impl AccessLog {
         }
     }
 
-    /// Waits until all lines from its lanes are written, for a limited time. The lanes must have been
+    /// Waits until all lines from its buffers are written, for a limited time. The buffers must have been
     /// dropped.
     pub async fn finish(self) {
         let Self { batches, ended, _task, .. } = self;

@@ -87,11 +87,12 @@ impl Metrics {
             // Counters only increase, so the state is usable even if a holder of the lock has panicked.
             let mut series = self.series.lock().unwrap_or_else(PoisonError::into_inner);
             let Series { tenants, pools } = &mut *series;
-            let by_role = |at| Role::ALL.map(|role| snapshot.tallies.totals(Some(TenantIndex(at)), role));
+            let by_role =
+                |at| Role::ALL.map(|role| snapshot.request_counters.totals(Some(TenantIndex(at)), role));
             let totals = snapshot.policy.tenants.iter().zip(0..);
             let totals = totals.map(|(tenant, at)| (tenant.id.clone(), by_role(at)));
             tenants.collect(totals, self.sources.clock.now());
-            let unknown_tenant = Role::ALL.map(|role| snapshot.tallies.totals(None, role));
+            let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
             write_requests(tenants, &unknown_tenant, &mut page);
             write_pools(&snapshot, tenants, pools, &mut page);
             budgets::write(&snapshot, tenants, &self.sources.shared.leases, &mut page);

@@ -43,7 +43,7 @@ pub(super) enum HandshakeDecision {
 /// A handshake in progress, which counts until this is dropped.
 #[derive(Debug)]
 pub(super) struct HandshakePermit {
-    door: Rc<ConnectionLimiter>,
+    limiter: Rc<ConnectionLimiter>,
     network: Network,
     proven: bool,
 }
@@ -51,7 +51,7 @@ pub(super) struct HandshakePermit {
 /// An established tunnel, which counts until this is dropped.
 #[derive(Debug)]
 pub(super) struct TunnelPermit {
-    door: Rc<ConnectionLimiter>,
+    limiter: Rc<ConnectionLimiter>,
     node: NodeName,
 }
 
@@ -70,7 +70,7 @@ impl ConnectionLimiter {
         counts.unproven += usize::from(!proven);
         counts.all += 1;
         counts.handshakes.insert(network, of_network + 1);
-        HandshakeDecision::Enter(HandshakePermit { door: Rc::clone(self), network, proven })
+        HandshakeDecision::Enter(HandshakePermit { limiter: Rc::clone(self), network, proven })
     }
 
     /// Counts a new tunnel with `node`. Returns `None` if the node has the maximum number of tunnels.
@@ -82,7 +82,7 @@ impl ConnectionLimiter {
         }
         *tunnels += 1;
         counts.all += 1;
-        Some(TunnelPermit { door: Rc::clone(self), node: node.clone() })
+        Some(TunnelPermit { limiter: Rc::clone(self), node: node.clone() })
     }
 
     /// Returns the number of refusals that were not logged since the last one that was, or `None` if
@@ -95,7 +95,7 @@ impl ConnectionLimiter {
 
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        let mut counts = self.door.counts.borrow_mut();
+        let mut counts = self.limiter.counts.borrow_mut();
         counts.unproven -= usize::from(!self.proven);
         counts.all -= 1;
         take_one(&mut counts.handshakes, &self.network);
@@ -104,7 +104,7 @@ impl Drop for HandshakePermit {
 
 impl Drop for TunnelPermit {
     fn drop(&mut self) {
-        let mut counts = self.door.counts.borrow_mut();
+        let mut counts = self.limiter.counts.borrow_mut();
         counts.all -= 1;
         take_one(&mut counts.tunnels, &self.node);
     }

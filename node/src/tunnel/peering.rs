@@ -153,35 +153,35 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
     admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal> + 'static,
     serve: impl Fn(Connection, PeerIdentity) -> F + 'static,
 ) {
-    let door = Rc::new(ConnectionLimiter::default());
+    let limiter = Rc::new(ConnectionLimiter::default());
     let (admit, serve) = (Rc::new(admit), Rc::new(serve));
     while let Some(incoming) = endpoint.accept().await {
         let from = incoming.remote_address();
-        let under_way = match door.admit_handshake(from.ip(), incoming.remote_address_validated()) {
-            HandshakeDecision::Enter(under_way) => under_way,
+        let in_flight = match limiter.admit_handshake(from.ip(), incoming.remote_address_validated()) {
+            HandshakeDecision::Enter(in_flight) => in_flight,
             HandshakeDecision::Prove => {
                 // Fails only if the address is already validated.
                 let _ = incoming.retry();
                 continue;
             }
             HandshakeDecision::Refuse => {
-                refused(&door, from, "too many handshakes and tunnels");
+                refused(&limiter, from, "too many handshakes and tunnels");
                 incoming.refuse();
                 continue;
             }
         };
-        let (door, admit, serve) = (Rc::clone(&door), Rc::clone(&admit), Rc::clone(&serve));
+        let (limiter, admit, serve) = (Rc::clone(&limiter), Rc::clone(&admit), Rc::clone(&serve));
         task::spawn_detached("accepted tunnel", async move {
             let connecting = match incoming.accept() {
                 Ok(connecting) => connecting,
                 Err(error) if is_stray(&error) => return tracing::debug!(%from, %error, "ignored a packet"),
-                Err(error) => return refused(&door, from, close_text(&error)),
+                Err(error) => return refused(&limiter, from, close_text(&error)),
             };
             let met = handshake(connecting, &*admit).await;
-            drop(under_way);
+            drop(in_flight);
             match met {
-                Ok((connection, peer)) => admit_tunnel(&door, (connection, peer), &*admit, &*serve).await,
-                Err(error) => refused(&door, from, error),
+                Ok((connection, peer)) => admit_tunnel(&limiter, (connection, peer), &*admit, &*serve).await,
+                Err(error) => refused(&limiter, from, error),
             }
         });
     }
@@ -189,14 +189,14 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
 
 /// Serves one tunnel until it is closed, unless its peer has too many.
 async fn admit_tunnel<F: Future<Output = ()>>(
-    door: &Rc<ConnectionLimiter>,
+    limiter: &Rc<ConnectionLimiter>,
     (connection, peer): (Connection, PeerIdentity),
     admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
     serve: impl Fn(Connection, PeerIdentity) -> F,
 ) {
     let from = connection.remote_address();
-    let Some(_standing) = door.admit_tunnel(&peer.node) else {
-        refused(door, from, refusal::TOO_MANY.text());
+    let Some(_standing) = limiter.admit_tunnel(&peer.node) else {
+        refused(limiter, from, refusal::TOO_MANY.text());
         return refusal::TOO_MANY.close(&connection);
     };
     let serving = serve(connection.clone(), peer.clone());
@@ -204,8 +204,8 @@ async fn admit_tunnel<F: Future<Output = ()>>(
     tracing::debug!(node = %peer.node, %from, reason, "accepted tunnel closed");
 }
 
-fn refused(door: &ConnectionLimiter, from: SocketAddr, reason: impl fmt::Display) {
-    if let Some(left_out) = door.log_permit(Instant::now()) {
+fn refused(limiter: &ConnectionLimiter, from: SocketAddr, reason: impl fmt::Display) {
+    if let Some(left_out) = limiter.log_permit(Instant::now()) {
         tracing::warn!(%from, %reason, left_out, "refused a peer");
     }
 }

@@ -80,7 +80,7 @@ async fn drive(
     mut policy: watch::Receiver<Arc<Policy>>,
     checked: watch::Sender<CheckedPolicy>,
 ) -> Option<()> {
-    let (reports, mut finished) = mpsc::channel(CHECKS_UNDER_WAY_MAX + LOOKUPS_UNDER_WAY_MAX);
+    let (reports, mut finished) = mpsc::channel(CHECKS_IN_FLIGHT_MAX + LOOKUPS_IN_FLIGHT_MAX);
     let first = Arc::clone(&policy.borrow_and_update());
     let mut driver = Driver::new(checking, first, reports, checked);
     let resolution = Arc::clone(&driver.checking.world.names);
@@ -119,8 +119,8 @@ struct Driver {
     addresses_changed: bool,
     /// The earliest time at which the pools are rebuilt with changed addresses.
     rebuild_from: Moment,
-    checks_under_way: usize,
-    lookups_under_way: usize,
+    checks_in_flight: usize,
+    lookups_in_flight: usize,
     reports: mpsc::Sender<Report>,
     checked: watch::Sender<CheckedPolicy>,
 }
@@ -150,8 +150,8 @@ impl Driver {
             state: State::default(),
             addresses_changed: false,
             rebuild_from: Moment::default(),
-            checks_under_way: 0,
-            lookups_under_way: 0,
+            checks_in_flight: 0,
+            lookups_in_flight: 0,
             reports,
             checked,
         }
@@ -218,10 +218,10 @@ impl Driver {
 
     /// Starts every check and lookup that is due, up to the limits of concurrent ones.
     fn start(&mut self) {
-        while self.checks_under_way < CHECKS_UNDER_WAY_MAX
+        while self.checks_in_flight < CHECKS_IN_FLIGHT_MAX
             && let Some(target) = self.state.pools.poll_check(self.now())
         {
-            self.checks_under_way += 1;
+            self.checks_in_flight += 1;
             let (net, trust) = (Arc::clone(&self.checking.world.net), self.checking.trust.clone());
             let failed = Report::Checked(Arc::clone(&target), Err(CheckFailure::Broken));
             let ending = ReportOnDrop { report: Some(failed), reports: self.reports.clone() };
@@ -231,10 +231,10 @@ impl Driver {
                 ending.report = Some(Report::Checked(target, result));
             });
         }
-        while self.lookups_under_way < LOOKUPS_UNDER_WAY_MAX
+        while self.lookups_in_flight < LOOKUPS_IN_FLIGHT_MAX
             && let Some(name) = self.state.names.poll_lookup(self.now())
         {
-            self.lookups_under_way += 1;
+            self.lookups_in_flight += 1;
             let names = Arc::clone(&self.checking.world.names);
             let failed = Report::LookedUp(name.clone(), Err(std::io::ErrorKind::Interrupted.into()));
             let ending = ReportOnDrop { report: Some(failed), reports: self.reports.clone() };
@@ -251,8 +251,8 @@ impl Driver {
     /// their limit.
     async fn until_due(&self) {
         let State { pools, names } = &self.state;
-        let check = pools.poll_check_timeout().filter(|_| self.checks_under_way < CHECKS_UNDER_WAY_MAX);
-        let lookup = names.poll_timeout().filter(|_| self.lookups_under_way < LOOKUPS_UNDER_WAY_MAX);
+        let check = pools.poll_check_timeout().filter(|_| self.checks_in_flight < CHECKS_IN_FLIGHT_MAX);
+        let lookup = names.poll_timeout().filter(|_| self.lookups_in_flight < LOOKUPS_IN_FLIGHT_MAX);
         let rebuild = self.addresses_changed.then_some(self.rebuild_from);
         match [check, lookup, rebuild, pools.poll_return_timeout()].into_iter().flatten().min() {
             Some(due) => tokio::time::sleep(due.since(self.now())).await,
@@ -280,7 +280,7 @@ impl Driver {
         for report in reports.take(REPORTS_AT_ONCE_MAX) {
             match report {
                 Report::Checked(target, result) => {
-                    self.checks_under_way -= 1;
+                    self.checks_in_flight -= 1;
                     if self.state.pools.changes_health(&target, result) {
                         changes.push((target, result));
                     } else {
@@ -303,7 +303,7 @@ impl Driver {
 
     /// Handles the result of a lookup.
     fn looked_up(&mut self, name: &str, found: std::io::Result<Resolved>) {
-        self.lookups_under_way -= 1;
+        self.lookups_in_flight -= 1;
         let (found, error) = found.map_or_else(|error| (None, Some(error)), |found| (Some(found), None));
         let now = self.now();
         let names = &mut self.state.names;
@@ -331,9 +331,9 @@ impl Drop for ReportOnDrop {
 }
 
 /// The maximum number of concurrent checks, each of which has a connection.
-const CHECKS_UNDER_WAY_MAX: usize = 1_024;
+const CHECKS_IN_FLIGHT_MAX: usize = 1_024;
 /// The maximum number of concurrent lookups.
-const LOOKUPS_UNDER_WAY_MAX: usize = 64;
+const LOOKUPS_IN_FLIGHT_MAX: usize = 64;
 /// The maximum number of reports that are handled before other events.
 const REPORTS_AT_ONCE_MAX: usize = 256;
 /// The minimum time between two rebuilds for changed addresses, per pool. It limits rebuilds to a tenth

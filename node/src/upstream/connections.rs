@@ -95,7 +95,7 @@ pub struct TargetPool<'a> {
     /// The client's address, for pools that select backends by it.
     pub client: Option<IpAddr>,
     /// Records the last attempt, if it is needed for logs.
-    pub trail: Option<&'a LastAttempt>,
+    pub last_attempt: Option<&'a LastAttempt>,
 }
 
 /// The last attempt to send a request to a backend.
@@ -128,9 +128,13 @@ type Sent = Result<Response<PooledBody>, Failure>;
 
 impl TargetPool<'_> {
     fn note(&self, backend: SocketAddr) {
-        let Some(trail) = self.trail else { return };
-        let before = trail.get().map_or(0, |visit| visit.attempts);
-        trail.set(Some(BackendAttempt { pool: self.index, backend, attempts: before.saturating_add(1) }));
+        let Some(last_attempt) = self.last_attempt else { return };
+        let before = last_attempt.get().map_or(0, |visit| visit.attempts);
+        last_attempt.set(Some(BackendAttempt {
+            pool: self.index,
+            backend,
+            attempts: before.saturating_add(1),
+        }));
     }
 }
 
@@ -287,7 +291,7 @@ impl Connections {
             Protocol::Http1 => {
                 self.backends.take_idle(backend, !outgoing.request.method.is_idempotent()).await
             }
-            Protocol::Http2 => backend.multiplexed.lane(load).map(Connection::Http2),
+            Protocol::Http2 => backend.multiplexed.permit(load).map(Connection::Http2),
         }
     }
 

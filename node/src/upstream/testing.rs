@@ -298,7 +298,7 @@ impl OnePool {
             state: &self.state,
             budget: &self.budget,
             client: None,
-            trail: None,
+            last_attempt: None,
         }
     }
 }

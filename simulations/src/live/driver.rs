@@ -16,24 +16,24 @@ use tokio::time::sleep;
 use super::files;
 use super::fleet::LiveFleet;
 use crate::fleet::{ReceivedRequest, geo};
-use crate::run::chronicle::EventRecorder;
 use crate::run::driver::{Client, Driver, PeerConditions};
+use crate::run::recorder::EventRecorder;
 use crate::scenario::{BackendFault, GeoFault};
 use crate::{Link, outcome};
 
 /// A fleet of processes as a [`Driver`].
 pub(super) struct Live {
     fleet: Rc<LiveFleet>,
-    chronicle: EventRecorder,
+    recorder: EventRecorder,
 }
 
 impl Live {
     /// Wraps a fleet whose nodes are connected, and records their initial memory use.
-    pub(super) fn new(fleet: Rc<LiveFleet>, chronicle: EventRecorder) -> Self {
+    pub(super) fn new(fleet: Rc<LiveFleet>, recorder: EventRecorder) -> Self {
         for node in &fleet.nodes {
             node.resident_at_first.set(node.resident_bytes());
         }
-        Self { fleet, chronicle }
+        Self { fleet, recorder }
     }
 }
 
@@ -68,8 +68,8 @@ impl Driver for Live {
         live.access_log.borrow_mut().read(&live.local.home.join(files::ACCESS_LOG)).unwrap_or_default()
     }
 
-    fn opinions(&self, node: &str) -> Option<Rc<PeerConditions>> {
-        self.fleet.node(node).ok()?.opinions.borrow().clone()
+    fn peer_conditions(&self, node: &str) -> Option<Rc<PeerConditions>> {
+        self.fleet.node(node).ok()?.peer_conditions.borrow().clone()
     }
 
     fn gossip_view(&self, _node: &str) -> Option<Arc<View>> {
@@ -95,7 +95,7 @@ impl Driver for Live {
     fn crash(&self, node: &str) -> io::Result<()> {
         let node = self.fleet.node(node)?;
         node.local.kill();
-        node.opinions.take();
+        node.peer_conditions.take();
         Ok(())
     }
 
@@ -112,9 +112,9 @@ impl Driver for Live {
 
     async fn stop(&self, node: &str) -> io::Result<()> {
         let live = self.fleet.node(node)?;
-        live.opinions.take();
+        live.peer_conditions.take();
         if !live.local.stop(STOP_TIME_MAX).await? {
-            self.chronicle.note("node", node, "did not exit in time and was killed");
+            self.recorder.note("node", node, "did not exit in time and was killed");
         }
         Ok(())
     }

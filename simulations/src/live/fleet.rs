@@ -52,7 +52,7 @@ pub(super) struct LiveNode {
     /// Whether the node was told to drain, so that the end of its process is expected.
     pub(super) leaves: Cell<bool>,
     /// The conditions of its peers when the node was last queried.
-    pub(super) opinions: RefCell<Option<Rc<PeerConditions>>>,
+    pub(super) peer_conditions: RefCell<Option<Rc<PeerConditions>>>,
     /// Whether its readiness check failed when the node was last queried.
     pub(super) is_unready: Cell<bool>,
     /// The position up to which the access log has been read.
@@ -179,7 +179,7 @@ impl LiveNode {
             local,
             has_started: Cell::default(),
             leaves: Cell::default(),
-            opinions: RefCell::default(),
+            peer_conditions: RefCell::default(),
             is_unready: Cell::default(),
             access_log: RefCell::default(),
             resident_at_first: Cell::default(),

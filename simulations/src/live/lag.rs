@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::run::chronicle::EventRecorder;
+use crate::run::recorder::EventRecorder;
 
 /// The maximum delay so far.
 pub(super) type Latest = Rc<Cell<Duration>>;
 
 /// Measures until the task is dropped, and records delays long enough for nodes to suspect each other.
-pub(super) async fn watch(latest: Latest, chronicle: EventRecorder) {
+pub(super) async fn watch(latest: Latest, recorder: EventRecorder) {
     loop {
         let began = Instant::now();
         sleep(INTERVAL).await;
         let late = began.elapsed().saturating_sub(INTERVAL);
         latest.set(late.max(latest.get()));
         if late >= TOLD_FROM {
-            chronicle.note("log", "-", format!("timers on this machine were {} ms late", late.as_millis()));
+            recorder.note("log", "-", format!("timers on this machine were {} ms late", late.as_millis()));
         }
     }
 }

@@ -12,8 +12,8 @@ use tracing::Level;
 
 use super::fleet::LiveFleet;
 use super::whole_lines::WholeLines;
-use crate::run::chronicle::{EventRecorder, InvariantViolation};
 use crate::run::log::{LogEvent, process_log_event};
+use crate::run::recorder::{EventRecorder, InvariantViolation};
 
 /// The read positions of all nodes' logs.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ struct Line {
 }
 
 /// Follows all logs until the task is dropped, and reports processes that end by themselves.
-pub(super) async fn read(logs: Rc<RefCell<Logs>>, fleet: Rc<LiveFleet>, chronicle: EventRecorder) {
+pub(super) async fn read(logs: Rc<RefCell<Logs>>, fleet: Rc<LiveFleet>, recorder: EventRecorder) {
     logs.borrow_mut().0.resize_with(fleet.nodes.len(), Reader::default);
     loop {
         for (reader, node) in logs.borrow_mut().0.iter_mut().zip(&fleet.nodes) {
@@ -41,13 +41,13 @@ pub(super) async fn read(logs: Rc<RefCell<Logs>>, fleet: Rc<LiveFleet>, chronicl
             // If reading a log fails, the next attempt continues from the same position.
             let new = reader.lines.read(&node.local.log_file()).unwrap_or_default();
             let lines = new.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-            lines.for_each(|line| heard(&chronicle, name, line));
+            lines.for_each(|line| heard(&recorder, name, line));
             // The end of a process that has not responded yet is reported to the caller that starts it.
             let ended =
                 node.local.ended().ok().flatten().filter(|_| node.has_started.get() && !node.leaves.get());
             if let Some(how) = ended.as_ref().filter(|_| !reader.told_of_end) {
                 let what = format!("the process of {name} exited unexpectedly: {how}");
-                chronicle.violation(InvariantViolation {
+                recorder.violation(InvariantViolation {
                     invariant: "no-task-died",
                     node: Some(name.clone()),
                     what,
@@ -59,12 +59,12 @@ pub(super) async fn read(logs: Rc<RefCell<Logs>>, fleet: Rc<LiveFleet>, chronicl
     }
 }
 
-fn heard(chronicle: &EventRecorder, node: &str, line: &[u8]) {
+fn heard(recorder: &EventRecorder, node: &str, line: &[u8]) {
     let text = String::from_utf8_lossy(line);
     let Ok(Line { level, mut fields }) = serde_json::from_str(&text) else {
         // Only a panic writes to the log without the logger.
         return process_log_event(
-            chronicle,
+            recorder,
             node,
             &LogEvent { level: Level::ERROR, message: &text, fields: "" },
         );
@@ -77,7 +77,7 @@ fn heard(chronicle: &EventRecorder, node: &str, line: &[u8]) {
         // Writing to a string cannot fail.
         let _ = write!(rest, " {name}={}", shown(value));
     }
-    process_log_event(chronicle, node, &LogEvent { level, message: &message, fields: &rest });
+    process_log_event(recorder, node, &LogEvent { level, message: &message, fields: &rest });
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);

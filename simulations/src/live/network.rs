@@ -90,7 +90,7 @@ mod tests {
             let one = UdpSocket::bind("127.0.0.1:0").await.unwrap();
             let other = UdpSocket::bind("127.0.0.1:0").await.unwrap();
             let route =
-                |to: &UdpSocket, weather| Route { target: to.local_addr().unwrap(), ports: 1, weather };
+                |to: &UdpSocket, conditions| Route { target: to.local_addr().unwrap(), ports: 1, conditions };
             let routes = vec![route(&other, network.conditions(0, 1)), route(&one, network.conditions(1, 0))];
             let (_relays, addresses) = Relays::start(routes).await.unwrap();
             let (there, back) = (addresses[0], addresses[1]);

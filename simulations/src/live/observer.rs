@@ -25,13 +25,13 @@ pub(super) fn spawn(fleet: &Rc<LiveFleet>, position: usize) -> Task {
                 // A stalled node does not respond, and its last known state remains valid.
                 if let Ok(tunnels) = node.local.call(&client::tunnels()).await {
                     let now: PeerConditions = tunnels.iter().filter_map(opinion).collect();
-                    let mut known = node.opinions.borrow_mut();
+                    let mut known = node.peer_conditions.borrow_mut();
                     if node.local.is_running() && known.as_deref() != Some(&now) {
                         *known = Some(Rc::new(now));
                     }
                 }
             } else {
-                node.opinions.take();
+                node.peer_conditions.take();
                 node.is_unready.set(false);
             }
             sleep(LOOK_INTERVAL).await;

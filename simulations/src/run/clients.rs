@@ -53,7 +53,7 @@ async fn ask(stage: &RunContext, position: usize, number: u64) {
     };
     let (edge, last_edge) = (visit.edges[0].to_owned(), visit.edge().to_owned());
     let sample = Sample { load: position, number, edge, last_edge, sent, took, at_edge, fate };
-    stage.chronicle.note("answer", &visit.who, format!("{}{why}", shown(&sample)));
+    stage.recorder.note("answer", &visit.who, format!("{}{why}", shown(&sample)));
     invariants::answered(stage, &sample);
     stage.samples.borrow_mut().push(sample);
 }
@@ -82,7 +82,7 @@ fn edges<'s>(stage: &'s RunContext, load: &'s Load, number: u64, who: &str) -> V
         edges.truncate(1);
     }
     let instead = if edges[0] == own { String::new() } else { format!(", because {own} is not ready") };
-    stage.chronicle.note("ask", who, format!("{}{instead}", edges[0]));
+    stage.recorder.note("ask", who, format!("{}{instead}", edges[0]));
     edges
 }
 
@@ -129,7 +129,7 @@ impl SimulatedRequest<'_> {
                     };
                     let next = self.trying.get() + 1;
                     let Some(other) = self.edges.get(next) else { return Err(refused) };
-                    self.stage.chronicle.note("retry", &self.who, format!("{refused}; {other} is next"));
+                    self.stage.recorder.note("retry", &self.who, format!("{refused}; {other} is next"));
                     self.trying.set(next);
                     self.since.set(Instant::now());
                 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use tokio::time::sleep_until;
 
 use super::RunContext;
-use super::chronicle::InvariantViolation;
+use super::recorder::InvariantViolation;
 use super::truth::Component;
 use super::watch::word;
 
@@ -37,14 +37,14 @@ fn is_well(stage: &RunContext, node: &str) -> bool {
 
 /// Checks that peers are usable exactly if they are healthy.
 fn conditions(stage: &RunContext, node: &str, names: &[String]) {
-    let opinions = stage.driver.opinions(node).unwrap_or_default();
+    let peer_conditions = stage.driver.peer_conditions(node).unwrap_or_default();
     for peer in names.iter().filter(|peer| *peer != node) {
         let ways = [(node, &**peer), (&**peer, node)]
             .map(|(from, to)| Component::Way(from.to_owned(), to.to_owned()));
         if ways.iter().any(|way| !stage.truth.borrow().is_healthy(way)) {
             continue;
         }
-        let condition = opinions.get(peer).copied().map(word);
+        let condition = peer_conditions.get(peer).copied().map(word);
         let (usable, well) = (condition == Some("usable"), is_well(stage, peer));
         // In a large region, a node keeps tunnels to some nodes only, and may have forgotten one that is
         // down.
@@ -78,7 +78,7 @@ async fn view(stage: &RunContext, node: &str, alive: &BTreeSet<String>) {
 }
 
 fn tell(stage: &RunContext, node: &str, what: String) {
-    stage.chronicle.violation(InvariantViolation {
+    stage.recorder.violation(InvariantViolation {
         invariant: "views-converge",
         node: Some(node.to_owned()),
         what,

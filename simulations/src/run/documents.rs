@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::sleep_until;
 
 use super::RunContext;
-use super::chronicle::InvariantViolation;
+use super::recorder::InvariantViolation;
 use crate::judge::{Fate, Sample};
 use crate::plan::FIRST_VERSION;
 use crate::scenario::{Load, Rules, Scenario};
@@ -123,7 +123,7 @@ fn used(stage: &RunContext, node: &str, before: Option<u64>, document: &Tenant) 
         }
     }
     if before.is_some() || version != FIRST_VERSION {
-        stage.chronicle.note("document", node, format!("uses version {version} of {tenant}"));
+        stage.recorder.note("document", node, format!("uses version {version} of {tenant}"));
         let now = stage.now();
         let document = (signed.rules.clone(), signed.works);
         stage.truth.borrow_mut().document_changed((node, tenant), document, now);
@@ -217,7 +217,7 @@ pub(super) async fn check(stage: Rc<RunContext>) {
 }
 
 pub(super) fn violation(stage: &RunContext, invariant: &'static str, node: Option<&str>, what: String) {
-    stage.chronicle.violation(InvariantViolation { invariant, node: node.map(str::to_owned), what });
+    stage.recorder.violation(InvariantViolation { invariant, node: node.map(str::to_owned), what });
 }
 
 /// Reasons of refusals that no document causes.

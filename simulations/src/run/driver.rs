@@ -47,7 +47,7 @@ pub(crate) trait Driver {
 
     /// Returns the conditions that a node assigns to its peers, or `None` if it is down. The result is
     /// another [`Rc`] if they may have changed.
-    fn opinions(&self, node: &str) -> Option<Rc<PeerConditions>>;
+    fn peer_conditions(&self, node: &str) -> Option<Rc<PeerConditions>>;
 
     /// Returns a node's gossip view, as another [`Arc`] if it may have changed. Returns `None` if the
     /// node is down, or if the environment cannot observe the view continuously.

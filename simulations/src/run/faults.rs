@@ -49,28 +49,28 @@ struct ActiveFault {
 impl ActiveFault {
     async fn play(self, occurrence: Occurrence) {
         let fault = self.stage.scenario.faults[occurrence.fault].fault.clone();
-        let told = self.stage.chronicle.fault(fault.kind(), words(&fault), fault.nodes());
+        let told = self.stage.recorder.fault(fault.kind(), words(&fault), fault.nodes());
         if let Fault::Publish { .. } = fault {
             self.report(publications::publish(&self.stage, self.number, &fault).await);
-            return self.stage.chronicle.fault_over(told);
+            return self.stage.recorder.fault_over(told);
         }
         let parts = parts_of(&fault);
         self.stage.truth.borrow_mut().fault_started(&parts, self.number, self.stage.now());
         self.report(self.begin(&fault).await);
         if let Fault::Upgrade { .. } = fault {
-            return self.stage.chronicle.fault_over(told);
+            return self.stage.recorder.fault_over(told);
         }
         let Some(ends) = occurrence.ends else { return };
         sleep_until(self.stage.zero + ends).await;
         self.report(self.end(&fault).await);
         self.stage.truth.borrow_mut().fault_ended(&parts, self.number, self.stage.now());
-        self.stage.chronicle.fault_over(told);
+        self.stage.recorder.fault_over(told);
     }
 
     /// Records an error. A fault that cannot be applied is a mistake in the scenario.
     fn report(&self, result: io::Result<()>) {
         if let Err(error) = result {
-            self.stage.chronicle.note("log", "-", format!("cannot apply a fault: {error}"));
+            self.stage.recorder.note("log", "-", format!("cannot apply a fault: {error}"));
         }
     }
 
@@ -87,8 +87,8 @@ impl ActiveFault {
                 self.ways.begin(self.number, &ways_of(fault), LinkImpairment::default(), true);
                 Ok(())
             }
-            Fault::Link { weather, .. } => {
-                self.ways.begin(self.number, &ways_of(fault), *weather, false);
+            Fault::Link { impairment, .. } => {
+                self.ways.begin(self.number, &ways_of(fault), *impairment, false);
                 Ok(())
             }
             Fault::Clock { nodes, drift_ppm } => nodes.iter().try_for_each(|node| {
@@ -153,7 +153,7 @@ impl ActiveFault {
     fn crash(&self, node: &str, disk: DiskFate) -> io::Result<()> {
         if self.update_process(node, |life, now| life.hold(self.number, now)) {
             self.stage.driver.crash(node)?;
-            self.stage.chronicle.note("node", node, "dies");
+            self.stage.recorder.note("node", node, "dies");
         }
         if disk == DiskFate::Lost { self.lose_disk(node) } else { Ok(()) }
     }
@@ -183,12 +183,12 @@ impl ActiveFault {
         while self.really(node, |life| life.is_wanted(number)) {
             let Err(error) = self.stage.driver.start(node).await else {
                 self.update_process(node, |life, _| life.start());
-                self.stage.chronicle.note("node", node, "starts");
+                self.stage.recorder.note("node", node, "starts");
                 return Ok(());
             };
             let error = error.to_string();
             if said.as_ref() != Some(&error) {
-                self.stage.chronicle.note("node", node, format!("cannot start: {error}"));
+                self.stage.recorder.note("node", node, format!("cannot start: {error}"));
             }
             said = Some(error);
             sleep(SUPERVISOR_PAUSE).await;
@@ -209,7 +209,7 @@ impl ActiveFault {
                 Some(false) => return Ok(()),
                 None => "is down and cannot stall",
             };
-            self.stage.chronicle.note("node", node, what);
+            self.stage.recorder.note("node", node, what);
             if turns.is_some() { self.stage.driver.stall(node, stalled) } else { Ok(()) }
         })
     }
@@ -217,10 +217,10 @@ impl ActiveFault {
     /// Drains a node. Returns false if it is down; it is not draining when it is started again.
     async fn drain(&self, node: &str) -> io::Result<bool> {
         if !self.update_process(node, |life, now| life.leave(self.number, now)) {
-            self.stage.chronicle.note("node", node, "is down and cannot drain");
+            self.stage.recorder.note("node", node, "is down and cannot drain");
             return Ok(false);
         }
-        self.stage.chronicle.note("node", node, "drains");
+        self.stage.recorder.note("node", node, "drains");
         self.stage.driver.drain(node).await.map(|()| true)
     }
 
@@ -246,7 +246,7 @@ impl ActiveFault {
         if self.really(node, |life| life.leaves_for(self.number)) {
             if self.stage.driver.undrain(node).await? {
                 self.update_process(node, |life, _| life.keep(self.number));
-                self.stage.chronicle.note("node", node, "cancels its drain");
+                self.stage.recorder.note("node", node, "cancels its drain");
                 return Ok(());
             }
             while !waiting.has_ended() {
@@ -263,7 +263,7 @@ impl ActiveFault {
             sleep(*drained).await;
             if self.update_process(node, |life, now| life.hold(self.number, now)) {
                 self.stage.driver.stop(node).await?;
-                self.stage.chronicle.note("node", node, "stops");
+                self.stage.recorder.note("node", node, "stops");
             }
             sleep(*stopped).await;
             self.start(node).await?;
@@ -330,10 +330,10 @@ async fn until_left(stage: Rc<RunContext>, node: String, fault: u64) {
     if !stage.truth.borrow_mut().update_process(&node, now, |life| life.leave_for_good(fault, now)) {
         return;
     }
-    stage.chronicle.note("node", &node, "has drained and stopped");
+    stage.recorder.note("node", &node, "has drained and stopped");
     // Clean up the rest of the process, so that it does not appear to be running.
     if let Err(error) = stage.driver.crash(&node) {
-        stage.chronicle.note("log", "-", format!("cannot clean up {node}: {error}"));
+        stage.recorder.note("log", "-", format!("cannot clean up {node}: {error}"));
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::chronicle::InvariantViolation;
+use super::recorder::InvariantViolation;
 use super::{RunContext, documents};
 use crate::fleet::ReceivedRequest;
 use crate::judge::Sample;
@@ -46,7 +46,7 @@ pub(super) fn received(stage: &RunContext, receipt: &ReceivedRequest) {
     // The region of the backend and that of the serving node.
     let served_in = [&receipt.region, &serving.name];
     let located = (&edge[..], sent_of(stage, &receipt.target));
-    let at = stage.chronicle.since_beginning(receipt.at);
+    let at = stage.recorder.since_beginning(receipt.at);
     let (edge_since, server_since) = decided_since(stage, (edge, server), at);
     for (node, since, role) in [(edge, edge_since, "edge"), (server, server_since, "serving node")] {
         let places = known_places(stage, load, (node, since), located);
@@ -104,7 +104,7 @@ fn name(load: &Load, sample: &Sample) -> String {
 }
 
 fn violation(stage: &RunContext, invariant: &'static str, node: Option<&str>, what: String) {
-    stage.chronicle.violation(InvariantViolation { invariant, node: node.map(str::to_owned), what });
+    stage.recorder.violation(InvariantViolation { invariant, node: node.map(str::to_owned), what });
 }
 
 /// The time after which a fault has no more effects: the backoff between connection attempts to a peer

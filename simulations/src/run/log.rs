@@ -10,18 +10,18 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::{DefaultGuard, Interest};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::chronicle::{EventRecorder, InvariantViolation};
+use super::recorder::{EventRecorder, InvariantViolation};
 use crate::scenario::MARK;
 
 /// Records everything that is logged on this thread until the guard is dropped.
-pub(super) fn listen(chronicle: &EventRecorder) -> DefaultGuard {
-    tracing::subscriber::set_default(LogSubscriber { chronicle: chronicle.clone(), spans: Mutex::default() })
+pub(super) fn listen(recorder: &EventRecorder) -> DefaultGuard {
+    tracing::subscriber::set_default(LogSubscriber { recorder: recorder.clone(), spans: Mutex::default() })
 }
 
 /// A subscriber that knows only the process of each span. Every poll of every task enters a span, so
 /// this must cost next to nothing.
 struct LogSubscriber {
-    chronicle: EventRecorder,
+    recorder: EventRecorder,
     spans: Mutex<Spans>,
 }
 
@@ -89,7 +89,7 @@ impl Subscriber for LogSubscriber {
         let process = self.spans().process().unwrap_or("-").to_owned();
         let heard =
             LogEvent { level: *event.metadata().level(), message: &text.message, fields: &text.fields };
-        process_log_event(&self.chronicle, &process, &heard);
+        process_log_event(&self.recorder, &process, &heard);
     }
 
     fn enter(&self, span: &Id) {
@@ -112,11 +112,11 @@ pub(crate) struct LogEvent<'t> {
 }
 
 /// Processes a log event of `node`: detects violations and adds warnings to the trace.
-pub(crate) fn process_log_event(chronicle: &EventRecorder, node: &str, heard: &LogEvent<'_>) {
+pub(crate) fn process_log_event(recorder: &EventRecorder, node: &str, heard: &LogEvent<'_>) {
     let LogEvent { level, message, fields } = heard;
     let says = |what: &str| message.contains(what) || fields.contains(what);
     let violation = |invariant, what| {
-        chronicle.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
+        recorder.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
     };
     if says("panicked") {
         violation("no-task-died", format!("{message}{fields}"));
@@ -125,7 +125,7 @@ pub(crate) fn process_log_event(chronicle: &EventRecorder, node: &str, heard: &L
         violation("recorded-in-place", format!("the log contains a request: {message}{fields}"));
     }
     if *level <= Level::WARN {
-        chronicle.note("log", node, format!("{level} {message}{fields}"));
+        recorder.note("log", node, format!("{level} {message}{fields}"));
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) struct Memory {
     simulation: Simulation,
     fleet: Fleet,
     /// The conditions at the last query, by node.
-    opinions: RefCell<BTreeMap<String, Read>>,
+    peer_conditions: RefCell<BTreeMap<String, Read>>,
 }
 
 /// The conditions that a node assigns to its peers, and the state that they were derived from.
@@ -37,7 +37,7 @@ type Read = (Arc<MeshState>, Rc<PeerConditions>);
 
 impl Memory {
     pub(super) fn new(simulation: Simulation, fleet: Fleet) -> Self {
-        Self { simulation, fleet, opinions: RefCell::default() }
+        Self { simulation, fleet, peer_conditions: RefCell::default() }
     }
 }
 
@@ -71,21 +71,21 @@ impl Driver for Memory {
         self.fleet.machine(node).map(Machine::take_access_log).unwrap_or_default()
     }
 
-    fn opinions(&self, node: &str) -> Option<Rc<PeerConditions>> {
+    fn peer_conditions(&self, node: &str) -> Option<Rc<PeerConditions>> {
         let mesh = Arc::clone(&self.fleet.machine(node).ok()?.snapshot().ok()?.mesh);
-        let mut known = self.opinions.borrow_mut();
-        if let Some((read, opinions)) = known.get_mut(node) {
+        let mut known = self.peer_conditions.borrow_mut();
+        if let Some((read, peer_conditions)) = known.get_mut(node) {
             // Loads and costs change continuously, but conditions rarely do.
-            if Arc::ptr_eq(read, &mesh) || are_those_of(opinions, &mesh) {
+            if Arc::ptr_eq(read, &mesh) || are_those_of(peer_conditions, &mesh) {
                 *read = mesh;
-                return Some(Rc::clone(opinions));
+                return Some(Rc::clone(peer_conditions));
             }
         }
-        let opinions: PeerConditions =
+        let peer_conditions: PeerConditions =
             peers(&mesh).map(|peer| (peer.node.to_string(), peer.condition)).collect();
-        let opinions = Rc::new(opinions);
-        known.insert(node.to_owned(), (mesh, Rc::clone(&opinions)));
-        Some(opinions)
+        let peer_conditions = Rc::new(peer_conditions);
+        known.insert(node.to_owned(), (mesh, Rc::clone(&peer_conditions)));
+        Some(peer_conditions)
     }
 
     fn gossip_view(&self, node: &str) -> Option<Arc<View>> {
@@ -204,9 +204,9 @@ fn peers(mesh: &MeshState) -> impl Iterator<Item = &PeerState> {
     mesh.regions.iter().flat_map(|region| &region.peers)
 }
 
-fn are_those_of(opinions: &PeerConditions, mesh: &MeshState) -> bool {
-    opinions.len() == peers(mesh).count()
-        && peers(mesh).all(|peer| opinions.get(peer.node.as_str()) == Some(&peer.condition))
+fn are_those_of(peer_conditions: &PeerConditions, mesh: &MeshState) -> bool {
+    peer_conditions.len() == peers(mesh).count()
+        && peers(mesh).all(|peer| peer_conditions.get(peer.node.as_str()) == Some(&peer.condition))
 }
 
 /// Maximum number of open TCP connections, which nodes keep to the backends of several tenants.

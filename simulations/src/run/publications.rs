@@ -39,7 +39,7 @@ pub(super) async fn publish(stage: &RunContext, number: u64, fault: &Fault) -> i
     let result = publication.until_ended(stage).await;
     drop(operator);
     documents.rolling.set(documents.rolling.get() - 1);
-    stage.chronicle.note("document", "-", format!("the change of {tenant} is {result}"));
+    stage.recorder.note("document", "-", format!("the change of {tenant} is {result}"));
     if result == "halted" {
         documents.halted.borrow_mut().insert(tenant.clone());
     } else {
@@ -76,7 +76,7 @@ impl Publication<'_> {
             };
             if *said != error {
                 said.clone_from(&error);
-                stage.chronicle.note("document", "-", error);
+                stage.recorder.note("document", "-", error);
             }
         }
         None

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::chronicle::InvariantViolation;
+use super::recorder::InvariantViolation;
 use super::{RunContext, clients, invariants};
 use crate::fleet::TenantPlan;
 use crate::scenario::Load;
@@ -40,7 +40,7 @@ pub(super) fn read(stage: &RunContext) {
 fn judge(stage: &RunContext, node: &str, text: &str) {
     stage.count_check();
     let violation = |invariant, what| {
-        stage.chronicle.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
+        stage.recorder.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
     };
     let Ok(line) = serde_json::from_str::<Line>(text) else {
         return violation("logs-are-readable", format!("access log line is not a JSON object: {text}"));

@@ -24,7 +24,7 @@ pub(super) async fn watch(stage: Rc<RunContext>) {
         documents::check_withdrawal(&stage);
         seen += receive(&stage, seen);
         for (node, mind, ear) in &mut nodes {
-            mind.note(&stage, node, stage.driver.opinions(node));
+            mind.note(&stage, node, stage.driver.peer_conditions(node));
             ear.note(&stage, node, stage.driver.gossip_view(node));
         }
         sleep(LOOK_INTERVAL).await;
@@ -43,7 +43,7 @@ fn receive(stage: &RunContext, seen: usize) -> usize {
             receipt.host,
             receipt.via.join(", ")
         );
-        stage.chronicle.note_at(receipt.at, "serve", &receipt.region, what);
+        stage.recorder.note_at(receipt.at, "serve", &receipt.region, what);
         invariants::received(stage, receipt);
     }
     new.len()
@@ -54,30 +54,30 @@ fn receive(stage: &RunContext, seen: usize) -> usize {
 struct ConditionObserver(Option<Rc<PeerConditions>>);
 
 impl ConditionObserver {
-    fn note(&mut self, stage: &RunContext, node: &str, opinions: Option<Rc<PeerConditions>>) {
-        let same = match (&self.0, &opinions) {
-            (Some(known), Some(opinions)) => Rc::ptr_eq(known, opinions),
+    fn note(&mut self, stage: &RunContext, node: &str, peer_conditions: Option<Rc<PeerConditions>>) {
+        let same = match (&self.0, &peer_conditions) {
+            (Some(known), Some(peer_conditions)) => Rc::ptr_eq(known, peer_conditions),
             (None, None) => true,
             _ => false,
         };
         if same {
             return;
         }
-        let runs = opinions.is_some();
-        let (before, now) = (self.0.take().unwrap_or_default(), opinions.clone().unwrap_or_default());
+        let runs = peer_conditions.is_some();
+        let (before, now) = (self.0.take().unwrap_or_default(), peer_conditions.clone().unwrap_or_default());
         for (peer, condition) in now.iter() {
             if before.get(peer) != Some(condition) {
-                stage.chronicle.tunnel(node, peer, word(*condition));
+                stage.recorder.tunnel(node, peer, word(*condition));
             }
         }
         for peer in before.keys().filter(|peer| !now.contains_key(*peer)) {
             if runs {
-                stage.chronicle.tunnel(node, peer, "unknown");
+                stage.recorder.tunnel(node, peer, "unknown");
             } else {
-                stage.chronicle.tunnel_gone(node, peer);
+                stage.recorder.tunnel_gone(node, peer);
             }
         }
-        self.0 = opinions;
+        self.0 = peer_conditions;
     }
 }
 
@@ -100,11 +100,11 @@ impl GossipObserver {
         // The first view after a start contains no changes.
         if let Some(before) = &self.0 {
             for dead in before.alive.difference(&alive) {
-                stage.chronicle.view(node, dead.as_str(), false);
+                stage.recorder.view(node, dead.as_str(), false);
                 invariants::called_dead(stage, node, dead.as_str());
             }
             for back in alive.difference(&before.alive) {
-                stage.chronicle.view(node, back.as_str(), true);
+                stage.recorder.view(node, back.as_str(), true);
             }
         }
         self.0 = Some(ObservedView { view, alive });

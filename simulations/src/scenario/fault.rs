@@ -63,7 +63,7 @@ written! {
             /// The receiving nodes.
             to: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
             /// The effects on packets.
-            weather: LinkImpairment = Flat(impairment),
+            impairment: LinkImpairment = Flat(impairment),
         },
         /// The nodes' clocks drift. When the fault ends, the drift stops and the offset remains.
         Clock as "clock" {

@@ -72,7 +72,7 @@ impl Meter {
 
     /// Returns the number of requests in flight, if the budget limits it; otherwise 0.
     pub fn in_flight(&self) -> u32 {
-        self.in_flight.under_way()
+        self.in_flight.in_flight()
     }
 
     /// Returns the gauges, which may belong to two successive samples.

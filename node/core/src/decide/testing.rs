@@ -127,7 +127,7 @@ pub(crate) fn snapshot(policy: Policy, here: usize) -> Snapshot {
         policy: Arc::new(policy),
         locator: Arc::new(Locator::default()),
         mesh: Arc::new(mesh),
-        tallies: Arc::default(),
+        request_counters: Arc::default(),
         budgets: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: here },
     }

@@ -21,11 +21,11 @@ impl Backoff {
         half + half.mul_f64(f64::from(chance) / f64::from(u32::MAX))
     }
 
-    /// Handles the end of a connection that lasted for `stood`. Only a long connection resets the delay.
+    /// Handles the end of a connection that lasted for `lifetime`. Only a long connection resets the delay.
     /// Otherwise, a peer that crashes after accepting, or that rejects this node after the handshake,
     /// would be dialled in a tight loop.
-    pub fn ended(&mut self, stood: Duration) {
-        if stood >= STABLE_CONNECTION_MIN {
+    pub fn ended(&mut self, lifetime: Duration) {
+        if lifetime >= STABLE_CONNECTION_MIN {
             self.failures = 0;
         }
     }

@@ -171,9 +171,9 @@ impl Sum {
             } += 1;
         }
         let counts = state.counts();
-        self.requests += u64::from(counts.requests.under_way());
-        self.waiting += u64::from(counts.waiting.under_way());
-        self.connecting += u64::from(counts.connecting.under_way());
+        self.requests += u64::from(counts.requests.in_flight());
+        self.waiting += u64::from(counts.waiting.in_flight());
+        self.connecting += u64::from(counts.connecting.in_flight());
         self.panicking += u64::from(state.is_panic());
     }
 }

@@ -8,7 +8,7 @@ use super::atomic::{AtomicU32, AtomicU64, Ordering};
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct Breaker {
-    under_way: AtomicU32,
+    in_flight: AtomicU32,
     refused: AtomicU64,
 }
 
@@ -23,13 +23,13 @@ pub struct BreakerGuard<B: Deref<Target = Breaker>> {
 impl Breaker {
     /// Creates a breaker with nothing in flight.
     pub fn new() -> Self {
-        Self { under_way: AtomicU32::new(0), refused: AtomicU64::new(0) }
+        Self { in_flight: AtomicU32::new(0), refused: AtomicU64::new(0) }
     }
 
     /// Adds one item. Returns `None` and counts a refusal if `limit` items are in flight already.
     pub fn enter<B: Deref<Target = Self>>(of: B, limit: u32) -> Option<BreakerGuard<B>> {
         let below = |count: u32| (count < limit).then(|| count + 1);
-        if of.under_way.fetch_update(Ordering::AcqRel, Ordering::Relaxed, below).is_err() {
+        if of.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, below).is_err() {
             of.refuse();
             return None;
         }
@@ -47,8 +47,8 @@ impl Breaker {
     }
 
     /// Returns the number of items in flight.
-    pub fn under_way(&self) -> u32 {
-        self.under_way.load(Ordering::Acquire)
+    pub fn in_flight(&self) -> u32 {
+        self.in_flight.load(Ordering::Acquire)
     }
 }
 
@@ -61,7 +61,7 @@ impl<B: Deref<Target = Breaker>> BreakerGuard<B> {
 
 impl<B: Deref<Target = Breaker>> Drop for BreakerGuard<B> {
     fn drop(&mut self) {
-        self.of.under_way.fetch_sub(1, Ordering::AcqRel);
+        self.of.in_flight.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
@@ -81,7 +81,7 @@ mod tests {
         drop(first);
         assert!(Breaker::enter(&breaker, 2).is_some());
         drop(second);
-        assert_eq!(breaker.under_way(), 0);
+        assert_eq!(breaker.in_flight(), 0);
     }
 
     proptest! {
@@ -97,7 +97,7 @@ mod tests {
                 } else {
                     held.pop();
                 }
-                prop_assert_eq!(breaker.under_way() as usize, held.len());
+                prop_assert_eq!(breaker.in_flight() as usize, held.len());
             }
         }
     }

@@ -177,7 +177,7 @@ fn breaker_limit_holds_for_two_threads_and_no_count_leaks() {
         let here = enter(Arc::clone(&breaker), inside);
         let there = other.join().unwrap();
         assert!(here || there, "at least one thread enters");
-        assert_eq!(breaker.under_way(), 0);
+        assert_eq!(breaker.in_flight(), 0);
     });
 }
 

@@ -97,22 +97,22 @@ impl RequestCounters {
 
     /// Counts a request at a worker. `tenant` is `None` if the tenant is unknown.
     pub fn count(&self, tenant: Option<TenantIndex>, worker: usize, outcome: &Outcome) {
-        let tally = match tenant {
+        let counters = match tenant {
             Some(TenantIndex(at)) => self.tenants.get(at as usize),
             None => self.unknown_tenant.as_ref(),
         };
-        if let Some(tally) = tally {
-            tally.count(worker, outcome);
+        if let Some(counters) = counters {
+            counters.count(worker, outcome);
         }
     }
 
     /// Returns the totals of a tenant, or of requests without a known tenant.
     pub fn totals(&self, tenant: Option<TenantIndex>, role: Role) -> Totals {
-        let tally = match tenant {
+        let counters = match tenant {
             Some(TenantIndex(at)) => self.tenants.get(at as usize),
             None => self.unknown_tenant.as_ref(),
         };
-        tally.map_or_else(Totals::default, |tally| tally.totals(role))
+        counters.map_or_else(Totals::default, |counters| counters.totals(role))
     }
 }
 

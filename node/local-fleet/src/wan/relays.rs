@@ -17,7 +17,7 @@ pub struct Route {
     /// The number of ports of the node.
     pub ports: u16,
     /// The delay and loss of datagrams.
-    pub weather: LinkConditions,
+    pub conditions: LinkConditions,
 }
 
 /// A thread with running links. It ends when this is dropped.
@@ -57,8 +57,8 @@ impl Drop for Relays {
     }
 }
 
-fn open(road: Route) -> io::Result<SocketAddr> {
-    let link = Link::bind(road.target, road.ports, road.weather)?;
+fn open(route: Route) -> io::Result<SocketAddr> {
+    let link = Link::bind(route.target, route.ports, route.conditions)?;
     let base = link.base()?;
     link.start();
     Ok(base)

@@ -32,10 +32,10 @@ fn drain_and_undrain_apply_to_this_node_by_default() {
         let warning = "no other node of region `eu` is left: its backends get no requests until one is back";
         let drained = json!([{"node": "node-1", "stage": "draining", "error": null, "warning": warning}]);
         assert_eq!(server.post("/v1/drain").await, (200, drained));
-        assert_eq!(server.state.departure.next().await, ShutdownOutput::Announce);
+        assert_eq!(server.state.drain_control.next().await, ShutdownOutput::Announce);
         let stays = json!([{"node": "node-1", "stage": "serving", "error": null}]);
         assert_eq!(server.post("/v1/undrain?node=node-1").await, (200, stays));
-        assert_eq!(server.state.departure.next().await, ShutdownOutput::Retract);
+        assert_eq!(server.state.drain_control.next().await, ShutdownOutput::Retract);
     });
 }
 
@@ -61,7 +61,7 @@ fn drain_warns_only_if_no_other_node_stays_in_region() {
 fn undrain_after_signal_fails_with_reason() {
     run(async {
         let server = start();
-        server.state.departure.tell(ShutdownInput::Signal).unwrap();
+        server.state.drain_control.tell(ShutdownInput::Signal).unwrap();
         let (status, told) = server.post("/v1/undrain").await;
         assert_eq!((status, &told[0]["stage"]), (200, &"draining".into()));
         assert!(told[0]["error"].as_str().unwrap().contains("a signal told the process to end"), "{told}");
@@ -72,7 +72,7 @@ fn undrain_after_signal_fails_with_reason() {
 fn drain_of_another_node_is_forwarded() {
     run(async {
         let mut server = start();
-        let (address, here) = (server.address, server.state.departure.clone());
+        let (address, here) = (server.address, server.state.drain_control.clone());
         let asking = raw(
             address,
             "POST /v1/drain?node=edge-1 HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
@@ -128,6 +128,6 @@ fn invalid_query_drains_no_node() {
         let page = "POST /v1/drain HTTP/1.1\r\nhost: localhost\r\norigin: https://evil.example\r\nconnection: close\r\n\r\n";
         let answer = raw(server.address, page).await;
         assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
-        assert_eq!(server.state.departure.stage(), ShutdownStage::Staying);
+        assert_eq!(server.state.drain_control.stage(), ShutdownStage::Staying);
     });
 }

@@ -204,7 +204,7 @@ fn status(state: &AdminState, rates: &NodeRates) -> api::Status {
     let total = rates.total;
     api::Status {
         error: None,
-        stage: state.departure.stage().label().to_owned(),
+        stage: state.drain_control.stage().label().to_owned(),
         unready: shared.unready_reasons().map(str::to_owned).collect(),
         // More digits would change with every sample.
         load: (shared.load() * 100.0).round() / 100.0,

@@ -64,7 +64,7 @@ impl RateSampler {
 
 impl Counted {
     fn now(snapshot: &Snapshot, at: Moment) -> Self {
-        let counters = |tenant| Role::ALL.map(|role| snapshot.tallies.totals(tenant, role));
+        let counters = |tenant| Role::ALL.map(|role| snapshot.request_counters.totals(tenant, role));
         let mut all = counters(None);
         let mut tenants = BTreeMap::new();
         for (index, tenant) in snapshot.policy.tenants.iter().enumerate() {
@@ -138,7 +138,7 @@ mod tests {
         let documents =
             ["acme", "beta"].map(|id| tenant(id, &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())]));
         let mut snapshot = snapshot(policy(&documents), ("node-1", "eu"), &[]);
-        snapshot.tallies = RequestCounters::new(&snapshot.policy, 1).into();
+        snapshot.request_counters = RequestCounters::new(&snapshot.policy, 1).into();
         let answered = Outcome {
             status: Some(200),
             reason: None,
@@ -149,7 +149,7 @@ mod tests {
         let mut sampler = RateSampler::default();
         let at = Moment::from_millis;
         let count = |index, count: u32, outcome: &Outcome| {
-            (0..count).for_each(|_| snapshot.tallies.count(Some(TenantIndex(index)), 0, outcome));
+            (0..count).for_each(|_| snapshot.request_counters.count(Some(TenantIndex(index)), 0, outcome));
         };
         count(0, 50, &answered);
         assert!(sampler.sample(&snapshot, at(10_000)).total.is_none());

@@ -35,7 +35,7 @@ impl Slot {
     /// did.
     pub(in crate::gateway) fn try_enter_pool(&self, asked: &TargetPool<'_>) -> bool {
         let counts = asked.state.counts();
-        let is_free = has_free_slot(asked) && counts.waiting.under_way() == 0;
+        let is_free = has_free_slot(asked) && counts.waiting.in_flight() == 0;
         if is_free {
             self.set_pool(counts);
         }
@@ -57,7 +57,7 @@ impl Slot {
             held: self.slots.holders.on_all_workers(HolderKey::new(resource, client)),
             slots_max: asked.pool.limits.requests_max,
             is_full: !has_free_slot(asked),
-            others_wait: counts.waiting.under_way() > 0,
+            others_wait: counts.waiting.in_flight() > 0,
             is_blocked_by_clients: self.slots.is_blocked_by_clients(resource, asked.pool.limits.requests_max),
         };
         let has_evicted = ask.is_full && self.slots.evict(resource, client);
@@ -86,7 +86,7 @@ impl Slot {
 }
 
 fn has_free_slot(asked: &TargetPool<'_>) -> bool {
-    asked.state.counts().requests.under_way() < asked.pool.limits.requests_max
+    asked.state.counts().requests.in_flight() < asked.pool.limits.requests_max
 }
 
 impl Slots {
@@ -115,7 +115,7 @@ impl Slots {
 
     /// Returns whether requests wait for one of the worker's slots.
     pub(in crate::gateway) fn has_waiting_requests(&self) -> bool {
-        self.waiting.under_way() > 0
+        self.waiting.in_flight() > 0
     }
 
     /// Returns the number of evicted requests that have not ended yet.

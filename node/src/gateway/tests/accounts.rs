@@ -52,7 +52,7 @@ impl LoggingNode {
     }
 
     fn totals(&self, tenant: Option<u32>, role: Role) -> Totals {
-        self.site.gateway.snapshot().tallies.totals(tenant.map(TenantIndex), role)
+        self.site.gateway.snapshot().request_counters.totals(tenant.map(TenantIndex), role)
     }
 
     async fn until_counted(&self, tenant: Option<u32>, role: Role, requests: u64) {
@@ -121,7 +121,7 @@ async fn overtaken_by(next: impl FnOnce(SocketAddr) -> Policy) -> Vec<Value> {
     eventually("the request is in flight", || shared.in_flight.total() == 1).await;
     let next = Arc::new(next(backend.address));
     shared.update(|snapshot| {
-        snapshot.tallies = Arc::new(snapshot.tallies.follow(&snapshot.policy, &next));
+        snapshot.request_counters = Arc::new(snapshot.request_counters.follow(&snapshot.policy, &next));
         snapshot.policy = next;
     });
     client.write_all(b"bc").await.unwrap();

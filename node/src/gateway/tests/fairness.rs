@@ -57,7 +57,7 @@ fn evicted(site: &TestNode) -> Vec<u64> {
 }
 
 fn refused(site: &TestNode, role: Role, reason: Reason) -> u64 {
-    site.gateway.snapshot().tallies.totals(Some(TenantIndex(0)), role).reasons[reason as usize]
+    site.gateway.snapshot().request_counters.totals(Some(TenantIndex(0)), role).reasons[reason as usize]
 }
 
 /// Starts a backend that sends an endless response for `/endless`, and echoes all other requests.

@@ -47,11 +47,11 @@ fn http_1_0_request_without_host_matches_tenant_by_path() {
 
 #[test]
 fn grpc_content_type_is_case_insensitive() {
-    let manner = |kind: &'static str| ErrorFormat::of(&Headers::from_iter([("content-type", kind)]));
+    let error_format = |kind: &'static str| ErrorFormat::of(&Headers::from_iter([("content-type", kind)]));
     for kind in ["application/grpc", "Application/GRPC+proto", "application/grpc; x=y"] {
-        assert_eq!(manner(kind), ErrorFormat::Grpc, "{kind}");
+        assert_eq!(error_format(kind), ErrorFormat::Grpc, "{kind}");
     }
     for kind in ["application/grpc-web", "application/grp", "text/plain"] {
-        assert_eq!(manner(kind), ErrorFormat::Http, "{kind}");
+        assert_eq!(error_format(kind), ErrorFormat::Http, "{kind}");
     }
 }

@@ -7,7 +7,7 @@ use super::*;
 /// Reads no request body, and never responds.
 #[derive(Default)]
 struct StalledHandler {
-    under_way: Rc<Cell<usize>>,
+    in_flight: Rc<Cell<usize>>,
 }
 
 impl Handler for StalledHandler {
@@ -16,9 +16,9 @@ impl Handler for StalledHandler {
         request: Box<ClientRequest<Upload>>,
         _: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-        let under_way = UnderWay::begin(&self.under_way);
+        let in_flight = UnderWay::begin(&self.in_flight);
         async move {
-            let _held = (under_way, request);
+            let _held = (in_flight, request);
             std::future::pending().await
         }
     }
@@ -38,10 +38,10 @@ impl Handler for StalledHandler {
 
 /// Sends a request and a part of its body.
 async fn upload(address: SocketAddr, deaf: &StalledHandler) -> TcpStream {
-    let before = deaf.under_way.get();
+    let before = deaf.in_flight.get();
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 1000000000\r\n\r\n").await.unwrap();
-    eventually("the handler gets the request", || deaf.under_way.get() == before + 1).await;
+    eventually("the handler gets the request", || deaf.in_flight.get() == before + 1).await;
     // More than the library reads ahead, and less than the kernel holds.
     stream.write_all(&vec![7; 128 * 1024]).await.unwrap();
     stream
@@ -56,7 +56,7 @@ fn reset_cancels_request_with_blocked_upload() {
         // Closing then resets the connection, and discards data that was not delivered.
         gone.set_zero_linger().unwrap();
         drop(gone);
-        eventually("the request is cancelled", || deaf.under_way.get() == 1).await;
+        eventually("the request is cancelled", || deaf.in_flight.get() == 1).await;
         eventually("the connection is closed", || running.open.count() == 2).await;
     });
 }
@@ -69,6 +69,6 @@ fn half_close_does_not_cancel_request_with_unread_upload() {
         let mut stream = upload(address, &deaf).await;
         stream.shutdown().await.unwrap();
         tokio::time::sleep(Duration::from_millis(300)).await;
-        assert_eq!(deaf.under_way.get(), 1);
+        assert_eq!(deaf.in_flight.get(), 1);
     });
 }

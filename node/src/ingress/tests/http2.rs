@@ -84,7 +84,7 @@ fn requests_on_one_connection_are_handled_concurrently() {
         let (send, slow) = open_request();
         let slow = sender.send_request(slow);
         let slow = tokio::task::spawn_local(slow);
-        eventually("the handler gets the slow request", || handler.under_way.get() == 1).await;
+        eventually("the handler gets the slow request", || handler.in_flight.get() == 1).await;
         let fast = request(full("ab"));
         let fast = sender.send_request(fast).await.unwrap();
         assert_eq!(fast.into_body().collect().await.unwrap().to_bytes(), "127.0.0.1 Ok(2)");
@@ -103,9 +103,9 @@ fn stream_reset_cancels_only_its_own_request() {
         let (_send, first) = open_request();
         let first = sender.send_request(first);
         let first = tokio::task::spawn_local(first);
-        eventually("the handler gets the request", || handler.under_way.get() == 1).await;
+        eventually("the handler gets the request", || handler.in_flight.get() == 1).await;
         first.abort();
-        eventually("the request is cancelled", || handler.under_way.get() == 0).await;
+        eventually("the request is cancelled", || handler.in_flight.get() == 0).await;
         let second = request(full(""));
         assert_eq!(sender.send_request(second).await.unwrap().status(), StatusCode::OK);
     });
@@ -353,7 +353,7 @@ fn shutdown_completes_open_requests_and_refuses_new_ones() {
         let (send, slow) = open_request();
         let slow = sender.send_request(slow);
         let slow = tokio::task::spawn_local(slow);
-        eventually("the handler gets the request", || handler.under_way.get() == 1).await;
+        eventually("the handler gets the request", || handler.in_flight.get() == 1).await;
         running.phase.send_replace(Phase::Closing);
         tokio::time::sleep(Duration::from_millis(500)).await;
         assert!(sender.send_request(request(full(""))).await.is_err(), "the client has received GOAWAY");

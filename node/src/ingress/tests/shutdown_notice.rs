@@ -82,12 +82,12 @@ async fn join_all(futures: impl Iterator<Item = impl Future<Output = String>>) -
 #[test]
 fn client_disconnect_cancels_pending_request() {
     run(async {
-        let under_way = Rc::new(Cell::new(0));
-        let count = Rc::clone(&under_way);
+        let in_flight = Rc::new(Cell::new(0));
+        let count = Rc::clone(&in_flight);
         let handler = Rc::new(HandlerFn(move |_| {
-            let under_way = UnderWay::begin(&count);
+            let in_flight = UnderWay::begin(&count);
             async move {
-                let _under_way = under_way;
+                let _in_flight = in_flight;
                 std::future::pending().await
             }
         }));
@@ -97,9 +97,9 @@ fn client_disconnect_cancels_pending_request() {
         {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(request.as_bytes()).await.unwrap();
-            eventually("the handler gets the request", || under_way.get() == 1).await;
+            eventually("the handler gets the request", || in_flight.get() == 1).await;
             drop(stream);
-            eventually("the request is cancelled", || under_way.get() == 0).await;
+            eventually("the request is cancelled", || in_flight.get() == 0).await;
         }
         eventually("the connection is closed", || running.open.count() == 1).await;
     });

@@ -68,12 +68,12 @@ fn half_closed_tls_client_gets_response() {
 fn disconnect_without_close_notify_cancels_pending_request() {
     run(async {
         let tls = TlsConfigs::new(b"http/1.1");
-        let under_way = Rc::new(Cell::new(0));
-        let count = Rc::clone(&under_way);
+        let in_flight = Rc::new(Cell::new(0));
+        let count = Rc::clone(&in_flight);
         let handler = Rc::new(HandlerFn(move |_| {
-            let under_way = UnderWay::begin(&count);
+            let in_flight = UnderWay::begin(&count);
             async move {
-                let _under_way = under_way;
+                let _in_flight = in_flight;
                 std::future::pending().await
             }
         }));
@@ -81,9 +81,9 @@ fn disconnect_without_close_notify_cancels_pending_request() {
             serve_secured(&handler, limits_with_long_timeouts(), &[], Some(Arc::clone(&tls.server)));
         let mut stream = tls.connect(address).await;
         stream.write_all(format!("{GET}\r\n").as_bytes()).await.unwrap();
-        eventually("the handler gets the request", || under_way.get() == 1).await;
+        eventually("the handler gets the request", || in_flight.get() == 1).await;
         drop(stream);
-        eventually("the request is cancelled", || under_way.get() == 0).await;
+        eventually("the request is cancelled", || in_flight.get() == 0).await;
     });
 }
 

@@ -61,7 +61,7 @@ pub(super) fn admin_state(
     let own = identity.own();
     Arc::new(AdminState {
         shared: Arc::clone(shared),
-        departure: Arc::clone(&setup.departure),
+        drain_control: Arc::clone(&setup.drain_control),
         view: fleet.view.clone(),
         tunnels: fleet.tracking.tunnels(),
         remote,

@@ -64,7 +64,7 @@ fn first_snapshot(
     let region = reload::place(&loaded.policy, &own).map_err(StartError::Region)?;
     let policy = Arc::new(loaded.policy.clone());
     let CheckedPolicy { policy, pools } = CheckedPolicy::unchecked(policy, &own.region, world.clock.now());
-    let tallies = RequestCounters::new(&policy, worker::workers(config));
+    let request_counters = RequestCounters::new(&policy, worker::workers(config));
     // Clients cannot know the machine's uptime to the microsecond.
     let budgets = Arc::new(Budgets::new(&policy, world.clock.now().as_micros()));
     Ok(Snapshot {
@@ -72,7 +72,7 @@ fn first_snapshot(
         locator: Arc::new(locator),
         mesh: Arc::new(MeshState::default()),
         pools,
-        tallies: Arc::new(tallies),
+        request_counters: Arc::new(request_counters),
         budgets,
         here: LocalNode { node: own.node.clone(), region },
     })

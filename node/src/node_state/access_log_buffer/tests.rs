@@ -38,14 +38,14 @@ fn entry(node: &str) -> Entry<'_> {
 #[test]
 fn lines_are_buffered_until_flush() {
     let (sender, mut receiver) = channel(1);
-    let lane = AccessLogBuffer::new(sender, Arc::default());
-    lane.write(&entry("a"));
-    lane.write(&entry("b"));
+    let buffer = AccessLogBuffer::new(sender, Arc::default());
+    buffer.write(&entry("a"));
+    buffer.write(&entry("b"));
     assert!(receiver.try_recv().is_err(), "two lines do not wake the writer");
-    lane.flush();
+    buffer.flush();
     let Ok(LogMessage::Lines { text, count }) = receiver.try_recv() else { panic!("no lines") };
     assert_eq!((count, text.split_inclusive(|byte| *byte == b'\n').count()), (2, 2));
-    lane.flush();
+    buffer.flush();
     assert!(receiver.try_recv().is_err(), "nothing is no batch");
 }
 
@@ -53,10 +53,10 @@ fn lines_are_buffered_until_flush() {
 fn full_batch_is_sent_and_lines_for_full_queue_are_counted() {
     let (sender, mut receiver) = channel(1);
     let drops = Arc::new(AtomicU64::new(0));
-    let lane = AccessLogBuffer::new(sender, Arc::clone(&drops));
+    let buffer = AccessLogBuffer::new(sender, Arc::clone(&drops));
     let mut written = 0;
     while drops.load(Ordering::Relaxed) == 0 {
-        lane.write(&entry("node"));
+        buffer.write(&entry("node"));
         written += 1;
         assert!(written < 10_000, "nothing is ever dropped");
     }
@@ -68,8 +68,8 @@ fn full_batch_is_sent_and_lines_for_full_queue_are_counted() {
 #[test]
 fn remaining_lines_are_sent_on_drop() {
     let (sender, mut receiver) = channel(1);
-    let lane = AccessLogBuffer::new(sender, Arc::default());
-    lane.write(&entry("a"));
-    drop(lane);
+    let buffer = AccessLogBuffer::new(sender, Arc::default());
+    buffer.write(&entry("a"));
+    drop(buffer);
     assert!(matches!(receiver.try_recv(), Ok(LogMessage::Lines { count: 1, .. })));
 }

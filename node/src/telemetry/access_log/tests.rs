@@ -9,9 +9,9 @@ use graticule_node_core::outcome::{Outcome, Protocol, Role};
 use super::*;
 use crate::testing::{eventually, run};
 
-fn line(lane: &AccessLogBuffer, node: &str) {
+fn line(buffer: &AccessLogBuffer, node: &str) {
     let outcome = Outcome::refused(Role::Edge, graticule_node_core::Reason::Draining);
-    lane.write(&Entry {
+    buffer.write(&Entry {
         ended_us: 0,
         node,
         outcome: &outcome,
@@ -24,7 +24,7 @@ fn line(lane: &AccessLogBuffer, node: &str) {
         first_byte: None,
         personal: None,
     });
-    lane.flush();
+    buffer.flush();
 }
 
 #[test]
@@ -33,14 +33,14 @@ fn moved_file_is_written_until_reopened_and_no_line_is_lost() {
         let directory = tempfile::tempdir().unwrap();
         let (path, moved) = (directory.path().join("access.log"), directory.path().join("access.log.1"));
         let log = AccessLog::start(&World::system(), path.clone(), Threads::Own).unwrap();
-        let (lane, counts) = (log.lane(), log.counts());
-        line(&lane, "first");
+        let (buffer, counts) = (log.buffer(), log.counts());
+        line(&buffer, "first");
         eventually("the first line is written", || counts.written.load(Ordering::Relaxed) == 1).await;
         std::fs::rename(&path, &moved).unwrap();
-        line(&lane, "second");
+        line(&buffer, "second");
         log.reopen();
-        line(&lane, "third");
-        drop(lane);
+        line(&buffer, "third");
+        drop(buffer);
         log.finish().await;
         let read = |path| std::fs::read_to_string(path).unwrap();
         let (old, new) = (read(&moved), read(&path));
@@ -113,22 +113,22 @@ fn incomplete_line_on_full_disk_does_not_corrupt_others() {
         let room = |bytes| disk.0.lock().unwrap().1 = bytes;
         let world = World { disk: Arc::new(disk.clone()), ..World::system() };
         let log = AccessLog::start(&world, "log".into(), Threads::Own).unwrap();
-        let (lane, counts) = (log.lane(), log.counts());
+        let (buffer, counts) = (log.buffer(), log.counts());
         let results = || counts.results().map(|(_, count)| count);
-        line(&lane, "written to a full disk");
+        line(&buffer, "written to a full disk");
         eventually("the write fails", || results() == [0, 0, 1]).await;
         room(1_000);
-        line(&lane, "first");
+        line(&buffer, "first");
         eventually("the line is written", || results() == [1, 0, 1]).await;
         let whole = disk.0.lock().unwrap().0.len();
         room(whole + 10);
-        line(&lane, "torn");
+        line(&buffer, "torn");
         eventually("the write fails", || results() == [1, 0, 2]).await;
-        line(&lane, "lost");
+        line(&buffer, "lost");
         eventually("the second write fails", || results() == [1, 0, 3]).await;
         room(10_000);
-        line(&lane, "last");
-        drop(lane);
+        line(&buffer, "last");
+        drop(buffer);
         log.finish().await;
         assert_eq!(results(), [2, 0, 3]);
         let text = String::from_utf8(disk.0.lock().unwrap().0.clone()).unwrap();

@@ -22,7 +22,7 @@ async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Metrics {
     let address = "127.0.0.1:9".parse().unwrap();
     let policy = policy(&["acme", "beta"].map(|id| tenant(id, &["DE"], &[("eu", address)])));
     let mut snapshot = snapshot(policy, ("node-1", "eu"), &[]);
-    snapshot.tallies = Arc::new(RequestCounters::new(&snapshot.policy, 1));
+    snapshot.request_counters = Arc::new(RequestCounters::new(&snapshot.policy, 1));
     let (shared, _) = NodeState::new(snapshot, 1);
     Metrics::new(MetricsSources {
         shared: Arc::new(shared),
@@ -51,7 +51,7 @@ fn samples(page: &str) -> BTreeMap<String, f64> {
 }
 
 fn count(metrics: &Metrics, tenant: Option<u32>, outcome: &Outcome) {
-    metrics.sources.shared.snapshot().tallies.count(tenant.map(TenantIndex), 0, outcome);
+    metrics.sources.shared.snapshot().request_counters.count(tenant.map(TenantIndex), 0, outcome);
 }
 
 #[test]

@@ -82,10 +82,10 @@ fn collector_receives_spans_and_metrics() {
             }
         })
         .await;
-        let (lane, spans) = SpanSender::new(1.0, 100);
-        lane.push(span());
+        let (span_sender, spans) = SpanSender::new(1.0, 100);
+        span_sender.push(span());
         let metrics = metrics().await;
-        let counts = Arc::clone(lane.counts());
+        let counts = Arc::clone(span_sender.counts());
         let endpoint = collector.address.to_string().parse().unwrap();
         let sending = export(
             World::system(),
@@ -114,9 +114,9 @@ fn collector_receives_spans_and_metrics() {
 #[test]
 fn spans_without_collector_are_counted_as_failed() {
     run(async {
-        let (lane, spans) = SpanSender::new(1.0, 100);
-        lane.push(span());
-        let counts = Arc::clone(lane.counts());
+        let (span_sender, spans) = SpanSender::new(1.0, 100);
+        span_sender.push(span());
+        let counts = Arc::clone(span_sender.counts());
         let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let endpoint = gone.to_string().parse().unwrap();
         let metrics = metrics().await;
@@ -181,9 +181,9 @@ fn metrics_do_not_wait_for_a_collector_that_is_slow_with_traces() {
             }
         })
         .await;
-        let (lane, spans) = SpanSender::new(1.0, 100);
-        lane.push(span());
-        let counts = Arc::clone(lane.counts());
+        let (span_sender, spans) = SpanSender::new(1.0, 100);
+        span_sender.push(span());
+        let counts = Arc::clone(span_sender.counts());
         let endpoint = collector.address.to_string().parse().unwrap();
         let (metrics, background) = (metrics().await, background());
         let export_of = Export { endpoint, resource: resource(), spans, counts, metrics, background };

@@ -36,8 +36,8 @@ impl Exchange {
 
     /// Prevents further exchanges on the connection if it is shared.
     pub(super) fn retire_shared(&self) {
-        if let Connection::Http2(lane) = &self.connection {
-            lane.retire();
+        if let Connection::Http2(permit) = &self.connection {
+            permit.retire();
         }
     }
 

@@ -88,7 +88,7 @@ impl RequestContent {
 impl Http2Connections {
     /// Reserves a stream on an open connection, if one has room. Data also needs room in the
     /// connection's flow control window, which bodies that the backend does not read may have exhausted.
-    pub(super) fn lane(&self, load: RequestContent) -> Option<StreamPermit> {
+    pub(super) fn permit(&self, load: RequestContent) -> Option<StreamPermit> {
         if load == RequestContent::Authentication {
             return None;
         }
@@ -113,8 +113,8 @@ impl Http2Connections {
             return Ok(StreamPermit::on(Rc::new(handshake(stream).await.map_err(Some)?)));
         }
         let _turn = self.opening.lock().await;
-        if let Some(lane) = self.lane(load) {
-            return Ok(lane);
+        if let Some(permit) = self.permit(load) {
+            return Ok(permit);
         }
         if self.open.borrow().len() >= CONNECTIONS_MAX {
             return self.least_used().ok_or(None);
@@ -255,10 +255,10 @@ pub(super) fn is_unprocessed(error: &Error) -> bool {
 /// Determines how to request an upgrade (RFC 8441); `None` if the request asks for none.
 pub(super) fn upgrade(
     request: &UpstreamRequest,
-    lane: &StreamPermit,
+    permit: &StreamPermit,
 ) -> Option<Result<UpgradeConversion, Reason>> {
     request.is_upgrade.then(|| {
-        if lane.supports_upgrades() {
+        if permit.supports_upgrades() {
             upgrade_to_connect(&request.method, &request.headers)
         } else {
             Err(Reason::NotSupported)

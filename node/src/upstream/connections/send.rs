@@ -58,12 +58,12 @@ impl Exchange {
 
     async fn run_http2(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Sent {
         let tls = self.in_flight.backend().endpoint.tls.is_some();
-        let Connection::Http2(lane) = &mut self.connection else { return Err(BROKEN) };
-        let asked = http2::upgrade(outgoing.request, lane).transpose().map_err(Failure::sent)?;
+        let Connection::Http2(permit) = &mut self.connection else { return Err(BROKEN) };
+        let asked = http2::upgrade(outgoing.request, permit).transpose().map_err(Failure::sent)?;
         let upload = Upload::begin(outgoing, ReplayRetention::UntilProcessed);
         let progress = upload.progress();
         self.wanted = UploadGuard::new(progress.clone());
-        let mut sending = pin!(lane.send(http2::request(outgoing, asked.as_ref(), upload, tls)));
+        let mut sending = pin!(permit.send(http2::request(outgoing, asked.as_ref(), upload, tls)));
         let mut timeout = ResponseTimeout::new(limit, progress, None);
         let sent = poll_fn(|cx| match sending.as_mut().poll(cx) {
             Poll::Pending => timeout.poll(cx).map(|()| None),
@@ -98,8 +98,8 @@ impl Exchange {
         let stream = hyper::upgrade::on(&mut response).await.map_err(|_| BROKEN)?;
         let input = outgoing.body.reader(ReplayRetention::Nothing).ok_or(BROKEN)?;
         let upgraded = Upgraded::http2(stream, input);
-        if let Connection::Http2(lane) = &self.connection {
-            lane.track_body(upgraded.progress());
+        if let Connection::Http2(permit) = &self.connection {
+            permit.track_body(upgraded.progress());
         }
         let mut response = Response::from_parts(status, headers, PooledBody::upgraded(upgraded, self));
         let mut status = status;

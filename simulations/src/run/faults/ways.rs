@@ -19,7 +19,7 @@ type Pairs = BTreeSet<(String, String)>;
 
 struct Fault {
     pairs: Pairs,
-    weather: LinkImpairment,
+    impairment: LinkImpairment,
     cut: bool,
 }
 
@@ -29,8 +29,8 @@ impl LinkFaults {
     }
 
     /// Starts the fault with this number.
-    pub(super) fn begin(&self, number: u64, pairs: &Pairs, weather: LinkImpairment, cut: bool) {
-        self.faults.borrow_mut().insert(number, Fault { pairs: pairs.clone(), weather, cut });
+    pub(super) fn begin(&self, number: u64, pairs: &Pairs, impairment: LinkImpairment, cut: bool) {
+        self.faults.borrow_mut().insert(number, Fault { pairs: pairs.clone(), impairment, cut });
         self.reshape(pairs);
     }
 
@@ -57,7 +57,7 @@ impl LinkFaults {
         let faults = self.faults.borrow();
         faults.values().filter(|fault| fault.pairs.contains(&pair)).fold(base, |link, fault| {
             let LinkImpairment { latency, jitter, loss, duplicates, reordered, bytes_per_second } =
-                fault.weather;
+                fault.impairment;
             let narrower = [link.bytes_per_second, bytes_per_second].into_iter().flatten().min();
             Link {
                 latency: link.latency + latency,

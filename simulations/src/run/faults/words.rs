@@ -18,8 +18,8 @@ pub(super) fn words(fault: &Fault) -> String {
             let groups: Vec<_> = groups.iter().map(|group| list(group)).collect();
             format!("partition: {}", groups.join(" | "))
         }
-        Fault::Link { from, to, weather } => {
-            format!("from {} to {}: {}", list(from), list(to), weather_words(weather))
+        Fault::Link { from, to, impairment } => {
+            format!("from {} to {}: {}", list(from), list(to), impairment_words(impairment))
         }
         Fault::Clock { nodes, drift_ppm } => format!("clocks of {} drift by {drift_ppm} ppm", list(nodes)),
         Fault::Backends { regions, tenant, how } => {
@@ -41,23 +41,23 @@ pub(super) fn words(fault: &Fault) -> String {
     }
 }
 
-fn weather_words(weather: &LinkImpairment) -> String {
+fn impairment_words(impairment: &LinkImpairment) -> String {
     let mut words = Vec::new();
     let mut time = |what: &str, time: Duration| {
         if !time.is_zero() {
             words.push(format!("{time:?} {what}"));
         }
     };
-    time("longer", weather.latency);
-    time("jitter", weather.jitter);
+    time("longer", impairment.latency);
+    time("jitter", impairment.jitter);
     for (what, share) in
-        [("lost", weather.loss), ("twice", weather.duplicates), ("out of order", weather.reordered)]
+        [("lost", impairment.loss), ("twice", impairment.duplicates), ("out of order", impairment.reordered)]
     {
         if share > 0.0 {
             words.push(format!("{} % {what}", share * 100.0));
         }
     }
-    words.extend(weather.bytes_per_second.map(|rate| format!("{rate} bytes/s")));
+    words.extend(impairment.bytes_per_second.map(|rate| format!("{rate} bytes/s")));
     words.join(", ")
 }
 
@@ -68,8 +68,9 @@ mod tests {
     #[test]
     fn faults_are_described_with_everything_that_they_change() {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        let weather = LinkImpairment { latency: Duration::from_millis(40), loss: 0.25, ..Default::default() };
-        let link = Fault::Link { from: names(&["eu-1"]), to: names(&["us-1", "us-2"]), weather };
+        let impairment =
+            LinkImpairment { latency: Duration::from_millis(40), loss: 0.25, ..Default::default() };
+        let link = Fault::Link { from: names(&["eu-1"]), to: names(&["us-1", "us-2"]), impairment };
         assert_eq!(words(&link), "from eu-1 to us-1, us-2: 40ms longer, 25 % lost");
         let groups = vec![names(&["eu-1", "eu-2"]), names(&["us-1"])];
         assert_eq!(words(&Fault::Partition { groups }), "partition: eu-1, eu-2 | us-1");

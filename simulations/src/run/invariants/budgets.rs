@@ -40,7 +40,7 @@ fn admissions(stage: &RunContext, host: &str) -> Vec<(Duration, Duration)> {
     let mut first = BTreeMap::new();
     for receipt in stage.driver.received_from(0) {
         if receipt.host == host && marked(&receipt.target).is_some() {
-            let times = (super::sent_of(stage, &receipt.target), stage.chronicle.since_beginning(receipt.at));
+            let times = (super::sent_of(stage, &receipt.target), stage.recorder.since_beginning(receipt.at));
             first.entry(receipt.target).or_insert(times);
         }
     }

@@ -27,7 +27,9 @@ pub(in crate::run) fn called_dead(stage: &RunContext, node: &str, dead: &str) {
 fn is_borne_by_gossip(fault: &Fault) -> bool {
     match fault {
         Fault::Cut { .. } | Fault::Partition { .. } => false,
-        Fault::Link { weather, .. } => weather.loss <= LOSS_BORNE && weather.bytes_per_second.is_none(),
+        Fault::Link { impairment, .. } => {
+            impairment.loss <= LOSS_BORNE && impairment.bytes_per_second.is_none()
+        }
         _ => true,
     }
 }
@@ -36,7 +38,7 @@ fn is_borne_by_gossip(fault: &Fault) -> bool {
 /// simultaneously.
 fn slowest(scenario: &Scenario) -> Duration {
     let slow = |occurrence: &Occurrence| match &scenario.faults[occurrence.fault].fault {
-        Fault::Link { weather, .. } => weather.latency + weather.jitter,
+        Fault::Link { impairment, .. } => impairment.latency + impairment.jitter,
         _ => Duration::ZERO,
     };
     let all = scenario.occurrences();

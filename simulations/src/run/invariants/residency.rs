@@ -56,10 +56,10 @@ pub(super) fn decided_since(
 /// Returns the maximum additional latency between two nodes due to faults.
 fn longer(stage: &RunContext, from: &str, to: &str) -> Duration {
     let longer = stage.scenario.faults.iter().map(|timed| match &timed.fault {
-        Fault::Link { from: here, to: there, weather }
+        Fault::Link { from: here, to: there, impairment }
             if here.iter().any(|node| node == from) && there.iter().any(|node| node == to) =>
         {
-            weather.latency + weather.jitter
+            impairment.latency + impairment.jitter
         }
         _ => Duration::ZERO,
     });

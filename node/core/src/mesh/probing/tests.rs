@@ -47,7 +47,7 @@ struct Two {
     tunnels: [[Option<ProbedTunnel>; 2]; 2],
     one_way: Duration,
     now: Moment,
-    under_way: Vec<(Moment, Crossed)>,
+    in_flight: Vec<(Moment, Crossed)>,
     crossed: Vec<Crossed>,
     /// When probes have arrived at each side.
     heard: [Vec<Moment>; 2],
@@ -59,8 +59,8 @@ impl Two {
         let mut sides = [Probing::new(&a, &b), Probing::new(&b, &a)];
         let tunnels = [A, B]
             .map(|side| [A, B].map(|dialler| dialled[dialler].then(|| sides[side].tunnel(dialler == side))));
-        let (under_way, crossed) = (Vec::new(), Vec::new());
-        Self { sides, tunnels, one_way, now: at(0), under_way, crossed, heard: [Vec::new(), Vec::new()] }
+        let (in_flight, crossed) = (Vec::new(), Vec::new());
+        Self { sides, tunnels, one_way, now: at(0), in_flight, crossed, heard: [Vec::new(), Vec::new()] }
     }
 
     /// Runs for `time`. `loses` returns whether a probe is lost.
@@ -73,7 +73,7 @@ impl Two {
                 Some((self.sides[side].due(probed, INTERVAL)?.max(self.now), side, tunnel))
             });
             let due = due.min_by_key(|(at, ..)| *at);
-            let arrival = self.under_way.iter().map(|(at, _)| *at).min();
+            let arrival = self.in_flight.iter().map(|(at, _)| *at).min();
             match (due, arrival) {
                 (_, Some(at)) if at <= end && due.is_none_or(|(due, ..)| at <= due) => {
                     self.arrive(at, &mut loses);
@@ -93,15 +93,15 @@ impl Two {
         let mut crossed = Crossed { left: self.now, from, tunnel, probe, lost: false };
         crossed.lost = loses(&crossed);
         if !crossed.lost {
-            self.under_way.push((self.now + self.one_way, crossed.clone()));
+            self.in_flight.push((self.now + self.one_way, crossed.clone()));
         }
         self.crossed.push(crossed);
     }
 
     fn arrive(&mut self, moment: Moment, loses: &mut impl FnMut(&Crossed) -> bool) {
         self.now = moment;
-        let first = self.under_way.iter().position(|(at, _)| *at == moment).unwrap();
-        let (_, Crossed { from, tunnel, probe, .. }) = self.under_way.remove(first);
+        let first = self.in_flight.iter().position(|(at, _)| *at == moment).unwrap();
+        let (_, Crossed { from, tunnel, probe, .. }) = self.in_flight.remove(first);
         let to = 1 - from;
         let Some(probed) = self.tunnels[to][tunnel].as_mut() else { return };
         self.heard[to].push(moment);

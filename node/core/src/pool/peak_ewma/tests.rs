@@ -74,18 +74,18 @@ struct Rehearsal {
     state: PoolState,
     backends: [PeakEwma; 3],
     /// The end, backend and duration of each request in flight.
-    under_way: Vec<(Moment, usize, Duration)>,
+    in_flight: Vec<(Moment, usize, Duration)>,
     chance: u32,
     now: Moment,
 }
 
 impl Loads for Rehearsal {
     fn requests(&self, member: usize) -> u32 {
-        self.under_way.iter().filter(|(_, at, _)| *at == member).count() as u32
+        self.in_flight.iter().filter(|(_, at, _)| *at == member).count() as u32
     }
 
     fn all_requests(&self) -> u32 {
-        self.under_way.len() as u32
+        self.in_flight.len() as u32
     }
 
     fn expected_micros(&self, member: usize, now: Moment) -> Option<f32> {
@@ -99,7 +99,7 @@ impl Rehearsal {
     fn new(chance: u32) -> Self {
         let members = (0..3).map(|at| member(at.into(), address(at))).collect();
         let state = PoolState::new(&Pool::of([]), members, false, Arc::default(), START);
-        Self { state, backends: Default::default(), under_way: Vec::new(), chance, now: START }
+        Self { state, backends: Default::default(), in_flight: Vec::new(), chance, now: START }
     }
 
     /// Runs for some seconds with this latency of the last backend; others take 0.2 ms. Returns the
@@ -114,15 +114,15 @@ impl Rehearsal {
             let chosen = self.state.choose(&ask, self).unwrap();
             self.backends[chosen].asked(self.now);
             let took = if chosen == 2 { latency } else { Duration::from_micros(200) };
-            self.under_way.push((self.now + took, chosen, took));
+            self.in_flight.push((self.now + took, chosen, took));
             got[chosen] += 1;
         }
         got
     }
 
     fn end_what_is_over(&mut self) {
-        let (over, rest) = self.under_way.iter().partition(|(end, ..)| *end <= self.now);
-        self.under_way = rest;
+        let (over, rest) = self.in_flight.iter().partition(|(end, ..)| *end <= self.now);
+        self.in_flight = rest;
         let mut over: Vec<_> = over;
         over.sort_unstable();
         for (end, at, took) in over {

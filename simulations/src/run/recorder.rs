@@ -203,11 +203,11 @@ mod tests {
 
     #[test]
     fn text_with_several_lines_becomes_one_trace_line() {
-        let chronicle = EventRecorder::new(Instant::now());
-        chronicle.note("log", "eu-1", "WARN invalid document\n  help: fix it");
+        let recorder = EventRecorder::new(Instant::now());
+        recorder.note("log", "eu-1", "WARN invalid document\n  help: fix it");
         let what = "text in\ntwo lines".to_owned();
-        chronicle.violation(InvariantViolation { invariant: "no-task-died", node: None, what });
-        let pages = chronicle.pages();
+        recorder.violation(InvariantViolation { invariant: "no-task-died", node: None, what });
+        let pages = recorder.pages();
         let lines: Vec<_> = pages.lines.iter().map(|(_, line)| &*line.what).collect();
         assert_eq!(lines, ["WARN invalid document; help: fix it", "no-task-died: text in; two lines"]);
         // The report finds the trace line of a violation by this text.
