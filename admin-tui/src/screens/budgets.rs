@@ -12,7 +12,7 @@ use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "budgets",
-    summary: "demand and use of each budget; a row shows the share of each node",
+    summary: "demand and use of each budget; a row shows the nodes that use it",
     columns: |_| titles(&["BUDGET", "DEMAND/S", "USED/S", "ENFORCEMENT", "LIMIT", "STEWARD"]),
     lists: &[List::Budgets],
     rows,
@@ -25,7 +25,7 @@ fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
 }
 
 fn row(budget: &Budget) -> Row {
-    let is_broken = budget.enforcement == "no-lease" || budget.problem.is_some();
+    let is_broken = budget.warning().is_some();
     let cells = vec![
         Cell::text(budget.key()),
         rate(budget.demand_per_s)
@@ -40,8 +40,18 @@ fn row(budget: &Budget) -> Row {
 
 fn detail(fleet: &Fleet, key: &str) -> Option<Value> {
     let states = fleet.budgets.items.values().filter(|state| state.item.key() == key);
-    let by_node: BTreeMap<_, _> = states.map(|state| (state.reporter.as_str(), &state.item)).collect();
+    let by_node: BTreeMap<_, _> =
+        states.map(|state| (state.reporter.as_str(), summary(&state.item))).collect();
     value(Some(&by_node).filter(|by_node| !by_node.is_empty()))
+}
+
+fn summary(state: &Budget) -> String {
+    let Budget { enforcement, used_per_s, demand_per_s, .. } = state;
+    let warning = state.warning().map(|warning| format!("; {warning}")).unwrap_or_default();
+    format!(
+        "{enforcement}, share {}, {used_per_s:.1} of {demand_per_s:.1} per second{warning}",
+        state.share_shown()
+    )
 }
 
 /// Demand and use are estimates, so small differences do not mean that requests are rejected.

@@ -330,7 +330,7 @@ fn budget(tenant: &str, enforcement: &str, used: f64) -> Value {
     json!({
         "tenant": tenant, "name": "all", "limit": "1000/s, burst 200, strict", "shadow": false,
         "enforcement": enforcement, "share": used / 1_000.0, "demand_per_s": used + 12.0, "used_per_s": used,
-        "steward": "eu-central-1",
+        "steward": "eu-central-1", "exceeded": 7,
     })
 }
 

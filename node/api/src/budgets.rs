@@ -27,12 +27,14 @@ pub struct Budget {
     pub shadow: bool,
     /// `local`, `idle`, `exact`, `approximate` or `no-lease`.
     pub enforcement: String,
-    /// The node's part of the rate, from 0 to 1, if the budget is fleet-wide.
+    /// The node's part of the rate, from 0 to 1, if the budget is fleet-wide and not idle.
     pub share: Option<f64>,
     /// Requests per second that the budget counts.
     pub demand_per_s: f64,
     /// Requests per second that are within the budget.
     pub used_per_s: f64,
+    /// Requests beyond the budget since the node started.
+    pub exceeded: u64,
     /// Requests in flight, if the budget limits them.
     pub in_flight: Option<u32>,
     /// The node that grants leases, if the budget is fleet-wide and this node reaches one.
@@ -51,6 +53,18 @@ impl Budget {
     /// Returns the limit in words, marked if it rejects nothing.
     pub fn limit_shown(&self) -> String {
         format!("{}{}", self.limit, if self.shadow { " (shadow)" } else { "" })
+    }
+
+    /// Returns the share in percent, or `-`.
+    pub fn share_shown(&self) -> String {
+        self.share.map_or_else(|| "-".to_owned(), |share| format!("{:.1} %", share * 100.0))
+    }
+
+    /// Returns what an operator has to know beyond the numbers.
+    pub fn warning(&self) -> Option<&str> {
+        let is_blocked = self.enforcement == "no-lease" && !self.shadow;
+        let blocked = "a strict budget has no lease and rejects its requests; `graticule voter list` shows whether there is a leader";
+        self.problem.as_deref().or(is_blocked.then_some(blocked))
     }
 
     /// Sums up the states at several nodes for each budget. A sum has the worst enforcement, and no share.
@@ -73,6 +87,7 @@ impl Budget {
             self.enforcement.clone_from(&other.enforcement);
         }
         self.demand_per_s += other.demand_per_s;
+        self.exceeded = self.exceeded.saturating_add(other.exceeded);
         self.used_per_s += other.used_per_s;
         self.in_flight = self.in_flight.map(|sum| sum.saturating_add(other.in_flight.unwrap_or(0)));
         self.steward = self.steward.take().or_else(|| other.steward.clone());

@@ -17,17 +17,21 @@ pub(super) fn describe(limiter: &Limiter, leases: &LeaseStatus) -> Budget {
         limit: budget.limit.to_string(),
         shadow: budget.shadow,
         enforcement: reading.enforcement.label().to_owned(),
-        share: leases.map(|_| rounded(reading.share)),
+        share: leases.filter(|_| reading.enforcement != Enforcement::Idle).map(|_| rounded(reading.share)),
         demand_per_s: rounded(reading.demand),
         used_per_s: rounded(reading.usage),
+        exceeded: meter.exceeded(),
         in_flight: matches!(budget.limit, BudgetLimit::InFlight(_)).then(|| meter.in_flight()),
         steward: leases.and_then(|leases| leases.steward.clone()),
         problem: leases.and_then(|leases| leases.violation).map(|violation| violation.to_string()),
     }
 }
 
-/// Returns whether a budget has requests at this node, or would reject them all.
+/// Returns whether a budget has requests at this node, has rejected some, or would reject them all.
 pub(super) fn is_notable(limiter: &Limiter) -> bool {
     let reading = limiter.meter.reading();
-    reading.demand > 0.0 || limiter.meter.in_flight() > 0 || reading.enforcement == Enforcement::NoLease
+    reading.demand > 0.0
+        || limiter.meter.exceeded() > 0
+        || limiter.meter.in_flight() > 0
+        || reading.enforcement == Enforcement::NoLease
 }

@@ -32,9 +32,9 @@ pub(super) fn run(BudgetOptions { tenant, admin }: BudgetOptions) -> Result<(), 
         states.sort_by(|one, other| one.item.name.cmp(&other.item.name));
         print(format_args!("\n{}", by_node(&states)));
     }
-    let problems = states.iter().filter_map(|state| Some((&state.reporter, state.item.problem.as_ref()?)));
+    let problems = states.iter().filter_map(|state| Some((&state.reporter, state.item.warning()?)));
     for (node, problem) in problems.collect::<BTreeSet<_>>() {
-        print_error(format_args!("warning: {node}: {}", problem.escape_debug()));
+        print_error(format_args!("warning: {node}: {}", problem.replace(char::is_control, " ")));
     }
     Ok(())
 }
@@ -48,17 +48,18 @@ pub(super) fn totals(budgets: &[Budget]) -> String {
             budget.limit_shown(),
             demand,
             used,
+            budget.exceeded.to_string(),
             budget.enforcement.clone(),
             or_dash(budget.steward.as_ref()),
         ]
     };
     let rows: Vec<_> = budgets.iter().map(row).collect();
-    table(&["BUDGET", "LIMIT", "DEMAND/S", "USED/S", "ENFORCEMENT", "STEWARD"], &rows)
+    table(&["BUDGET", "LIMIT", "DEMAND/S", "USED/S", "EXCEEDED", "ENFORCEMENT", "STEWARD"], &rows)
 }
 
 fn by_node(states: &[Reported<Budget>]) -> String {
     let row = |Reported { reporter, item, .. }: &Reported<Budget>| {
-        let share = or_dash(item.share.map(|share| format!("{:.1} %", share * 100.0)));
+        let share = item.share_shown();
         let (demand, used) = (rate(item.demand_per_s), rate(item.used_per_s));
         vec![
             item.key(),

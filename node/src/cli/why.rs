@@ -62,8 +62,16 @@ pub(crate) fn explain(why: &Why) -> String {
         ]
     };
     let rows: Vec<_> = why.candidates.iter().map(row).collect();
-    let budgets =
-        if why.budgets.is_empty() { String::new() } else { format!("\n\n{}", budget::totals(&why.budgets)) };
+    let budgets = if why.budgets.is_empty() {
+        String::new()
+    } else {
+        let warning = why.budgets.iter().find_map(|budget| Some(format!("\nwarning: {}", budget.warning()?)));
+        format!(
+            "\n\nbudgets at this edge, which may reject the request:\n{}{}",
+            budget::totals(&why.budgets),
+            warning.unwrap_or_default()
+        )
+    };
     format!(
         "{} {} at {} ({}): {outcome}\n{country}; {} {record} record the request\n\n{}{budgets}",
         why.tenant,

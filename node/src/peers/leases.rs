@@ -12,9 +12,11 @@ use super::streams::{exchange, read_all};
 use crate::message::BodyError;
 
 impl Mesh {
-    /// Returns the number of live nodes that are not draining.
-    pub(crate) fn serving_nodes(&self) -> u32 {
-        self.view.borrow().live().filter(|node| !node.draining).count() as u32
+    /// Returns into how many equal shares a budget is divided: one for each live node that is not draining, or
+    /// for each holder in the log. A node that is cut off sees fewer live nodes, but no change of the log.
+    pub(crate) fn equal_shares(&self) -> u32 {
+        let holders = self.history.as_ref().map_or(0, |history| history.state().catalogue.holders().len());
+        self.view.borrow().live().filter(|node| !node.draining).count().max(holders) as u32
     }
 
     /// Sends an ask to a node, which may be this one. Returns `None` if there is no answer.

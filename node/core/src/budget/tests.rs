@@ -81,3 +81,12 @@ fn retry_after_is_rounded_up() {
     admit(&budgets, "/", 1).unwrap();
     assert_eq!(admit(&budgets, "/", 1).unwrap_err().retry_after_seconds(), 8, "7.5 s");
 }
+
+#[test]
+fn budget_for_get_also_counts_head() {
+    let (budgets, headers) = (budgets("a = { rate = '1/s', methods = ['GET'] }"), &Headers::new());
+    let applies = |method| {
+        budgets.all[0].budget.applies_to(&Content { method: &method, path: "/", query: "", headers }, &[])
+    };
+    assert_eq!([Method::GET, Method::HEAD, Method::PUT].map(applies), [true, true, false]);
+}

@@ -15,6 +15,7 @@ mod account;
 mod clock_check;
 mod discovery;
 mod rate_estimate;
+mod traffic;
 
 use account::{Account, Circumstances};
 use clock_check::ClockCheck;
@@ -93,7 +94,7 @@ impl Holder {
         before.for_each(|account| account.close(now));
     }
 
-    /// Measures demand, and updates buckets and gauges. `nodes` is the number of live nodes.
+    /// Measures demand, and updates buckets and gauges. `nodes` is the number of equal shares.
     pub fn sample(&mut self, nodes: u32, now: Moment) {
         self.circumstances.nodes = nodes;
         for account in &mut self.accounts {

@@ -3,7 +3,7 @@
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
-use super::portion::Portion;
+use super::portion::{Demand, Portion};
 use crate::budget::BudgetKey;
 use crate::codec;
 
@@ -53,9 +53,9 @@ pub(super) struct Listing {
     pub(super) burst: u32,
     #[n(2)]
     pub(super) held: Portion,
-    /// The share that the node could use; `None` if it wants no lease.
+    /// `None` if the node wants no lease.
     #[n(3)]
-    pub(super) demand: Option<u32>,
+    pub(super) demand: Option<Demand>,
 }
 
 /// The response to an [`Ask`].

@@ -16,6 +16,17 @@ pub(super) struct Portion {
     pub(super) burst: u32,
 }
 
+/// The shares that a node could use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
+pub(super) struct Demand {
+    /// At the current rate of requests.
+    #[n(0)]
+    pub(super) current: u32,
+    /// On average, including pauses between bursts.
+    #[n(1)]
+    pub(super) average: u32,
+}
+
 /// The share that is the whole rate.
 pub(super) const WHOLE: u32 = 1_000_000;
 
@@ -25,6 +36,11 @@ impl Portion {
     /// Returns one of `nodes` equal portions of a budget.
     pub(super) fn equal(burst: u32, nodes: u32) -> Self {
         Self { share: WHOLE / nodes.max(1), burst: (burst / nodes.max(1)).max(1) }
+    }
+
+    /// Returns whether a bucket with this portion admits anything.
+    pub(super) fn is_usable(self) -> bool {
+        self.share > 0 && self.burst > 0
     }
 
     pub(super) fn fraction(self) -> f64 {

@@ -4,4 +4,5 @@ mod cluster;
 mod faults;
 mod lifecycle;
 mod messages;
+mod pulses;
 mod rules;

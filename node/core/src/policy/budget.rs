@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use http::Method;
+
 use super::content::{Content, ContentCondition};
 
 /// A limit for those requests of a tenant that match a condition.
@@ -58,7 +60,10 @@ impl Budget {
     /// Returns whether the budget counts a request. So that no spelling of a path evades it, letter case
     /// is ignored, and it is enough that one of the path's `alternatives` matches.
     pub fn applies_to(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
-        self.covers_path(content.path, alternatives) && self.condition.matches_except_path(content)
+        let matches = |method| self.condition.matches_except_path(&Content { method, ..*content });
+        // Backends do the work of a `GET` for a `HEAD`.
+        self.covers_path(content.path, alternatives)
+            && (matches(content.method) || content.method == Method::HEAD && matches(&Method::GET))
     }
 
     /// Returns whether the budget counts some requests for a path.

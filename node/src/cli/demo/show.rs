@@ -91,12 +91,12 @@ Try, in another terminal:
   curl -i -H 'Host: globe.example'  http://{us}/hello          # served in us-east
   curl -i --cacert {authority} --resolve globe.example:{us_https}:127.0.0.1 https://globe.example:{us_https}/hello
   {graticule} why --admin {us_admin} --tenant berlin --path /hello
-  {graticule} status --admin {eu_admin}
-  {console} --admin http://{eu_admin}
+  {graticule} status --admin {us_admin}
+  {console} --admin http://{us_admin}
 
-Exceed globe's worldwide budget of 5 searches a second, and see where it is used:
+Exceed globe's worldwide budget of 5 searches a second, and see this node get all of it:
   curl -s -o /dev/null -w '%{{http_code}} ' -H 'Host: globe.example' 'http://{us}/search?[1-40]'
-  {graticule} budget globe --admin {eu_admin}
+  {graticule} budget globe --admin {us_admin}
 
 Let the EU serve globe as long as it can, on all nodes within half a minute:
   sed -i 's/^allow = .*/allow = ["set:EU"]\nfallback = [["any"]]/' {documents}/tenants/globe.toml

@@ -43,7 +43,11 @@ fn name(diagnostics: &Diagnostics, entry: &Entry) -> Option<Box<str>> {
 fn concurrency_limit(table: &Table<'_>) -> Option<BudgetLimit> {
     for entry in ["rate", "burst", "per", "strict"].into_iter().filter_map(|key| table.entry(key)) {
         let message = format!("`{}` does not apply to a budget with `in_flight_max`", entry.key);
-        table.diagnostics().error_with(entry.location, message, "limit the rate in a budget of its own");
+        table.diagnostics().error_with(
+            entry.location,
+            message,
+            "remove it, or move it to a budget of its own with a `rate`",
+        );
     }
     Some(BudgetLimit::InFlight(table.optional("in_flight_max", count(1..=IN_FLIGHT_MAX))?.value))
 }

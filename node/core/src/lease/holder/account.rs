@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::rate_estimate::RateEstimate;
+use super::traffic::Traffic;
 use crate::Moment;
 use crate::budget::{BudgetKey, Enforcement, Limiter, Reading};
 use crate::lease::messages::{Grant, Listing, ReignId};
-use crate::lease::portion::{Portion, WHOLE};
+use crate::lease::portion::{Demand, Portion, WHOLE};
 use crate::lease::rules::{Rule, enforced};
 use crate::policy::{BudgetLimit, Quota};
 use crate::shared::{Refill, TokenBucket};
@@ -15,7 +15,7 @@ use crate::shared::{Refill, TokenBucket};
 /// What all accounts of a node depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Circumstances {
-    /// The number of live nodes.
+    /// The number of equal shares.
     pub(super) nodes: u32,
     pub(super) has_history: bool,
     pub(super) clocks_agree: bool,
@@ -25,15 +25,14 @@ pub(super) struct Circumstances {
 pub(super) struct Account {
     limiter: Arc<Limiter>,
     limit: BudgetLimit,
-    demand: RateEstimate,
-    usage: RateEstimate,
-    sampled: Moment,
+    traffic: Traffic,
     /// The demand in the last ask that listed the budget.
-    reported: Option<u32>,
+    reported: Option<Demand>,
     /// The last lease, which may have ended.
     lease: Option<Lease>,
-    /// The last portion since the node had its fair one. A budget that is not strict continues with it.
-    last_portion: Option<Portion>,
+    /// The last portion since the node had its fair one. A budget that is not strict continues with
+    /// at least this much.
+    last_portion: Portion,
     /// Whether the budget is to be listed in the next ask.
     is_outdated: bool,
     /// Under which circumstances the bucket was last set for this limit, and when.
@@ -54,12 +53,10 @@ impl Account {
         Self {
             limit: limiter.budget.limit,
             limiter,
-            demand: RateEstimate::default(),
-            usage: RateEstimate::default(),
-            sampled: now,
+            traffic: Traffic::new(now),
             reported: None,
             lease: None,
-            last_portion: None,
+            last_portion: Portion::NONE,
             is_outdated: false,
             applied: None,
         }
@@ -88,43 +85,34 @@ impl Account {
     }
 
     pub(super) fn sample(&mut self, circumstances: Circumstances, now: Moment) {
-        let elapsed = now.since(std::mem::replace(&mut self.sampled, now));
-        let (admitted, exceeded) = (self.limiter.meter.admitted(), self.limiter.meter.exceeded());
+        let is_active = self.traffic.sample(&self.limiter.meter, self.quota(), now);
         let is_applied = self.applied.is_some_and(|(under, at)| {
             under == circumstances && now.since(at) < TokenBucket::REFILL_TIME_MAX / 2
         });
         let is_leased = self.lease.is_some_and(|lease| now < lease.until);
         // Most budgets are idle most of the time.
-        if is_applied && is_leased == self.lease.is_some() && self.demand.is_idle_at(admitted + exceeded) {
+        if is_applied && is_leased == self.lease.is_some() && !is_active {
             return;
         }
-        let memory = self.memory();
-        self.demand.observe(admitted + exceeded, elapsed, memory);
-        self.usage.observe(admitted, elapsed, memory);
         if self.wanted().is_none() {
             self.is_outdated |= is_leased;
-            (self.lease, self.last_portion) = (None, None);
+            (self.lease, self.last_portion) = (None, Portion::NONE);
         }
         self.lease.take_if(|_| !is_leased);
         self.apply(circumstances, now);
     }
 
-    /// Returns for how many seconds requests count as demand: slow budgets need long to earn a token.
-    fn memory(&self) -> f64 {
-        self.quota().map_or(0.0, |quota| 2.0 / quota.rate.per_second()).max(MEMORY_MIN.as_secs_f64())
-    }
-
     /// Sets the bucket and the gauges.
     pub(super) fn apply(&mut self, circumstances: Circumstances, now: Moment) {
         self.applied = Some((circumstances, now));
-        let (demand, usage) = (self.demand.per_second() as f32, self.usage.per_second() as f32);
-        let mut reading = Reading { demand, usage: usage.min(demand), ..Reading::default() };
+        let [demand, usage] = self.traffic.averages().map(|per_second| per_second as f32);
+        let mut reading = Reading { demand, usage, ..Reading::default() };
         if let Some(quota) = self.quota() {
             let (enforcement, portion, until) = self.spendable(quota, circumstances);
             let per_second = quota.rate.per_second() * portion.fraction();
             let refill = Refill { per_second, capacity: portion.burst.min(quota.burst), until };
             if !enforced(Rule::GrowthAddsNoTokens) {
-                self.limiter.meter.bucket.set(Refill { per_second: 1e6, ..refill }, now - MEMORY_MIN);
+                self.limiter.meter.bucket.set(Refill { per_second: 1e6, ..refill }, now - RENEWAL_MARGIN);
             }
             self.limiter.meter.bucket.set(refill, now);
             (reading.enforcement, reading.share) = (enforcement, portion.fraction() as f32);
@@ -138,13 +126,15 @@ impl Account {
         let exact = if circumstances.clocks_agree { Enforcement::Exact } else { Enforcement::Approximate };
         match self.lease {
             _ if !circumstances.has_history => (Enforcement::Approximate, equal, Moment::MAX),
-            Some(lease) if self.is_strict() => (exact, lease.portion, lease.until),
-            None if self.is_strict() => (Enforcement::NoLease, Portion::NONE, Moment::default()),
+            Some(lease) if self.is_strict() && lease.portion.is_usable() => {
+                (exact, lease.portion, lease.until)
+            }
+            _ if self.is_strict() => (Enforcement::NoLease, Portion::NONE, Moment::default()),
             Some(lease) if lease.is_established => (exact, lease.portion, Moment::MAX),
             _ if self.wanted().is_none() => (Enforcement::Idle, equal, Moment::MAX),
             partial => {
                 let leased = partial.map_or(Portion::NONE, |lease| lease.portion);
-                (Enforcement::Approximate, self.last_portion.unwrap_or(equal).max(leased), Moment::MAX)
+                (Enforcement::Approximate, self.last_portion.max(equal).max(leased), Moment::MAX)
             }
         }
     }
@@ -156,7 +146,8 @@ impl Account {
 
     /// Returns whether a listed budget belongs into the next ask.
     pub(super) fn is_due(&self, reign: Option<ReignId>, now: Moment) -> bool {
-        let (wanted, reported) = (self.wanted().unwrap_or(0), self.reported.unwrap_or(0));
+        let [wanted, reported] =
+            [self.wanted(), self.reported].map(|demand| demand.unwrap_or_default().current);
         let Some(lease) = self.lease else { return true };
         // Small demands fluctuate a lot, which does not matter while they are far below the share.
         let has_changed =
@@ -168,7 +159,7 @@ impl Account {
     /// then those whose leases end first.
     pub(super) fn priority(&self, now: Moment) -> (bool, Moment) {
         let until = self.lease.map_or(now, |lease| lease.until);
-        (self.wanted() == Some(0) || until.since(now) > RENEWAL_MARGIN, until)
+        (self.wanted() == Some(Demand::default()) || until.since(now) > RENEWAL_MARGIN, until)
     }
 
     pub(super) fn holds_from_other_reign(&self, reign: Option<ReignId>, now: Moment) -> bool {
@@ -196,11 +187,12 @@ impl Account {
         // Others get what this node has given up only after it has reported the smaller portion.
         self.is_outdated = is_partial || before.is_some_and(|before| portion.is_short_of(before.portion));
         if self.reported.and(self.wanted()).is_some() {
-            let is_established = portion.share > 0
-                && portion.burst > 0
-                && (!is_partial || before.is_some_and(|before| before.is_established));
+            let is_established =
+                portion.is_usable() && (!is_partial || before.is_some_and(|before| before.is_established));
             self.lease = Some(Lease { portion, reign, until, is_established });
-            self.last_portion = is_established.then_some(portion).or(self.last_portion);
+            if is_established {
+                self.last_portion = portion;
+            }
         }
     }
 
@@ -213,13 +205,9 @@ impl Account {
         self.is_outdated = self.is_fleet_wide();
     }
 
-    /// Returns the share that the node could use. Only strict budgets need a lease without any demand.
-    fn wanted(&self) -> Option<u32> {
-        if self.demand.is_zero() {
-            return self.is_strict().then_some(0);
-        }
-        let fraction = (self.demand.per_second() / self.quota()?.rate.per_second()).min(1.0);
-        Some(((fraction * f64::from(WHOLE)).ceil() as i32).unsigned_abs())
+    /// Returns the demand for a lease. Only strict budgets need one while they are idle.
+    fn wanted(&self) -> Option<Demand> {
+        self.traffic.demand(self.quota()?).or(self.is_strict().then(Demand::default))
     }
 
     pub(super) fn is_fleet_wide(&self) -> bool {
@@ -237,4 +225,3 @@ impl Account {
 
 /// A lease is renewed this long before it ends, which is enough to replace a failed steward.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(3);
-const MEMORY_MIN: Duration = Duration::from_secs(2);

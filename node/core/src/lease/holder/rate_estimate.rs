@@ -1,11 +1,10 @@
-//! Estimates the rate of a counter: smooth while it is steady, and quick to follow a jump.
+//! Estimates the current rate of events: smooth while it is steady, and quick to follow a jump.
 
 use std::time::Duration;
 
 /// A long-term average, which starts again from a shorter one that contradicts it.
 #[derive(Debug, Default)]
 pub(super) struct RateEstimate {
-    counter: u64,
     long: Window,
     short: Window,
 }
@@ -31,9 +30,9 @@ impl Window {
 }
 
 impl RateEstimate {
-    /// Takes the value of the counter after `elapsed`. Events fade within about `memory` seconds.
-    pub(super) fn observe(&mut self, counter: u64, elapsed: Duration, memory: f64) {
-        let events = counter.saturating_sub(std::mem::replace(&mut self.counter, counter)) as f64;
+    /// Takes the number of events within `elapsed`. Events fade within about `memory` seconds.
+    pub(super) fn observe(&mut self, events: u64, elapsed: Duration, memory: f64) {
+        let events = events as f64;
         let (sample, rate) = (Window { events, seconds: elapsed.as_secs_f64() }, self.per_second());
         if self.is_zero() || sample.deviation_from(rate) > SAMPLE_DEVIATION_MAX {
             (self.long, self.short) = (sample, sample);
@@ -50,13 +49,8 @@ impl RateEstimate {
         if self.is_zero() { 0.0 } else { self.long.events / self.long.seconds.max(SECONDS_MIN) }
     }
 
-    pub(super) fn is_zero(&self) -> bool {
+    fn is_zero(&self) -> bool {
         self.long.events < EVENTS_MIN
-    }
-
-    /// Returns whether the rate is zero, and stays so with this value of the counter.
-    pub(super) fn is_idle_at(&self, counter: u64) -> bool {
-        self.is_zero() && self.counter == counter
     }
 }
 
@@ -78,7 +72,7 @@ mod tests {
     fn after(events: &[u64]) -> f64 {
         let mut estimate = RateEstimate::default();
         for new in events {
-            estimate.observe(estimate.counter + new, Duration::from_millis(100), 2.0);
+            estimate.observe(*new, Duration::from_millis(100), 2.0);
         }
         estimate.per_second()
     }

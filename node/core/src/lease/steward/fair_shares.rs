@@ -2,51 +2,68 @@
 
 use smallvec::SmallVec;
 
-use crate::lease::portion::{Portion, WHOLE};
+use crate::lease::portion::{Demand, Portion, WHOLE};
 
-/// A max-min fair division. Of what is left, each node gets up to a quarter of its demand, which may rise by
-/// that much before it is reported again. The rest is divided equally.
+/// Divides the rate in three steps:
+///
+/// 1. Current demands are met max-min fairly. Each counts a little higher, so that idle nodes get something.
+/// 2. Nodes get headroom up to a quarter above their current or average demand, whichever is higher.
+/// 3. The rest is divided equally.
+///
+/// Each node has room for one token. A quarter of the remaining burst is divided equally, because the requests
+/// of a node with a small share do not arrive evenly, and the rest by share.
 #[derive(Debug)]
 pub(super) struct FairShares {
-    /// No demand counts for more than this.
+    nodes: u64,
+    /// No node gets more than this in the first step.
     level: u64,
-    /// The sum of all demands up to that level.
-    used: u64,
-    /// What is divided in proportion to demand.
+    /// The headroom that all nodes together could use.
+    headroom_wanted: u64,
+    /// How much of it there is.
     headroom: u64,
-    /// What each node gets regardless of its demand.
+    /// What each node gets in the last step.
     base: u64,
-    /// The burst that remains after each node has room for one token.
     spare_burst: u64,
 }
 
 impl FairShares {
-    pub(super) fn new(demands: impl Iterator<Item = u32>, burst: u32) -> Self {
-        let mut demands: SmallVec<[u32; 64]> = demands.collect();
-        demands.sort_unstable();
-        let (whole, nodes) = (u64::from(WHOLE), demands.len().max(1) as u64);
-        let (mut level, mut used) = (whole, 0);
-        for (demand, remaining) in demands.into_iter().map(u64::from).zip((1..=nodes).rev()) {
-            if demand * remaining > whole - used {
-                level = (whole - used) / remaining;
-                used += level * remaining;
-                break;
+    pub(super) fn new(demands: impl Iterator<Item = Demand>, burst: u32) -> Self {
+        let mut demands: SmallVec<[Demand; 64]> = demands.collect();
+        demands.sort_unstable_by_key(|demand| demand.current);
+        let (mut free, nodes) = (u64::from(WHOLE), demands.len().max(1) as u64);
+        let spare_burst = u64::from(burst).saturating_sub(nodes);
+        let mut shares = Self { nodes, level: free, headroom_wanted: 0, headroom: 0, base: 0, spare_burst };
+        for (demand, remaining) in demands.into_iter().zip((1..=nodes).rev()) {
+            if shares.met(demand) * remaining > free {
+                shares.level = free / remaining;
             }
-            used += demand;
+            free -= shares.met(demand);
+            shares.headroom_wanted += shares.headroom_for(demand);
         }
-        let headroom = (used / 4).min(whole - used);
-        let base = (whole - used - headroom) / nodes;
-        Self { level, used, headroom, base, spare_burst: u64::from(burst).saturating_sub(nodes) }
+        let headroom = shares.headroom_wanted.min(free);
+        Self { headroom, base: (free - headroom) / nodes, ..shares }
     }
 
     /// Returns the portion for one of the demands, or nothing for a node that wants no lease.
-    pub(super) fn portion(&self, demand: Option<u32>) -> Portion {
+    pub(super) fn portion(&self, demand: Option<Demand>) -> Portion {
         let Some(demand) = demand else { return Portion::NONE };
-        let met = u64::from(demand).min(self.level);
-        let share = met + met * self.headroom / self.used.max(1) + self.base;
-        Portion { share: share as u32, burst: (1 + self.spare_burst * share / u64::from(WHOLE)) as u32 }
+        let headroom = self.headroom_for(demand) * self.headroom / self.headroom_wanted.max(1);
+        let (share, whole) = (self.met(demand) + headroom + self.base, u64::from(WHOLE));
+        let burst = 1 + self.spare_burst * (3 * share + whole / self.nodes) / (4 * whole);
+        Portion { share: share as u32, burst: burst as u32 }
+    }
+
+    fn met(&self, demand: Demand) -> u64 {
+        (u64::from(demand.current) + MARGINS / self.nodes).min(self.level)
+    }
+
+    fn headroom_for(&self, demand: Demand) -> u64 {
+        (u64::from(demand.current.max(demand.average)) * 5 / 4).saturating_sub(self.met(demand))
     }
 }
+
+/// What is added to the demands of all nodes together: 2 % of the rate, which may stay unused.
+const MARGINS: u64 = 20_000;
 
 #[cfg(test)]
 mod tests {
@@ -54,22 +71,23 @@ mod tests {
 
     use super::*;
 
-    fn percent<const N: usize>(demands: [u32; N]) -> [u32; N] {
-        let demands = demands.map(|percent| percent * 10_000);
+    fn per_mille<const N: usize>(demands: [(u32, u32); N]) -> [u32; N] {
+        let demands =
+            demands.map(|(current, average)| Demand { current: current * 1_000, average: average * 1_000 });
         let shares = FairShares::new(demands.into_iter(), 100);
-        demands.map(|demand| shares.portion(Some(demand)).share / 10_000)
+        demands.map(|demand| shares.portion(Some(demand)).share / 1_000)
     }
 
     #[test]
     fn small_demands_are_met_and_large_ones_share_the_rest() {
-        assert_eq!(percent([100, 10, 60, 0]), [45, 10, 45, 0]);
+        assert_eq!(per_mille([(1_000, 0), (100, 0), (600, 0), (0, 900)]), [445, 105, 445, 5]);
     }
 
     #[test]
     fn remainder_is_headroom_first_and_then_divided_equally() {
-        assert_eq!(percent([90, 0]), [100, 0]);
-        assert_eq!(percent([40, 0]), [40 + 10 + 25, 25]);
-        assert_eq!(percent([0; 4]), [25; 4]);
+        assert_eq!(per_mille([(900, 0), (0, 0)]), [990, 10]);
+        assert_eq!(per_mille([(0, 400), (0, 0)]), [500 + 245, 10 + 245]);
+        assert_eq!(per_mille([(0, 0); 4]), [250; 4]);
     }
 
     proptest! {
@@ -78,6 +96,8 @@ mod tests {
             demands in prop::collection::vec(prop_oneof![0..30_000u32, 0..WHOLE, any::<u32>()], 1..40),
             burst in prop_oneof![0..50u32, any::<u32>()],
         ) {
+            let pairs = demands.iter().zip(demands.iter().rev());
+            let demands: Vec<_> = pairs.map(|(&current, &average)| Demand { current, average }).collect();
             let (shares, nodes) = (FairShares::new(demands.iter().copied(), burst), demands.len() as u32);
             let portions = demands.iter().map(|demand| shares.portion(Some(*demand)));
             let sum: u32 = portions.clone().map(|portion| portion.share).sum();

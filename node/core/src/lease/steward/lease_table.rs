@@ -7,7 +7,7 @@ use crate::Moment;
 use crate::budget::BudgetKey;
 use crate::lease::TTL_WITH_DRIFT;
 use crate::lease::messages::{Ask, Grant, Listing};
-use crate::lease::portion::{Portion, WHOLE};
+use crate::lease::portion::{Demand, Portion, WHOLE};
 use crate::lease::rules::{Rule, enforced};
 
 /// Identifies a holder within a reign.
@@ -26,7 +26,9 @@ pub(super) struct LeaseTable {
 #[derive(Debug)]
 struct Row {
     holder: HolderId,
-    demand: Option<u32>,
+    demand: Option<Demand>,
+    /// The burst of the whole budget in the node's document.
+    burst: u32,
     granted: Portion,
     /// The most that the node may hold, whether or not it has received the grant.
     counted: Portion,
@@ -52,6 +54,8 @@ impl LeaseTable {
         let rows = self.budgets.entry(key.clone()).or_default();
         rows.retain(|row| now < row.until);
         let previous = rows.extract_if(.., |row| row.holder == holder).next();
+        // During a rollout, the highest burst counts. Nodes with a lower one would otherwise get none.
+        let burst = rows.iter().fold(burst, |highest, row| highest.max(row.burst));
         let shares = FairShares::new(rows.iter().filter_map(|row| row.demand).chain(demand), burst);
         let fair = shares.portion(demand);
         // Nothing shrinks during the freeze either, because no other node could use it.
@@ -70,7 +74,15 @@ impl LeaseTable {
             }
         }
         let counted = if enforced(Rule::LargerPortionCounts) { granted.max(held) } else { granted };
-        rows.push(Row { holder, demand, granted, counted, until: now + TTL_WITH_DRIFT, is_outdated: false });
+        rows.push(Row {
+            holder,
+            demand,
+            burst: listing.burst,
+            granted,
+            counted,
+            until: now + TTL_WITH_DRIFT,
+            is_outdated: false,
+        });
         Grant { portion: granted, is_partial: granted.is_short_of(fair) }
     }
 

@@ -132,10 +132,7 @@ impl Cluster {
 
     pub(super) fn set_budgets(&mut self, budgets: &str) {
         self.policy = policy_with_budgets(budgets);
-        for node in &mut self.nodes {
-            node.budgets = node.budgets.follow(&self.policy);
-            node.holder.follow(&node.budgets, node.clock);
-        }
+        self.nodes.iter_mut().for_each(|node| node.follow(&self.policy));
     }
 
     pub(super) fn set_loads(&mut self, loads: [u32; NODES]) {
@@ -293,6 +290,11 @@ impl Node {
 
     pub(super) fn readings(&self) -> Vec<Reading> {
         self.budgets.all().iter().map(|limiter| limiter.meter.reading()).collect()
+    }
+
+    pub(super) fn follow(&mut self, policy: &Policy) {
+        self.budgets = self.budgets.follow(policy);
+        self.holder.follow(&self.budgets, self.clock);
     }
 
     pub(super) fn leave(&mut self) {

@@ -57,7 +57,7 @@ fn removed_budget_limits_nothing_and_begins_empty_when_it_returns() {
 fn budget_that_is_not_strict_keeps_its_last_share_without_a_steward() {
     let mut cluster = Cluster::automatic(LENIENT);
     cluster.set_loads([0, 0, 0, 4, 0]);
-    cluster.run(2_000);
+    cluster.run(12_000);
     assert_eq!([A, B].map(|node| enforcement(&cluster, node)), [Enforcement::Exact, Enforcement::Idle]);
     cluster.nodes[A].is_cut_off = true;
     assert!((198..=202).contains(&cluster.run(20_000)));
@@ -68,7 +68,7 @@ fn budget_that_is_not_strict_keeps_its_last_share_without_a_steward() {
 fn node_without_a_lease_spends_an_equal_share_during_a_freeze() {
     let mut cluster = Cluster::automatic(LENIENT);
     cluster.set_loads([0; NODES]);
-    cluster.run(2_000);
+    cluster.run(12_000);
     cluster.replace_steward();
     cluster.nodes[A].load = 4;
     assert!((40..=42).contains(&cluster.run(4_000)));
@@ -116,4 +116,26 @@ fn earlier_of_two_processes_with_one_name_drops_its_leases() {
     cluster.exchange(&[A], 0);
     assert_eq!(cluster.nodes[A].holder.violation(), Some(Violation::DuplicateName));
     assert_eq!((cluster.run(1_000), enforcement(&cluster, A)), (0, Enforcement::NoLease));
+}
+
+#[test]
+fn node_that_joins_during_the_rollout_of_a_higher_burst_gets_a_lease() {
+    let mut cluster = Cluster::automatic(STRICT);
+    cluster.nodes[B].is_cut_off = true;
+    cluster.nodes[A].follow(&policy_with_budgets("all = { rate = '200/s', burst = 2000, strict = true }"));
+    cluster.run(7_000);
+    cluster.restart(B, true);
+    cluster.run(1_500);
+    assert_eq!(enforcement(&cluster, B), Enforcement::Exact);
+}
+
+#[test]
+fn node_with_a_tiny_share_spends_an_equal_one_without_a_steward() {
+    let mut cluster = Cluster::automatic(LENIENT);
+    cluster.set_loads([4, 0, 0, 0, 0]);
+    cluster.run(2_000);
+    cluster.nodes[A].is_cut_off = true;
+    cluster.set_loads([0, 0, 0, 4, 0]);
+    cluster.run(5_000);
+    assert!((39..=41).contains(&cluster.run(5_000)));
 }

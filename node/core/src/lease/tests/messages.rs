@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::cluster::{A, B, Cluster, STRICT};
 use crate::document::testing::policy_with_budgets;
 use crate::lease::messages::{AskOutcome, Grant, Leases};
-use crate::lease::portion::Portion;
+use crate::lease::portion::{Demand, Portion};
 use crate::lease::{Answer, Ask};
 
 fn cluster() -> Cluster {
@@ -45,6 +45,7 @@ proptest! {
         let mut cluster = cluster();
         let mut ask = cluster.ask(B);
         let (listing, [share, burst, whole_burst, demand]) = (&mut ask.budgets[0], numbers);
+        let demand = Demand { current: demand, average: share };
         (listing.held, listing.burst, listing.demand) = (Portion { share, burst }, whole_burst, Some(demand));
         let mut bytes = ask.encode();
         *damage.0.get_mut(&mut bytes) = damage.1;

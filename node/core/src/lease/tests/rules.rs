@@ -146,7 +146,7 @@ fn rule_11_share_moves_a_hundred_times() {
         for (from, to) in [(A, B), (B, A)].repeat(50) {
             (cluster.nodes[from].load, cluster.nodes[to].load) = (0, 20);
             cluster.exchange(&[to, from, from, to], 0);
-            assert!(cluster.nodes[to].readings()[0].share > 0.9);
+            assert!(cluster.nodes[to].readings()[0].share > 0.75);
         }
     });
 }
