@@ -183,6 +183,14 @@ groups:
         annotations:
           summary: "A change of documents was {{ $labels.state }}"
           action: graticule history show has the reason. Correct the documents and publish them again.
+      - alert: GraticuleVoterSilent
+        expr: max by (job) (graticule_history_voters_silent) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A voter does not respond to the leader
+          action: graticule voter list names it. If it runs but has lost its disk, remove it and add it again.
       - alert: GraticuleHistoryLags
         # What the others had a minute ago, so that nodes may be scraped at different times.
         expr: graticule_history_index < on (job) group_left () max by (job) (graticule_history_index offset 1m)

@@ -351,6 +351,8 @@ tests:
         values: 1x9
       - series: graticule_budgets{instance="c",enforcement="no-lease"}
         values: 0x4 1 0x4
+      - series: graticule_history_voters_silent{instance="c"}
+        values: 1x9
       - series: graticule_lease_steward{instance="c",steward="c"}
         values: 1x9
     promql_expr_test:
@@ -360,3 +362,4 @@ tests:
           - {labels: '{alertname="GraticuleBudgetWithoutLease",instance="a"}', value: 1}
           - {labels: '{alertname="GraticuleBudgetsApproximate",instance="a"}', value: 1}
           - {labels: '{alertname="GraticuleBudgetsApproximate",instance="b"}', value: 1}
+          - {labels: '{alertname="GraticuleVoterSilent"}', value: 1}

@@ -39,6 +39,8 @@ pub struct HistoryState {
     pub catalogue: Arc<Catalogue>,
     /// The node that decides about changes, if it is known.
     pub leader: Option<NodeName>,
+    /// The voters that do not respond to the leader.
+    pub silent_voters: Vec<String>,
     /// The documents that are not in force because of their signatures.
     pub rejected: Vec<RejectedDocument>,
     /// What this node tells others about it.

@@ -16,6 +16,7 @@ use crate::peers::Mesh;
 use crate::task::Background;
 use crate::world::World;
 
+mod attendance;
 mod fetching;
 mod founding;
 mod pending;
@@ -26,6 +27,7 @@ mod stewardship;
 mod task;
 mod voter_change;
 
+use attendance::Attendance;
 use fetching::Fetching;
 use pending::PendingRequests;
 pub(crate) use start::open;
@@ -39,6 +41,7 @@ pub(crate) struct Driver {
     calls: mpsc::WeakSender<HistoryCall>,
     pending: PendingRequests,
     fetching: Fetching,
+    attendance: Attendance,
     rollouts: Rollouts,
     steward: Steward<oneshot::Sender<Answer>>,
     voter_change: PendingVoterChange,
@@ -88,6 +91,7 @@ impl Driver {
             fetching,
             rollouts,
             steward: Steward::default(),
+            attendance: Attendance::default(),
             voter_change,
             reload,
             state,

@@ -216,3 +216,21 @@ fn change_waits_for_the_election_of_a_leader() {
         published.apply("us-east-1", &changed, &["--now"]).await.succeeded();
     });
 }
+
+#[test]
+fn voter_that_has_lost_its_disk_is_reported() {
+    run_test(LIMIT, async {
+        let mut published = start().await;
+        published.add_voters().await;
+        let voter = published.fleet.node_mut("us-east-1");
+        voter.kill();
+        fs::remove_dir_all(voter.home.join("data")).unwrap();
+        voter.start();
+        voter.until_ready().await;
+        eventually("another voter names it", SOON, async || {
+            let listed = published.run("ap-southeast-1", &["voter", "list"]).await;
+            if listed.stderr.contains("voters do not respond: us-east-1;") { Ok(()) } else { Err(listed) }
+        })
+        .await;
+    });
+}

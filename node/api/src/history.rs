@@ -20,6 +20,9 @@ pub struct History {
     pub leader: Option<String>,
     /// The voters, by name.
     pub voters: Vec<String>,
+    /// The voters that do not respond to the leader.
+    #[serde(default)]
+    pub silent_voters: Vec<String>,
     /// The latest changes, the newest first.
     pub changes: Vec<HistoryChange>,
     /// The documents that the called node does not use because of their signatures.

@@ -41,6 +41,7 @@ pub(super) async fn overview(State(state): State<Arc<AdminState>>) -> Response {
     Json(api::History {
         index: catalogue.index(),
         mesh,
+        silent_voters: history.silent_voters.clone(),
         recoveries: catalogue.recoveries(),
         leader: leader.as_ref().map(ToString::to_string),
         voters,

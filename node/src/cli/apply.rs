@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::client::{Caller, block_on, call_as};
 use super::output::{print, print_error, print_json};
 use super::published::{LocalDocuments, Plan, PublishOptions, PublishedDocuments};
-use super::status::missing_leader;
+use super::status::voter_warning;
 use super::{AdminOptions, Failure};
 
 /// Compare the documents of a directory with those of the fleet.
@@ -225,7 +225,7 @@ pub(super) fn verify(options: &CompareOptions) -> Result<(), Failure> {
         if drift.plan.documents > 0 {
             print(format_args!("{} differs from the published documents", options.directory.display()));
         }
-        missing_leader(&history).iter().for_each(print);
+        voter_warning(&history).iter().for_each(print);
     }
     if is_equal { Ok(()) } else { Err(Failure::Found) }
 }

@@ -92,7 +92,7 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             }
             print(format_args!("began the history with {} documents", history.documents.len()));
             print_error(
-                "the node at --admin is its only voter; add one or two more with `graticule voter add NODE`",
+                "the node at --admin is its only voter; add two more with `graticule voter add NODE`",
             );
             Ok(())
         }
@@ -125,6 +125,9 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
         HistoryCommand::Rollback { tenant, publish, admin } => block_on(async {
             let (published, key) = (PublishedDocuments::get(admin.at()).await?, publish.key()?);
             let revisions = published.rollback(tenant)?;
+            print_error(format_args!(
+                "publishing the text that `{tenant}` had before its last change, which may have been a rollback"
+            ));
             let revisions = revisions.iter().map(|difference| published.revision(&key, difference));
             let revisions = revisions.collect::<Result<_, _>>()?;
             let note = if publish.note.is_empty() { "rollback".to_owned() } else { publish.note.clone() };
@@ -174,6 +177,9 @@ fn row(change: HistoryChange) -> Vec<String> {
     let accepted = UNIX_EPOCH + Duration::from_millis(change.accepted_ms);
     let (signers, documents) = (change.signers(), change.documents_shown());
     let state = match change.reason.as_deref().and_then(|reason| reason.lines().next()) {
+        Some(reason) if !change.nodes.is_empty() => {
+            format!("{}, in force on {}: {reason}", change.state, change.nodes.join(" "))
+        }
         Some(reason) => format!("{}: {reason}", change.state),
         None => change.state,
     };

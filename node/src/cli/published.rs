@@ -292,7 +292,7 @@ impl Plan {
         let documents = self.documents;
         lines.push(match (documents, lines.is_empty()) {
             (0, _) => "nothing changes: the fleet has these documents".to_owned(),
-            (_, true) => format!("{documents} documents differ in comments and layout only"),
+            (_, true) => format!("documents that differ only in comments and layout, or on the nodes of a halted change: {documents}"),
             (1, false) => "1 document changes".to_owned(),
             (_, false) => format!("{documents} documents change"),
         });

@@ -77,6 +77,7 @@ fn list(admin: &AdminOptions, index: u64) -> Result<(), Failure> {
         let is_leader = history.leader.as_ref() == Some(voter);
         print(format_args!("{voter}{}", if is_leader { " (leader)" } else { "" }));
     }
+    super::status::voter_warning(&history).filter(|_| history.index > 0).iter().for_each(print_error);
     Ok(())
 }
 

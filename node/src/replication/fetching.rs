@@ -50,7 +50,7 @@ impl Driver {
     /// Begins to copy what this node lacks, if `from` has more. Voters get entries from the leader, and copy
     /// records only if the leader says that they need to, or if other voters have replaced them.
     pub(super) fn hear_of(&mut self, from: &NodeName, progress: Progress) {
-        let Progress { recoveries, index, is_needed, leader, history } = progress;
+        let Progress { recoveries, index, is_needed, leader, history, silent_voters } = progress;
         let own = self.parts.catalogue.index();
         if own > 0 && history != self.parts.catalogue.history() {
             if self.fetching.strangers.insert(from.clone()) {
@@ -66,6 +66,15 @@ impl Driver {
         };
         if let Some(leader) = leader.and_then(|leader| leader.parse().ok()) {
             self.fetching.leader = Some((leader, self.parts.world.clock.now()));
+        }
+        if let Some(silent) = silent_voters {
+            let voters = self
+                .parts
+                .catalogue
+                .voters()
+                .filter(|voter| voter.is_voter)
+                .map(|voter| voter.node.to_string());
+            self.attendance.silent = voters.filter(|voter| silent.contains(voter)).collect();
         }
         self.fetching.heard = self.fetching.heard.max((recoveries, index));
         let is_retry = since < own && !std::mem::replace(&mut self.fetching.has_retried, true);

@@ -31,8 +31,13 @@ impl Driver {
             self.execute().await;
             self.pending.expire(now, &self.parts.replica);
             self.voter_change.finish(&self.parts.replica, now);
-            let is_new =
-                |state: &HistoryState| state.leader != self.leader() || state.heard != self.fetching.heard;
+            let leader = self.parts.replica.role().is_leader().then(|| self.parts.replica.id().0);
+            self.attendance.update(&self.parts.catalogue, leader, now);
+            let is_new = |state: &HistoryState| {
+                state.leader != self.leader()
+                    || state.heard != self.fetching.heard
+                    || state.silent_voters != self.attendance.silent
+            };
             if { is_new }(&self.state.borrow()) {
                 self.publish();
             }
@@ -64,6 +69,7 @@ impl Driver {
                     && is_recipient
                     && self.is_identity_of(voter, &from)
                 {
+                    self.attendance.hear(voter, now);
                     self.parts.replica.receive(VoterId(voter), message, now);
                 }
             }
@@ -171,6 +177,7 @@ impl Driver {
             progress: self.progress(),
             rejected: in_force.rejected.iter().chain(&self.fetching.rejected).cloned().collect(),
             heard: self.fetching.heard,
+            silent_voters: self.attendance.silent.clone(),
             rights: (!in_force.is_empty()).then(|| keys.rights(in_force)),
         };
         self.state.send_replace(Arc::new(state));
@@ -188,7 +195,8 @@ impl Driver {
         let catalogue = &self.parts.catalogue;
         let leader = self.leader().filter(|_| self.is_voter()).map(|leader| leader.to_string());
         let (recoveries, index, history) = (catalogue.recoveries(), catalogue.index(), catalogue.history());
-        Progress { recoveries, index, is_needed: false, leader, history }
+        let silent_voters = self.parts.replica.role().is_leader().then(|| self.attendance.silent.clone());
+        Progress { recoveries, index, is_needed: false, leader, history, silent_voters }
     }
 
     /// Writes a transaction. While the disk fails, nothing else happens: a voter must not send what it may

@@ -60,7 +60,11 @@ pub fn check_change(
         })?;
     }
     if change.immediate && permits_more(catalogue, &change.revisions) {
-        return Err("the documents permit something new, so they need a staged rollout".to_owned().into());
+        return Err(
+            "the documents permit something new or replace a halted change, so they need a staged rollout"
+                .to_owned()
+                .into(),
+        );
     }
     Ok(())
 }

@@ -49,6 +49,9 @@ pub struct Progress {
     /// The random number that identifies the history.
     #[n(4)]
     pub history: u64,
+    /// The names of the voters that do not respond, if the sender is the leader.
+    #[n(5)]
+    pub silent_voters: Option<Vec<String>>,
 }
 
 /// A request.

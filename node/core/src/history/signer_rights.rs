@@ -23,7 +23,7 @@ pub enum SignatureProblem {
     #[error("its signature is not valid for this mesh, path, version and text")]
     Forged,
     /// The fleet document does not contain the key.
-    #[error("the fleet document has no signer with the key {0}")]
+    #[error("the fleet document has no signer with the key {0}, and it is not in `history.root`")]
     UnknownSigner(SignerKey),
     /// Another signer is needed.
     #[error("signer `{signer}` may not sign it")]

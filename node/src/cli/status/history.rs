@@ -11,17 +11,20 @@ pub(super) fn unfinished(mut history: History) -> Option<History> {
 
 /// Returns a line for each unfinished change, and one if there is no leader.
 pub(super) fn notes(history: &History) -> Vec<String> {
-    let leaderless = missing_leader(history).map(|note| format!("\n{note}"));
+    let leaderless = voter_warning(history).map(|note| format!("\n{note}"));
     history.changes.iter().map(note).chain(leaderless).collect()
 }
 
-/// Returns a warning if the history has no leader.
-pub(in crate::cli) fn missing_leader(history: &History) -> Option<String> {
-    let voters = history.voters.join(", ");
-    history.leader.is_none().then(|| {
-        format!(
+/// Returns a warning if the history has no leader, or lacks a voter.
+pub(in crate::cli) fn voter_warning(history: &History) -> Option<String> {
+    let (voters, silent) = (history.voters.join(", "), history.silent_voters.join(", "));
+    if history.leader.is_none() {
+        return Some(format!(
             "documents cannot be changed: their history has no leader; are most of its voters up? {voters}"
-        )
+        ));
+    }
+    (!silent.is_empty()).then(|| {
+        format!("voters do not respond: {silent}; if one has lost its disk, remove it and add it again")
     })
 }
 

@@ -10,7 +10,7 @@ use crate::node_state::NodeState;
 
 /// Adds the metric families if there is a history.
 pub(super) fn write(
-    HistoryState { catalogue, leader, .. }: &HistoryState,
+    HistoryState { catalogue, leader, silent_voters, .. }: &HistoryState,
     shared: &NodeState,
     page: &mut Exposition,
 ) {
@@ -31,6 +31,8 @@ pub(super) fn write(
             "Whether the history has a leader as this voter sees it: 1 or 0.",
             f64::from(u8::from(leader.is_some())),
         );
+        let help = "Voters that do not respond to the leader.";
+        page.single("graticule_history_voters_silent", Kind::Gauge, help, silent_voters.len() as f64);
     }
     page.family(
         "graticule_history_changes",
