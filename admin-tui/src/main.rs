@@ -1,13 +1,16 @@
 //! `graticule-tui`: starts the console.
 
+use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
+use clap_complete::Shell;
 use graticule_tui::console;
 use graticule_tui::options::Options;
 
 fn main() -> ExitCode {
-    match console::run(&Options::parse()) {
+    let options = Options::parse();
+    match options.completions.map_or_else(|| console::run(&options), write_completions) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // The error may contain text from a server, so control characters are removed.
@@ -16,4 +19,11 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn write_completions(shell: Shell) -> Result<(), String> {
+    // Generated in memory first, because the generator panics if standard output is closed.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Options::command(), "graticule-tui", &mut script);
+    std::io::stdout().write_all(&script).map_err(|error| format!("cannot write completions: {error}"))
 }

@@ -50,6 +50,9 @@ pub struct Options {
     /// The colours: for a dark or a light terminal, or none; `NO_COLOR` means none
     #[arg(long, value_enum, default_value_t = Theme::of_environment())]
     pub theme: Theme,
+    /// Write shell completions to standard output
+    #[arg(long, value_name = "SHELL", exclusive = true)]
+    pub completions: Option<clap_complete::Shell>,
 }
 
 impl Options {

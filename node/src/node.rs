@@ -21,7 +21,7 @@ use crate::task::Task;
 pub use crate::task::Threads;
 use crate::telemetry::AccessLog;
 use crate::tunnel::{EndpointError, EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
-use crate::world::World;
+use crate::world::{InheritedSockets, World};
 
 mod activate;
 mod announce;
@@ -141,7 +141,12 @@ fn write_listen_error(address: &SocketAddr, error: &io::Error, f: &mut fmt::Form
 impl Node {
     /// Starts a node on this machine, with a thread for each worker. Must be called on a local runtime.
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
-        let world = World::system_with_name_servers(&config.dns_servers);
+        Self::start_with(config, InheritedSockets::default()).await
+    }
+
+    /// Like [`start`](Self::start), but uses the sockets of a supervisor instead of binding their addresses.
+    pub async fn start_with(config: NodeConfig, sockets: InheritedSockets) -> Result<Self, StartError> {
+        let world = World::system_with(&config.dns_servers, sockets);
         Self::start_in(world, config, Threads::Own, GossipCodec::Bytes).await
     }
 

@@ -85,6 +85,16 @@ impl Node {
         self.local.start_logging_to(&mut self.command, log.into()).expect("the binary can be run");
     }
 
+    /// Starts its process with `socket` as descriptor 3, as systemd does for socket activation.
+    pub fn start_with_socket(&mut self, socket: impl Into<OwnedFd>) {
+        // Safe Rust can only pass standard streams to a child, so a shell moves the socket from there.
+        let script = r#"export LISTEN_PID=$$ LISTEN_FDS=1; exec "$@" 3>&1 >>"$0" 2>&1"#;
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).arg(self.log_file());
+        command.arg(self.command.get_program()).args(self.command.get_args());
+        self.local.start_logging_to(&mut command, socket.into()).expect("the binary can be run");
+    }
+
     /// Sends its process a signal, such as `TERM`.
     pub fn signal(&self, signal: &str) {
         let sent = Command::new("kill").args([&format!("-{signal}"), &self.pid().to_string()]).status();

@@ -28,6 +28,7 @@ mod net;
 mod supervisor;
 mod write_timeout;
 
+pub use net::InheritedSockets;
 pub use supervisor::{Supervisor, SupervisorNotification};
 pub use write_timeout::WriteTimeoutStream;
 
@@ -68,6 +69,11 @@ pub trait Listener: Debug + Send + Sync {
 
     /// Returns the address of the listener, with the port that was chosen.
     fn local_address(&self) -> io::Result<SocketAddr>;
+
+    /// Returns whether the supervisor owns the socket, so that connections queue in it during a restart.
+    fn is_inherited(&self) -> bool {
+        false
+    }
 }
 
 /// An accepted TCP connection.
@@ -220,14 +226,14 @@ pub trait Names: Debug + Send + Sync {
 impl World {
     /// Returns the environment of the machine that this process runs on.
     pub fn system() -> Self {
-        Self::system_with_name_servers(&[])
+        Self::system_with(&[], InheritedSockets::default())
     }
 
     /// Like [`system`](Self::system), but looks up backends with these DNS servers instead of the
-    /// machine's own, if there are any.
-    pub fn system_with_name_servers(servers: &[SocketAddr]) -> Self {
+    /// machine's own, if there are any, and uses `inherited` sockets instead of binding their addresses.
+    pub fn system_with(servers: &[SocketAddr], inherited: InheritedSockets) -> Self {
         Self {
-            net: Arc::new(net::SystemNet),
+            net: Arc::new(net::SystemNet { inherited }),
             clock: Arc::new(clock::SystemClock),
             chance: Arc::new(chance::SystemChance),
             disk: Arc::new(disk::SystemDisk),

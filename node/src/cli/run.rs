@@ -13,7 +13,7 @@ use super::{Failure, descriptors, environment, output};
 use crate::node::{Node, StartError};
 use crate::telemetry;
 use crate::tunnel::ShutdownReason;
-use crate::world::{Supervisor, SupervisorNotification, World};
+use crate::world::{InheritedSockets, Supervisor, SupervisorNotification, World};
 
 mod settings;
 mod supervise;
@@ -35,8 +35,10 @@ pub(super) struct NodeOptions {
 }
 
 pub(super) fn run(options: NodeOptions) -> Result<(), Failure> {
+    let sockets = InheritedSockets::from_environment()
+        .map_err(|error| Failure::with_cause("cannot use the sockets in LISTEN_FDS", error))?;
     seed_random_numbers();
-    block_on(run_node(options))?
+    block_on(run_node(options, sockets))?
 }
 
 /// Makes the TLS library seed its random numbers, which takes about 30 ms of CPU time once. During a
@@ -46,7 +48,7 @@ fn seed_random_numbers() {
     let _ = aws_lc_rs::default_provider().secure_random.fill(&mut [0]);
 }
 
-async fn run_node(options: NodeOptions) -> Result<(), Failure> {
+async fn run_node(options: NodeOptions, sockets: InheritedSockets) -> Result<(), Failure> {
     // First of all, so that an early signal does not kill the process.
     let signals = Signals::new()?;
     let overrides = overrides(&options.set)?;
@@ -54,11 +56,24 @@ async fn run_node(options: NodeOptions) -> Result<(), Failure> {
     let (config, diagnostics) = settings.read()?;
     diagnostics.iter().for_each(output::print_error);
     let config = config.ok_or(Failure::Found)?;
+    check_sockets(&sockets, &config)?;
     let log =
         telemetry::start(&config).map_err(|error| Failure::with_cause("cannot set up logging", error))?;
     descriptors::raise(&config);
     let settings = ConfigWatcher::new(settings, config.clone(), log);
-    serve(config, (settings, signals), options.until_input_closes).await
+    serve(config, sockets, settings, signals, options.until_input_closes).await
+}
+
+/// Fails if the node would not accept connections from one of the sockets: its clients would wait forever.
+fn check_sockets(sockets: &InheritedSockets, config: &NodeConfig) -> Result<(), Failure> {
+    let https = config.ingress.https.as_ref().map(|(address, _)| *address);
+    let configured: Vec<_> = [config.ingress.http, config.admin.listen].into_iter().chain(https).collect();
+    sockets.unused(&configured).map_or(Ok(()), |address| {
+        Err(Failure::Failed(format!(
+            "the inherited socket {address} matches none of ingress.http, ingress.https and admin.listen; \
+             correct ListenStream= in the socket unit"
+        )))
+    })
 }
 
 /// Returns the settings that override the file: first those of the environment, then those of flags,
@@ -76,14 +91,18 @@ fn overrides(flags: &[String]) -> Result<Vec<(String, String)>, Failure> {
 
 async fn serve(
     config: NodeConfig,
-    (mut settings, mut signals): (ConfigWatcher, Signals),
+    sockets: InheritedSockets,
+    mut settings: ConfigWatcher,
+    mut signals: Signals,
     until_input_closes: bool,
 ) -> Result<(), Failure> {
     let supervisor = Supervisor::from_environment().map_err(|error| {
         Failure::with_cause("cannot use NOTIFY_SOCKET; unset it if there is no supervisor", error)
     })?;
     let node = tokio::select! {
-        started = Node::start(config.clone()) => started.map_err(|error| cannot_start(&error, &config))?,
+        started = Node::start_with(config.clone(), sockets) => {
+            started.map_err(|error| cannot_start(&error, &config))?
+        }
         // A node without documents may wait for them for a long time.
         () = signals.stop() => {
             tracing::info!("stopped before it had started");

@@ -31,8 +31,8 @@ pub(super) async fn start(
     let recorders =
         || Recorders { access_log: access_log.as_ref().map(AccessLog::buffer), traces: traces.clone() };
     let (phase, phases) = watch::channel(Phase::Serving);
-    let workers = workers::start(&resources, recorders, phases).await?;
     shared.joining.send_replace(!config.mesh.seeds.is_empty());
+    let workers = workers::start(&resources, recorders, phases).await?;
 
     let drain_control = Arc::new(DrainControl::new(&resources.world, Arc::clone(&shared), config.drain));
     let (reload, reloads) = mpsc::channel(RELOADS_MAX);

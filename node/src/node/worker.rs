@@ -145,17 +145,27 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         )
     };
     let flushing = gateway.is_logging().then(|| task::spawn("access log", flush(Rc::clone(&gateway))));
+    let is_inherited = listeners.iter().any(|config| config.listener.is_inherited());
+    let joining = is_inherited.then(|| dialler.shared.joining.subscribe());
+    let serving = ingress::run(listeners, limits, Rc::clone(&gateway), (open, phase.clone()));
     let mut tasks = vec![
-        task::spawn(
-            "snapshots",
-            refresh(Arc::clone(&dialler.shared), Rc::clone(&tunnels), Rc::clone(&gateway)),
-        ),
-        task::spawn("ingress", ingress::run(listeners, limits, gateway, (open, phase.clone()))),
+        task::spawn("snapshots", refresh(Arc::clone(&dialler.shared), Rc::clone(&tunnels), gateway)),
+        task::spawn("ingress", after_joining(joining, serving)),
         task::spawn("tunnel acceptor", accepting),
         task::spawn("tunnel targets", retarget(dialler, tunnels)),
     ];
     tasks.extend(flushing);
     Ok(Started { tasks, parting, address })
+}
+
+/// Delays `serving` until the node has joined the mesh. Clients that have queued in an inherited socket
+/// during a restart would otherwise be refused for lack of tunnels.
+async fn after_joining(joining: Option<watch::Receiver<bool>>, serving: impl Future<Output = ()>) {
+    if let Some(mut joining) = joining {
+        // An error means that the node was dropped.
+        let _ = joining.wait_for(|joining| !joining).await;
+    }
+    serving.await;
 }
 
 fn admit(shared: &NodeState, world: &World, peer: &PeerIdentity) -> Result<(), PeerRefusal> {

@@ -14,24 +14,29 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::{IncomingConnection, Listener, Net, Reset, Stream};
 
+mod inherited;
 mod udp;
+
+pub use inherited::InheritedSockets;
 
 /// Kernel sockets.
 #[derive(Debug)]
-pub(super) struct SystemNet;
+pub(super) struct SystemNet {
+    pub(super) inherited: InheritedSockets,
+}
 
 #[async_trait]
 impl Net for SystemNet {
     fn listen(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn Listener>> {
+        if let Some(inherited) = self.inherited.get(address) {
+            return Ok(Box::new(SystemListener::new(inherited.try_clone()?.into(), true)?));
+        }
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
         socket.set_reuse_port(shared)?;
-        socket.set_nonblocking(true)?;
-        // Accepted connections inherit this option. Without it, a slow download costs more memory.
-        let _ = socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
         socket.bind(&address.into())?;
         socket.listen(ACCEPT_BACKLOG)?;
-        Ok(Box::new(SystemListener(TcpListener::from_std(socket.into())?)))
+        Ok(Box::new(SystemListener::new(socket, false)?))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
@@ -51,11 +56,23 @@ impl Net for SystemNet {
 }
 
 #[derive(Debug)]
-struct SystemListener(TcpListener);
+struct SystemListener {
+    socket: TcpListener,
+    is_inherited: bool,
+}
+
+impl SystemListener {
+    fn new(socket: Socket, is_inherited: bool) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        // Accepted connections inherit this option. Without it, a slow download costs more memory.
+        let _ = socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+        Ok(Self { socket: TcpListener::from_std(socket.into())?, is_inherited })
+    }
+}
 
 impl Listener for SystemListener {
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<IncomingConnection>> {
-        self.0.poll_accept(cx).map_ok(|(stream, peer)| {
+        self.socket.poll_accept(cx).map_ok(|(stream, peer)| {
             // Without this option, the connection still works, but more slowly.
             let _ = stream.set_nodelay(true);
             let stream = SystemStream::new(stream);
@@ -65,7 +82,11 @@ impl Listener for SystemListener {
     }
 
     fn local_address(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
+        self.socket.local_addr()
+    }
+
+    fn is_inherited(&self) -> bool {
+        self.is_inherited
     }
 }
 
