@@ -1,0 +1,21 @@
+# An image of a node that runs with `--read-only --cap-drop ALL`; see docs/packages.md.
+FROM rust:1.95-bookworm AS build
+WORKDIR /source
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
+    cargo build --locked --release \
+    && install -D --strip -t /programs target/release/graticule target/release/graticule-sim target/release/graticule-tui
+
+FROM debian:bookworm-slim
+# checkov:skip=CKV_DOCKER_2:The address and TLS of the admin API are configurable; orchestrators probe /v1/health.
+RUN useradd --uid 10001 --user-group --home-dir /var/lib/graticule --shell /usr/sbin/nologin graticule \
+    && install -d -o graticule -g graticule -m 0750 /var/lib/graticule
+COPY --from=build /programs/ /usr/bin/
+COPY node/packaging/debian/copyright /usr/share/doc/graticule/
+# Kubernetes can verify runAsNonRoot only for a numeric user.
+USER 10001:10001
+# The only directory that a node writes to.
+VOLUME /var/lib/graticule
+EXPOSE 8080/tcp 7400-7464/udp
+ENTRYPOINT ["graticule"]
+CMD ["node", "--config", "/etc/graticule/node.toml", "--set", "data=/var/lib/graticule"]
