@@ -1,0 +1,27 @@
+variable "package" {
+  description = "The .deb file on this machine, from node/packaging/build."
+  type        = string
+}
+
+variable "ssh_key" {
+  description = "Your public SSH key."
+  type        = string
+}
+
+variable "ssh_network" {
+  description = "The network from which you connect, such as 192.0.2.7/32."
+  type        = string
+}
+
+variable "keys" {
+  description = "The directory with authority/, root.key and root.pub."
+  type        = string
+  default     = "."
+  nullable    = false
+}
+
+variable "renewal_url" {
+  description = "The URL of a step-ca that renews the certificates of nodes."
+  type        = string
+  default     = null
+}

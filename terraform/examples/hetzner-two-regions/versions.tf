@@ -1,0 +1,8 @@
+terraform {
+  required_version = ">= 1.12"
+
+  required_providers {
+    aws    = { source = "hashicorp/aws", version = "~> 6.46" }
+    hcloud = { source = "hetznercloud/hcloud", version = "~> 1.67" }
+  }
+}

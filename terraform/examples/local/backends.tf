@@ -1,0 +1,28 @@
+# A web server in each region that responds with the name of the region.
+
+resource "terraform_data" "backend" {
+  for_each = var.regions
+
+  triggers_replace = {
+    DAEMON    = "${path.module}/../../modules/rollout/daemon"
+    DIRECTORY = "${local.directory}/backends/${each.key}"
+    REGION    = each.key
+    PORT      = each.value.port
+  }
+
+  provisioner "local-exec" {
+    environment = self.triggers_replace
+    command     = <<-SHELL
+      set -e
+      mkdir -p "$DIRECTORY/www"
+      echo "hello from $REGION" >"$DIRECTORY/www/index.html"
+      "$DAEMON" start "$DIRECTORY" python3 -m http.server "$PORT" --bind 127.0.0.1 --directory "$DIRECTORY/www"
+    SHELL
+  }
+
+  provisioner "local-exec" {
+    when        = destroy
+    environment = self.triggers_replace
+    command     = "\"$DAEMON\" stop \"$DIRECTORY\" && rm -rf \"$DIRECTORY\""
+  }
+}

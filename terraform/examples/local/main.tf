@@ -1,0 +1,68 @@
+# A fleet of processes on this machine, configured and rolled out by the same modules as a fleet in a cloud.
+
+locals {
+  mesh = "local"
+
+  nodes = merge([
+    for name, region in var.regions : {
+      for number in range(1, region.count + 1) : "${name}-${number}" => { region = name, port = region.port + 10 * number }
+    }
+  ]...)
+
+  # One tenant that may be served anywhere, and one for each country.
+  tenants = merge(
+    { anywhere = { allow = "any", regions = var.regions } },
+    {
+      for country in distinct(values(var.regions)[*].country) : "${lower(country)}-only" => {
+        allow   = "country:${country}"
+        regions = { for name, region in var.regions : name => region if region.country == country }
+      }
+    },
+  )
+}
+
+module "config" {
+  source   = "../../modules/node-config"
+  for_each = local.nodes
+
+  name           = each.key
+  region         = each.value.region
+  mesh           = local.mesh
+  address        = "127.0.0.1"
+  ingress        = { http = "127.0.0.1:${each.value.port}" }
+  admin_port     = each.value.port + 1
+  mesh_port      = each.value.port + 2
+  seeds          = [for node in local.nodes : "127.0.0.1:${node.port + 2}"]
+  root_keys      = local.root_keys
+  workers        = 1
+  drain          = { delay_seconds = 1 }
+  data_directory = "${local.directory}/${each.key}/data"
+}
+
+module "rollout" {
+  source = "../../modules/rollout"
+
+  mesh         = local.mesh
+  regions      = var.regions
+  package      = var.binary
+  directory    = local.directory
+  signing      = { key_file = "${local.directory}/root.key", root_keys = local.root_keys }
+  certificates = { authority = "${local.directory}/authority", issuer = file("${local.directory}/authority/ca.pem") }
+  health       = { timeout_seconds = 30, soak_seconds = 1, command = var.health_command }
+
+  documents = {
+    for id, tenant in local.tenants : "tenants/${id}.toml" => templatefile("${path.module}/tenant.toml.tftpl", merge(tenant, { id = id }))
+  }
+
+  nodes = {
+    for name, node in local.nodes : name => {
+      region  = node.region
+      machine = node.port
+      root    = "${local.directory}/${name}"
+      admin   = module.config[name].admin
+      files   = module.config[name].files
+    }
+  }
+
+  depends_on = [terraform_data.backend]
+}

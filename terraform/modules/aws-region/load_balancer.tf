@@ -1,0 +1,71 @@
+# A network load balancer that passes TCP through, and reports client addresses with the PROXY protocol.
+
+resource "aws_lb" "this" {
+  #checkov:skip=CKV_AWS_91:Network load balancers log only TLS listeners; nodes have their own access log.
+  #checkov:skip=CKV_AWS_150:Removing a region from the map must remove its load balancer.
+  #checkov:skip=CKV2_AWS_20:Nodes redirect to HTTPS for each tenant that asks for it.
+  count = var.load_balancer ? 1 : 0
+
+  region                           = var.location
+  load_balancer_type               = "network"
+  subnets                          = [for subnet in aws_subnet.this : subnet.id]
+  security_groups                  = [aws_security_group.load_balancer[0].id]
+  enable_cross_zone_load_balancing = true
+  tags                             = local.tags
+
+  depends_on = [aws_route.internet]
+}
+
+resource "aws_lb_target_group" "this" {
+  for_each = local.balanced_ports
+
+  region             = var.location
+  vpc_id             = aws_vpc.this.id
+  target_type        = "ip"
+  protocol           = "TCP"
+  port               = each.value
+  proxy_protocol_v2  = true
+  preserve_client_ip = false
+  tags               = local.tags
+
+  health_check {
+    protocol            = "HTTP"
+    port                = local.ports.http
+    path                = var.ready_path
+    matcher             = "200"
+    interval            = 5
+    timeout             = 3
+    healthy_threshold   = 2
+    unhealthy_threshold = 2
+  }
+
+  # A draining node fails its health check, but must be able to finish its requests.
+  target_health_state {
+    enable_unhealthy_connection_termination = false
+    unhealthy_draining_interval             = 1200
+  }
+}
+
+resource "aws_lb_target_group_attachment" "node" {
+  for_each = {
+    for pair in setproduct(keys(var.nodes), keys(local.balanced_ports)) : join("/", pair) => { node = pair[0], port = pair[1] }
+  }
+
+  region           = var.location
+  target_group_arn = aws_lb_target_group.this[each.value.port].arn
+  target_id        = aws_network_interface.node[each.value.node].private_ip
+}
+
+resource "aws_lb_listener" "this" {
+  for_each = local.balanced_ports
+
+  region            = var.location
+  load_balancer_arn = aws_lb.this[0].arn
+  protocol          = "TCP"
+  port              = each.value
+
+  default_action {
+    type             = "forward"
+    target_group_arn = aws_lb_target_group.this[each.key].arn
+  }
+}

@@ -1,0 +1,91 @@
+mock_provider "aws" {
+  source = "../../testing/mocks/aws"
+}
+
+variables {
+  name         = "example-eu"
+  location     = "eu-central-1"
+  https        = true
+  ssh_networks = ["198.51.100.7/32"]
+  mesh_peers   = { eu-1 = "192.0.2.1", eu-2 = "192.0.2.2", us-1 = "192.0.2.3" }
+  nodes = {
+    eu-1 = { number = 1, address_id = "1", cloud_init = "first" }
+    eu-2 = { number = 2, address_id = "2", cloud_init = "first" }
+  }
+}
+
+run "invalid_inputs_are_rejected" {
+  command = plan
+
+  variables {
+    location     = "Frankfurt"
+    ssh_networks = ["0.0.0.0/0"]
+    network      = "10.0.0.0/28"
+  }
+
+  expect_failures = [var.location, var.ssh_networks, var.network]
+}
+
+run "behind_a_load_balancer" {
+  assert {
+    condition     = toset([for rule in aws_vpc_security_group_ingress_rule.mesh : rule.cidr_ipv4 if rule.ip_protocol == "udp"]) == toset(["192.0.2.1/32", "192.0.2.2/32", "192.0.2.3/32"])
+    error_message = "Exactly the nodes of the fleet must reach the mesh ports."
+  }
+
+  assert {
+    condition     = alltrue([for rule in aws_vpc_security_group_ingress_rule.clients : rule.security_group_id == aws_security_group.load_balancer[0].id])
+    error_message = "Clients must not bypass the load balancer."
+  }
+
+  assert {
+    condition = toset(flatten([
+      for rules in [aws_vpc_security_group_ingress_rule.clients, aws_vpc_security_group_ingress_rule.ssh, aws_vpc_security_group_ingress_rule.from_load_balancer] :
+      [for rule in rules : range(rule.from_port, rule.to_port + 1)]
+    ])) == toset([22, 80, 443])
+    error_message = "No other TCP port may be open."
+  }
+
+  assert {
+    condition = length(aws_lb_target_group_attachment.node) == 4 && alltrue([
+      for group in aws_lb_target_group.this : group.proxy_protocol_v2 && !group.target_health_state[0].enable_unhealthy_connection_termination
+    ])
+    error_message = "Both ports must reach both nodes with PROXY headers, and keep connections during a drain."
+  }
+
+  assert {
+    condition     = aws_network_interface.node["eu-1"].subnet_id != aws_network_interface.node["eu-2"].subnet_id
+    error_message = "The nodes must be in different zones."
+  }
+}
+
+run "changes_stop_no_machine" {
+  command = plan
+
+  variables {
+    size = "c7i.large"
+    nodes = {
+      eu-1 = { number = 1, address_id = "1", cloud_init = "second" }
+      eu-2 = { number = 2, address_id = "2", cloud_init = "second" }
+    }
+  }
+
+  assert {
+    condition     = alltrue([for machine in aws_instance.node : machine.user_data == "first" && machine.instance_type == "t3.small"])
+    error_message = "Existing machines must stay as they are."
+  }
+
+  expect_failures = [check.size]
+}
+
+run "with_direct_addresses" {
+  command = plan
+
+  variables {
+    load_balancer = false
+  }
+
+  assert {
+    condition     = output.load_balancer == null && aws_vpc_security_group_ingress_rule.clients["https"].security_group_id == aws_security_group.node.id
+    error_message = "Clients must reach the nodes."
+  }
+}

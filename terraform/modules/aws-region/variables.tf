@@ -1,0 +1,112 @@
+variable "name" {
+  description = "The name of the resources, such as MESH-REGION."
+  type        = string
+
+  validation {
+    condition     = can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", var.name))
+    error_message = "A name has 1 to 63 of a-z, 0-9 and -, and begins and ends with a letter or digit."
+  }
+}
+
+variable "location" {
+  description = "The AWS region."
+  type        = string
+
+  validation {
+    condition     = can(regex("^[a-z]+(-[a-z]+)+-[0-9]+$", var.location))
+    error_message = "This must be an AWS region, such as eu-central-1."
+  }
+}
+
+variable "size" {
+  description = "The machine type of new nodes."
+  type        = string
+  default     = "t3.small"
+  nullable    = false
+}
+
+variable "nodes" {
+  description = "The nodes by name, each with a number that never changes, the id of its Elastic IP, and cloud_init of node-config."
+  type = map(object({
+    number     = number
+    address_id = string
+    cloud_init = string
+  }))
+
+  validation {
+    condition     = length(distinct([for node in var.nodes : node.number if contains(range(1, 11), node.number)])) == length(var.nodes)
+    error_message = "Each node needs another number from 1 to 10."
+  }
+}
+
+variable "mesh_peers" {
+  description = "The public IPv4 addresses of all nodes of the fleet, by name. Only these reach the mesh ports."
+  type        = map(string)
+}
+
+variable "ssh_networks" {
+  description = "The IPv4 networks from which operators and Terraform connect with SSH."
+  type        = set(string)
+
+  validation {
+    condition     = length(var.ssh_networks) > 0 && alltrue([for network in var.ssh_networks : can(cidrnetmask(network)) && !endswith(network, "/0")])
+    error_message = "Name at least one IPv4 network, such as 192.0.2.7/32, and not the whole internet."
+  }
+}
+
+variable "network" {
+  description = "The private IPv4 network of the region."
+  type        = string
+  default     = "10.74.0.0/16"
+  nullable    = false
+
+  validation {
+    condition     = can(cidrnetmask(var.network)) && can(regex("/(1[6-9]|20)$", var.network))
+    error_message = "This must be an IPv4 network of size /16 to /20."
+  }
+}
+
+variable "load_balancer" {
+  description = "Whether clients connect through a load balancer with the PROXY protocol, instead of directly."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
+variable "https" {
+  description = "Whether port 443 is open besides port 80."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "ready_path" {
+  description = "The path of health checks, as in ingress.ready_path of the nodes."
+  type        = string
+  default     = "/.graticule/ready"
+  nullable    = false
+}
+
+variable "zones" {
+  description = "The letters of the availability zones that nodes alternate between. A change replaces machines."
+  type        = list(string)
+  default     = ["a", "b"]
+  nullable    = false
+
+  validation {
+    condition     = length(var.zones) > 0 && alltrue([for zone in var.zones : can(regex("^[a-h]$", zone))])
+    error_message = "Name at least one zone, by a letter from a to h."
+  }
+}
+
+variable "architecture" {
+  description = "The architecture of the machine type and the package."
+  type        = string
+  default     = "amd64"
+  nullable    = false
+
+  validation {
+    condition     = contains(["amd64", "arm64"], var.architecture)
+    error_message = "The architecture is amd64 or arm64."
+  }
+}

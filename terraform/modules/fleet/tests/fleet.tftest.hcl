@@ -1,0 +1,116 @@
+mock_provider "aws" {
+  source = "../../testing/mocks/aws"
+}
+
+mock_provider "hcloud" {
+  source = "../../testing/mocks/hcloud"
+}
+
+# Mock machines cannot be installed.
+override_module {
+  target  = module.rollout
+  outputs = { fleet_document = "" }
+}
+
+variables {
+  mesh         = "example"
+  package      = "nodes.tf"
+  signing      = { key_file = "root.key", root_keys = ["ed25519:d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"] }
+  ssh_keys     = ["ssh-ed25519 AAAA"]
+  ssh_networks = ["198.51.100.7/32"]
+  dns          = { zone_id = "Z1", name = "edge.example" }
+  regions = {
+    eu = { cloud = "aws", location = "eu-central-1", country = "DE", latitude = 50.111, longitude = 8.68 }
+    us = { cloud = "hetzner", location = "ash", country = "US", latitude = 39, longitude = -77 }
+  }
+}
+
+run "keys" {
+  module {
+    source = "../../testing/keys"
+  }
+}
+
+run "invalid_inputs_are_rejected" {
+  command = plan
+
+  variables {
+    certificates = {}
+    dns          = { zone_id = "Z1", name = "edge.example", routing = "latency" }
+  }
+
+  expect_failures = [var.certificates, var.dns]
+}
+
+run "two_clouds" {
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+  }
+
+  assert {
+    condition     = keys(output.admin) == ["eu-1", "eu-2", "us-1", "us-2"] && output.ingress.us[0] == "us.edge.example"
+    error_message = "Each region must have two nodes and a name."
+  }
+
+  assert {
+    condition     = strcontains(module.config["us-1"].files["/etc/graticule/node.toml"], "proxy_protocol = [\"10.74.0.2/32\"]")
+    error_message = "Only the load balancer may send PROXY headers."
+  }
+
+  assert {
+    condition     = strcontains(module.config["us-1"].files["/etc/graticule/node.toml"], "seeds = [\"127.0.1.1:7400\"]")
+    error_message = "Nodes of the other cloud must be seeds."
+  }
+
+  assert {
+    condition     = one(aws_route53_record.fleet["eu"].geoproximity_routing_policy[0].coordinates).latitude == "50.11"
+    error_message = "Route 53 accepts two decimal places."
+  }
+}
+
+run "region_is_added" {
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+    regions = {
+      ap = { cloud = "aws", location = "ap-southeast-1", country = "SG", latitude = 1, longitude = 103, load_balancer = false }
+      eu = { cloud = "aws", location = "eu-central-1", country = "DE", latitude = 50.111, longitude = 8.68 }
+      us = { cloud = "hetzner", location = "ash", country = "US", latitude = 39, longitude = -77 }
+    }
+  }
+
+  assert {
+    condition     = alltrue([for name, id in run.two_clouds.machines : output.machines[name] == id])
+    error_message = "The other regions must keep their machines."
+  }
+
+  assert {
+    condition     = keys(aws_route53_health_check.endpoint) == ["ap-1", "ap-2", "us/load-balancer"]
+    error_message = "Every endpoint except AWS load balancers needs a health check."
+  }
+}
+
+run "region_is_removed" {
+  command = plan
+
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+  }
+
+  assert {
+    condition     = output.machines == run.two_clouds.machines && output.networks == run.two_clouds.networks
+    error_message = "The other regions must keep their machines and networks."
+  }
+}
+
+run "generated_authority_warns_and_stays_secret" {
+  variables {
+    certificates = { generate = true }
+  }
+
+  assert {
+    condition     = strcontains(output.authority, "CERTIFICATE") && !strcontains(jsonencode([output.authority, output.admin, module.config]), "PRIVATE KEY")
+    error_message = "Neither outputs nor user data may contain a key."
+  }
+
+  expect_failures = [check.authority_key_in_state, check.certificate_renewal]
+}

@@ -1,0 +1,42 @@
+# The firewall of the public interfaces. No rule opens the admin API.
+
+locals {
+  ports = merge({ http = 80 }, var.https ? { https = 443 } : {})
+}
+
+resource "hcloud_firewall" "this" {
+  name = var.name
+
+  rule {
+    description = "Operators"
+    direction   = "in"
+    protocol    = "tcp"
+    port        = "22"
+    source_ips  = var.ssh_networks
+  }
+
+  dynamic "rule" {
+    # A rule has at most 100 sources.
+    for_each = chunklist(keys(var.mesh_peers), 100)
+
+    content {
+      description = "Tunnels between nodes"
+      direction   = "in"
+      protocol    = "udp"
+      port        = "7400-7464"
+      source_ips  = [for name in rule.value : "${var.mesh_peers[name]}/32"]
+    }
+  }
+
+  dynamic "rule" {
+    for_each = var.load_balancer ? {} : local.ports
+
+    content {
+      description = "Clients"
+      direction   = "in"
+      protocol    = "tcp"
+      port        = tostring(rule.value)
+      source_ips  = ["0.0.0.0/0"]
+    }
+  }
+}

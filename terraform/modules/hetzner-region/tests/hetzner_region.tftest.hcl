@@ -1,0 +1,76 @@
+mock_provider "hcloud" {
+  source = "../../testing/mocks/hcloud"
+}
+
+variables {
+  name         = "example-eu"
+  location     = "fsn1"
+  https        = true
+  ssh_networks = ["198.51.100.7/32"]
+  mesh_peers   = { eu-1 = "192.0.2.1", eu-2 = "192.0.2.2", us-1 = "192.0.2.3" }
+  nodes = {
+    eu-1 = { number = 1, address_id = "1", cloud_init = "first" }
+    eu-2 = { number = 2, address_id = "2", cloud_init = "first" }
+  }
+}
+
+run "invalid_inputs_are_rejected" {
+  command = plan
+
+  variables {
+    location     = "Frankfurt"
+    ssh_networks = ["0.0.0.0/0"]
+    network      = "10.0.0.0/28"
+  }
+
+  expect_failures = [var.location, var.ssh_networks, var.network]
+}
+
+run "behind_a_load_balancer" {
+  assert {
+    condition     = toset(flatten([for rule in hcloud_firewall.this.rule : rule.source_ips if rule.protocol == "udp"])) == toset(["192.0.2.1/32", "192.0.2.2/32", "192.0.2.3/32"])
+    error_message = "Exactly the nodes of the fleet must reach the mesh ports."
+  }
+
+  assert {
+    condition     = toset([for rule in hcloud_firewall.this.rule : rule.port if rule.protocol == "tcp"]) == toset(["22"])
+    error_message = "Neither client ports nor the admin API may be public."
+  }
+
+  assert {
+    condition     = length(hcloud_load_balancer_target.node) == 2 && values(hcloud_load_balancer_service.this)[*].proxyprotocol == [true, true]
+    error_message = "Both ports must reach both nodes with PROXY headers."
+  }
+}
+
+run "changes_stop_no_machine" {
+  command = plan
+
+  variables {
+    size = "ccx23"
+    nodes = {
+      eu-1 = { number = 1, address_id = "1", cloud_init = "second" }
+      eu-2 = { number = 2, address_id = "2", cloud_init = "second" }
+    }
+  }
+
+  assert {
+    condition     = alltrue([for machine in hcloud_server.node : machine.user_data == "first" && machine.server_type == "ccx13"])
+    error_message = "Existing machines must stay as they are."
+  }
+
+  expect_failures = [check.size]
+}
+
+run "with_direct_addresses" {
+  command = plan
+
+  variables {
+    load_balancer = false
+  }
+
+  assert {
+    condition     = output.load_balancer == null && toset([for rule in hcloud_firewall.this.rule : rule.port if rule.protocol == "tcp"]) == toset(["22", "80", "443"])
+    error_message = "Clients must reach the nodes."
+  }
+}

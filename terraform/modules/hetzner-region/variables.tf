@@ -1,0 +1,88 @@
+variable "name" {
+  description = "The name of the resources, such as MESH-REGION."
+  type        = string
+
+  validation {
+    condition     = can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", var.name))
+    error_message = "A name has 1 to 63 of a-z, 0-9 and -, and begins and ends with a letter or digit."
+  }
+}
+
+variable "location" {
+  description = "The Hetzner location."
+  type        = string
+
+  validation {
+    condition     = contains(keys(local.network_zones), var.location)
+    error_message = "The location must be one of ${join(", ", keys(local.network_zones))}."
+  }
+}
+
+variable "size" {
+  description = "The machine type of new nodes."
+  type        = string
+  default     = "ccx13"
+  nullable    = false
+}
+
+variable "nodes" {
+  description = "The nodes by name, each with a number that never changes, the id of its primary IP, and cloud_init of node-config."
+  type = map(object({
+    number     = number
+    address_id = string
+    cloud_init = string
+  }))
+
+  validation {
+    condition     = length(distinct([for node in var.nodes : node.number if contains(range(1, 11), node.number)])) == length(var.nodes)
+    error_message = "Each node needs another number from 1 to 10."
+  }
+}
+
+variable "mesh_peers" {
+  description = "The public IPv4 addresses of all nodes of the fleet, by name. Only these reach the mesh ports."
+  type        = map(string)
+}
+
+variable "ssh_networks" {
+  description = "The IPv4 networks from which operators and Terraform connect with SSH."
+  type        = set(string)
+
+  validation {
+    condition     = length(var.ssh_networks) > 0 && alltrue([for network in var.ssh_networks : can(cidrnetmask(network)) && !endswith(network, "/0")])
+    error_message = "Name at least one IPv4 network, such as 192.0.2.7/32, and not the whole internet."
+  }
+}
+
+variable "network" {
+  description = "The private IPv4 network of the region."
+  type        = string
+  default     = "10.74.0.0/16"
+  nullable    = false
+
+  validation {
+    condition     = can(cidrnetmask(var.network)) && can(regex("/(1[6-9]|20)$", var.network))
+    error_message = "This must be an IPv4 network of size /16 to /20."
+  }
+}
+
+variable "load_balancer" {
+  description = "Whether clients connect through a load balancer with the PROXY protocol, instead of directly."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
+variable "https" {
+  description = "Whether port 443 is open besides port 80."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "ready_path" {
+  description = "The path of health checks, as in ingress.ready_path of the nodes."
+  type        = string
+  default     = "/.graticule/ready"
+  nullable    = false
+}

@@ -1,0 +1,197 @@
+variable "name" {
+  description = "The name of the node, unique in the fleet."
+  type        = string
+
+  validation {
+    condition     = can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", var.name))
+    error_message = "A name has 1 to 63 of a-z, 0-9 and -, and begins and ends with a letter or digit."
+  }
+}
+
+variable "region" {
+  description = "The region of the node."
+  type        = string
+
+  validation {
+    condition     = can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", var.region))
+    error_message = "A name has 1 to 63 of a-z, 0-9 and -, and begins and ends with a letter or digit."
+  }
+}
+
+variable "mesh" {
+  description = "The name of the mesh, as in the certificate of its authority."
+  type        = string
+
+  validation {
+    condition     = can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", var.mesh))
+    error_message = "A name has 1 to 63 of a-z, 0-9 and -, and begins and ends with a letter or digit."
+  }
+}
+
+variable "address" {
+  description = "The IP address at which other nodes reach this one."
+  type        = string
+
+  validation {
+    condition     = can(cidrhost("${var.address}/32", 0)) && !contains(["0.0.0.0", "::"], var.address)
+    error_message = "This must be one IP address without a port, such as 192.0.2.1."
+  }
+}
+
+variable "mesh_port" {
+  description = "The first UDP port of the mesh. Each worker uses one more."
+  type        = number
+  default     = 7400
+  nullable    = false
+
+  validation {
+    condition     = var.mesh_port >= 1 && var.mesh_port <= 65471 && var.mesh_port % 1 == 0
+    error_message = "The port must be 1 to 65471."
+  }
+}
+
+variable "seeds" {
+  description = "HOST:PORT of the nodes through which this one joins the mesh. It may be among them."
+  type        = list(string)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = length(var.seeds) <= 64 && alltrue([for seed in var.seeds : can(regex("^[^/ ]+:[0-9]{1,5}$", seed))])
+    error_message = "There are at most 64 seeds, each with a port, such as 192.0.2.1:7400."
+  }
+}
+
+variable "ingress" {
+  description = "The settings of [ingress]. With https, the certificates for clients are in /etc/graticule/ingress."
+  type = object({
+    http           = optional(string, "0.0.0.0:80")
+    https          = optional(string)
+    ready_path     = optional(string, "/.graticule/ready")
+    proxy_protocol = optional(list(string), [])
+    trusted        = optional(list(string), [])
+  })
+  default  = {}
+  nullable = false
+
+  validation {
+    condition = alltrue([
+      for address in compact([var.ingress.http, var.ingress.https]) : can(regex("^([0-9.]+|\\[[0-9a-f:]+\\]):[0-9]{1,5}$", address))
+    ])
+    error_message = "http and https are ADDRESS:PORT, such as 0.0.0.0:80."
+  }
+
+  validation {
+    condition = alltrue([
+      for network in concat(var.ingress.proxy_protocol, var.ingress.trusted) : can(cidrhost(network, 0)) && !endswith(network, "/0")
+    ])
+    error_message = "proxy_protocol and trusted are networks such as 10.0.0.0/16. With /0, any client could forge its address."
+  }
+}
+
+variable "admin_port" {
+  description = "The port of the admin API, which listens on loopback only."
+  type        = number
+  default     = 9901
+  nullable    = false
+
+  validation {
+    condition     = var.admin_port >= 1 && var.admin_port <= 65535 && var.admin_port % 1 == 0
+    error_message = "The port must be 1 to 65535."
+  }
+}
+
+variable "certificates" {
+  description = "The paths of the node's certificate, key and authorities below /etc/graticule, and the URL of a step-ca for renewal."
+  type = object({
+    certificate = optional(string, "certificates/node.pem")
+    key         = optional(string, "certificates/node.key")
+    authorities = optional(string, "certificates/ca.pem")
+    renewal_url = optional(string)
+  })
+  default  = {}
+  nullable = false
+
+  validation {
+    condition = alltrue([
+      for file in ["certificate", "key", "authorities"] : can(regex("^certificates/[\\w.-]+$", var.certificates[file]))
+    ])
+    error_message = "These are paths such as certificates/node.pem, not contents: user data must not contain keys."
+  }
+
+  validation {
+    condition     = var.certificates.renewal_url == null || can(regex("^https://\\S+$", var.certificates.renewal_url))
+    error_message = "renewal_url must begin with https://."
+  }
+}
+
+variable "root_keys" {
+  description = "The public keys of the root signers of the document history."
+  type        = list(string)
+
+  validation {
+    condition = length(var.root_keys) >= 1 && length(var.root_keys) <= 16 && alltrue([
+      for key in var.root_keys : can(regex("^ed25519:[0-9a-f]{64}$", key))
+    ])
+    error_message = "There are 1 to 16 public keys, as `graticule signer show FILE` prints them."
+  }
+}
+
+variable "workers" {
+  description = "The number of workers; by default, one per core."
+  type        = number
+  default     = null
+
+  validation {
+    condition     = var.workers == null || contains(range(1, 65), var.workers)
+    error_message = "A node has 1 to 64 workers."
+  }
+}
+
+variable "drain" {
+  description = "How long a stopping node still accepts requests, and how long it then has to finish them."
+  type = object({
+    delay_seconds  = optional(number, 5)
+    finish_seconds = optional(number, 20)
+  })
+  default  = {}
+  nullable = false
+
+  validation {
+    condition     = contains(range(0, 601), var.drain.delay_seconds) && contains(range(1, 601), var.drain.finish_seconds)
+    error_message = "delay_seconds is a whole number from 0 to 600, and finish_seconds from 1 to 600."
+  }
+}
+
+variable "data_directory" {
+  description = "The data directory. The systemd unit can write only below the default."
+  type        = string
+  default     = "/var/lib/graticule"
+  nullable    = false
+}
+
+variable "settings" {
+  description = "Further tables for node.toml, such as [limits] or [otlp]."
+  type        = string
+  default     = ""
+  nullable    = false
+}
+
+variable "ssh_keys" {
+  description = "Public SSH keys for the user `deploy`, who may use sudo."
+  type        = list(string)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = alltrue([for key in var.ssh_keys : can(regex("^(ssh|ecdsa|sk)-\\S+ AAAA", key))])
+    error_message = "Each key is the contents of a .pub file, not a path or a private key."
+  }
+}
+
+variable "cloud_init" {
+  description = "Further top-level keys for cloud-init, such as bootcmd. They replace generated keys of the same name."
+  type        = any
+  default     = {}
+  nullable    = false
+}
