@@ -50,25 +50,34 @@ fn of_a_hundred_thousand_requests_none_fails_while_six_nodes_are_replaced() {
 #[test]
 #[ignore = "needs a binary of the previous release"]
 fn no_request_fails_while_previous_release_is_replaced() {
+    const REQUESTS: usize = 50_000;
     let previous = std::env::var_os("PREVIOUS_RELEASE")
         .expect("PREVIOUS_RELEASE must name the binary of the previous release");
-    run_test(Duration::from_mins(5), async {
-        let mut fleet = fleet_running(&[EU_CENTRAL, US_EAST], Path::new(&previous)).await;
-        let load = ReadinessAwareClients::start(&fleet.nodes, 12, mix(), Duration::from_millis(20));
-        for node in &mut fleet.nodes {
-            node.run_program(&graticule());
+    run_test(Duration::from_mins(10), async {
+        let (previous, current) = (Path::new(&previous), graticule());
+        let mut fleet = fleet_running(&[EU_CENTRAL, US_EAST], previous).await;
+        let load = ReadinessAwareClients::start(&fleet.nodes, 24, mostly_fast_mix(), Duration::ZERO);
+        let mut rounds = 0;
+        while rounds == 0 || load.asked() < REQUESTS {
+            replace_region(&mut fleet, "eu-central", &current).await;
+            refusals_are_understood(&fleet).await;
+            replace_region(&mut fleet, "us-east", &current).await;
+            replace_region(&mut fleet, "us-east", previous).await;
+            replace_region(&mut fleet, "eu-central", previous).await;
+            rounds += 1;
         }
-        replace_all(&mut fleet).await;
-        expect_all_served_once(&fleet, &load.stop().await, 1_000);
-        println!("replaced every node of the previous release under load");
-
-        // Downgrades one region, so that the regions run different releases.
-        for node in fleet.nodes.iter_mut().filter(|node| node.region == "us-east") {
-            node.run_program(Path::new(&previous));
-        }
-        replace_all(&mut fleet).await;
-        refusals_are_understood(&fleet).await;
+        let outcomes = load.stop().await;
+        println!("{} requests during {rounds} upgrades and rollbacks, region by region", outcomes.len());
+        expect_all_served_once(&fleet, &outcomes, REQUESTS);
     });
+}
+
+/// Restarts the nodes of a region with `program`, one after the other.
+async fn replace_region(fleet: &mut Fleet, region: &str, program: &Path) {
+    for node in fleet.nodes.iter_mut().filter(|node| node.region == region) {
+        node.run_program(program);
+        node.restart().await;
+    }
 }
 
 /// Checks that clients of the previous release get the closest known reason instead of one that it does
@@ -186,6 +195,13 @@ fn mix() -> Vec<Step> {
         step("boston.example", Method::GET, "/slow?wait_ms=100&bytes=300000", 0),
         step("berlin.example", Method::POST, "/orders", 2_000),
     ]
+}
+
+/// The requests of [`mix`] among many fast ones, for a higher rate.
+fn mostly_fast_mix() -> Vec<Step> {
+    let hosts = ["berlin.example", "boston.example", "globe.example"].into_iter().cycle();
+    let fast = hosts.map(|host| Step { host, method: Method::POST, path: "/", body_bytes: 0 });
+    mix().into_iter().chain(fast.take(33)).collect()
 }
 
 /// Restarts all nodes like a deployment: each one when the previous one is ready again.
