@@ -34,8 +34,10 @@ class Fleet:
         if members:
             self.update_members(members)
         else:
-            self.found(self.nodes[0])
-            members = self.nodes[:1]
+            # An interrupted rollout may have founded the history on a node that is no longer the first.
+            founder = next((node for node in self.nodes if node.is_unconfirmed()), self.nodes[0])
+            self.found(founder)
+            members = [founder]
         # Peers refuse a node until its region is in the fleet document.
         self.documents.publish(members[0])
         self.join([node for node in self.nodes if node not in members])
@@ -50,6 +52,7 @@ class Fleet:
             raise RolloutError(f"{error}\nlog of {node.name}:\n{node.host.log()}") from error
         if index == 0:
             self.documents.found(node)
+        node.host.remove(history.BOOTSTRAP)
         node.confirm(self.desired[node])
 
     def join(self, nodes):

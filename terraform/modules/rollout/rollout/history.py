@@ -30,7 +30,6 @@ class Documents:
 
     def found(self, node):
         print(f"{node.name}: {node.command('history', 'found', self.directory, '--key', self.key).strip()}")
-        node.host.remove(BOOTSTRAP)
 
     def publish(self, node):
         directory, options = self.directory, ["--sign-again"]
