@@ -77,7 +77,8 @@ class Fleet:
             time.sleep(RELOAD_SECONDS)
         for node in members:
             self.certificates.update(node)
-        for node in members:
+        # Stopped nodes come first, because an unconfirmed node may be the only one that serves its region.
+        for node in sorted(members, key=lambda member: member.host.is_running()):
             if node.is_unconfirmed() or not node.host.is_running():
                 self.replace_revision(node, expected=set())
         history.remove_lost_voters(members)

@@ -17,3 +17,9 @@ class Recovery(unittest.TestCase):
         fleet = Mock(nodes=nodes, desired=dict.fromkeys(nodes))
         Fleet.converge(fleet)
         fleet.found.assert_called_once_with(nodes[1])
+
+    def test_stopped_node_starts_before_an_unconfirmed_one_restarts(self, _history):
+        unconfirmed, stopped = node(is_unconfirmed=True), node(is_running=False)
+        fleet = Mock(certificates=Mock(update_trust=lambda _: False))
+        Fleet.update_members(fleet, [unconfirmed, stopped])
+        self.assertEqual([call.args[0] for call in fleet.replace_revision.call_args_list], [stopped, unconfirmed])
