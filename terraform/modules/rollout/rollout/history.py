@@ -69,6 +69,9 @@ def remove_lost_voters(nodes):
 
 def resign(node):
     """Ends the role of a node as a voter, so that the others keep their majority without it."""
+    # The admin port of a stopped local node may belong to another fleet.
+    if not node.host.is_running():
+        raise RolloutError(f"{node.name} is not running, and cannot hand over a vote")
     current = voters(node)
     peers = {tunnel["node"] for tunnel in node.get("/v1/tunnels") if tunnel["condition"] == "usable"}
     if node.name in current and peers:

@@ -135,6 +135,11 @@ class LocalHost(Host):
         return self.test(join([DAEMON, "status", self.root]))
 
     def start(self):
+        host, port = self.admin.rsplit(":", 1)
+        try:
+            socket.create_server((host, int(port))).close()
+        except OSError as error:
+            raise RolloutError(f"cannot use the admin address {self.admin}: {error}; choose another port") from error
         node = [f"{self.root}/graticule", "node", "--config", f"{self.root}/etc/graticule/node.toml"]
         run(DAEMON, "start", self.root, "env", "-i", *node)
 
