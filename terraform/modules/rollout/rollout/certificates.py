@@ -48,8 +48,8 @@ class Certificates:
         out = self.scratch / "issued" / node.name
         out.mkdir(parents=True, exist_ok=True)
         certificate, key = out / f"{node.name}.pem", out / f"{node.name}.key"
+        uri = f"spiffe://{self.mesh}/region/{node.region}/node/{node.name}"
         if command := self.settings["issue_command"]:
-            uri = f"spiffe://{self.mesh}/region/{node.region}/node/{node.name}"
             variables = dict(NODE=node.name, REGION=node.region, URI=uri, CERTIFICATE=certificate, KEY=key)
             run("sh", "-ec", command, env={**os.environ, **variables})
         else:
@@ -57,6 +57,13 @@ class Certificates:
             run("graticule", "ca", "issue", "--ca", authority, "--region", node.region, "--node", node.name, "--out", out)
         if not self.is_issued_by(certificate.read_text(), self.settings["issuer"]):
             raise RolloutError(f"the new certificate of {node.name} is not issued by ca.pem of certificates.authority")
+        # A running node keeps its old certificate in these cases, so the error would appear only at its next start.
+        names = run("openssl", "x509", "-in", certificate, "-noout", "-ext", "subjectAltName")
+        if f"URI:{uri}" not in names.replace(",", " ").split():
+            raise RolloutError(f"the new certificate of {node.name} does not name {uri}; check the mesh of the authority")
+        public_key = run("openssl", "pkey", "-in", key, "-passin", "pass:", "-pubout")
+        if public_key != run("openssl", "x509", "-in", certificate, "-noout", "-pubkey"):
+            raise RolloutError(f"the new certificate of {node.name} does not match its key; check certificates.issue_command")
         return certificate, key
 
     def is_issued_by(self, chain, authorities):
