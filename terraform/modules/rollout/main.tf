@@ -27,7 +27,7 @@ locals {
     nodes                = [for name in local.order : local.hosts[name]]
     files                = { for name, node in var.nodes : name => node.files }
     package              = var.package
-    package_sha256       = filesha256(var.package)
+    package_sha256       = fileexists(var.package) ? filesha256(var.package) : null
     documents            = var.documents
     fleet_document       = local.fleet_document
     signing_key          = var.signing.key_file
@@ -74,5 +74,13 @@ resource "terraform_data" "rollout" {
     command     = "converge"
     # Terraform does not print the environment, but a sensitive value in it would hide the progress and all errors.
     environment = merge(local.inventory_parts, { AUTHORITY_KEY = nonsensitive(var.authority_key) })
+  }
+
+  lifecycle {
+    # A validation of the variable would also prevent `terraform destroy`.
+    precondition {
+      condition     = fileexists(var.package)
+      error_message = "${var.package} does not exist. Build a package with node/packaging/build, or a binary with cargo build --release."
+    }
   }
 }

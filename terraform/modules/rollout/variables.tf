@@ -57,11 +57,6 @@ variable "nodes" {
 variable "package" {
   description = "The file to install: a .deb for machines, or the graticule binary for local nodes."
   type        = string
-
-  validation {
-    condition     = fileexists(var.package)
-    error_message = "The file does not exist. Build a package with node/packaging/build, or a binary with cargo build --release."
-  }
 }
 
 variable "documents" {

@@ -65,11 +65,20 @@ run "invalid_inputs_are_rejected" {
   command = plan
 
   variables {
-    package       = "missing.deb"
     first_regions = ["asia"]
     documents     = { "fleet.toml" = "" }
     nodes         = { a = { region = "eu", machine = "a", files = {}, admin = "", root = "elsewhere" } }
   }
 
-  expect_failures = [var.package, var.first_regions, var.documents, var.nodes]
+  expect_failures = [var.first_regions, var.documents, var.nodes]
+}
+
+run "missing_package_is_rejected" {
+  command = plan
+
+  variables {
+    package = "missing.deb"
+  }
+
+  expect_failures = [terraform_data.rollout]
 }
