@@ -1,6 +1,7 @@
 """Issues certificates on this machine and copies them to nodes, so that their keys never enter the Terraform state."""
 
 import os
+import tempfile
 from pathlib import Path
 
 from commands import RolloutError, run
@@ -12,8 +13,7 @@ class Certificates:
     def __init__(self, inventory, scratch):
         self.settings, self.mesh, self.scratch = inventory["certificates"], inventory["mesh"], scratch
         self.ingress = inventory["ingress_certificates"]
-        (scratch / "ca.pem").write_text(self.settings["issuer"])
-        (scratch / "ca.key").write_text(os.environ.pop("AUTHORITY_KEY", ""))
+        self.authority_key = os.environ.pop("AUTHORITY_KEY", "")
         self.bundle = "\n".join([self.settings["issuer"], *self.settings["also_trusted"]])
 
     def check_rotation(self, node):
@@ -35,25 +35,30 @@ class Certificates:
         is_fresh = openssl_accepts(current, "x509", "-noout", "-checkend", str(REMAINING_SECONDS_MIN))
         if not (is_fresh and self.is_issued_by(current, self.settings["issuer"])):
             print(f"{node.name}: issuing a certificate")
-            certificate, key = self.issue(node)
-            node.host.write(KEY, key.read_bytes())
-            node.host.write(CERTIFICATE, certificate.read_bytes())
+            # An interrupted Terraform kills this process without cleanup, so keys are deleted at once.
+            with tempfile.TemporaryDirectory(dir=self.scratch) as out:
+                certificate, key = (file.read_bytes() for file in self.issue(node, Path(out)))
+            node.host.write(KEY, key)
+            node.host.write(CERTIFICATE, certificate)
         if self.ingress:
             files = sorted(file for file in Path(self.ingress).iterdir() if file.suffix in (".pem", ".key"))
             for file in files:
                 node.host.write(f"{INGRESS}/{file.name}", file.read_bytes())
             node.host.prune(INGRESS, keep=[file.name for file in files])
 
-    def issue(self, node):
-        out = self.scratch / "issued" / node.name
-        out.mkdir(parents=True, exist_ok=True)
+    def issue(self, node, out):
         certificate, key = out / f"{node.name}.pem", out / f"{node.name}.key"
         uri = f"spiffe://{self.mesh}/region/{node.region}/node/{node.name}"
         if command := self.settings["issue_command"]:
             variables = dict(NODE=node.name, REGION=node.region, URI=uri, CERTIFICATE=certificate, KEY=key)
             run("sh", "-ec", command, env={**os.environ, **variables})
         else:
-            authority = self.settings["authority"] or self.scratch
+            authority = self.settings["authority"]
+            if not authority:
+                authority = out / "authority"
+                authority.mkdir()
+                (authority / "ca.pem").write_text(self.settings["issuer"])
+                (authority / "ca.key").write_text(self.authority_key)
             run("graticule", "ca", "issue", "--ca", authority, "--region", node.region, "--node", node.name, "--out", out)
         if not self.is_issued_by(certificate.read_text(), self.settings["issuer"]):
             raise RolloutError(f"the new certificate of {node.name} is not issued by ca.pem of certificates.authority")
