@@ -32,6 +32,8 @@ class Documents:
         print(f"{node.name}: {node.command('history', 'found', self.directory, '--key', self.key).strip()}")
 
     def publish(self, node):
+        # The fleet continues the staged change of an interrupted rollout, and refuses another until that has ended.
+        retry(lambda: check_idle(node), CHANGE_SECONDS_MAX)
         directory, options = self.directory, ["--sign-again"]
         if not self.manages_tenants:
             directory, options = self.directory.with_name("exported"), []
@@ -39,6 +41,11 @@ class Documents:
             self.write(directory)
         print("publishing documents")
         print(node.command("apply", directory, "--key", self.key, "--note", "terraform", *options).strip())
+
+
+def check_idle(node):
+    if any(change["state"] == "rolling" for change in node.get("/v1/history")["changes"]):
+        raise RolloutError("a change of documents is still being rolled out; wait, or run graticule history halt")
 
 
 def select_voters(regions, current):
@@ -95,4 +102,5 @@ def set_voter(contact, action, name):
 
 
 BOOTSTRAP = "/etc/graticule/documents"
+CHANGE_SECONDS_MAX = 120
 VOTER_SECONDS_MAX = 30
