@@ -253,3 +253,11 @@ fn injecting_no_change_has_no_effect() {
     let outcome = outcome(DEAD_NODE, Some(plant_nothing));
     assert_eq!(violated(&outcome), [""; 0]);
 }
+
+#[test]
+fn node_that_ignores_a_strict_budget_is_detected() {
+    const BUDGET: &str = "\n[fleet.history]\n[tenants.union.budget]\nper_second = 30\nstrict = true\n";
+    let outcome =
+        outcome(BUDGET, Some(|_, fleet| plant(fleet, |snapshot| snapshot.budgets = Arc::default())));
+    assert_eq!(violated(&outcome), ["within-budget"]);
+}

@@ -27,9 +27,9 @@ class Node:
             return response.read().decode()
 
     def metrics(self, *names):
-        """Returns the values of metrics without labels, and 0 for those that are missing."""
-        values = dict(line.rsplit(" ", 1) for line in self.get("/metrics").splitlines() if line)
-        return [float(values.get(name, 0)) for name in names]
+        """Returns the highest sample of each metric, and 0 for those that are missing."""
+        lines = self.get("/metrics").splitlines()
+        return [max((float(line.split()[-1]) for line in lines if line.startswith(name)), default=0) for name in names]
 
 
 def graticule(processes, backend, binary, budgets, size=3, pools=3):
