@@ -108,8 +108,8 @@ pub(super) async fn documents(State(state): State<Arc<AdminState>>) -> Response 
 pub(super) async fn found(State(state): State<Arc<AdminState>>, headers: HeaderMap, body: Bytes) -> Response {
     let founding = async {
         let history = changeable(&state, &headers)?;
-        let new: api::NewHistory = read(&body)?;
-        let documents = new.documents.into_iter().map(signed).collect::<Result<_, _>>()?;
+        let convert = |new: api::NewHistory| new.documents.into_iter().map(signed).collect();
+        let documents: Vec<_> = read_large(&state, body, convert).await?;
         committed(history.found(documents).await)
     };
     respond(founding.await)
@@ -134,12 +134,7 @@ pub(super) async fn change(
 ) -> Response {
     let changing = async {
         let history = changeable(&state, &headers)?;
-        let new: api::NewChange = read(&body)?;
-        let revision = |new: api::NewRevision| {
-            Ok(Revision { document: signed(new.document)?, fallback: signed(new.fallback)? })
-        };
-        let revisions = new.revisions.into_iter().map(revision).collect::<Result<_, Problem>>()?;
-        let change = Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now };
+        let change = read_large(&state, body, signed_change).await?;
         committed(history.request(Request::Submit(Entry::Change(change))).await)
     };
     respond(changing.await)
@@ -192,6 +187,24 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(body).map_err(|error| {
         super::problem(400, "bad-body", "Bad body", format!("not the expected JSON: {error}"))
     })
+}
+
+/// Reads and converts a body on the background thread, because it can contain all documents of a fleet.
+async fn read_large<T: DeserializeOwned + 'static, U: Send + 'static>(
+    state: &AdminState,
+    body: Bytes,
+    convert: fn(T) -> Result<U, Problem>,
+) -> Result<U, Problem> {
+    let converted = state.background.run(move || read(&body).and_then(convert)).await;
+    converted.ok_or_else(super::problems::panicked)?
+}
+
+fn signed_change(new: api::NewChange) -> Result<Change, Problem> {
+    let revision = |new: api::NewRevision| {
+        Ok(Revision { document: signed(new.document)?, fallback: signed(new.fallback)? })
+    };
+    let revisions = new.revisions.into_iter().map(revision).collect::<Result<_, Problem>>()?;
+    Ok(Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now })
 }
 
 fn signed(document: api::SignedDocument) -> Result<SignedDocument, Problem> {

@@ -22,10 +22,13 @@ pub(super) async fn in_background(
     respond: impl FnOnce(&AdminState) -> Response + Send + 'static,
 ) -> Response {
     let background = Arc::clone(&state.background);
-    background.run(move || respond(&state)).await.unwrap_or_else(|| {
-        let detail = "the computation of the response panicked; see the log of this node".to_owned();
-        problem(super::problem(500, "panicked", "Internal error", detail))
-    })
+    background.run(move || respond(&state)).await.unwrap_or_else(|| problem(panicked()))
+}
+
+/// Returns the error for a panic on the background thread.
+pub(super) fn panicked() -> api::Problem {
+    let detail = "the computation of the response panicked; see the log of this node".to_owned();
+    super::problem(500, "panicked", "Internal error", detail)
 }
 
 /// Returns the error for calls from web pages. Any page that an operator opens could make the browser

@@ -11,6 +11,7 @@ use graticule_node_core::Moment;
 use graticule_node_core::history::{Catalogue, Progress, RejectedDocument, Response};
 
 use super::Driver;
+use crate::history::store::Transaction;
 use crate::history::{HistoryCall, saved};
 use crate::task;
 
@@ -149,7 +150,7 @@ impl Driver {
             if is_recovered {
                 self.leave_replaced_voters().await;
             }
-            self.save_and_activate().await;
+            self.update_catalogue(Transaction::default(), |_| ()).await;
         }
         // Voters and those that are to become voters continue with the entries after these records.
         if let Some(snapshot) = snapshot.filter(|at| at.position.index <= self.parts.catalogue.index()) {

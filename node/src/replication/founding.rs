@@ -36,18 +36,17 @@ impl Driver {
         }
         let index = self.parts.replica.committed().index;
         let accepted_ms = self.wall_ms();
-        let mut catalogue = Catalogue::found(self.parts.replica.id().0, documents, index, accepted_ms);
         let voter =
             VoterChange { id: self.parts.replica.id().0, node: self.parts.keys.node.clone(), is_voter: true };
-        // The first entry about a voter contradicts nothing.
-        let _ = catalogue.apply(index, &Entry::Voter(voter));
+        let found = move |catalogue: &mut Catalogue| {
+            *catalogue = Catalogue::found(voter.id, documents, index, accepted_ms);
+            // The first entry about a voter contradicts nothing.
+            let _ = catalogue.apply(index, &Entry::Voter(voter));
+        };
         // Saved together with the log, because neither can be continued without the other.
         let mut transaction = Transaction::default();
         saved::save_log(&mut transaction, self.parts.replica.output().save);
-        saved::save_catalogue(&mut transaction, &mut catalogue);
-        self.write(transaction).await;
-        self.parts.catalogue = Arc::new(catalogue);
-        self.activate().await;
+        self.update_catalogue(transaction, found).await;
         // The log does not contain the documents, so other nodes have to copy them from the catalogue.
         self.parts.replica.compact(index, usize::MAX);
         self.execute().await;

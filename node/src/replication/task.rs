@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use graticule_gossip_core::NodeName;
 use graticule_node_core::history::replica::{Output, VoterId, VoterMessage};
-use graticule_node_core::history::{Entry, Notice, Progress};
+use graticule_node_core::history::{Catalogue, Entry, Notice, Progress, Rejection};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -116,37 +116,52 @@ impl Driver {
 
     async fn apply(&mut self, committed: Vec<(u64, Bytes)>) {
         let before = self.parts.catalogue.index();
-        for (index, payload) in committed.into_iter().filter(|(index, _)| *index > before) {
-            let catalogue = Arc::make_mut(&mut self.parts.catalogue);
-            let result = match Entry::decode(&payload) {
-                Ok(entry) => catalogue.apply(index, &entry),
-                Err(error) => {
-                    tracing::error!(index, error, "cannot read an entry of the history; upgrade this node");
-                    catalogue.skip_to(index);
-                    Ok(())
-                }
-            };
+        let apply_all = move |catalogue: &mut Catalogue| -> Vec<_> {
+            let new = committed.into_iter().filter(|(index, _)| *index > before);
+            new.map(|(index, payload)| (index, apply_entry(catalogue, index, &payload))).collect()
+        };
+        for (index, result) in self.update_catalogue(Transaction::default(), apply_all).await {
             self.pending.applied(index, result, &self.parts.replica);
         }
-        self.save_and_activate().await;
         self.pending.send();
         let applied = self.parts.catalogue.index();
         self.parts.replica.compact(applied.saturating_sub(ENTRIES_KEPT), BYTES_KEPT);
     }
 
-    /// Saves the catalogue, and puts its documents into force.
-    pub(super) async fn save_and_activate(&mut self) {
-        let mut transaction = Transaction::default();
-        saved::save_catalogue(&mut transaction, Arc::make_mut(&mut self.parts.catalogue));
+    /// Changes the catalogue, saves it together with `transaction`, and puts its documents into force. The time
+    /// for this grows with the number of documents, so it is spent on the background thread.
+    pub(super) async fn update_catalogue<T: Send + 'static>(
+        &mut self,
+        mut transaction: Transaction,
+        change: impl FnOnce(&mut Catalogue) -> T + Send + 'static,
+    ) -> T {
+        let before = Arc::clone(&self.parts.catalogue);
+        let changing = self.parts.background.run(move || {
+            let mut catalogue = Catalogue::clone(&before);
+            let result = change(&mut catalogue);
+            saved::save_catalogue(&mut transaction, &mut catalogue);
+            (result, catalogue, transaction)
+        });
+        let Some((result, catalogue, transaction)) = changing.await else {
+            // A node must not continue after an entry that it has not applied.
+            tracing::error!("cannot update the history: the computation panicked; restart this node");
+            return std::future::pending().await;
+        };
+        self.parts.catalogue = Arc::new(catalogue);
         self.write(transaction).await;
         self.activate().await;
+        result
     }
 
     /// Puts the documents of the catalogue into force, and tells other nodes about them.
-    pub(super) async fn activate(&mut self) {
+    async fn activate(&mut self) {
         let (keys, catalogue) = (Arc::clone(&self.parts.keys), Arc::clone(&self.parts.catalogue));
-        let previous = Arc::clone(&self.parts.in_force);
-        let selecting = self.parts.background.run(move || keys.in_force(&catalogue, &previous));
+        let (previous, disk) = (Arc::clone(&self.parts.in_force), Arc::clone(&self.parts.disk));
+        let selecting = self.parts.background.run(move || {
+            let in_force = keys.in_force(&catalogue, &previous);
+            disk.present(&in_force);
+            in_force
+        });
         if let Some(in_force) = selecting.await {
             for rejected in &in_force.rejected {
                 let (path, version, reason) = (&rejected.path, rejected.version, &rejected.problem);
@@ -154,7 +169,6 @@ impl Driver {
             }
             let known = &self.parts.in_force.rejected;
             self.count_rejected(in_force.rejected.iter().filter(|new| !known.contains(new)).count());
-            self.parts.disk.present(&in_force);
             self.parts.in_force = Arc::new(in_force);
             // If the queue is full, the documents are about to be read in any case.
             let _ = self.reload.try_send(oneshot::channel().0);
@@ -205,14 +219,14 @@ impl Driver {
         if transaction.is_empty() {
             return;
         }
-        let mut is_logged = false;
+        let (transaction, mut is_logged) = (Arc::new(transaction), false);
         loop {
-            let (store, transaction) = (self.parts.store.take(), transaction.clone());
+            let (store, transaction) = (self.parts.store.take(), Arc::clone(&transaction));
             let (disk, path) = (Arc::clone(&self.parts.world.disk), self.parts.path.clone());
             let writing = self.parts.background.run(move || {
                 // After an error, the store has to be opened again.
                 let store = store.map_or_else(|| Store::open(&*disk, &path).map(|(store, _)| store), Ok);
-                store.and_then(|mut store| store.write(transaction).map(|()| store))
+                store.and_then(|mut store| store.write(Transaction::clone(&transaction)).map(|()| store))
             });
             match writing.await {
                 Some(Err(error)) => {
@@ -272,6 +286,17 @@ impl Driver {
     pub(super) fn wall_ms(&self) -> u64 {
         let wall = self.parts.world.clock.wall().duration_since(std::time::UNIX_EPOCH);
         wall.unwrap_or_default().as_millis() as u64
+    }
+}
+
+fn apply_entry(catalogue: &mut Catalogue, index: u64, payload: &[u8]) -> Result<(), Rejection> {
+    match Entry::decode(payload) {
+        Ok(entry) => catalogue.apply(index, &entry),
+        Err(error) => {
+            tracing::error!(index, error, "cannot read an entry of the history; upgrade this node");
+            catalogue.skip_to(index);
+            Ok(())
+        }
     }
 }
 
