@@ -15,7 +15,7 @@ use super::RunContext;
 use super::recorder::InvariantViolation;
 use crate::judge::{Fate, Sample};
 use crate::plan::FIRST_VERSION;
-use crate::scenario::{Load, Rules, Scenario};
+use crate::scenario::{DiskFate, Fault, Load, Rules, Scenario};
 
 /// The documents of a fleet with a history.
 #[derive(Default)]
@@ -185,6 +185,17 @@ pub(super) fn check_withdrawal(stage: &RunContext) {
     }
 }
 
+/// Returns whether most voters keep their disks. Otherwise, only an operator can continue the history.
+fn keeps_majority(scenario: &Scenario) -> bool {
+    let loses_disk = |voter: &String| {
+        let mut faults = scenario.faults.iter().map(|timed| &timed.fault);
+        faults.any(
+            |fault| matches!(fault, Fault::Crash { nodes, disk: DiskFate::Lost } if nodes.contains(voter)),
+        )
+    };
+    2 * scenario.fleet.voters().filter(loses_disk).count() < scenario.fleet.voters().count()
+}
+
 /// Checks once that all rollouts have ended and all healthy nodes use the same documents, or never if the
 /// scenario ends earlier.
 pub(super) async fn check(stage: Rc<RunContext>) {
@@ -197,7 +208,7 @@ pub(super) async fn check(stage: Rc<RunContext>) {
         return;
     }
     stage.count_check();
-    if stage.documents.rolling.get() > 0 {
+    if stage.documents.rolling.get() > 0 && keeps_majority(scenario) {
         violation(&stage, "rollouts-end", None, "a published document is still being rolled out".to_owned());
     }
     let halted = stage.documents.halted.borrow();
