@@ -173,7 +173,7 @@ groups:
           severity: warning
         annotations:
           summary: Documents cannot be changed, because their history has no leader
-          action: Requests are served as before. graticule voter list names the voters; start those that are down.
+          action: Requests are served, except those of strict budgets. graticule voter list names the voters; start those that are down.
       - alert: GraticuleRolloutFailed
         expr: |
           max by (job, state) (graticule_history_changes{state="halted"}) > 0

@@ -238,7 +238,7 @@ tests:
           - exp_labels: {job: graticule, severity: warning}
             exp_annotations:
               summary: Documents cannot be changed, because their history has no leader
-              action: Requests are served as before. graticule voter list names the voters; start those that are down.
+              action: Requests are served, except those of strict budgets. graticule voter list names the voters; start those that are down.
   - name: a halted change alerts until it is replaced, and one that was rolled back for 15 minutes
     interval: 1m
     input_series:
