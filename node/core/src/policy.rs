@@ -16,6 +16,7 @@ mod budget;
 mod certificate_requirements;
 mod claims;
 mod client_country;
+mod consumer_name;
 mod content;
 mod id;
 mod limits;
@@ -29,6 +30,7 @@ pub use certificate_requirements::{
 };
 pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim, HostPattern, HostPatternError};
 pub use client_country::ClientCountry;
+pub use consumer_name::{ConsumerName, ConsumerNameError};
 pub use content::{Content, ContentCondition, ContentRule, PoolShare, QueryClaim, TrafficSplit};
 pub use id::{TenantId, TenantIdError};
 pub use limits::RequestLimits;

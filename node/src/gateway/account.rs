@@ -12,7 +12,7 @@ use graticule_node_core::budget::Permits;
 use graticule_node_core::decide::{self, ClientCountry, ExplainedDecision};
 use graticule_node_core::headers::{TraceContext, TraceId, X_REQUEST_ID, without_port};
 use graticule_node_core::outcome::{Outcome, Protocol, Role};
-use graticule_node_core::policy::{AddressMask, PoolName, Tenant, TenantIndex};
+use graticule_node_core::policy::{AddressMask, ConsumerName, PoolName, Tenant, TenantIndex};
 use graticule_node_core::{Moment, Reason, RegionIndex, Snapshot, path};
 
 use super::slots::Slot;
@@ -31,6 +31,10 @@ pub(super) struct RequestRecord {
     slot: Slot,
     /// The same for the tenant's budgets.
     pub(super) permits: Permits,
+    /// The authenticated consumer, if there is one.
+    pub(super) consumer: Option<ConsumerName>,
+    /// The label of what is wrong with the request's credentials, if they are rejected.
+    pub(super) consumer_fault: Option<&'static str>,
     protocol: Protocol,
     begun: Moment,
     accepted: Option<Moment>,
@@ -113,6 +117,8 @@ impl RequestRecord {
             gateway,
             slot,
             permits: Permits::new(),
+            consumer: None,
+            consumer_fault: None,
             protocol,
             begun,
             accepted: None,

@@ -29,8 +29,7 @@ impl FromStr for TenantId {
     type Err = TenantIdError;
 
     fn from_str(text: &str) -> Result<Self, TenantIdError> {
-        let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
-        if (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(legal) {
+        if is_id(text) {
             Ok(Self(Arc::from(text)))
         } else {
             Err(TenantIdError { written: text.chars().take(80).collect() })
@@ -62,6 +61,12 @@ impl fmt::Debug for TenantId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
+}
+
+/// Returns whether `text` has 1 to 63 of `a-z`, `0-9`, `-`, `_` and `.`.
+pub(super) fn is_id(text: &str) -> bool {
+    let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
+    (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(legal)
 }
 
 const ID_BYTES_MAX: usize = 63;
