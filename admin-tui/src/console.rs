@@ -46,7 +46,7 @@ pub fn run(options: &Options) -> Result<(), String> {
             state.read_only = Some("nothing is changed in read-only mode");
         }
         if options.snapshot.is_some() {
-            return snapshot(state, access, options).await;
+            return Box::pin(snapshot(state, access, options)).await;
         }
         let recorder = options.record.as_ref().map(|path| {
             let file = File::create_new(path).and_then(|file| Recorder::new(BufWriter::new(file)));

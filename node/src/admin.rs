@@ -48,6 +48,7 @@ mod remote;
 mod responses;
 mod tls;
 mod why;
+mod why_gate;
 
 pub use access::Access;
 use connection_slots::{ConnectionSlot, ConnectionSlots, GuardedBody, SlotOutcome};

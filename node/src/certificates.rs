@@ -14,20 +14,32 @@ use arc_swap::ArcSwap;
 use graticule_node_core::policy::PresentedCertificate;
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ClientHello, NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use crate::identity::WallClock;
 use crate::identity::inspection::log_warnings;
 use crate::world::World;
 
+mod key_possession;
 mod pair;
 
+use key_possession::KeyPossession;
 use pair::Pair;
 
 /// The certificates of one directory. Cheap to clone; all clones see a reload.
 #[derive(Clone)]
 pub struct Certificates(Arc<Inner>);
+
+/// The TLS configurations of a listener for clients.
+#[derive(Debug)]
+pub struct ServerConfigs {
+    /// Asks for no client certificate.
+    pub anonymous: Arc<ServerConfig>,
+    /// Asks for an optional client certificate, of any issuer.
+    pub mutual: Arc<ServerConfig>,
+}
 
 struct Inner {
     directory: PathBuf,
@@ -156,10 +168,24 @@ impl Certificates {
 
     /// Returns the TLS configuration for serving HTTP/2 and HTTP/1.1 with these certificates.
     pub fn server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
+        self.config_with(Arc::new(NoClientAuth))
+    }
+
+    /// Returns the configurations with and without client certificates. They have separate keys for tickets, so a
+    /// session that began without a certificate is not resumed where one is wanted.
+    pub fn server_configs(&self) -> Result<Arc<ServerConfigs>, rustls::Error> {
+        let possession = KeyPossession(self.0.provider.signature_verification_algorithms);
+        Ok(Arc::new(ServerConfigs {
+            anonymous: self.server_config()?,
+            mutual: self.config_with(Arc::new(possession))?,
+        }))
+    }
+
+    fn config_with(&self, clients: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, rustls::Error> {
         let clock = Arc::new(WallClock(Arc::clone(&self.0.world.clock)));
         let mut tls = ServerConfig::builder_with_details(Arc::clone(&self.0.provider), clock)
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
-            .with_no_client_auth()
+            .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(self.clone()));
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // Sessions are resumed by tickets. The library accepts one only for the server name that it was

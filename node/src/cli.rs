@@ -16,6 +16,7 @@ mod budget;
 mod ca;
 mod check;
 pub(crate) mod client;
+mod consumer;
 mod demo;
 mod descriptors;
 mod drain;
@@ -75,6 +76,9 @@ enum Command {
     Apply(apply::ApplyOptions),
     /// Check that the fleet uses the documents of a directory; exit 1 if not
     Verify(apply::CompareOptions),
+    /// Generate API keys for the consumers of tenants
+    #[command(subcommand)]
+    Consumer(consumer::ConsumerCommand),
     /// Generate a token for the admin API
     Token(token::TokenOptions),
     /// Write shell completions to standard output
@@ -134,6 +138,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Plan(options) => apply::plan(&options),
         Command::Apply(options) => apply::apply(options),
         Command::Verify(options) => apply::verify(&options),
+        Command::Consumer(command) => consumer::run(&command),
         Command::Token(options) => token::run(&options),
         Command::Completions { shell } => {
             // Generated in memory first, because the generator panics if standard output is closed.

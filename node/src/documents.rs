@@ -6,11 +6,14 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use graticule_node_core::document::{
-    self, AuthorityFile, Diagnostic, DocumentCache, LoadedDocuments, ReloadedDocuments, Severity, Source,
+    self, AuthorityFile, Diagnostic, DocumentCache, FileReader, LoadedDocuments, ReloadedDocuments, Severity,
+    Source,
 };
 
 use crate::identity::{inspection, read_roots};
 use crate::world::Disk;
+
+mod file_reader;
 
 /// A directory of documents.
 #[derive(Debug, Clone)]
@@ -39,6 +42,7 @@ impl Documents {
             .disk
             .list(&self.tenants())
             .map_err(|error| vec![self.listing_error(&format!("cannot be listed: {error}"))])?;
+        cache.set_file_reader(self.file_reader());
         let misnamed = document::misnamed(&files);
         let tenants: Vec<_> =
             files.iter().filter(|path| is_document(path)).map(|path| self.source(path)).collect();
@@ -97,6 +101,7 @@ impl Documents {
             Ok(tenants) => {
                 let tenants: Vec<_> = tenants.iter().map(|path| self.source(path)).collect();
                 let fleet = self.source(&self.fleet());
+                cache.set_file_reader(self.file_reader());
                 let mut reloaded = document::load_or_keep_previous(Some(previous), &fleet, &tenants, cache);
                 // Without this warning, a document that was renamed by mistake would disappear silently.
                 let files = self.disk.list(&self.tenants()).unwrap_or_default();
@@ -110,6 +115,14 @@ impl Documents {
                 diagnostics: vec![self.listing_error(fault)],
             },
         }
+    }
+
+    /// Returns a reader for the files that documents name.
+    pub fn file_reader(&self) -> Arc<dyn FileReader> {
+        Arc::new(file_reader::DirectoryFiles {
+            directory: self.directory.clone(),
+            disk: Arc::clone(&self.disk),
+        })
     }
 
     /// Returns the directory of the documents. File paths in documents are relative to it.

@@ -1,6 +1,6 @@
 //! Serves requests: reads their heads, routes them, and returns the responses.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use graticule_gossip_core::NodeName;
 use graticule_node_core::access_log::Entry;
 use graticule_node_core::frame_meter::Flood;
+use graticule_node_core::gate::TokenCache;
 use graticule_node_core::headers::{self, ClientAddressRule, Headers, NodeHeaders, RecentHosts};
 use graticule_node_core::outcome::{Outcome, Protocol};
 use graticule_node_core::policy::{HashKey, Policy, PoolIndex, TenantIndex};
@@ -28,10 +29,14 @@ use crate::world::World;
 mod account;
 mod answer;
 mod arrival;
+mod credentials;
 mod date;
 mod dispatch;
 mod facts;
+mod gated;
+mod last_stages;
 mod limits;
+mod relayed_gate;
 mod serving;
 mod slots;
 
@@ -83,6 +88,7 @@ pub struct Gateway {
     chance: RefCell<Chance>,
     dates: DateCache,
     hosts: RecentHosts,
+    tokens: RefCell<TokenCache>,
     /// The newest snapshot, with its number.
     current: RefCell<(u64, SharedSnapshot)>,
     active: RefCell<Rc<ActivePolicy>>,
@@ -96,6 +102,8 @@ struct ActivePolicy {
     request_counters: Arc<RequestCounters>,
     /// This node's region in the policy.
     region: RegionIndex,
+    /// The tenants whose clients are asked for certificates; computed for the first handshake.
+    with_client_certificates: OnceCell<Vec<TenantIndex>>,
 }
 
 impl ActivePolicy {
@@ -105,6 +113,7 @@ impl ActivePolicy {
             policy: Arc::clone(policy),
             request_counters: Arc::clone(request_counters),
             region: here.region,
+            with_client_certificates: OnceCell::new(),
         }
     }
 
@@ -154,6 +163,7 @@ impl Gateway {
             chance,
             dates: DateCache::default(),
             hosts: RecentHosts::default(),
+            tokens: RefCell::default(),
             current,
             active,
         }
@@ -263,6 +273,15 @@ impl Handler for Gateway {
 
     fn rejected(&self, rejection: Rejection) {
         self.shared.rejections.count(rejection);
+    }
+
+    fn wants_client_certificate(&self, server_name: Option<&str>) -> bool {
+        let active = self.active(&self.snapshot());
+        let tenants =
+            active.with_client_certificates.get_or_init(|| active.policy.tenants_with_client_certificates());
+        tenants
+            .iter()
+            .any(|tenant| active.policy.claims.allows_host(server_name.unwrap_or_default(), *tenant))
     }
 }
 

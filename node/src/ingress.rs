@@ -15,15 +15,16 @@ use graticule_node_core::shared::InFlight;
 use graticule_node_core::shared::Rejection;
 use http::Version;
 use ipnet::IpNet;
-use rustls::ServerConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use crate::certificates::ServerConfigs;
 use crate::message::{ClientRequest, Response};
 use crate::node_state::Phase;
 use crate::response_body::ResponseBody;
 use crate::task;
 use crate::world::{IncomingConnection, Listener};
 
+mod client_certificate;
 mod client_io;
 mod connection;
 mod connection_monitor;
@@ -44,6 +45,7 @@ mod stream;
 mod upgraded_connection;
 mod upload;
 
+pub use client_certificate::ClientCertificate;
 pub use informational::InformationalWriter;
 pub use limits::IngressLimits;
 use server::Server;
@@ -68,6 +70,11 @@ pub trait Handler: 'static {
 
     /// Called for a connection that was closed before its first request.
     fn rejected(&self, rejection: Rejection);
+
+    /// Returns whether a client that requests this server name, or none, is asked for a certificate.
+    fn wants_client_certificate(&self, _server_name: Option<&str>) -> bool {
+        false
+    }
 }
 
 /// The client of a connection.
@@ -82,10 +89,12 @@ pub struct Client {
 }
 
 /// The result of a client's TLS handshake.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct TlsInfo {
     /// The host name that the client requested (SNI), in lower case and without a trailing dot.
     pub server_name: Option<String>,
+    /// The client's certificate, if it has presented one.
+    pub certificate: Option<Box<ClientCertificate>>,
 }
 
 /// A listener for clients, and the protocols that its connections begin with.
@@ -96,7 +105,7 @@ pub struct ListenerConfig {
     /// The networks of load balancers, whose connections begin with a PROXY header.
     pub announcing: Arc<[IpNet]>,
     /// The TLS configuration, if connections begin with a TLS handshake.
-    pub tls: Option<Arc<ServerConfig>>,
+    pub tls: Option<Arc<ServerConfigs>>,
 }
 
 /// Accepts and serves connections until `phase` leaves `Serving`. Open connections are served to their
@@ -130,7 +139,7 @@ pub async fn run<H: Handler>(
 struct Accepted {
     arrival: IncomingConnection,
     is_announced: bool,
-    tls: Option<Arc<ServerConfig>>,
+    tls: Option<Arc<ServerConfigs>>,
 }
 
 /// Accepts connections from all listeners of a worker.

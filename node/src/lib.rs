@@ -14,6 +14,7 @@ pub mod history;
 pub mod http1;
 pub mod informational;
 pub mod ingress;
+mod issuers;
 mod leases;
 pub mod message;
 pub mod node;

@@ -20,6 +20,7 @@ use crate::tunnel::{AbortedStreamCount, ShutdownReason};
 
 mod access_log_buffer;
 mod drain_control;
+mod issuer_keys;
 mod lease_control;
 mod liveness;
 mod reloads;
@@ -28,6 +29,7 @@ mod span_sender;
 
 pub use access_log_buffer::{AccessLogBuffer, LogMessage};
 pub use drain_control::DrainControl;
+pub(crate) use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
 pub(crate) use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
@@ -70,6 +72,7 @@ pub struct NodeState {
     /// The subscriptions of operators to finished requests.
     pub request_tails: RequestTails,
     pub(crate) leases: LeaseControl,
+    pub(crate) issuers: IssuerKeys,
     load: AtomicU32,
     /// The number of relayed bodies that were aborted because they were read too slowly.
     pub streams_cut: Arc<AbortedStreamCount>,
@@ -106,6 +109,7 @@ impl NodeState {
             documents_rejected: AtomicU64::new(0),
             request_tails: RequestTails::default(),
             leases: LeaseControl::default(),
+            issuers: IssuerKeys::default(),
             load: AtomicU32::new(0),
             streams_cut: Arc::default(),
             liveness: WorkerLiveness::new(workers),

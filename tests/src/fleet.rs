@@ -172,7 +172,8 @@ impl Fleet {
 
     /// Returns the routing decision of a node for a request, from its admin API.
     pub async fn why(&self, edge: &str, tenant: &str, ip: Option<IpAddr>, path: &str) -> Why {
-        let query = WhyQuery { tenant: tenant.to_owned(), ip, edge: None, path: Some(path.to_owned()) };
+        let query =
+            WhyQuery { tenant: tenant.to_owned(), ip, path: Some(path.to_owned()), ..WhyQuery::default() };
         let answer = self.node(edge).call(&client::why(&query)).await;
         answer.unwrap_or_else(|error| panic!("{edge} returned no decision: {error}"))
     }

@@ -52,7 +52,8 @@ fn decision(fleet: &Fleet) -> String {
             let outcome = match (region, reason) {
                 (Some(region), _) if *region == why.edge_region => "served there".to_owned(),
                 (Some(region), _) => format!("relayed to {region}"),
-                (None, reason) => format!("refused: {}", reason.as_deref().unwrap_or_default()),
+                (None, None) => "answered there".to_owned(),
+                (None, Some(reason)) => format!("refused: {reason}"),
             };
             let client = match client_country.as_str() {
                 "not-asked" => String::new(),

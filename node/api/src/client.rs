@@ -221,8 +221,8 @@ mod tests {
         WhyQuery {
             tenant: "acme".into(),
             ip: "2001:db8::1".parse().ok(),
-            edge: None,
             path: Some("/a b&c".into()),
+            ..WhyQuery::default()
         }
     }
 

@@ -24,5 +24,5 @@ pub use routes::Route;
 pub use tls::{client_tls, connection_advice};
 pub use types::{
     Candidate, Change, DrainQuery, Drained, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload,
-    Tenant, Tunnel, Why, WhyQuery,
+    Tenant, Tunnel, Why, WhyQuery, WhyStage,
 };

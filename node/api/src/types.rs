@@ -234,6 +234,18 @@ pub struct WhyQuery {
     /// The path. By default it is `/`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// The method. By default it is `GET`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The consumer whose valid credentials the request is assumed to have. By default it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+    /// The scopes of the consumer's token, separated by spaces.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
+    /// The claims of the consumer's token, as a JSON object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims: Option<String>,
 }
 
 /// The response to `GET /v1/why`: a routing decision that is not carried out, with all candidate
@@ -252,7 +264,7 @@ pub struct Why {
     pub path: String,
     /// The client's country: a code, `unknown`, or `not-asked` if no rule depends on it.
     pub client_country: String,
-    /// `local`, `relay` or `refuse`.
+    /// `local`, `relay`, `respond` or `refuse`.
     pub decision: String,
     /// The region that would serve the request.
     #[schemars(with = "Option<String>")]
@@ -269,6 +281,22 @@ pub struct Why {
     /// certain methods, headers or queries.
     #[serde(default)]
     pub budgets: Vec<Budget>,
+    /// The tenant's request policies that concern the request, in the order in which they are applied.
+    #[serde(default)]
+    pub stages: Vec<WhyStage>,
+}
+
+/// A request policy in the response to `GET /v1/why`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WhyStage {
+    /// `network`, or the key of the table in the tenant's document.
+    pub stage: String,
+    /// The prefix of the route that has the table. None for a table of the tenant.
+    pub route: Option<String>,
+    /// `passes`, `refuses`, `responds` or `applies`.
+    pub result: String,
+    /// The rule, in words.
+    pub detail: String,
 }
 
 /// A candidate region in the response to `GET /v1/why`.

@@ -51,8 +51,13 @@ fn admit_many(budgets: &Budgets, start: Instant) -> Vec<Duration> {
     let content = Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() };
     let admit = |client| {
         let (client, begun) = (ClientKey::of(Ipv4Addr::from_bits(client).into()), Instant::now());
-        let request =
-            BudgetRequest { content, alternatives: &[], client, now: Moment::default() + (begun - start) };
+        let request = BudgetRequest {
+            content,
+            alternatives: &[],
+            client,
+            consumer: None,
+            now: Moment::default() + (begun - start),
+        };
         drop(black_box(budgets.admit(TenantIndex(0), &request)));
         begun.elapsed()
     };

@@ -24,13 +24,13 @@ pub struct Budgets {
     by_tenant: Vec<Box<[Arc<Limiter>]>>,
     /// Ordered by key.
     all: Vec<Arc<Limiter>>,
-    /// `None` if no budget is per address.
+    /// `None` if no budget is per address or consumer.
     clients: Option<Arc<ClientBuckets>>,
     seed: u64,
 }
 
 impl Budgets {
-    /// The number of clients that a node remembers for all budgets per address together. They take 4 MiB.
+    /// The number of clients that a node remembers for all budgets per address or consumer together. They take 4 MiB.
     pub const CLIENTS_MAX: usize = 1 << 18;
 
     /// Creates the limiters for a node's first policy. Clients must not know `seed`, with which their
@@ -58,7 +58,7 @@ impl Budgets {
             next.by_tenant.push(limiters);
         }
         next.all.sort_by(|one, other| one.key.cmp(&other.key));
-        if next.all.iter().any(|limiter| matches!(limiter.budget.limit, BudgetLimit::PerAddress(_))) {
+        if next.all.iter().any(|limiter| limiter.budget.limit.per_client().is_some()) {
             let new = || Arc::new(ClientBuckets::new(Self::CLIENTS_MAX));
             next.clients = Some(self.clients.as_ref().map_or_else(new, Arc::clone));
         }

@@ -10,6 +10,7 @@ use graticule_gossip_core::NodeName;
 use http::Method;
 
 use crate::budget::Budgets;
+use crate::gate::{self, Answer, ScreenedRequest};
 use crate::mesh::{MeshState, TenantLookup};
 use crate::path::NormalizedPath;
 use crate::policy::{AddressMask, Content, Policy, PoolIndex, Tenant, TenantId, TenantIndex};
@@ -90,6 +91,13 @@ impl Stages<'_> {
         let permission = permission?;
         residency::may_receive(rules, &permission, here)?;
 
+        // Apply the request policies that need no credentials.
+        if let Some(gate) = &document.gate
+            && let Some(answer) = gate::screen(gate, &request.screened())?
+        {
+            return Ok(Decision::Respond { tenant, answer });
+        }
+
         // Select the nearest region that is able to serve the request.
         let sought = TenantLookup::new(&document.id);
         let split = document.split_for(&request.content());
@@ -118,20 +126,32 @@ impl Stages<'_> {
     }
 }
 
-/// Returns the decision for a hypothetical GET request of `tenant`; nothing is sent. `query` is the part
-/// of the target after `?`.
+/// Returns the decision for a hypothetical GET request of `tenant` for its main host; nothing is sent. `query` is the
+/// part of the target after `?`.
 pub fn explain(
     snapshot: &Snapshot,
     tenant: TenantIndex,
     (path, query): (&NormalizedPath<'_>, &str),
     client: Option<IpAddr>,
 ) -> ExplainedDecision {
+    explain_method(snapshot, tenant, &Method::GET, (path, query), client)
+}
+
+/// Like [`explain`], for any method.
+pub fn explain_method(
+    snapshot: &Snapshot,
+    tenant: TenantIndex,
+    method: &Method,
+    (path, query): (&NormalizedPath<'_>, &str),
+    client: Option<IpAddr>,
+) -> ExplainedDecision {
     let headers = Headers::new();
+    let gate = snapshot.policy.tenant(tenant).and_then(|document| document.gate.as_ref());
     // The middle of the range gives the result that most requests get.
     let chance = u32::MAX / 2;
     let request = Request {
-        host: "",
-        method: &Method::GET,
+        host: gate.and_then(|gate| gate.redirect_host.as_deref()).unwrap_or_default(),
+        method,
         path: &path.path,
         alternatives: &path.alternatives,
         query,
@@ -256,6 +276,17 @@ impl<'a> Request<'a> {
     fn content(&self) -> Content<'a> {
         Content { method: self.method, path: self.path, query: self.query, headers: self.headers }
     }
+
+    fn screened(&self) -> ScreenedRequest<'a> {
+        let Self { host, alternatives, client, .. } = *self;
+        ScreenedRequest {
+            host,
+            content: self.content(),
+            alternatives,
+            client,
+            is_acme_challenge: tenant::is_acme_challenge(self),
+        }
+    }
 }
 
 /// The security of the connection on which a client sent a request.
@@ -308,6 +339,13 @@ pub enum Decision {
         /// The tenant.
         tenant: TenantIndex,
     },
+    /// Respond without a backend, as the tenant's request policies demand.
+    Respond {
+        /// The tenant.
+        tenant: TenantIndex,
+        /// The response.
+        answer: Answer,
+    },
     /// Refuse it.
     Refuse(Reason),
 }
@@ -328,6 +366,7 @@ impl Decision {
             Self::Local { .. } => "local",
             Self::Relay { .. } => "relay",
             Self::Redirect { .. } => "redirect",
+            Self::Respond { .. } => "respond",
             Self::Refuse(_) => "refuse",
         }
     }

@@ -17,6 +17,7 @@ pub(crate) mod diagnostics;
 mod duplicate_key;
 mod encoding;
 mod file_names;
+mod files;
 mod fleet;
 mod look_alike;
 mod nesting_limit;
@@ -36,6 +37,7 @@ mod version_text;
 pub(crate) use canonical::Canonical;
 pub use diagnostics::{Diagnostic, Severity};
 pub use file_names::misnamed;
+pub use files::FileReader;
 pub use fleet::FleetDocument;
 pub use parsed_documents::DocumentCache;
 pub use reload::{ReloadedDocuments, load_or_keep_previous};
@@ -93,6 +95,17 @@ pub fn load(fleet: &Source, tenants: &[Source]) -> Result<LoadedDocuments, Vec<D
     load_cached(fleet, tenants, &mut DocumentCache::default())
 }
 
+/// Like [`load`], with the files that the documents name. Only documents with their files can serve requests.
+pub fn load_with_files(
+    fleet: &Source,
+    tenants: &[Source],
+    files: Arc<dyn FileReader>,
+) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+    let mut cache = DocumentCache::default();
+    cache.set_file_reader(files);
+    load_cached(fleet, tenants, &mut cache)
+}
+
 /// Like [`load`], and also stores the parsed documents in `cache`, so that [`load_or_keep_previous`] can
 /// reuse them.
 pub fn load_cached(
@@ -132,8 +145,21 @@ pub fn check_tenant(
     source: &Source,
     fleet: Option<&FleetDocument>,
 ) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
+    check_tenant_with_files(source, fleet, None)
+}
+
+/// Like [`check_tenant`], and also checks the files that the document names, if there is a reader.
+pub fn check_tenant_with_files(
+    source: &Source,
+    fleet: Option<&FleetDocument>,
+    reader: Option<Arc<dyn FileReader>>,
+) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
+    let mut files = files::Files::default();
+    if let Some(reader) = reader {
+        files.set_reader(reader);
+    }
     let names = fleet.map(FleetDocument::names);
-    let read = parsed_documents::ParsedTenant::of(source, fleet, names.as_ref());
+    let read = parsed_documents::ParsedTenant::of(source, fleet, names.as_ref(), &files);
     let is_valid = !read.diagnostics.iter().any(Diagnostic::is_error);
     (read.reading.document.filter(|_| is_valid), read.diagnostics)
 }

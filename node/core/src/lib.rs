@@ -14,6 +14,7 @@ pub mod document;
 pub mod forecast;
 pub mod frame_meter;
 pub mod framing;
+pub mod gate;
 pub mod headers;
 pub mod history;
 pub mod http1;

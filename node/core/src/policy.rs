@@ -18,6 +18,7 @@ mod claims;
 mod client_country;
 mod consumer_name;
 mod content;
+mod gate;
 mod id;
 mod limits;
 mod pool;
@@ -31,7 +32,14 @@ pub use certificate_requirements::{
 pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim, HostPattern, HostPatternError};
 pub use client_country::ClientCountry;
 pub use consumer_name::{ConsumerName, ConsumerNameError};
-pub use content::{Content, ContentCondition, ContentRule, PoolShare, QueryClaim, TrafficSplit};
+pub use content::{Content, ContentCondition, ContentRule, CookieClaim, PoolShare, QueryClaim, TrafficSplit};
+pub(crate) use gate::is_same_name;
+pub use gate::{
+    Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Cors,
+    Credential, ErrorPages, FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules, HttpsUrl,
+    Inherited, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, NetworkDenial, NetworkList,
+    Networks, OriginPattern, Page, Respond, SignatureFault, TokenIssuer, TokenKeys, Written,
+};
 pub use id::{TenantId, TenantIdError};
 pub use limits::RequestLimits;
 pub use pool::{
@@ -140,6 +148,8 @@ pub struct Tenant {
     pub budgets: Vec<Budget>,
     /// How much of client addresses may be recorded, where requests may be recorded at all.
     pub addresses: AddressMask,
+    /// Its request policies, if it has any.
+    pub gate: Option<Arc<Gate>>,
 }
 
 impl Tenant {
@@ -168,6 +178,7 @@ impl Tenant {
             limits: RequestLimits::default(),
             budgets: Vec::new(),
             addresses: AddressMask::Network,
+            gate: None,
         }
     }
 
@@ -256,7 +267,7 @@ pub struct Route {
 /// A path prefix that matches whole segments: `/a` matches `/a` and `/a/b`, not `/ab`.
 ///
 /// Prefixes and the paths that they are compared with are normalized as in [`path`](crate::path).
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PathPrefix(String);
 
 /// Where a tenant's requests may be served, recorded and received.
@@ -347,6 +358,15 @@ impl PathPrefix {
 }
 
 impl Policy {
+    /// Returns the tenants that have consumers with client certificates.
+    pub fn tenants_with_client_certificates(&self) -> Vec<TenantIndex> {
+        let has_any = |gate: &Arc<Gate>| gate.consumers.with_certificates().next().is_some();
+        let tenants = (0..).map(TenantIndex).zip(&self.tenants);
+        tenants
+            .filter_map(|(index, tenant)| tenant.gate.as_ref().is_some_and(has_any).then_some(index))
+            .collect()
+    }
+
     /// Returns the tenant at `index`; `None` if the index belongs to another policy.
     pub fn tenant(&self, index: TenantIndex) -> Option<&Arc<Tenant>> {
         self.tenants.get(index.0 as usize)

@@ -167,6 +167,41 @@ reasons! {
         proxy_error: "http_request_denied", title: "This node has no share of a strict budget now.",
         cause: Cause::Request,
     }
+    /// The client's address is denied or not allowed.
+    NetworkNotPermitted {
+        label: "network-not-permitted", status: 403, grpc_status: PERMISSION_DENIED,
+        proxy_error: "http_request_denied", title: "Requests from this network are not permitted.",
+        cause: Cause::Request,
+    }
+    /// The request needs a key, token or certificate, and has no valid one.
+    ConsumerUnknown {
+        label: "consumer-unknown", status: 401, grpc_status: UNAUTHENTICATED,
+        proxy_error: "http_request_denied", title: "The request has no valid credentials.",
+        cause: Cause::Request,
+    }
+    /// The token is valid apart from its age.
+    ConsumerExpired {
+        label: "consumer-expired", status: 401, grpc_status: UNAUTHENTICATED,
+        proxy_error: "http_request_denied", title: "The token has expired.", cause: Cause::Request,
+    }
+    /// The access rules do not name the consumer, or it lacks a scope or claim.
+    ConsumerNotPermitted {
+        label: "consumer-not-permitted", status: 403, grpc_status: PERMISSION_DENIED,
+        proxy_error: "http_request_denied", title: "These credentials do not permit this request.",
+        cause: Cause::Request,
+    }
+    /// The node lacks the issuer's key to verify the token with, and cannot fetch it now.
+    IssuerUnavailable {
+        label: "issuer-unavailable", status: 503, grpc_status: UNAVAILABLE,
+        proxy_error: "destination_unavailable", title: "The key of the token's issuer is not available now.",
+        cause: Cause::Request, retry_after: SOON,
+    }
+    /// The external authorizer gave no response.
+    AuthorizerUnavailable {
+        label: "authorizer-unavailable", status: 503, grpc_status: UNAVAILABLE,
+        proxy_error: "destination_unavailable", title: "The tenant's authorizer did not respond.",
+        cause: Cause::Region, retry_after: SOON, unprocessed: true,
+    }
 }
 
 /// How a [`Reason`] is reported to clients, operators and metrics, and what it means for retries.
@@ -221,8 +256,13 @@ impl Reason {
     pub(crate) const fn closest_in_0_1_0(self) -> Self {
         match self {
             Self::NtlmNotSupported => Self::NotSupported,
-            // Budgets are enforced by the edge, so their reasons do not occur in tunnels.
-            Self::BudgetExceeded | Self::BudgetUnavailable => Self::NotPermitted,
+            Self::BudgetExceeded
+            | Self::BudgetUnavailable
+            | Self::NetworkNotPermitted
+            | Self::ConsumerUnknown
+            | Self::ConsumerExpired
+            | Self::ConsumerNotPermitted => Self::NotPermitted,
+            Self::IssuerUnavailable | Self::AuthorizerUnavailable => Self::PolicySkew,
             known => known,
         }
     }
@@ -265,6 +305,7 @@ const RESOURCE_EXHAUSTED: u8 = 8;
 const UNIMPLEMENTED: u8 = 12;
 const INTERNAL: u8 = 13;
 const UNAVAILABLE: u8 = 14;
+const UNAUTHENTICATED: u8 = 16;
 
 #[cfg(test)]
 mod tests;

@@ -46,7 +46,7 @@ pub use certificate::system_time;
 pub use certificate::{PeerIdentity, Serial};
 pub use error::IdentityError;
 pub use pair::PairFiles;
-pub use roots::{Roots, read_roots};
+pub use roots::{Roots, parse_authorities, read_roots};
 pub use secret::TunnelSecret;
 pub use tls::{WallClock, head_form};
 

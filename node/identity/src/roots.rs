@@ -25,13 +25,36 @@ impl Roots {
     pub fn public() -> Self {
         Self { listed: Vec::new(), authorities: webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect() }
     }
+
+    /// Returns the authorities that [`parse_authorities`] has found.
+    pub fn of_authorities(found: &[Vec<u8>]) -> Self {
+        let mut authorities = RootCertStore::empty();
+        authorities.add_parsable_certificates(found.iter().map(|der| CertificateDer::from(der.as_slice())));
+        Self { listed: Vec::new(), authorities }
+    }
 }
 
 /// Reads the certificates of a file, at least one. The error describes the problem and is meant to
 /// follow the file's name.
 pub fn read_roots(disk: &dyn Disk, path: &Path) -> Result<Roots, String> {
     let contents = disk.read(path, PEM_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
-    let listed = pem::certificates(&contents, CERTIFICATES_MAX).map_err(|unusable| unusable.to_string())?;
+    parse_roots(&contents)
+}
+
+/// Returns the certificates in the contents of a file that may issue others, in DER; at least one. The error is
+/// like that of [`read_roots`].
+pub fn parse_authorities(contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    let authorities: Vec<_> =
+        parse_roots(contents)?.listed.iter().filter(|der| may_issue(der)).map(|der| der.to_vec()).collect();
+    if authorities.is_empty() {
+        Err("has only certificates that cannot issue others".to_owned())
+    } else {
+        Ok(authorities)
+    }
+}
+
+fn parse_roots(contents: &[u8]) -> Result<Roots, String> {
+    let listed = pem::certificates(contents, CERTIFICATES_MAX).map_err(|unusable| unusable.to_string())?;
     let mut authorities = RootCertStore::empty();
     for der in listed.iter().filter(|der| may_issue(der)) {
         authorities.add(der.clone()).map_err(|error| format!("holds an invalid certificate: {error}"))?;

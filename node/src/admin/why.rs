@@ -5,11 +5,12 @@ use std::net::IpAddr;
 use axum::extract::Query;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, Problem, Why, WhyQuery};
-use graticule_node_core::decide::{ClientCountry, Decision, ExplainedDecision, explain};
+use graticule_node_core::decide::{ClientCountry, Decision, ExplainedDecision, explain_method};
 use graticule_node_core::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
 use graticule_node_core::{RegionIndex, Snapshot, path as paths};
+use http::Method;
 
-use super::{AdminState, budget_states, problem, remote, responses};
+use super::{AdminState, budget_states, problem, remote, responses, why_gate};
 
 /// Explains the decision of this node, or of the edge that the query names.
 pub(super) async fn answer(
@@ -70,12 +71,26 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     })?;
     let client: Option<IpAddr> = query.ip;
     let query_of = |path: &str| path.split_once('?').map_or(String::new(), |(_, query)| query.to_owned());
-    let decided = explain(&snapshot, tenant, (&matched, &query_of(&path)), client);
+    let method =
+        query.method.as_deref().map_or(Ok(Method::GET), |method| method.to_ascii_uppercase().parse());
+    let method = method.map_err(|_| bad_query("`method` is not the name of a method"))?;
+    let mut decided = explain_method(&snapshot, tenant, &method, (&matched, &query_of(&path)), client);
+    let gate = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref());
+    let gate = why_gate::explain(gate, query, &method, &matched.path)
+        .map_err(|detail| problem(400, "bad-query", "Bad query", detail))?;
+    if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal, decided.decision)
+    {
+        decided.decision = Decision::Refuse(reason);
+    }
     let (limiters, leases) = (snapshot.budgets.of(tenant).iter(), state.shared.leases.status());
     let limiters =
         limiters.filter(|limiter| limiter.budget.covers_path(&matched.path, &matched.alternatives));
     let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).collect();
-    Ok(Why { budgets, ..describe((&snapshot, &state.region), &decided, &query.tenant, path) })
+    Ok(Why {
+        budgets,
+        stages: gate.stages,
+        ..describe((&snapshot, &state.region), &decided, &query.tenant, path)
+    })
 }
 
 fn describe(
@@ -91,7 +106,7 @@ fn describe(
         Decision::Local { .. } => (Some(here.clone()), None),
         Decision::Relay { region, .. } => (Some(name(region)), None),
         // The query assumes a request over TLS, which is not redirected.
-        Decision::Redirect { .. } => (None, None),
+        Decision::Redirect { .. } | Decision::Respond { .. } => (None, None),
         Decision::Refuse(reason) => (None, Some(reason.row())),
     };
     let candidate = |candidate: &graticule_node_core::decide::Candidate| Candidate {
@@ -117,6 +132,7 @@ fn describe(
         record_here: decided.rationale.record_here,
         candidates: decided.rationale.candidates.iter().map(candidate).collect(),
         budgets: Vec::new(),
+        stages: Vec::new(),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::{Diagnostic, Source, check_fleet, check_tenant};
+use graticule_node_core::document::{Diagnostic, Source, check_fleet, check_tenant_with_files};
 use serde::Serialize;
 
 use super::Failure;
@@ -91,8 +91,11 @@ fn fleet(path: &Path, source: &Source) -> Checked {
 fn tenant(path: &Path, source: &Source) -> Checked {
     // Places and regions can be checked only against a valid fleet document.
     let beside = path.parent().and_then(Path::parent).map(|directory| directory.join("fleet.toml"));
+    let directory = beside.as_deref().and_then(Path::parent);
+    let files =
+        directory.map(|directory| Documents::new(directory.to_owned(), World::system().disk).file_reader());
     let fleet = beside.and_then(|path| super::source(&path).ok()).and_then(|fleet| check_fleet(&fleet).0);
-    let (document, found) = check_tenant(source, fleet.as_deref());
+    let (document, found) = check_tenant_with_files(source, fleet.as_deref(), files);
     let against = if fleet.is_some() { "" } else { ", not compared with a fleet document" };
     checked(path, document.map(|document| format!("tenant `{}`{against}", document.id())), found)
 }

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use bytes::Bytes;
 use graticule_gossip_core::MeshName;
 use graticule_node_api::client;
 use graticule_node_api::history::{HistoryDocument, NewRevision, SignedDocument as Signed};
 use graticule_node_core::document::changes::{Change, Changed, Effect, changes};
-use graticule_node_core::document::{LoadedDocuments, Source, check_tenant, load, with_version};
+use graticule_node_core::document::{LoadedDocuments, Source, check_tenant, load_with_files, with_version};
 use graticule_node_core::history::{Contents, DocumentKind, DocumentPath};
 use graticule_node_core::policy::TenantId;
 use serde::Serialize;
@@ -80,6 +82,10 @@ impl LocalDocuments {
             for file in tenant.authority_files() {
                 let path = file.path.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
                 texts.insert(path, file_text(&directory.join(&*file.path))?);
+            }
+            for file in tenant.gate_files() {
+                let path = file.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
+                texts.insert(path, text_of(&directory.join(&**file))?);
             }
         }
         Ok(Self { loaded, texts })
@@ -171,7 +177,9 @@ impl PublishedDocuments {
         let fleet = self.by_path.get_key_value(&fleet).and_then(source);
         let fleet =
             fleet.ok_or_else(|| Failure::Failed("the fleet has published no fleet document".to_owned()))?;
-        load(&fleet, &tenants).map_err(|found| {
+        let files: BTreeMap<_, Bytes> =
+            self.files().into_iter().map(|(path, text)| (path, text.into())).collect();
+        load_with_files(&fleet, &tenants, Arc::new(files)).map_err(|found| {
             found.iter().for_each(print_error);
             Failure::Failed(
                 "the published documents cannot be read by this version; use a newer one".to_owned(),
@@ -240,9 +248,10 @@ impl PublishedDocuments {
         let text = if self.is_halted(&path) { &document.text } else { &document.previous };
         let text = text.clone().ok_or_else(|| Failure::Failed(format!("{path} has no earlier version")))?;
         let (before, _) = check_tenant(&Source::new(path.as_str(), text.clone()), None);
-        let named = before.iter().flat_map(|before| before.authority_files());
+        let authorities = before.iter().flat_map(|before| before.authority_files()).map(|file| file.path);
+        let named = authorities.chain(before.iter().flat_map(|before| before.gate_files()).cloned());
         let removed = named.filter_map(|file| {
-            let (path, known) = self.by_path.get_key_value(&file.path.parse::<DocumentPath>().ok()?)?;
+            let (path, known) = self.by_path.get_key_value(&file.parse::<DocumentPath>().ok()?)?;
             known.text.is_none().then(|| (path.clone(), known.previous.clone()))
         });
         let texts: BTreeMap<_, _> = removed.chain([(path, Some(text))]).collect();

@@ -168,6 +168,7 @@ fn why() -> Why {
         status: None,
         record_here: false,
         budgets: Vec::new(),
+        stages: Vec::new(),
         candidates: vec![
             candidate("eu", Some(0), 91.25, "chosen"),
             candidate("us", None, 0.0, "not-permitted"),

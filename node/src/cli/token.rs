@@ -29,20 +29,33 @@ enum Role {
 /// Writes the table for node.toml to standard output, and the token itself, which is stored nowhere, to
 /// standard error.
 pub(super) fn run(options: &TokenOptions) -> Result<(), Failure> {
-    let mut bytes = [0; TOKEN_BYTES];
-    rand::fill(&mut bytes).map_err(|_| Failure::Failed("cannot get random numbers".to_owned()))?;
-    let token = format!("graticule_{}", hex(&bytes));
+    let Secret { text: token, sha256: hash } = Secret::generate::<TOKEN_BYTES>("graticule_")?;
     let role = match options.role {
         Role::Viewer => "viewer",
         Role::Operator => "operator",
     };
-    let hash = hex(digest(&SHA256, token.as_bytes()).as_ref());
     output::print_error(format_args!("the token, which is shown only once: {token}"));
     output::print(format_args!(
         "[[admin.tokens]]\nname = {:?}\nrole = \"{role}\"\nsha256 = \"{hash}\"",
         options.name
     ));
     Ok(())
+}
+
+/// A random secret, with its digest in hexadecimal digits.
+pub(super) struct Secret {
+    pub(super) text: String,
+    pub(super) sha256: String,
+}
+
+impl Secret {
+    /// Generates `BYTES` random bytes after a prefix, by which scanners for leaked secrets can recognise it.
+    pub(super) fn generate<const BYTES: usize>(prefix: &str) -> Result<Self, Failure> {
+        let mut bytes = [0; BYTES];
+        rand::fill(&mut bytes).map_err(|_| Failure::Failed("cannot get random numbers".to_owned()))?;
+        let text = format!("{prefix}{}", hex(&bytes));
+        Ok(Self { sha256: hex(digest(&SHA256, text.as_bytes()).as_ref()), text })
+    }
 }
 
 fn hex(bytes: &[u8]) -> String {

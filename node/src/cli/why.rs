@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{Why, WhyQuery, client};
+use serde_json::Value;
 
 use super::client::{block_on, call_as};
 use super::output::{print, print_json, table};
@@ -24,13 +25,27 @@ pub(super) struct WhyOptions {
     /// The request's path
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
+    /// The request's method [default: GET]
+    #[arg(long, value_name = "METHOD")]
+    method: Option<String>,
+    /// The consumer whose valid credentials the request would have
+    #[arg(long, value_name = "NAME")]
+    consumer: Option<String>,
+    /// A scope of the consumer's token; can be repeated
+    #[arg(long, value_name = "SCOPE", requires = "consumer")]
+    scope: Vec<String>,
+    /// A claim of the consumer's token; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", requires = "consumer", value_parser = claim)]
+    claim: Vec<(String, Value)>,
     #[command(flatten)]
     admin: AdminOptions,
 }
 
 pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
-    let WhyOptions { tenant, ip, edge, path, admin } = options;
-    let query = WhyQuery { tenant, ip, edge, path };
+    let WhyOptions { tenant, ip, edge, path, method, consumer, scope, claim, admin } = options;
+    let scope = (!scope.is_empty()).then(|| scope.join(" "));
+    let claims = (!claim.is_empty()).then(|| Value::from_iter(claim).to_string());
+    let query = WhyQuery { tenant, ip, edge, path, method, consumer, scope, claims };
     let why = block_on(call_as(admin.at(), &client::why(&query)))??;
     if admin.json {
         return print_json(&why);
@@ -39,12 +54,19 @@ pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Parses `NAME=VALUE`. A value that is not JSON is a string.
+fn claim(written: &str) -> Result<(String, Value), &'static str> {
+    let (name, value) = written.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), serde_json::from_str(value).unwrap_or_else(|_| value.into())))
+}
+
 /// Describes a decision in sentences and a table.
 pub(crate) fn explain(why: &Why) -> String {
     let outcome = match (&why.region, &why.reason) {
         (Some(region), _) if *region == why.edge_region => format!("served here, in {region}"),
         (Some(region), _) => format!("relayed to {region}"),
         (None, Some(reason)) => format!("refused: {reason} (status {})", why.status.unwrap_or_default()),
+        (None, None) if why.decision == "respond" => "answered by the edge".to_owned(),
         (None, None) => "refused".to_owned(),
     };
     let country = match why.client_country.as_str() {
@@ -73,12 +95,27 @@ pub(crate) fn explain(why: &Why) -> String {
         )
     };
     format!(
-        "{} {} at {} ({}): {outcome}\n{country}; {} {record} record the request\n\n{}{budgets}",
+        "{} {} at {} ({}): {outcome}\n{country}; {} {record} record the request\n\n{}{}{budgets}",
         why.tenant,
         why.path,
         why.edge,
         why.edge_region,
         why.edge,
+        stages(why),
         table(&["REGION", "TIER", "COST MS", "VERDICT"], &rows)
     )
+}
+
+/// Returns the table of request policies, followed by an empty line; nothing if there are none.
+fn stages(why: &Why) -> String {
+    let row = |stage: &graticule_node_api::WhyStage| {
+        let route = stage.route.as_deref().unwrap_or("(tenant)");
+        [&stage.stage, route, &stage.result, &stage.detail].map(str::to_owned).to_vec()
+    };
+    let rows: Vec<_> = why.stages.iter().map(row).collect();
+    if rows.is_empty() {
+        String::new()
+    } else {
+        format!("{}\n\n", table(&["STAGE", "ROUTE", "RESULT", "RULE"], &rows))
+    }
 }

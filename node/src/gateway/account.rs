@@ -83,7 +83,7 @@ impl DecisionSummary {
         let region = match decided.decision {
             Decision::Local { .. } => Some(here),
             Decision::Relay { region, .. } => Some(region),
-            Decision::Redirect { .. } | Decision::Refuse(_) => None,
+            Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => None,
         };
         let rationale = &decided.rationale;
         let (tenant, record) = (rationale.tenant, rationale.record_here);

@@ -82,6 +82,7 @@ impl Gateway {
         Box::pin(async move {
             let response = eviction.unless_evicted(pending.route()).await;
             let mut response = response.unwrap_or_else(|| pending.refuse(Reason::RequestTimeout));
+            pending.finish(&mut response);
             pending.account.answers(&mut response);
             self.add_date(&mut response);
             response

@@ -17,6 +17,8 @@ use tokio::time::{Instant, timeout_at};
 use super::account::{DecisionSummary, RequestRecord};
 use super::answer::ErrorFormat;
 use super::facts::{RequestFacts, Upgrade};
+use super::gated::GatedRequest;
+use super::last_stages::LocalRequest;
 use super::{Gateway, SharedSnapshot, answer};
 use crate::body::{self, RequestBody, UpgradeInput};
 use crate::informational::{InformationalChannel, InformationalResponse, InformationalSender};
@@ -24,7 +26,9 @@ use crate::ingress;
 use crate::message::Response;
 use crate::relay::{self, Tunnel, TunnelRequest};
 use crate::response_body::ResponseBody;
-use crate::upstream::{OutgoingRequest, TargetPool};
+use crate::upstream::{OutgoingRequest, PooledBody, TargetPool};
+
+mod gate;
 
 /// A request that has no response yet.
 pub(super) struct Pending {
@@ -47,6 +51,8 @@ pub(super) struct Pending {
     tried_peers: SmallVec<[PeerId; 4]>,
     retries: Retries,
     chance: u32,
+    /// The state of the tenant's request policies, if it has any.
+    gated: Option<Box<GatedRequest>>,
     pub(super) account: Box<RequestRecord>,
 }
 
@@ -92,6 +98,7 @@ impl Pending {
             tried_peers: SmallVec::new(),
             retries: Retries::default(),
             chance,
+            gated: None,
             account,
         }
     }
@@ -105,6 +112,13 @@ impl Pending {
             if decided.decision == NO_REGION && self.retries.has_backend_failure() {
                 // The record keeps the attempt that failed.
                 return self.refuse(self.retries.refusal(Reason::NoCompliantRegion));
+            }
+            if let Err(stop) = self.pass_gate(&snapshot, &decided) {
+                self.account_for(&snapshot, &decided, false);
+                match Box::pin(self.stop_at_gate(stop)).await {
+                    Ok(()) => continue,
+                    Err(reason) => return self.refuse(reason),
+                }
             }
             if !std::mem::replace(&mut self.is_limited, true)
                 && let Some(refusal) = self.admit(&snapshot, &decided)
@@ -138,6 +152,9 @@ impl Pending {
         match decided.decision {
             Decision::Refuse(reason) => Err(Failure::not_sent(reason)),
             Decision::Redirect { .. } => Ok(self.redirect()),
+            Decision::Respond { answer, .. } => {
+                self.own_response(answer).ok_or(Failure::not_sent(Reason::UnknownTenant))
+            }
             Decision::Local { tenant, pool } => self.local(snapshot, (tenant, pool), listener).await,
             Decision::Relay { tenant, region } => {
                 // Boxed, because it would enlarge the future of every request.
@@ -178,7 +195,7 @@ impl Pending {
         let (target, tenant, region) = match decision {
             Decision::Local { tenant, .. } => (Target::Pool, tenant, snapshot.here.region),
             Decision::Relay { tenant, region } => (Target::Node, tenant, region),
-            Decision::Redirect { .. } | Decision::Refuse(_) => return Step::Stop,
+            Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => return Step::Stop,
         };
         let attempt = Attempt {
             target,
@@ -232,8 +249,10 @@ impl Pending {
     }
 
     fn limit(&mut self, tenant: &Tenant) -> Result<(), Reason> {
-        self.deadline = tenant.limits.request_timeout.map(|timeout| Instant::now() + timeout);
-        if let Some(bytes_max) = tenant.limits.body_bytes_max {
+        let of_route = self.gate().and_then(|gate| gate.route().limits.as_ref());
+        let limits = of_route.map_or(tenant.limits, |limits| limits.table);
+        self.deadline = limits.request_timeout.map(|timeout| Instant::now() + timeout);
+        if let Some(bytes_max) = limits.body_bytes_max {
             if self.body.length().is_some_and(|bytes| bytes > bytes_max) {
                 return Err(Reason::BodyTooLarge);
             }
@@ -244,7 +263,8 @@ impl Pending {
 
     /// Charges the request to the tenant's budgets. Returns the refusal, if there is one.
     fn charge(&mut self, snapshot: &Snapshot, tenant: TenantIndex) -> Option<Response<ResponseBody>> {
-        let charged = self.gateway.charge(snapshot, tenant, &self.facts, self.client);
+        let charged =
+            self.gateway.charge(snapshot, tenant, &self.facts, self.client, self.account.consumer.as_ref());
         let exceeded = charged.map(|permits| self.account.permits = permits).err()?;
         let mut refusal = self.refuse(exceeded.reason());
         answer::add_rate_limit_headers(refusal.headers_mut(), &exceeded);
@@ -344,19 +364,41 @@ impl Pending {
         let (Some(owner), Some(asked)) = (snapshot.policy.tenant(tenant), asked) else {
             return Err(Failure::not_sent(Reason::NoCompliantRegion));
         };
-        let slot = self.account.slot();
+        let (slot, mut prepared) = (self.account.slot(), None);
+        if let Some(gate) = self.gate() {
+            let (local, request) = (
+                LocalRequest { snapshot, tenant, slot },
+                prepared.insert(gate.identified(&self.facts.request)),
+            );
+            let rejection = self.gateway.apply_last_stages(local, gate, request).await;
+            if let Some(rejection) = rejection.map_err(Failure::not_sent)? {
+                return Ok(self.local_response(snapshot, owner, rejection));
+            }
+        }
         if !slot.try_enter_pool(&asked) {
             let queued = Box::pin(slot.queue_for_pool(&asked, !self.has_other_region(here)));
             queued.await.map_err(Failure::not_sent)?;
         }
         let asked = TargetPool { last_attempt: Some(self.account.last_attempt()), ..asked };
-        let outgoing = OutgoingRequest { request: &self.facts.request, body: &self.body, listener };
+        let request = prepared.as_deref().unwrap_or(&self.facts.request);
+        let outgoing = OutgoingRequest { request, body: &self.body, listener };
         let response = self.gateway.backends.send(&asked, self.gateway.chance(), outgoing).await?;
+        Ok(self.local_response(snapshot, owner, response))
+    }
+
+    /// Prepares the response from a pool of this region for the client.
+    #[inline]
+    fn local_response(
+        &self,
+        snapshot: &Snapshot,
+        owner: &Tenant,
+        response: Response<PooledBody>,
+    ) -> Response<ResponseBody> {
         let mut response = response.map(ResponseBody::backend);
         answer::strip_backend_headers(&mut response);
-        let region = region_name(&snapshot.policy, here);
+        let region = region_name(&snapshot.policy, snapshot.here.region);
         answer::add_edge_headers(&self.gateway.own_lines, &mut response, owner, region);
-        Ok(response)
+        response
     }
 
     async fn wait(&self, pause: Pause) {
@@ -380,6 +422,7 @@ impl Pending {
         };
         let target = tunnel.target.id;
         self.tried_peers.push(target);
+        let attested = self.gate().map(|gate| gate.for_tunnel(&self.facts.request));
         let head = RequestHeadRef {
             tenant: &owner.id,
             tenant_version: owner.version.0,
@@ -388,7 +431,7 @@ impl Pending {
             method: &self.facts.request.method,
             authority: &self.facts.request.authority,
             target: &self.facts.request.target,
-            headers: &self.facts.request.headers,
+            headers: &attested.as_deref().unwrap_or(&self.facts.request).headers,
             body: self.body_length(),
             upgrade: self.facts.upgrade.is_some(),
         };

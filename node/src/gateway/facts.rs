@@ -14,7 +14,7 @@ use http_body::Body;
 
 use super::Gateway;
 use super::account::LoggedHead;
-use crate::ingress::{Client, InformationalWriter, TlsInfo, Upload};
+use crate::ingress::{Client, ClientCertificate, InformationalWriter, TlsInfo, Upload};
 use crate::message::{ClientRequest, UpstreamRequest};
 
 /// The properties of a request that determine its route, and the request itself.
@@ -77,6 +77,11 @@ impl RequestFacts {
     pub(super) fn content(&self) -> Content<'_> {
         let UpstreamRequest { method, target, headers, .. } = &*self.request;
         Content { method, path: self.path(), query: target.query().unwrap_or_default(), headers }
+    }
+
+    /// Returns the certificate that the client has presented in the TLS handshake.
+    pub(super) fn client_certificate(&self) -> Option<&ClientCertificate> {
+        self.secured.as_ref()?.certificate.as_deref()
     }
 
     /// Returns whether the client used TLS, and the server name that it requested.

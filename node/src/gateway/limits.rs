@@ -1,7 +1,7 @@
 //! Admits a request once its tenant is known: to the worker's last slots, and to the tenant's budgets.
 
 use graticule_node_core::budget::{BudgetRequest, Exceeded, Permits};
-use graticule_node_core::policy::TenantIndex;
+use graticule_node_core::policy::{ConsumerName, TenantIndex};
 use graticule_node_core::slots::{ClientKey, Crowding};
 use graticule_node_core::{Reason, Snapshot};
 
@@ -31,10 +31,12 @@ impl Gateway {
         tenant: TenantIndex,
         facts: &RequestFacts,
         client: ClientKey,
+        consumer: Option<&ConsumerName>,
     ) -> Result<Permits, Exceeded<'s>> {
         let (content, now) = (facts.content(), self.world.clock.now());
-        snapshot
-            .budgets
-            .admit(tenant, &BudgetRequest { content, alternatives: &facts.alternatives, client, now })
+        snapshot.budgets.admit(
+            tenant,
+            &BudgetRequest { content, alternatives: &facts.alternatives, client, consumer, now },
+        )
     }
 }

@@ -13,6 +13,7 @@ use graticule_node_core::{Reason, Snapshot, headers, path};
 use http::Version;
 
 use super::account::{self, DecisionSummary, LoggedHead, RequestRecord};
+use super::relayed_gate::RelayedGate;
 use super::slots::Slot;
 use super::{Gateway, SharedSnapshot, answer};
 use crate::body::RequestBody;
@@ -30,6 +31,8 @@ pub struct Admission {
     pool: PoolIndex,
     /// The client's address, if it is known.
     client: Option<IpAddr>,
+    /// The stages of the tenant's request policies that remain, if it has any.
+    gate: Option<Box<RelayedGate>>,
     account: Box<RequestRecord>,
 }
 
@@ -64,7 +67,7 @@ impl RelayHandler for Gateway {
         body: RequestBody,
         listener: Option<InformationalSender>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>> {
-        let Admission { snapshot, tenant, pool, client, mut account } = admission;
+        let Admission { snapshot, tenant, pool, client, gate, mut account } = admission;
         account.set_traffic(body.traffic());
         let RequestHead { method, target, mut headers, authority, upgrade: is_upgrade, .. } = head;
         headers.append_all(self.own_lines.via(Version::HTTP_11));
@@ -80,13 +83,25 @@ impl RelayHandler for Gateway {
             headers::set_trace_parent(&mut Rc::make_mut(&mut request).headers, span);
         }
         async move {
-            let outgoing = OutgoingRequest { request: &request, body: &body, listener: listener.as_ref() };
-            let sent = match self.asked(&snapshot, (tenant, pool), &request.headers) {
-                Some(asked) => {
+            let asked = self.asked(&snapshot, (tenant, pool), &request.headers);
+            let rejection = match &gate {
+                None => None,
+                Some(gate) => {
+                    let applying =
+                        self.apply_relayed_gate(gate, &snapshot, Rc::make_mut(&mut request), &mut account);
+                    // Boxed, because it would enlarge the future of every request.
+                    Box::pin(applying).await.transpose()
+                }
+            };
+            let sent = match (rejection, asked) {
+                (Some(rejection), _) => rejection,
+                (None, Some(asked)) => {
                     let asked = TargetPool { last_attempt: Some(account.last_attempt()), ..asked };
+                    let outgoing =
+                        OutgoingRequest { request: &request, body: &body, listener: listener.as_ref() };
                     self.send_to_backend(account.slot(), &asked, outgoing).await
                 }
-                None => Err(Reason::NoCompliantRegion),
+                (None, None) => Err(Reason::NoCompliantRegion),
             };
             let mut response = match sent {
                 Ok(response) => response.map(ResponseBody::backend),
@@ -117,14 +132,15 @@ impl Gateway {
             return Err(Reason::Draining);
         }
         let snapshot = self.snapshot();
-        let path::NormalizedPath { path, alternatives } = path::read(head.target.path())?;
+        let path = path::read(head.target.path())?;
         let query = head.target.query().unwrap_or_default();
-        let content = Content { method: &head.method, path: &path, query, headers: &head.headers };
+        let content = Content { method: &head.method, path: &path.path, query, headers: &head.headers };
         let chance = self.chance();
         let (tenant, country) = (&head.tenant, head.client);
         let relayed =
-            RelayedRequest { tenant, content, alternatives: &alternatives, client: country, chance };
+            RelayedRequest { tenant, content, alternatives: &path.alternatives, client: country, chance };
         let (tenant, pool) = serve(&snapshot, &relayed)?;
+        let gate = RelayedGate::of(&snapshot, tenant, head, &path)?;
         let slot = self.slots.take(counted, guard);
         self.assign_slot(&snapshot, tenant, &slot)?;
         let mut account = RequestRecord::begin(self, Protocol::Tunnel, slot);
@@ -133,7 +149,7 @@ impl Gateway {
         let verdict =
             DecisionSummary { label, tenant: Some(tenant), region, record: true, client: head.client };
         account.begin_attempt(&snapshot, verdict);
-        Ok(Admission { snapshot, tenant, pool, client, account })
+        Ok(Admission { snapshot, tenant, pool, client, gate, account })
     }
 
     /// Sends a relayed request to a backend once the pool has a free slot for it.

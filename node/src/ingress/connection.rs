@@ -15,7 +15,6 @@ use graticule_node_core::http1::MessageError;
 use graticule_node_core::shared::Rejection;
 use h2::RecvStream;
 use http::{HeaderMap, Method, Request, Version as HttpVersion, header};
-use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -32,6 +31,7 @@ use super::stream::{ClientStream, Opening, Version, sniff};
 use super::upload::Upload;
 use super::{Accepted, Client, Handler};
 use super::{handshake, proxy_header};
+use crate::certificates::ServerConfigs;
 use crate::message::ClientRequest;
 use crate::task;
 use crate::world::{IncomingConnection, Stream, WriteTimeoutStream};
@@ -56,7 +56,7 @@ impl<H: Handler> Server<H> {
         self: Rc<Self>,
         mut stream: Stream,
         peer: SocketAddr,
-        (is_announced, tls): (bool, Option<Arc<ServerConfig>>),
+        (is_announced, tls): (bool, Option<Arc<ServerConfigs>>),
     ) {
         let watch = ConnectionMonitor::new(&self.ticker, self.deadlines, self.closing.clone());
         let mut client = Client { address: peer.ip(), secured: None, early: None };
@@ -73,7 +73,11 @@ impl<H: Handler> Server<H> {
         }
         if let Some(tls) = tls {
             watch.await_handshake();
-            let shaken = match self.in_time(&watch, Box::pin(handshake::make(stream, tls))).await {
+            let wants_certificate = |name: Option<&str>| self.handler.wants_client_certificate(name);
+            let shaken = match self
+                .in_time(&watch, Box::pin(handshake::make(stream, &tls, wants_certificate)))
+                .await
+            {
                 Some(Ok(shaken)) => shaken,
                 Some(Err(error)) => return self.reject(handshake::rejection(&error)),
                 None => return self.reject_late(Rejection::TlsTimeout),

@@ -4,10 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use graticule_node_core::shared::Rejection;
-use rustls::ServerConfig;
-use tokio_rustls::TlsAcceptor;
+use rustls::server::Acceptor;
+use tokio_rustls::LazyConfigAcceptor;
 
-use super::TlsInfo;
+use super::{ClientCertificate, TlsInfo};
+use crate::certificates::ServerConfigs;
 use crate::world::Stream;
 
 /// A connection after its TLS handshake.
@@ -20,13 +21,27 @@ pub(super) struct TlsConnection {
 }
 
 /// Accepts a handshake. The caller must set a deadline.
-pub(super) async fn make(stream: Stream, tls: Arc<ServerConfig>) -> io::Result<TlsConnection> {
-    let made = TlsAcceptor::from(tls).accept(stream).await;
+///
+/// Only clients of the server names for which `wants_certificate` is true are asked for one, because browsers
+/// would show a dialog.
+pub(super) async fn make(
+    stream: Stream,
+    tls: &ServerConfigs,
+    wants_certificate: impl FnOnce(Option<&str>) -> bool,
+) -> io::Result<TlsConnection> {
+    let host = |name: &str| name.trim_end_matches('.').to_ascii_lowercase();
+    let accept = async {
+        let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let is_mutual = wants_certificate(hello.client_hello().server_name().map(host).as_deref());
+        hello.into_stream(Arc::clone(if is_mutual { &tls.mutual } else { &tls.anonymous })).await
+    };
+    let made = accept.await;
     let stream = made.inspect_err(|error| tracing::debug!(%error, "TLS handshake with a client failed"))?;
     let (_, connection) = stream.get_ref();
-    let server_name = connection.server_name().map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+    let server_name = connection.server_name().map(host);
+    let certificate = connection.peer_certificates().map(|chain| Box::new(ClientCertificate::new(chain)));
     let is_http2 = connection.alpn_protocol() == Some(b"h2");
-    Ok(TlsConnection { secured: TlsInfo { server_name }, is_http2, stream: Box::new(stream) })
+    Ok(TlsConnection { secured: TlsInfo { server_name, certificate }, is_http2, stream: Box::new(stream) })
 }
 
 /// Returns the reason that is counted for a failed handshake; `None` if the client has disconnected.

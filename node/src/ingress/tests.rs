@@ -7,6 +7,7 @@ use graticule_node_core::config::{self, Http2Limits};
 use graticule_node_core::shared::InFlightGauges;
 use http_body::Frame;
 use http_body_util::BodyExt;
+use rustls::ServerConfig;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -159,6 +160,8 @@ fn serve_secured<H: Handler>(
     let address = listener.local_address().unwrap();
     let (phase, phases) = watch::channel(Phase::Serving);
     let open = InFlightGauges::new(1).worker(0).unwrap();
+    let tls = tls
+        .map(|tls| Arc::new(crate::certificates::ServerConfigs { anonymous: Arc::clone(&tls), mutual: tls }));
     let serving = super::run(
         vec![ListenerConfig { listener, announcing, tls }],
         limits,

@@ -17,6 +17,7 @@ use super::{Addresses, StartError, announce};
 use crate::admin;
 use crate::certificates::Certificates;
 use crate::history::{HistoryCall, HistoryHandle, HistoryState};
+use crate::issuers;
 use crate::node_state::{DrainControl, Span, SpanCounts};
 use crate::peers::{self, Mesh, Tracking};
 use crate::replication::{Driver, DriverParts};
@@ -103,6 +104,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
         background,
     };
     tasks.extend(start_pool_tasks(checking, resources.failing, policy, activation));
+    tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), resources.world.clone())));
     let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: resources.world.clock };
     let reloading = reload::start(resources.files, &publisher, setup.reloads, threads);
     tasks.extend(reloading.map_err(|error| StartError::Thread(error.to_string()))?);

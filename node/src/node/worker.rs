@@ -12,11 +12,11 @@ use graticule_node_core::shared::InFlightGauges;
 use ipnet::IpNet;
 use quinn::Endpoint;
 use rand::RngCore;
-use rustls::ServerConfig;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::StartError;
+use crate::certificates::ServerConfigs;
 use crate::gateway::{Gateway, GatewaySettings, Recorders};
 use crate::identity::refusal::PeerRefusal;
 use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
@@ -35,7 +35,7 @@ pub(super) struct WorkerSetup {
     pub(super) shared: Arc<NodeState>,
     pub(super) identity: Identity,
     pub(super) http: SocketAddr,
-    pub(super) https: Option<(SocketAddr, Arc<ServerConfig>)>,
+    pub(super) https: Option<(SocketAddr, Arc<ServerConfigs>)>,
     pub(super) announcing: Arc<[IpNet]>,
     pub(super) mesh: SocketAddr,
     pub(super) limits: IngressLimits,

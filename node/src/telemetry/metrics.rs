@@ -24,6 +24,7 @@ mod budgets;
 mod certificates;
 mod control;
 mod history;
+mod issuers;
 mod reloads;
 
 /// The sources of the metrics.
@@ -131,6 +132,7 @@ impl Metrics {
         write_mesh(&snapshot, &view, &tunnels, &mut page);
         certificates::write(self.sources.certificates.as_ref(), &mut page);
         reloads::write(&self.sources.shared.reloads, &mut page);
+        issuers::write(&self.sources.shared.issuers, self.sources.clock.now(), &mut page);
         control::write(&self.sources.polls, &mut page);
         if let Some(history) = &self.sources.history {
             history::write(&history.state(), &self.sources.shared, &mut page);

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::Budgets;
 use super::limiter::Limiter;
 use super::meter::Enforcement;
-use crate::policy::{BudgetLimit, Content, TenantIndex};
+use crate::policy::{BudgetLimit, ConsumerName, Content, TenantIndex};
 use crate::shared::{Breaker, BreakerGuard};
 use crate::slots::ClientKey;
 use crate::{Moment, Reason};
@@ -22,6 +22,8 @@ pub struct BudgetRequest<'a> {
     pub alternatives: &'a [String],
     /// The client.
     pub client: ClientKey,
+    /// The authenticated consumer, if there is one.
+    pub consumer: Option<&'a ConsumerName>,
     /// The current time.
     pub now: Moment,
 }
@@ -42,7 +44,10 @@ impl Budgets {
     ///
     /// A rejected request uses none of them, unless another worker has just taken the last token of one.
     pub fn admit(&self, tenant: TenantIndex, request: &BudgetRequest<'_>) -> Result<Permits, Exceeded<'_>> {
-        let applies = |limiter: &&Limiter| limiter.budget.applies_to(&request.content, request.alternatives);
+        let applies = |limiter: &&Limiter| {
+            limiter.budget.consumer.as_ref().is_none_or(|only| request.consumer == Some(only))
+                && limiter.budget.applies_to(&request.content, request.alternatives)
+        };
         let limiters: SmallVec<[&Limiter; 8]> =
             self.of(tenant).iter().map(AsRef::as_ref).filter(applies).collect();
         for &limiter in limiters.iter().filter(|limiter| limiters.len() > 1 && !limiter.budget.shadow) {
@@ -63,10 +68,11 @@ impl Budgets {
     fn check(&self, limiter: &Limiter, request: &BudgetRequest<'_>) -> Result<(), Duration> {
         match limiter.budget.limit {
             BudgetLimit::Fleet { .. } => limiter.meter.bucket.check(request.now),
-            BudgetLimit::PerAddress(quota) => self
-                .clients
-                .iter()
-                .try_for_each(|table| table.check(limiter.bucket_of(request.client), quota, request.now)),
+            BudgetLimit::PerAddress(quota) | BudgetLimit::PerConsumer(quota) => {
+                self.clients.iter().try_for_each(|table| {
+                    table.check(limiter.bucket_of(request.client, request.consumer), quota, request.now)
+                })
+            }
             BudgetLimit::InFlight(max) => {
                 (limiter.meter.in_flight() < max).then_some(()).ok_or(Duration::ZERO)
             }
@@ -81,10 +87,11 @@ impl Budgets {
     ) -> Result<(), Duration> {
         match limiter.budget.limit {
             BudgetLimit::Fleet { .. } => limiter.meter.bucket.take(request.now),
-            BudgetLimit::PerAddress(quota) => self
-                .clients
-                .iter()
-                .try_for_each(|table| table.take(limiter.bucket_of(request.client), quota, request.now)),
+            BudgetLimit::PerAddress(quota) | BudgetLimit::PerConsumer(quota) => {
+                self.clients.iter().try_for_each(|table| {
+                    table.take(limiter.bucket_of(request.client, request.consumer), quota, request.now)
+                })
+            }
             BudgetLimit::InFlight(max) => {
                 permits
                     .push(Breaker::enter(Arc::clone(&limiter.meter.in_flight), max).ok_or(Duration::ZERO)?);
@@ -109,7 +116,7 @@ impl Exceeded<'_> {
         match self.limiter.budget.limit {
             // A tiny share would mean a very long time, but this request is demand, so the share will grow.
             BudgetLimit::Fleet { quota, .. } => seconds.min(quota.rate.seconds().into()),
-            BudgetLimit::PerAddress(_) | BudgetLimit::InFlight(_) => seconds,
+            BudgetLimit::PerAddress(_) | BudgetLimit::PerConsumer(_) | BudgetLimit::InFlight(_) => seconds,
         }
     }
 }

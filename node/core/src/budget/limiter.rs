@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::key::BudgetKey;
 use super::meter::Meter;
-use crate::policy::{Budget, BudgetLimit};
+use crate::policy::{Budget, BudgetLimit, ConsumerName};
 use crate::slots::ClientKey;
 
 /// Enforces one version of a budget.
@@ -32,16 +32,19 @@ impl Limiter {
             .map_or_else(|| Arc::new(Meter::new(budget.limit)), |previous| Arc::clone(&previous.meter));
         let mut hasher = DefaultHasher::new();
         // A client's bucket is stored as a time, which has another meaning under another quota.
-        if let BudgetLimit::PerAddress(quota) = budget.limit {
+        if let Some(quota) = budget.limit.per_client() {
             (seed, &key, quota).hash(&mut hasher);
         }
         Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher }
     }
 
     /// Returns the key of a client's bucket.
-    pub(super) fn bucket_of(&self, client: ClientKey) -> u64 {
+    pub(super) fn bucket_of(&self, client: ClientKey, consumer: Option<&ConsumerName>) -> u64 {
         let mut hasher = self.hasher.clone();
-        client.hash(&mut hasher);
+        match consumer.filter(|_| matches!(self.budget.limit, BudgetLimit::PerConsumer(_))) {
+            Some(consumer) => consumer.hash(&mut hasher),
+            None => client.hash(&mut hasher),
+        }
         hasher.finish()
     }
 }
@@ -49,7 +52,9 @@ impl Limiter {
 /// Describes a budget as in draft-ietf-httpapi-ratelimit-headers.
 fn policy_header(Budget { name, limit, .. }: &Budget) -> String {
     match limit {
-        BudgetLimit::Fleet { quota, .. } | BudgetLimit::PerAddress(quota) => {
+        BudgetLimit::Fleet { quota, .. }
+        | BudgetLimit::PerAddress(quota)
+        | BudgetLimit::PerConsumer(quota) => {
             format!("\"{name}\";q={};w={}", quota.rate.requests(), quota.rate.seconds())
         }
         BudgetLimit::InFlight(requests) => format!("\"{name}\";q={requests};qu=\"concurrent-requests\""),

@@ -17,7 +17,13 @@ fn admit<'b>(budgets: &'b Budgets, target: &str, client: u8) -> Result<Permits, 
     let path = path::read(target).unwrap();
     let content = Content { method: &Method::GET, path: &path.path, query: "", headers: &Headers::new() };
     let client = ClientKey::of([192, 0, 2, client].into());
-    let request = BudgetRequest { content, alternatives: &path.alternatives, client, now: Moment::default() };
+    let request = BudgetRequest {
+        content,
+        alternatives: &path.alternatives,
+        client,
+        consumer: None,
+        now: Moment::default(),
+    };
     budgets.admit(TenantIndex(0), &request)
 }
 

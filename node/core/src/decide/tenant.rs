@@ -47,9 +47,13 @@ pub(super) fn check_server_name(
 /// ACME challenges are served over HTTP, because certificate authorities fetch them before a certificate
 /// exists (RFC 8555, section 8.3).
 pub(super) fn redirects_to_https(document: &Tenant, request: &Request<'_>) -> bool {
+    document.redirect_http && request.arrival == ClientTransport::Cleartext && !is_acme_challenge(request)
+}
+
+/// Returns whether a certificate authority may have sent the request, to verify control of its host.
+pub(super) fn is_acme_challenge(request: &Request<'_>) -> bool {
     let is_challenge = |path: &str| path.starts_with(ACME_CHALLENGES);
-    let is_acme = is_challenge(request.path) && request.alternatives.iter().all(|path| is_challenge(path));
-    document.redirect_http && request.arrival == ClientTransport::Cleartext && !is_acme
+    is_challenge(request.path) && request.alternatives.iter().all(|path| is_challenge(path))
 }
 
 const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";

@@ -15,6 +15,7 @@ use crate::policy::{Fleet, Tenant, TenantId};
 mod budgets;
 mod differences;
 mod fleet;
+mod gate;
 mod part;
 mod pool;
 mod requests;

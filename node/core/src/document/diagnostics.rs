@@ -176,6 +176,14 @@ impl Diagnostics {
         self.report(Severity::Error, location, &format!("unknown {what} `{}`", shortened(written)), help);
     }
 
+    /// Adds the diagnostics of a file that the document names.
+    pub(super) fn include(&self, other: Self) {
+        let mut found = self.found.borrow_mut();
+        // The last place is for the notice that there are more.
+        let room = (DIAGNOSTICS_MAX - 1).saturating_sub(found.diagnostics.len());
+        found.diagnostics.extend(other.into_diagnostics().into_iter().take(room));
+    }
+
     /// Returns whether further diagnostics are not shown, so that callers can skip preparing them.
     pub(super) fn is_full(&self) -> bool {
         self.found.borrow().diagnostics.len() >= DIAGNOSTICS_MAX

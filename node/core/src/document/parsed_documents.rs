@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::conflicts::{Claimant, build_policy};
 use super::diagnostics::{Diagnostics, Location};
+use super::files::Files;
 use super::fleet::{self, FleetDocument, FleetNames, FleetParseResult};
 use super::resolve::{check_names, resolve};
 use super::tenant::{self, TenantDocument, TenantParseResult};
@@ -53,10 +54,13 @@ impl ParsedDocuments {
         let tenants = tenants.iter().take(Documents::TENANTS_MAX);
         let mut tenants: Vec<Arc<ParsedTenant>> = tenants
             .map(|source| {
-                let read = || ParsedTenant::of(source, fleet.document.as_deref(), fleet.names.as_ref());
+                let read = |files: &Files| {
+                    ParsedTenant::of(source, fleet.document.as_deref(), fleet.names.as_ref(), files)
+                };
                 cache.get_or_read(source, cached.remove(&source.name), read)
             })
             .collect();
+        cache.finish();
         tenants.sort_by(|a, b| a.order().cmp(&b.order()));
         Self { fleet_diagnostics, fleet, tenants }
     }
@@ -114,9 +118,14 @@ impl ParsedDocuments {
 impl ParsedTenant {
     /// Reads one document and resolves it in `fleet`. If the fleet document is invalid, at least the
     /// names are checked.
-    pub(super) fn of(source: &Source, fleet: Option<&FleetDocument>, names: Option<&FleetNames>) -> Self {
+    pub(super) fn of(
+        source: &Source,
+        fleet: Option<&FleetDocument>,
+        names: Option<&FleetNames>,
+        files: &Files,
+    ) -> Self {
         let diagnostics = Diagnostics::new(&source.name);
-        let reading = tenant::read(source, &diagnostics);
+        let reading = tenant::read(source, &diagnostics, files);
         if let (Some(document), Some(names)) = (&reading.document, names) {
             check_names(document, names, &diagnostics);
         }
@@ -155,7 +164,7 @@ impl ParsedTenant {
         if newer < old {
             let what = format!("tenant `{}`", new.id());
             report_lower_version(&diagnostics, new.version.location, &what, (old, newer));
-        } else if newer == old && new.digest() != active.digest() {
+        } else if newer == old && new.digest() != active.digest() && !new.has_text_of(active) {
             diagnostics.warn(
                 new.version.location,
                 format!("other contents under version {} of tenant `{}`, which is in force", old.0, new.id()),

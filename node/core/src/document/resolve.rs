@@ -3,6 +3,8 @@
 //! This never fails, and is conservative: places that the fleet does not define permit nothing. So a
 //! document that was valid in an earlier fleet remains safe in a later one.
 
+use std::sync::Arc;
+
 use graticule_geo::{CountrySet, Label, Place, SetName};
 use graticule_gossip_core::RegionName;
 
@@ -102,6 +104,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
         limits: document.limits,
         budgets: document.budgets.iter().map(|budget| budget.value.clone()).collect(),
         addresses: document.addresses,
+        gate: document.gate.as_ref().map(|written| Arc::clone(&written.gate)),
     };
     // Invalid rules do not show which pools are needed.
     if !diagnostics.has_errors() {

@@ -7,6 +7,7 @@ use graticule_gossip_core::RegionName;
 
 use super::canonical::Canonical;
 use super::diagnostics::{Diagnostics, Located, Location};
+use super::files::{Files, UsedFiles};
 use super::settings::{default, within};
 use super::source_text::Text;
 use super::table_reader::{Key, Table, key, keys};
@@ -14,12 +15,14 @@ use super::toml_tree::parse;
 use super::value_readers::{boolean, integer, one_of, parsed};
 use super::{Diagnostic, Source};
 use crate::policy::{
-    AddressMask, Budget, BudgetLimit, Claim, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId,
+    AddressMask, Budget, BudgetLimit, Claim, Digest, DocumentVersion, Gate, Pool, PoolName, RequestLimits,
+    TenantId,
 };
 
 mod budgets;
 mod claim;
 mod content;
+mod gate;
 mod limits;
 mod pool;
 pub(super) mod residency_rules;
@@ -27,6 +30,8 @@ mod route;
 
 pub(super) use claim::path_prefix;
 pub(super) use content::RawContentRule;
+pub(super) use gate::{GateDocument, TableName};
+use gate::{GateReader, TenantParts};
 pub(super) use pool::{ByRegion, UNNAMED};
 pub(super) use residency_rules::{ClientRule, PermissionRules, PermittedPlaces, Rules, UnknownClientRule};
 pub(super) use route::RouteRules;
@@ -49,6 +54,9 @@ pub struct TenantDocument {
     pub(super) limits: RequestLimits,
     pub(super) budgets: Vec<Located<Budget>>,
     pub(super) addresses: AddressMask,
+    pub(super) gate: Option<GateDocument>,
+    /// The files that the gate names.
+    files: Vec<Box<str>>,
     digest: Digest,
 }
 
@@ -96,6 +104,8 @@ pub(super) struct TenantParseResult {
     pub(super) claims: Arc<[Located<Claim>]>,
     /// The location of `receive = "allowed"`, if it is set.
     pub(super) exclusive_hosts: Option<Location>,
+    /// The files that the gate names.
+    pub(super) files: UsedFiles,
     /// The document, if it has no errors.
     pub(super) document: Option<Arc<TenantDocument>>,
 }
@@ -148,6 +158,17 @@ impl TenantDocument {
         self.canonical() == other.canonical()
     }
 
+    /// Returns whether it differs from `other` at most in the contents of the files that they name.
+    pub(super) fn has_text_of(&self, other: &Self) -> bool {
+        let text = |document: &Self| document.canonical_with(|gate| gate.text_digest);
+        text(self) == text(other)
+    }
+
+    /// Returns the paths of the lists, pages, keys and certificates that its request policies name.
+    pub fn gate_files(&self) -> &[Box<str>] {
+        &self.files
+    }
+
     /// Returns whether both documents claim the same requests.
     pub(crate) fn has_claims_of(&self, other: &Self) -> bool {
         let claims =
@@ -186,6 +207,11 @@ impl TenantDocument {
     }
 
     fn canonical(&self) -> Canonical {
+        self.canonical_with(|written| written.gate.digest)
+    }
+
+    /// Returns the canonical encoding, in which the gate is represented by one of its digests.
+    fn canonical_with(&self, gate_digest: impl Fn(&GateDocument) -> Digest) -> Canonical {
         let pool = |(region, at): (&RegionName, &Located<Box<Pool>>)| {
             Canonical::default().text(region.as_str()).list([pool::canonical(&at.value)])
         };
@@ -206,7 +232,9 @@ impl TenantDocument {
             .number(u64::from(self.informational))
             .list([limits::canonical(self.limits)])
             .number(self.addresses as u64);
-        // Documents without budgets have the same digest as in releases without them.
+        // Documents without a gate or budgets have the same digest as in releases without them.
+        let canonical =
+            self.gate.iter().fold(canonical, |all, gate| all.text("gate").bytes(&gate_digest(gate).0));
         if self.budgets.is_empty() {
             return canonical;
         }
@@ -215,7 +243,7 @@ impl TenantDocument {
 }
 
 /// Reads a tenant's document.
-pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> TenantParseResult {
+pub(super) fn read(source: &Source, diagnostics: &Diagnostics, files: &Files) -> TenantParseResult {
     let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
     let Some(table) = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS)) else {
         return TenantParseResult::default();
@@ -224,19 +252,27 @@ pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> TenantParseRes
     let id: Option<Located<TenantId>> = table.required("id", parsed);
     let claims: Arc<[Located<Claim>]> = claim::read(diagnostics, &table).into();
     let residency = table.required("residency", residency_rules::read);
-    let routes = route::read(diagnostics, &table);
+    let (routes, route_tables) = route::read(diagnostics, &table);
     let pools = pool::read(diagnostics, &table);
     let named_pools = pool::read_named(diagnostics, &table);
     let known: Vec<&PoolName> = named_pools.keys().collect();
     let content = content::read(diagnostics, &table, &known);
+    let reader = GateReader::new(
+        diagnostics,
+        files,
+        TenantParts { claims: &claims, pools: &pools, named_pools: &named_pools },
+    );
+    let gate = gate::read(&reader, &table, &route_tables);
+    let (files, policies) = (reader.into_used_files(), gate.as_ref().map(|written| &*written.gate));
     if !diagnostics.has_errors() {
-        warn_about_unused_pools(diagnostics, &named_pools, &content);
+        warn_about_unused_pools(diagnostics, &named_pools, &content, policies);
     }
     let expose_region = table.or("expose_region", true, boolean);
     let redirect_http = table.or("redirect_http", false, boolean);
     let informational = table.or("informational", false, boolean);
     let limits = table.or("limits", RequestLimits::default(), RequestLimits::read);
     let budgets = table.or("budgets", Vec::new(), budgets::read);
+    budgets::check_consumers(diagnostics, &budgets, policies);
     // How much of client addresses may be recorded, where requests may be recorded at all.
     let address = default(AddressMask::default(), one_of(ADDRESSES));
     let addresses = within("address", address)(&table, "record").unwrap_or_default();
@@ -245,6 +281,7 @@ pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> TenantParseRes
         id: id.clone(),
         claims,
         exclusive_hosts: exclusive_hosts(residency.as_ref().map(|at| &at.value), &routes),
+        files,
         document: None,
     };
     if let (Some(version), Some(id), Some(residency), false) =
@@ -266,6 +303,8 @@ pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> TenantParseRes
             limits,
             budgets,
             addresses,
+            gate,
+            files: reading.files.keys().cloned().collect(),
             digest: Digest([0; 32]),
         };
         document.digest = document.canonical().digest();
@@ -274,13 +313,20 @@ pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> TenantParseRes
     reading
 }
 
-/// Warns about pools that no content rule names.
+/// Warns about pools that neither a content rule nor `ask` names.
 fn warn_about_unused_pools(
     diagnostics: &Diagnostics,
     named: &BTreeMap<PoolName, Located<ByRegion>>,
     content: &[RawContentRule],
+    gate: Option<&Gate>,
 ) {
-    let shares = || content.iter().flat_map(|rule| &rule.shares).filter_map(|(name, _)| name.as_ref());
+    let asked = || {
+        gate.into_iter()
+            .flat_map(Gate::all_routes)
+            .filter_map(|route| Some(&route.ask.as_ref()?.table.pool_name))
+    };
+    let shares =
+        || content.iter().flat_map(|rule| &rule.shares).filter_map(|(name, _)| name.as_ref()).chain(asked());
     for (name, Located { location, .. }) in
         named.iter().filter(|(name, _)| !shares().any(|used| used == *name))
     {
@@ -302,6 +348,8 @@ const KEYS: &[Key] = &[
     keys("route"),
     key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
     keys("named_pools content expose_region redirect_http informational limits budgets record"),
+    keys(gate::TENANT_KEYS),
+    keys(gate::SHARED_KEYS),
 ];
 /// How much of client addresses may be recorded, by the names in documents.
 pub(super) const ADDRESSES: &[(&str, AddressMask)] =

@@ -201,6 +201,29 @@ pub(crate) fn values<T>(
     move |diagnostics, node| Some(read(diagnostics, node)?.into_iter().map(|at| at.value).collect())
 }
 
+/// Reads a list with `read`, and reports an empty one.
+pub(crate) fn non_empty<T>(
+    read: impl Fn(&Diagnostics, &Node) -> Option<T>,
+) -> impl Fn(&Diagnostics, &Node) -> Option<T> {
+    move |diagnostics, node| {
+        if node.as_list().is_some_and(|items| items.is_empty()) {
+            diagnostics.error(node.location, "expected at least one item, found an empty list");
+        }
+        read(diagnostics, node)
+    }
+}
+
+/// Checks the path of a file below the directory of documents. Tenants cannot refer to any other file.
+pub(crate) fn file_path(diagnostics: &Diagnostics, location: Location, written: &str) -> Option<Box<str>> {
+    let legal = |part: &str| !part.is_empty() && part != "." && part != ".." && !part.contains(['\\', '\0']);
+    if written.len() <= FILE_BYTES_MAX && written.split('/').all(legal) {
+        return Some(written.into());
+    }
+    let expected = "a file in the directory of the documents such as `ca/backends.pem`, without `..`";
+    diagnostics.error(location, format!("expected {expected}, found `{}`", shortened(written)));
+    None
+}
+
 /// Returns the items as a set, and reports duplicates. `shown` returns the text of an item.
 pub fn distinct<T: Ord>(
     diagnostics: &Diagnostics,
@@ -275,6 +298,7 @@ const SEE_CODES: &str = "see ISO 3166-1 for the codes of countries";
 const EXAMPLE: Duration = Duration::from_secs(90);
 
 const TEXT_BYTES_MAX: usize = 4_096;
+const FILE_BYTES_MAX: usize = 255;
 const HEADER_VALUE_BYTES_MAX: usize = 256;
 
 #[cfg(test)]

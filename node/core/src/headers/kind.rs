@@ -100,7 +100,7 @@ impl Kind {
     }
 
     /// Returns the kind of a name in lower case.
-    pub(super) fn of(name: &[u8]) -> Self {
+    pub(crate) fn of(name: &[u8]) -> Self {
         Self::of_hashed(name, hash(name))
     }
 

@@ -42,6 +42,15 @@ impl Headers {
         Self { text, lines, names: 0, kinds: KindSet::EMPTY, may_repeat: false }
     }
 
+    /// Returns a copy to which some lines can be added without a reallocation.
+    pub fn copy_with_room(&self) -> Self {
+        let (mut text, mut lines) =
+            memory::take(self.text.len() + ADDED_BYTES, self.lines.len() + ADDED_LINES);
+        text.extend_from_slice(&self.text);
+        lines.extend_from_slice(&self.lines);
+        Self { text, lines, names: self.names, kinds: self.kinds, may_repeat: self.may_repeat }
+    }
+
     /// Returns the number of lines.
     pub fn len(&self) -> usize {
         self.lines.len()

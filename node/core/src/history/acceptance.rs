@@ -121,13 +121,16 @@ fn changes_claims(catalogue: &Catalogue, change: &Change) -> bool {
 
 /// Checks that the history has the files that a document names. Nodes do not start without them.
 fn check_files(catalogue: &Catalogue, change: &Change, tenant: &TenantDocument) -> Result<(), String> {
-    for file in tenant.authority_files() {
-        let path: DocumentPath = file.path.parse().map_err(|error| format!("{error}"))?;
+    let authorities = tenant.authority_files().into_iter().map(|file| ("`tls.ca`", file.path));
+    for (key, path) in
+        authorities.chain(tenant.gate_files().iter().map(|path| ("a request policy", path.clone())))
+    {
+        let path: DocumentPath = path.parse().map_err(|error| format!("{error}"))?;
         let new = change.revisions.iter().map(|revision| &revision.document).find(|new| new.path == path);
         let is_known =
             new.map_or_else(|| catalogue.active(&path).is_some(), |changed| changed.contents.is_some());
         if !is_known {
-            return Err(format!("{}: `tls.ca` names {path}, which is not published", tenant.file()));
+            return Err(format!("{}: {key} names {path}, which is not published", tenant.file()));
         }
     }
     Ok(())

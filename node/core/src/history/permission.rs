@@ -1,11 +1,14 @@
 //! Compares what documents permit before and after a change.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use super::catalogue::{Catalogue, DocumentRecord};
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Revision;
 use super::signature::SignedDocument;
 use crate::document::changes::widens;
-use crate::document::{LoadedDocuments, Source, load};
+use crate::document::{LoadedDocuments, load_with_files};
 
 /// Returns whether a change permits something that the active documents do not. If this is not certain, it
 /// returns `true`.
@@ -31,22 +34,32 @@ pub fn rollback_permits_more(catalogue: &Catalogue, change: u64) -> bool {
     }
 }
 
-/// Returns the fleet document and the tenants of a change, before and after it.
+/// Returns the fleet document and the tenants that a change affects, directly or by their files, before and after it.
 fn versions(catalogue: &Catalogue, revisions: &[Revision]) -> [Option<LoadedDocuments>; 2] {
     let changed =
         |path: &DocumentPath| revisions.iter().map(|new| &new.document).find(|new| new.path == *path);
     let fleet = DocumentPath::fleet();
+    let paths = || revisions.iter().map(|revision| &revision.document.path);
     let is_tenant = |path: &&DocumentPath| matches!(path.kind(), DocumentKind::Tenant(_));
-    let tenants = revisions.iter().map(|revision| &revision.document.path).filter(is_tenant);
-    let old = |path: &DocumentPath| catalogue.active(path).and_then(SignedDocument::source);
-    let new = |path: &DocumentPath| {
-        changed(path).or_else(|| catalogue.active(path)).and_then(SignedDocument::source)
-    };
-    let load = |fleet: Option<Source>, tenants: Vec<Source>| load(&fleet?, &tenants).ok();
-    [
-        load(old(&fleet), tenants.clone().filter_map(old).collect()),
-        load(new(&fleet), tenants.filter_map(new).collect()),
-    ]
+    let files: Vec<_> = paths().filter(|path| path.kind() == DocumentKind::File).collect();
+    let users = catalogue.all_active().filter(|active| files.iter().any(|file| may_name(active, file)));
+    let tenants: BTreeSet<_> = paths().chain(users.map(|active| &active.path)).filter(is_tenant).collect();
+    let all_files = catalogue.all_active().map(|active| &active.path).chain(paths());
+    let all_files: Vec<_> = all_files.filter(|path| path.kind() == DocumentKind::File).collect();
+    [false, true].map(|is_after| {
+        let find =
+            |path: &DocumentPath| changed(path).filter(|_| is_after).or_else(|| catalogue.active(path));
+        let sources: Vec<_> = tenants.iter().filter_map(|path| find(path)?.source()).collect();
+        let contents = |path: &&DocumentPath| Some((path.to_string(), find(path)?.contents.clone()?.0));
+        let files: BTreeMap<_, _> = all_files.iter().filter_map(contents).collect();
+        load_with_files(&find(&fleet)?.source()?, &sources, Arc::new(files)).ok()
+    })
+}
+
+/// Returns whether a document may name a file, without parsing it. An escape can hide any path.
+fn may_name(document: &SignedDocument, file: &DocumentPath) -> bool {
+    let text = document.contents.as_deref().unwrap_or_default();
+    memchr::memmem::find(text, file.as_str().as_bytes()).is_some() || text.contains(&b'\\')
 }
 
 #[cfg(test)]

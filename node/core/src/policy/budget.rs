@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use http::Method;
 
+use super::ConsumerName;
 use super::content::{Content, ContentCondition};
 
 /// A limit for those requests of a tenant that match a condition.
@@ -14,6 +15,8 @@ pub struct Budget {
     pub name: Box<str>,
     /// The requests that it counts.
     pub condition: ContentCondition,
+    /// The consumer whose requests it counts; `None` for all requests.
+    pub consumer: Option<ConsumerName>,
     /// What it limits.
     pub limit: BudgetLimit,
     /// Whether requests beyond the limit are only counted, and not rejected.
@@ -32,6 +35,8 @@ pub enum BudgetLimit {
     },
     /// The rate of each client at each edge.
     PerAddress(Quota),
+    /// The rate of each consumer at each edge. Anonymous clients are counted by address.
+    PerConsumer(Quota),
     /// The number of requests in flight at each edge.
     InFlight(u32),
 }
@@ -73,18 +78,35 @@ impl Budget {
         prefix.is_none_or(|prefix| paths.any(|path| prefix.matches_in_any_case(path)))
     }
 
+    /// Returns whether both count the same requests.
+    pub(crate) fn counts_requests_of(&self, other: &Self) -> bool {
+        self.condition == other.condition && self.consumer == other.consumer
+    }
+
     /// Returns whether it rejects at least the requests that `other` rejects.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
-        use BudgetLimit::{Fleet, InFlight, PerAddress};
+        use BudgetLimit::{Fleet, InFlight, PerAddress, PerConsumer};
         let is_lower = match (self.limit, other.limit) {
             (Fleet { quota, strict }, Fleet { quota: other, strict: other_strict }) => {
                 quota.is_within(other) && (strict || !other_strict)
             }
-            (PerAddress(quota), PerAddress(other)) => quota.is_within(other),
+            (PerAddress(quota), PerAddress(other)) | (PerConsumer(quota), PerConsumer(other)) => {
+                quota.is_within(other)
+            }
             (InFlight(requests), InFlight(other)) => requests <= other,
             _ => false,
         };
-        other.shadow || !self.shadow && is_lower && self.condition == other.condition
+        other.shadow || !self.shadow && is_lower && self.counts_requests_of(other)
+    }
+}
+
+impl BudgetLimit {
+    /// Returns the quota, if each client has its own.
+    pub fn per_client(self) -> Option<Quota> {
+        match self {
+            Self::PerAddress(quota) | Self::PerConsumer(quota) => Some(quota),
+            Self::Fleet { .. } | Self::InFlight(_) => None,
+        }
     }
 }
 
@@ -140,6 +162,7 @@ impl fmt::Display for BudgetLimit {
                 write!(f, "{rate}, burst {burst}{}", if *strict { ", strict" } else { "" })
             }
             Self::PerAddress(Quota { rate, burst }) => write!(f, "{rate} per address, burst {burst}"),
+            Self::PerConsumer(Quota { rate, burst }) => write!(f, "{rate} per consumer, burst {burst}"),
             Self::InFlight(requests) => write!(f, "{requests} in flight per node"),
         }
     }

@@ -116,7 +116,7 @@ impl Claims {
 
     /// Returns whether `host` (lower case), as named by a client, can mean `tenant`: it claims the host,
     /// or none does.
-    pub(crate) fn allows_host(&self, host: &str, tenant: TenantIndex) -> bool {
+    pub fn allows_host(&self, host: &str, tenant: TenantIndex) -> bool {
         let wildcards = suffixes(host).filter_map(|suffix| self.wildcard.get(suffix));
         let mut claimed = self.exact.get(host).into_iter().chain(wildcards).peekable();
         claimed.peek().is_none()

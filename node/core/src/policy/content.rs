@@ -38,6 +38,17 @@ pub struct ContentCondition {
     pub header: Option<HeaderClaim>,
     /// The required query parameter, with a value.
     pub query: Option<QueryClaim>,
+    /// The required cookie, with a value.
+    pub cookie: Option<CookieClaim>,
+}
+
+/// A cookie `name=value`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CookieClaim {
+    /// Its name.
+    pub name: Box<str>,
+    /// Its value, without quotes.
+    pub value: Box<str>,
 }
 
 /// A query parameter `name=value`, both percent-encoded.
@@ -109,11 +120,22 @@ impl ContentCondition {
         (self.methods.is_empty() || self.methods.contains(content.method))
             && self.header.as_ref().is_none_or(|header| has(content.headers, header))
             && self.query.as_ref().is_none_or(|query| query.matches(content.query))
+            && self.cookie.as_ref().is_none_or(|cookie| cookie.matches(content.headers))
     }
 }
 
 fn has(headers: &Headers, header: &HeaderClaim) -> bool {
     headers.get_all(header.name.as_str()).any(|value| header.matches_value(value))
+}
+
+impl CookieClaim {
+    fn matches(&self, headers: &Headers) -> bool {
+        let mut cookies = headers.get_all("cookie").flat_map(|line| line.split(|byte| *byte == b';'));
+        cookies.any(|cookie| match cookie.trim_ascii().strip_prefix(self.name.as_bytes()) {
+            Some([b'=', b'"', value @ .., b'"'] | [b'=', value @ ..]) => value == self.value.as_bytes(),
+            _ => false,
+        })
+    }
 }
 
 impl QueryClaim {
@@ -158,6 +180,7 @@ mod tests {
                 value: HeaderValue::from_static("1"),
             }),
             query: Some(QueryClaim { name: "v".into(), value: "2".into() }),
+            cookie: None,
         }
     }
 
@@ -194,6 +217,18 @@ mod tests {
             assert!(!claim("v", "2").matches(query), "{query}");
         }
         assert!(claim("v", "%").matches("v=%"));
+    }
+
+    #[test]
+    fn cookie_matches_by_its_whole_name_and_value() {
+        let claim = CookieClaim { name: "canary".into(), value: "1".into() };
+        let matches = |line: &str| claim.matches(&Headers::from_iter([("cookie", line)]));
+        assert!(["canary=1", "a=b; canary=1;c=d", "canary=\"1\""].into_iter().all(matches));
+        assert!(
+            !["canary=10", "xcanary=1", "canary2=1", "a=canary=1", "Canary=1", "canary", ""]
+                .into_iter()
+                .any(matches)
+        );
     }
 
     #[test]

@@ -58,6 +58,12 @@ const STEPS: &str = "
     ntlm-not-supported    -      -     -        -       -       -         -       region  -
     budget-exceeded       -      -     -        -       -       -         -       region  -
     budget-unavailable    -      -     -        -       -       -         -       region  -
+    network-not-permitted -      -     -        -       -       -         -       region  -
+    consumer-unknown      -      -     -        -       -       -         -       region  -
+    consumer-expired      -      -     -        -       -       -         -       region  -
+    consumer-not-permitted -      -     -        -       -       -         -       region  -
+    issuer-unavailable    -      -     -        -       -       -         -       region  -
+    authorizer-unavailable -     -     -        region  region  region+   region  region  region
 ";
 
 #[test]

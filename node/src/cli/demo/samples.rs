@@ -53,8 +53,12 @@ async fn ask(edge: &Node, tenant: &Tenant, address: IpAddr) -> Result<(String, S
         answer.map_err(|error| Failure::with_cause(format!("request to {} failed", edge.name), error))?;
     let region = answer.headers().get("x-graticule-region").and_then(|region| region.to_str().ok());
     let served = region.map_or_else(|| format!("refused ({})", answer.status().as_u16()), ToOwned::to_owned);
-    let query =
-        WhyQuery { tenant: tenant.id.to_owned(), ip: Some(address), edge: None, path: Some(PATH.to_owned()) };
+    let query = WhyQuery {
+        tenant: tenant.id.to_owned(),
+        ip: Some(address),
+        path: Some(PATH.to_owned()),
+        ..WhyQuery::default()
+    };
     let why = call(&edge.admin.to_string(), &client::why(&query)).await?;
     Ok((served, reasons(&why)))
 }

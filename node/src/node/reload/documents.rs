@@ -111,7 +111,13 @@ impl DocumentFiles {
     fn read_authorities(&mut self, new: Option<&Policy>) -> Vec<String> {
         let (fleet, directory) = (self.documents.fleet(), self.documents.directory());
         let named = authority_files(directory, new.unwrap_or(&self.policy));
-        self.watcher.set_named_files(std::iter::once(fleet).chain(named).collect());
+        let gate_files = self.cache.named_files().iter().map(|path| directory.join(&**path));
+        if self.watcher.set_named_files(std::iter::once(fleet).chain(gate_files).chain(named).collect())
+            && !self.cache.named_files().is_empty()
+        {
+            // They were read before they were watched.
+            self.watcher.read_again();
+        }
         let policies: Vec<_> = new.into_iter().chain([&*self.policy]).collect();
         let errors = self.trust.adopt(&self.world, directory, &policies);
         for error in errors.iter().filter(|error| self.log_dedup.is_new(error)) {

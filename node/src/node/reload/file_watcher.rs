@@ -121,14 +121,21 @@ impl FileWatcher {
     }
 
     /// Replaces the files that are watched by name. Read them after this call, so that no change is
-    /// missed.
-    pub(in crate::node) fn set_named_files(&mut self, named: Vec<PathBuf>) {
-        if self.files[..self.named] != named {
+    /// missed. Returns whether they are other files than before.
+    pub(in crate::node) fn set_named_files(&mut self, named: Vec<PathBuf>) -> bool {
+        let are_others = self.files[..self.named] != named;
+        if are_others {
             self.stamps.splice(..self.named, named.iter().map(|path| stamp(&*self.disk, path)));
             let count = named.len();
             self.files.splice(..self.named, named);
             self.named = count;
         }
+        are_others
+    }
+
+    /// Makes the files due at the next poll.
+    pub(in crate::node) fn read_again(&mut self) {
+        self.polls_left = 1;
     }
 
     /// Returns the files of the directory at the last poll, or why they are unknown. Unreadable files

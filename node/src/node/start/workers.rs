@@ -29,7 +29,7 @@ pub(super) async fn start(
     phases: watch::Receiver<Phase>,
 ) -> Result<StartedWorkers, StartError> {
     let Resources { world, config, .. } = resources;
-    let tls = resources.certificates.as_ref().map(Certificates::server_config).transpose();
+    let tls = resources.certificates.as_ref().map(Certificates::server_configs).transpose();
     let tls = tls.map_err(|error| StartError::Certificates(format!("the TLS library refused: {error}")))?;
     let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
     // Workers bind with `SO_REUSEPORT`, so another such process could take some clients. A bind without

@@ -16,13 +16,16 @@ pub(super) fn claim(claim: &Claim) -> String {
 
 /// Describes the requests of a content rule: `rule for GET /api?version=2 with x-beta: 1`.
 pub(super) fn rule(rule: &RawContentRule) -> String {
-    let ContentCondition { path_prefix, methods, header, query } = &rule.condition;
+    let ContentCondition { path_prefix, methods, header, query, cookie } = &rule.condition;
     let mut methods: Vec<&str> = methods.iter().map(http::Method::as_str).collect();
     methods.sort_unstable();
     let methods = if methods.is_empty() { String::new() } else { format!("{} ", methods.join(",")) };
     let path = path_prefix.as_ref().map_or("any path", |prefix| path_text(prefix.as_str()));
     let query = query.as_ref().map_or_else(String::new, |query| format!("?{}={}", query.name, query.value));
-    format!("rule for {methods}{path}{query}{}", with_header(header.as_ref()))
+    let cookie = cookie
+        .as_ref()
+        .map_or_else(String::new, |cookie| format!(" with cookie {}={}", cookie.name, cookie.value));
+    format!("rule for {methods}{path}{query}{}{cookie}", with_header(header.as_ref()))
 }
 
 /// Describes the pools of a content rule.

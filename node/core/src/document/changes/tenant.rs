@@ -2,7 +2,7 @@
 
 use super::differences::Difference;
 use super::part::{Part, duration, value};
-use super::{Effect, RegionVersions, TenantVersion, budgets, pool, requests, residency};
+use super::{Effect, RegionVersions, TenantVersion, budgets, gate, pool, requests, residency};
 use crate::document::TenantDocument;
 use crate::document::tenant::ADDRESSES;
 use crate::policy::{AddressMask, RequestLimits};
@@ -29,6 +29,7 @@ pub(super) fn differences(
     }
     found.extend(written.sentences());
     found.extend(budgets::differences(&before.resolved.budgets, &after.resolved.budgets));
+    found.extend(gate::differences(old, new));
     if found.is_empty() && !new.has_contents_of(old) {
         // It is not known what these settings permit.
         found.push(Difference::new(Effect::Widens, "other settings changed"));

@@ -5,8 +5,8 @@ use crate::document::canonical::Canonical;
 use crate::document::diagnostics::{Diagnostics, Located, shortened};
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys};
 use crate::document::toml_tree::{Entry, Node};
-use crate::document::value_readers::{boolean, count, mismatch, one_of};
-use crate::policy::{Budget, BudgetLimit, Quota, Rate};
+use crate::document::value_readers::{boolean, count, mismatch, one_of, parsed};
+use crate::policy::{Budget, BudgetLimit, Gate, Quota, Rate};
 
 /// Reads all budgets of a tenant, ordered by name.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Budget>>> {
@@ -14,6 +14,23 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located
     let located =
         |entry: &Entry| Some(Located { value: budget(diagnostics, entry)?, location: entry.location });
     Some(entries.iter().filter_map(located).collect())
+}
+
+/// Reports budgets that depend on consumers which the tenant does not have.
+pub(super) fn check_consumers(diagnostics: &Diagnostics, budgets: &[Located<Budget>], gate: Option<&Gate>) {
+    let known =
+        gate.map_or(&[][..], |gate| gate.consumers.all()).iter().map(|consumer| consumer.name.as_str());
+    for Located { value: budget, location } in budgets {
+        let is_per_consumer = matches!(budget.limit, BudgetLimit::PerConsumer(_));
+        if known.len() == 0 && (is_per_consumer || budget.consumer.is_some()) {
+            let help = "add `[consumers.NAME]`, or limit clients with `per = \"address\"`";
+            diagnostics.error_with(*location, "this budget needs consumers, but the tenant has none", help);
+        } else if let Some(name) = &budget.consumer
+            && !known.clone().any(|known| known == name.as_str())
+        {
+            diagnostics.unknown(*location, "consumer", name.as_str(), known.clone());
+        }
+    }
 }
 
 fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
@@ -27,7 +44,8 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
     let limit =
         if table.entry("in_flight_max").is_some() { concurrency_limit(&table) } else { rate_limit(&table) };
     let shadow = table.or("shadow", false, boolean);
-    Some(Budget { name: name?, condition: condition?, limit: limit?, shadow })
+    let consumer = table.optional("consumer", parsed).map(|consumer| consumer.value);
+    Some(Budget { name: name?, condition: condition?, consumer, limit: limit?, shadow })
 }
 
 fn name(diagnostics: &Diagnostics, entry: &Entry) -> Option<Box<str>> {
@@ -55,18 +73,19 @@ fn concurrency_limit(table: &Table<'_>) -> Option<BudgetLimit> {
 fn rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
     let burst = table.optional("burst", count(1..=Rate::REQUESTS_MAX));
     let strict = table.optional("strict", boolean).filter(|strict| strict.value);
-    let is_per_address = table.or("per", false, one_of(&[("tenant", false), ("address", true)]));
+    let per_client = table.or("per", None, one_of(PER));
     let rate = table.required("rate", rate)?.value;
     let quota =
         Quota { rate, burst: burst.map_or(rate.requests().div_ceil(rate.seconds()), |burst| burst.value) };
-    if !is_per_address {
+    let Some(limit) = per_client else {
         return Some(BudgetLimit::Fleet { quota, strict: strict.is_some() });
-    }
+    };
     if let Some(strict) = strict {
-        let message = "a budget per address cannot be strict, because each node counts its own clients";
+        let message =
+            "a budget per address or consumer cannot be strict, because each node counts its own clients";
         table.diagnostics().error_with(strict.location, message, "remove `strict` or `per`");
     }
-    Some(BudgetLimit::PerAddress(quota))
+    Some(limit(quota))
 }
 
 fn rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
@@ -88,17 +107,26 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
     let limit = match budget.limit {
         BudgetLimit::Fleet { quota: fleet, strict } => quota("fleet", fleet).number(strict.into()),
         BudgetLimit::PerAddress(each) => quota("address", each),
+        BudgetLimit::PerConsumer(each) => quota("consumer", each),
         BudgetLimit::InFlight(requests) => Canonical::of("in-flight").number(requests.into()),
     };
-    content::canonical_condition(&budget.condition)
+    let canonical = content::canonical_condition(&budget.condition)
         .text(&budget.name)
         .list([limit])
-        .number(budget.shadow.into())
+        .number(budget.shadow.into());
+    budget.consumer.iter().fold(canonical, |all, consumer| all.text(consumer.as_str()))
 }
 
 const KEYS: &[Key] = &[
     key("rate", "\"1000/s\""),
-    keys("burst per strict shadow in_flight_max path_prefix methods header query"),
+    keys("burst per strict shadow in_flight_max path_prefix methods header query cookie consumer"),
+];
+/// Creates the limit for each client.
+type PerClient = fn(Quota) -> BudgetLimit;
+const PER: &[(&str, Option<PerClient>)] = &[
+    ("tenant", None),
+    ("address", Some(BudgetLimit::PerAddress)),
+    ("consumer", Some(BudgetLimit::PerConsumer)),
 ];
 const NAME_BYTES_MAX: usize = 63;
 const IN_FLIGHT_MAX: u32 = 1_000_000;

@@ -10,7 +10,7 @@ use crate::document::settings::{required, settings};
 use crate::document::table_reader::{Key, Table, entries, keys, name, tables};
 use crate::document::toml_tree::{Entry, Node};
 use crate::document::value_readers::{integer, list, parsed, text};
-use crate::policy::{ContentCondition, HeaderClaim, PoolName, QueryClaim};
+use crate::policy::{ContentCondition, CookieClaim, HeaderClaim, PoolName, QueryClaim};
 
 /// A content rule as written in the document.
 #[derive(Debug, Clone)]
@@ -47,7 +47,7 @@ fn rule(diagnostics: &Diagnostics, node: &Node, known: &[&PoolName]) -> Option<R
     Some(RawContentRule { condition: condition?, shares: shares? })
 }
 
-/// Reads `path_prefix`, `methods`, `header` and `query`.
+/// Reads `path_prefix`, `methods`, `header`, `query` and `cookie`.
 pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
     let methods = table.optional("methods", list(METHODS_MAX, method));
@@ -62,17 +62,19 @@ pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
     }
     let header = table.optional("header", HeaderClaim::read).map(|at| at.value);
     let query = table.optional("query", QueryClaim::read).map(|at| at.value);
+    let cookie = table.optional("cookie", CookieClaim::read).map(|at| at.value);
     // An invalid condition must not result in a rule for all requests.
     let wrong = |key, read: bool| table.entry(key).is_some() && !read;
     if wrong("path_prefix", path_prefix.is_some())
         || wrong("header", header.is_some())
         || wrong("query", query.is_some())
+        || wrong("cookie", cookie.is_some())
         || wrong("methods", methods.as_ref().is_some_and(|at| !at.value.is_empty()))
     {
         return None;
     }
     let methods = methods.map_or_else(Vec::new, |at| at.value.into_iter().map(|at| at.value).collect());
-    Some(ContentCondition { path_prefix, methods, header, query })
+    Some(ContentCondition { path_prefix, methods, header, query, cookie })
 }
 
 /// Reads `pool` or `split`, exactly one of which must be present.
@@ -147,16 +149,34 @@ settings! {
 }
 
 fn query_part(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    visible_part(diagnostics, node, b"&=#")
+}
+
+fn visible_part(diagnostics: &Diagnostics, node: &Node, forbidden: &[u8]) -> Option<Box<str>> {
     let written = text(diagnostics, node)?;
-    let legal = (1..=QUERY_PART_BYTES_MAX).contains(&written.len())
-        && written.bytes().all(|byte| byte.is_ascii_graphic() && !b"&=#".contains(&byte));
+    let legal = (1..=PART_BYTES_MAX).contains(&written.len())
+        && written.bytes().all(|byte| byte.is_ascii_graphic() && !forbidden.contains(&byte));
     if !legal {
+        let forbidden: Vec<_> = forbidden.iter().map(|byte| format!("`{}`", char::from(*byte))).collect();
         let expected = format!(
-            "1 to {QUERY_PART_BYTES_MAX} visible ASCII characters as they are sent, without `&`, `=`, `#`"
+            "1 to {PART_BYTES_MAX} visible ASCII characters as they are sent, without {}",
+            forbidden.join(", ")
         );
         diagnostics.error(node.location, format!("expected {expected}, found `{}`", shortened(&written)));
     }
     legal.then(|| written.into())
+}
+
+settings! {
+    CookieClaim {
+        name = required("\"canary\"", cookie_part(b"\",;\\="));
+        value = required("\"1\"", cookie_part(b"\",;\\"));
+    }
+}
+
+/// Reads the name or value of a cookie, which has none of the characters `forbidden`.
+fn cookie_part(forbidden: &'static [u8]) -> impl Fn(&Diagnostics, &Node) -> Option<Box<str>> {
+    move |diagnostics, node| visible_part(diagnostics, node, forbidden)
 }
 
 impl RawContentRule {
@@ -174,19 +194,21 @@ impl RawContentRule {
 pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
     let text = |text: &str| Canonical::default().text(text);
     let header = |header: &HeaderClaim| text(header.name.as_str()).bytes(header.value.as_bytes());
-    let ContentCondition { path_prefix, methods, header: required, query } = condition;
-    Canonical::default()
+    let ContentCondition { path_prefix, methods, header: required, query, cookie } = condition;
+    let canonical = Canonical::default()
         .maybe(path_prefix.as_ref().map(|prefix| text(prefix.as_str())))
         .set(methods.iter().map(|method| text(method.as_str())))
         .maybe(required.as_ref().map(header))
-        .maybe(query.as_ref().map(|query| text(&query.name).text(&query.value)))
+        .maybe(query.as_ref().map(|query| text(&query.name).text(&query.value)));
+    // Conditions without a cookie have the same digest as in releases without cookies.
+    cookie.iter().fold(canonical, |all, cookie| all.text("cookie").text(&cookie.name).text(&cookie.value))
 }
 
-const KEYS: &[Key] = &[keys("path_prefix methods header query pool split")];
+const KEYS: &[Key] = &[keys("path_prefix methods header query cookie pool split")];
 
 const METHODS_MAX: usize = 16;
 const METHOD_BYTES_MAX: usize = 32;
-const QUERY_PART_BYTES_MAX: usize = 128;
+const PART_BYTES_MAX: usize = 128;
 const WEIGHT_MAX: i64 = 1_000_000;
 
 #[cfg(test)]

@@ -1,12 +1,11 @@
-//! `[[route]]`: residency rules for some of a tenant's paths.
+//! `[[route]]`: rules for some of a tenant's paths.
 
 use std::collections::BTreeSet;
 
-use super::{Rules, TenantDocument, path_prefix, residency_rules};
+use super::{Rules, TenantDocument, gate, path_prefix, residency_rules};
 use crate::document::canonical::Canonical;
 use crate::document::diagnostics::{Diagnostics, Located};
-use crate::document::table_reader::{Key, Table, key, tables};
-use crate::document::toml_tree::Node;
+use crate::document::table_reader::{Key, Table, key, keys, tables};
 use crate::policy::PathPrefix;
 
 /// Rules for the paths under a prefix.
@@ -18,30 +17,34 @@ pub(in crate::document) struct RouteRules {
     pub(in crate::document) rules: Rules,
 }
 
-/// Reads every `[[route]]`.
-pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>) -> Vec<RouteRules> {
+/// Reads every `[[route]]`. Returns those with residency rules, and the tables of all, for the gate.
+pub(super) fn read<'d>(
+    diagnostics: &'d Diagnostics,
+    table: &Table<'d>,
+) -> (Vec<RouteRules>, Vec<(PathPrefix, Table<'d>)>) {
     let nodes = table
         .or("route", Vec::new(), |diagnostics, node| tables(diagnostics, node, TenantDocument::ROUTES_MAX));
     let mut seen = BTreeSet::new();
-    let mut routes = Vec::new();
-    for route in nodes.into_iter().filter_map(|node| route(diagnostics, node)) {
-        if !seen.insert(route.path_prefix.value.clone()) {
-            let prefix = match route.path_prefix.value.as_str() {
+    let (mut routes, mut all) = (Vec::new(), Vec::new());
+    for table in nodes.into_iter().filter_map(|node| Table::open(diagnostics, node, KEYS)) {
+        let path_prefix = table.required("path_prefix", path_prefix);
+        let residency = if gate::is_in_route(&table) {
+            table.optional("residency", residency_rules::read)
+        } else {
+            table.required("residency", residency_rules::read)
+        };
+        let Some(path_prefix) = path_prefix else { continue };
+        if !seen.insert(path_prefix.value.clone()) {
+            let prefix = match path_prefix.value.as_str() {
                 "" => "/",
                 prefix => prefix,
             };
-            diagnostics.error(route.path_prefix.location, format!("a second route for `{prefix}`"));
+            diagnostics.error(path_prefix.location, format!("a second route for `{prefix}`"));
         }
-        routes.push(route);
+        all.push((path_prefix.value.clone(), table));
+        routes.extend(residency.map(|rules| RouteRules { path_prefix, rules: rules.value }));
     }
-    routes
-}
-
-fn route(diagnostics: &Diagnostics, node: &Node) -> Option<RouteRules> {
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let path_prefix = table.required("path_prefix", path_prefix);
-    let residency = table.required("residency", residency_rules::read);
-    Some(RouteRules { path_prefix: path_prefix?, rules: residency?.value })
+    (routes, all)
 }
 
 impl RouteRules {
@@ -51,4 +54,9 @@ impl RouteRules {
     }
 }
 
-const KEYS: &[Key] = &[key("path_prefix", "\"/eu\""), key("residency", "{ allow = [\"set:EU\"] }")];
+const KEYS: &[Key] = &[
+    key("path_prefix", "\"/eu\""),
+    key("residency", "{ allow = [\"set:EU\"] }"),
+    keys(gate::SHARED_KEYS),
+    keys(gate::ROUTE_KEYS),
+];

@@ -1,0 +1,167 @@
+//! The keys of a tenant's document that make up its [`Gate`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::document::canonical::Canonical;
+use crate::document::diagnostics::{Diagnostics, Located, shortened};
+use crate::document::table_reader::Table;
+use crate::document::toml_tree::Node;
+use crate::document::value_readers::parsed;
+use crate::policy::{Claim, Consumers, Digest, Gate, GateRoute, HostPattern, PathPrefix};
+
+mod access;
+mod ask;
+mod consumers;
+mod cors;
+mod headers;
+mod networks;
+mod pages;
+mod reader;
+mod routes;
+
+pub(super) use reader::{GateReader, TenantParts};
+
+/// The gate of a document.
+#[derive(Debug, Clone)]
+pub(in crate::document) struct GateDocument {
+    pub(in crate::document) gate: Arc<Gate>,
+    /// The digest of each table, including its files.
+    pub(in crate::document) tables: BTreeMap<TableName, Digest>,
+    /// The digest of all tables without their files.
+    pub(in crate::document) text_digest: Digest,
+}
+
+/// Identifies a table of the gate.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::document) enum TableName {
+    /// The consumer with this name.
+    Consumer(String),
+    /// A key of the tenant.
+    Tenant(&'static str),
+    /// A key of the route with this prefix.
+    Route(PathPrefix, &'static str),
+}
+
+/// The keys of the gate that both tenants and routes have.
+pub(super) const SHARED_KEYS: &str = "access networks cors headers respond ask error_pages";
+/// The keys of the gate that only routes have.
+pub(super) const ROUTE_KEYS: &str = "rewrite limits";
+/// The keys of the gate that only tenants have.
+pub(super) const TENANT_KEYS: &str = "consumers redirect_host";
+
+/// Reads the gate from the tenant's table and those of its routes. Returns `None` if the document has none
+/// of its keys.
+pub(super) fn read(
+    reader: &GateReader<'_>,
+    tenant: &Table<'_>,
+    routes: &[(PathPrefix, Table<'_>)],
+) -> Option<GateDocument> {
+    let nodes = nodes(tenant, routes);
+    if nodes.is_empty() && tenant.entry("consumers").is_none() {
+        return None;
+    }
+    let consumers = tenant.or("consumers", Consumers::default(), |_, node| consumers::read(reader, node));
+    if let (Some(entry), None) = (tenant.entry("consumers"), tenant.entry("access")) {
+        let help = "write `access = \"consumers\"` or `access = \"anyone\"` before the first table";
+        reader.diagnostics.error_with(
+            entry.location,
+            "there are consumers, but the tenant has no `access`",
+            help,
+        );
+    }
+    let redirect_host = tenant.optional("redirect_host", |diagnostics, node| {
+        redirect_host(diagnostics, node, reader.tenant.claims)
+    });
+    let (general, routes) = routes::read(reader, &consumers, tenant, routes);
+    let digest = |canonical: &dyn Fn(&Node) -> Canonical| {
+        let table = |(name, node): (&TableName, &&Node)| name.canonical().list([canonical(node)]);
+        Canonical::of("gate/1").list(nodes.iter().map(table)).digest()
+    };
+    let gate = Gate {
+        reserved_headers: reserved_headers(std::iter::once(&general).chain(&routes)),
+        rule_claims: access::claim_names(std::iter::once(&general).chain(&routes)),
+        redirect_host: redirect_host.map(|host| host.value),
+        digest: digest(&|node| reader.canonical(node)),
+        consumers,
+        general,
+        routes,
+    };
+    Some(GateDocument {
+        gate: Arc::new(gate),
+        text_digest: digest(&reader::canonical_text),
+        tables: nodes.iter().map(|(name, node)| (name.clone(), reader.canonical(node).digest())).collect(),
+    })
+}
+
+/// Returns whether the table of a route has a key of the gate.
+pub(super) fn is_in_route(route: &Table<'_>) -> bool {
+    present(route, ROUTE_KEYS).next().is_some()
+}
+
+/// Returns the shared keys and those of `own` that a table has, with their values.
+fn present<'d>(table: &Table<'d>, own: &'static str) -> impl Iterator<Item = (&'static str, &'d Node)> {
+    SHARED_KEYS.split(' ').chain(own.split(' ')).filter_map(|key| Some((key, &table.entry(key)?.node)))
+}
+
+/// Returns all tables of the gate as they are written.
+fn nodes<'d>(tenant: &Table<'d>, routes: &[(PathPrefix, Table<'d>)]) -> BTreeMap<TableName, &'d Node> {
+    let mut nodes = BTreeMap::new();
+    for (key, node) in present(tenant, TENANT_KEYS) {
+        if key == "consumers" {
+            let consumers = node.as_table().unwrap_or_default();
+            nodes.extend(consumers.iter().map(|entry| (TableName::Consumer(entry.key.clone()), &entry.node)));
+        } else {
+            nodes.insert(TableName::Tenant(key), node);
+        }
+    }
+    for (prefix, route) in routes {
+        nodes.extend(
+            present(route, ROUTE_KEYS).map(|(key, node)| (TableName::Route(prefix.clone(), key), node)),
+        );
+    }
+    nodes
+}
+
+fn redirect_host(diagnostics: &Diagnostics, node: &Node, claims: &[Located<Claim>]) -> Option<Box<str>> {
+    let host: HostPattern = parsed(diagnostics, node)?;
+    let is_claimed = claims.iter().any(|claim| claim.value.host.as_ref() == Some(&host));
+    if let (HostPattern::Exact(name), true) = (&host, is_claimed) {
+        return Some(name.as_str().into());
+    }
+    let message = format!("no `[[match]]` claims exactly the host `{}`", shortened(&host.to_string()));
+    diagnostics.error_with(node.location, message, "name one of the tenant's hosts, without `*`");
+    None
+}
+
+/// Returns the request headers that clients must not send: those that authorizers set, and those with which
+/// some backends let a client replace the method or path that the rules were checked for.
+fn reserved_headers<'g>(routes: impl Iterator<Item = &'g GateRoute> + Clone) -> Vec<Box<str>> {
+    let asks = routes.clone().filter_map(|route| route.ask.as_ref());
+    let mut names: Vec<Box<str>> = asks.flat_map(|ask| ask.table.headers.iter().cloned()).collect();
+    if routes
+        .clone()
+        .filter_map(|route| route.access.as_ref())
+        .any(|access| !access.table.by_method.is_empty())
+    {
+        names.extend(["x-http-method-override", "x-http-method", "x-method-override"].map(Into::into));
+    }
+    let is_guarded =
+        |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
+    if routes.skip(1).any(is_guarded) {
+        names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
+    }
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+impl TableName {
+    fn canonical(&self) -> Canonical {
+        match self {
+            Self::Consumer(name) => Canonical::of("consumer").text(name),
+            Self::Tenant(key) => Canonical::of("tenant").text(key),
+            Self::Route(prefix, key) => Canonical::of("route").text(prefix.as_str()).text(key),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! `access`: who may send requests, for all methods or by method.
+
+use http::Method;
+
+use super::consumers::{claims, scopes};
+use crate::document::diagnostics::{Diagnostics, shortened};
+use crate::document::table_reader::{Key, Table, at_most, keys};
+use crate::document::toml_tree::{Entry, Node};
+use crate::document::value_readers::{list, mismatch, non_empty, one_of, parsed};
+use crate::policy::{Access, AccessRule, ConsumerName, Consumers, GateRoute};
+
+pub(super) fn read(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<Access> {
+    let is_method =
+        |entry: &Entry| entry.key == "*" || entry.key.starts_with(|first: char| first.is_ascii_uppercase());
+    let Some(entries) = node.as_table().filter(|entries| entries.iter().any(is_method)) else {
+        return Some(Access { by_method: Vec::new(), otherwise: rule(diagnostics, node, consumers)? });
+    };
+    let named = at_most(diagnostics, entries, METHODS_MAX, "methods").iter().filter(|entry| entry.key != "*");
+    let by_method = named
+        .filter_map(|entry| method(diagnostics, entry).zip(rule(diagnostics, &entry.node, consumers)))
+        .collect();
+    let Some(otherwise) = node.get("*") else {
+        let help = "add `\"*\" = \"consumers\"`, or another rule for them";
+        diagnostics.error_with(node.location, "there is no rule for the other methods", help);
+        return None;
+    };
+    Some(Access { by_method, otherwise: rule(diagnostics, otherwise, consumers)? })
+}
+
+fn method(diagnostics: &Diagnostics, entry: &Entry) -> Option<Method> {
+    let is_capitals = entry.key.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'-');
+    let method = entry.key.parse().ok().filter(|_| is_capitals);
+    if method.is_none() {
+        let message = format!("expected one method in capitals, or `*`, found `{}`", shortened(&entry.key));
+        diagnostics.error(entry.location, message);
+    }
+    method
+}
+
+fn rule(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<AccessRule> {
+    let rule = if node.as_table().is_some() {
+        let table = Table::open(diagnostics, node, KEYS)?;
+        let names = table.or(
+            "consumers",
+            Vec::new(),
+            non_empty(list(NAMES_MAX, |_, node| name(diagnostics, node, consumers))),
+        );
+        AccessRule::Consumers {
+            names: names.into_iter().map(|name| name.value).collect(),
+            scopes: table.or("scopes", Vec::new(), scopes),
+            claims: table.or("claims", Vec::new(), claims),
+        }
+    } else if node.as_text().is_none() {
+        mismatch(
+            diagnostics,
+            node,
+            "\"anyone\", \"consumers\", or a table with `consumers`, `scopes` or `claims`",
+        );
+        return None;
+    } else if one_of(&[("anyone", true), ("consumers", false)])(diagnostics, node)? {
+        return Some(AccessRule::Anyone);
+    } else {
+        AccessRule::Consumers { names: Vec::new(), scopes: Vec::new(), claims: Vec::new() }
+    };
+    if consumers.all().is_empty() && !diagnostics.has_errors() {
+        let help = "add `[consumers.NAME]` with `keys`, `issuer` or `ca`";
+        diagnostics.error_with(node.location, "this rule needs a consumer, but the tenant has none", help);
+    }
+    Some(rule)
+}
+
+fn name(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<ConsumerName> {
+    let name: ConsumerName = parsed(diagnostics, node)?;
+    if consumers.named(name.as_str()).is_none() && !consumers.all().is_empty() {
+        let known = consumers.all().iter().map(|consumer| consumer.name.as_str());
+        diagnostics.unknown(node.location, "consumer", name.as_str(), known);
+    }
+    Some(name)
+}
+
+/// Returns the names of all claims that rules of these routes depend on.
+pub(super) fn claim_names<'g>(routes: impl Iterator<Item = &'g GateRoute>) -> Vec<Box<str>> {
+    let rules = routes.filter_map(|route| route.access.as_ref()).flat_map(|access| access.table.all_rules());
+    let conditions = rules.flat_map(|rule| match rule {
+        AccessRule::Consumers { claims, .. } => claims.as_slice(),
+        AccessRule::Anyone => &[],
+    });
+    let mut names: Vec<_> = conditions.map(|condition| condition.name.clone()).collect();
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+const KEYS: &[Key] = &[keys("consumers scopes claims")];
+const METHODS_MAX: usize = 32;
+const NAMES_MAX: usize = 256;

@@ -1,0 +1,229 @@
+//! `[consumers.NAME]`: the clients of a tenant, with their API keys, token issuers or certificate authorities.
+
+use std::sync::Arc;
+
+use serde_json::Value as Json;
+
+use super::reader::{GateReader, is_file};
+use crate::document::canonical::Canonical;
+use crate::document::diagnostics::{Diagnostics, Location, shortened};
+use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use crate::document::toml_tree::{Entry, Node, Value};
+use crate::document::value_readers::{mismatch, non_empty, text, values};
+use crate::policy::{
+    ApiKeyDigest, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Credential, HttpsUrl,
+    KeyLocation, KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys,
+};
+
+pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
+    let diagnostics = reader.diagnostics;
+    let entries = at_most(diagnostics, entries(diagnostics, node)?, CONSUMERS_MAX, "consumers");
+    let (mut all, mut locations, mut keys) = (Vec::new(), Vec::new(), Vec::new());
+    for entry in entries {
+        let Some((consumer, digests)) = consumer(reader, entry) else { continue };
+        keys.extend(digests.into_iter().map(|digest| (digest, all.len() as u32)));
+        all.push(consumer);
+        locations.push(entry.location);
+    }
+    keys.sort_unstable();
+    keys.dedup();
+    if let Some(pair) = keys.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+        let [first, second] = [0, 1].map(|at| pair[at].1 as usize);
+        let message = format!("`{}` and `{}` have the same key", all[first].name, all[second].name);
+        diagnostics.error_with(locations[second], message, NEW_KEY);
+    }
+    Some(Consumers::new(all, keys))
+}
+
+/// Reads one consumer, and the digests of its keys. An invalid one keeps its name, so that rules which name it
+/// cause no further errors.
+fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<ApiKeyDigest>)> {
+    let diagnostics = reader.diagnostics;
+    if entry.node.as_table().is_none() {
+        let message = format!("expected a table for each consumer, found {}", entry.node.kind());
+        diagnostics.error_with(entry.location, message, "give the consumer a name: `[consumers.mobile-app]`");
+        return None;
+    }
+    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let mut digests = Vec::new();
+    let credential = match kind(&table) {
+        Some("issuer") => token_issuer(reader, &table).map(|issuer| Credential::Token(Box::new(issuer))),
+        Some("ca") => Some(Credential::Certificate(CertificateAuthorities {
+            authorities: table.or("ca", Arc::default(), |_, node| reader.authorities(node)),
+            subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, boxed_text))),
+        })),
+        _ => {
+            digests =
+                table.or("keys", Vec::new(), values(KEYS_MAX, |_, node| api_keys(reader, node))).concat();
+            None
+        }
+    };
+    let verifying = ["issuer", "jwks", "issuer_ca", "ca", "subjects"].map(|key| table.entry(key));
+    let verifying =
+        verifying.map(|entry| Canonical::default().maybe(entry.map(|entry| reader.canonical(&entry.node))));
+    let consumer = Consumer {
+        scopes: table.or("scopes", Vec::new(), scopes),
+        name: name(diagnostics, entry)?,
+        credential: credential.unwrap_or(Credential::Key),
+        verifier: Canonical::of("verifier/1").list(verifying).digest(),
+    };
+    Some((consumer, digests))
+}
+
+/// Returns the key that determines the kind of credential, and reports keys of other kinds.
+fn kind(table: &Table<'_>) -> Option<&'static str> {
+    let Some((kind, _)) = KINDS.into_iter().find(|(kind, _)| table.entry(kind).is_some()) else {
+        let help =
+            "add `keys` for API keys, `issuer` and `audience` for tokens, or `ca` for client certificates";
+        table.diagnostics().error_with(table.location, "this consumer has no credentials", help);
+        return None;
+    };
+    let foreign = KINDS.into_iter().filter(|(other, _)| *other != kind).flat_map(|(_, keys)| keys);
+    for entry in foreign.filter_map(|key| table.entry(key)) {
+        let message = format!("`{}` does not apply to a consumer with `{kind}`", entry.key);
+        table.diagnostics().error_with(
+            entry.location,
+            message,
+            "use one consumer for each kind of credential",
+        );
+    }
+    Some(kind)
+}
+
+/// Reads a digest, or a file of digests. Errors do not show the text, which may be a key itself.
+fn api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKeyDigest>> {
+    if is_file(node) {
+        let digest =
+            |line: &str| ApiKeyDigest::from_hex(line).ok_or_else(|| format!("{NOT_A_DIGEST}; {NEW_KEY}"));
+        let lines = reader.parse_list(&reader.file(node)?, digest)?;
+        return Some(lines.into_iter().map(|(digest, _)| digest).collect());
+    }
+    let digest = node.as_text().and_then(ApiKeyDigest::from_hex);
+    if digest.is_none() {
+        reader.diagnostics.error_with(node.location, format!("{NOT_A_DIGEST}, or `file:PATH`"), NEW_KEY);
+    }
+    Some(vec![digest?])
+}
+
+fn token_issuer(reader: &GateReader<'_>, table: &Table<'_>) -> Option<TokenIssuer> {
+    let audience = table.required("audience", non_empty(values(AUDIENCES_MAX, boxed_text)));
+    let claims = table.or("claims", Vec::new(), claims);
+    let scopes_claim = table.optional("scopes_claim", boxed_text).map(|claim| claim.value);
+    let authorities = table.or("issuer_ca", Arc::default(), |_, node| reader.authorities(node));
+    let fetched = |location| TokenKeys::Fetched(Arc::new(KeySource { location, authorities }));
+    let (issuer, keys) = match table.entry("jwks").map(|entry| &entry.node) {
+        // Without discovery, the issuer is only a name.
+        Some(node) if is_file(node) => (table.required("issuer", boxed_text), key_file(reader, node)),
+        Some(node) => (
+            table.required("issuer", boxed_text),
+            https_url(reader.diagnostics, node).map(KeyLocation::KeySet).map(fetched),
+        ),
+        None => {
+            let issuer = table.required("issuer", https_url);
+            let keys = issuer.as_ref().map(|issuer| fetched(KeyLocation::Discovery(issuer.value.clone())));
+            (issuer, keys)
+        }
+    };
+    Some(TokenIssuer { issuer: issuer?.value, audience: audience?.value, claims, scopes_claim, keys: keys? })
+}
+
+fn key_file(reader: &GateReader<'_>, node: &Node) -> Option<TokenKeys> {
+    let keys = reader.parse_text(&reader.file(node)?, |text, diagnostics| {
+        let report = |error: KeySetError| {
+            let location = match error {
+                KeySetError::Malformed { line, column } => {
+                    Location::Text { line: line as u32, column: column.max(1) as u32 }
+                }
+                _ => Location::Document,
+            };
+            diagnostics.error_with(location, error.to_string(), "save the issuer's `jwks_uri` as this file");
+        };
+        KeySet::parse(text.as_bytes()).map_err(report).ok()
+    });
+    Some(TokenKeys::Fixed(Arc::new(keys?)))
+}
+
+fn https_url(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let written = text(diagnostics, node)?;
+    if HttpsUrl::parse(&written).is_none() {
+        let message = format!("expected a URL that begins with `https://`, found `{}`", shortened(&written));
+        let help = "for a private authority, add `issuer_ca = \"FILE.pem\"`; for keys in a file, `jwks = \"file:PATH\"`";
+        diagnostics.error_with(node.location, message, help);
+        return None;
+    }
+    Some(written.into())
+}
+
+/// Reads a list of scopes.
+pub(super) fn scopes(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Box<str>>> {
+    let scope = |diagnostics: &Diagnostics, node: &Node| {
+        let scope = node.as_text().filter(|scope| !scope.is_empty() && !scope.contains(char::is_whitespace));
+        if scope.is_none() {
+            mismatch(diagnostics, node, "one scope without spaces, such as \"orders:read\"");
+        }
+        scope.map(Into::into)
+    };
+    values(SCOPES_MAX, scope)(diagnostics, node)
+}
+
+/// Reads a table of claims with their accepted values. Nested tables name nested claims.
+pub(super) fn claims(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<ClaimCondition>> {
+    let mut conditions = Vec::new();
+    for entry in at_most(diagnostics, entries(diagnostics, node)?, CLAIMS_MAX, "claims") {
+        let name = entry.key.as_str().into();
+        match &entry.node.value {
+            Value::Table(inner) if !inner.is_empty() => {
+                let nested = |inner: ClaimCondition| ClaimCondition {
+                    name: format!("{name}.{}", inner.name).into(),
+                    ..inner
+                };
+                conditions.extend(claims(diagnostics, &entry.node)?.into_iter().map(nested));
+            }
+            Value::List(_) => {
+                let values = non_empty(values(CLAIMS_MAX, claim_value))(diagnostics, &entry.node);
+                conditions.extend(values.map(|values| ClaimCondition { name, values }));
+            }
+            _ => conditions.extend(
+                claim_value(diagnostics, &entry.node).map(|one| ClaimCondition { name, values: vec![one] }),
+            ),
+        }
+    }
+    Some(conditions)
+}
+
+fn claim_value(diagnostics: &Diagnostics, node: &Node) -> Option<Json> {
+    let value = node.as_text().map(Json::from).or_else(|| node.as_integer().map(Json::from));
+    let value = value.or_else(|| node.as_boolean().map(Json::from));
+    if value.is_none() {
+        mismatch(diagnostics, node, "a string, an integer, true or false, or a list of those");
+    }
+    value
+}
+
+fn boxed_text(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let written = text(diagnostics, node)?;
+    if written.is_empty() {
+        mismatch(diagnostics, node, "a string that is not empty");
+    }
+    Some(written.into())
+}
+
+const KEYS: &[Key] = &[
+    key("issuer", "\"https://login.example\""),
+    key("audience", "[\"orders-api\"]"),
+    keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects"),
+];
+/// The key that selects each kind of credential, with all keys that only this kind has.
+const KINDS: [(&str, &[&str]); 3] = [
+    ("keys", &["keys"]),
+    ("issuer", &["issuer", "audience", "claims", "jwks", "scopes_claim", "issuer_ca"]),
+    ("ca", &["ca", "subjects"]),
+];
+const NOT_A_DIGEST: &str = "expected the SHA-256 digest of a key, as 64 hexadecimal digits";
+const NEW_KEY: &str = "`graticule consumer key` generates a key and its digest";
+const CONSUMERS_MAX: usize = 10_000;
+const KEYS_MAX: usize = 256;
+const AUDIENCES_MAX: usize = 32;
+const SUBJECTS_MAX: usize = 256;
+const SCOPES_MAX: usize = 64;
+const CLAIMS_MAX: usize = 32;

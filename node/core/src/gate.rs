@@ -1,0 +1,34 @@
+//! Applies a tenant's [request policies](crate::policy::Gate) to requests and responses.
+//!
+//! The stages have a fixed order. The edge [screens](screen) a request while it is routed, and then
+//! [authorizes](authorize) it. The node that sends it to a backend [asks](ask) the external authorizer and
+//! [prepares](prepare_for_backend) the head. The edge [finishes](finish_response) every response.
+
+pub mod ask;
+mod attestation;
+mod authorization;
+mod explanation;
+mod fingerprint;
+mod forwarding;
+pub mod issuer;
+mod own_response;
+mod response;
+mod screening;
+mod subject;
+mod token;
+mod token_cache;
+
+pub use attestation::{Attestation, must_authorize_again};
+pub use authorization::{Caller, Credentials, Denial, authorize};
+pub use explanation::{Hypothesis, Stage, explain_access, explain_stages};
+pub use fingerprint::Fingerprint;
+pub use forwarding::{
+    CONSUMER, SUBJECT, add_identity, prepare_for_backend, remove_api_keys, remove_reserved_headers,
+    rewritten_target,
+};
+pub use own_response::{OwnResponse, RequestUrl, own_response};
+pub use response::{error_page, finish_response};
+pub use screening::{Answer, ScreenedRequest, screen};
+pub use subject::encode_subject;
+pub use token::{MissingKey, TokenError, VerifiedToken, verify_token};
+pub use token_cache::TokenCache;

@@ -1,0 +1,103 @@
+//! What the edge tells the serving node about the request policies that it has applied.
+
+use std::cmp::Ordering;
+
+use super::authorization::{API_KEY, Caller};
+use super::fingerprint::Fingerprint;
+use crate::Reason;
+use crate::headers::{Headers, KnownName};
+use crate::policy::{Ask, Gate, MatchedRoutes};
+
+/// The edge's statement that it has applied a gate, and has replaced the client's identity headers.
+///
+/// It travels in `proxy-authorization`. Nodes of all releases remove that header from the requests of clients,
+/// so no client can send one through an edge that has no gate for the tenant yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Attestation {
+    /// The keys or authorities that the caller's credential was verified with, if there is a caller.
+    pub verifier: Option<Fingerprint>,
+    /// The external authorizer that the edge's document demands, if any.
+    ask: Option<Fingerprint>,
+    /// Whether `x-api-key` is a credential of the gate.
+    has_api_keys: bool,
+    /// Whether `authorization` contains an API key.
+    has_bearer_key: bool,
+}
+
+/// Returns whether the serving node has to authorize a relayed request again. `version` compares its version of the
+/// tenant's document with that of the edge, and `ask` is the authorizer that its own document demands.
+///
+/// Fails if the edge's document is at least as new and demands another authorizer, which this node cannot ask.
+pub fn must_authorize_again(
+    attestation: Option<Attestation>,
+    version: Ordering,
+    ask: Option<&Ask>,
+) -> Result<bool, Reason> {
+    let demanded = attestation.and_then(|attestation| attestation.ask);
+    match version {
+        Ordering::Greater => Ok(true),
+        _ if demanded.is_some() && demanded != ask.map(|ask| Fingerprint::of(ask.digest)) => {
+            Err(Reason::PolicySkew)
+        }
+        // A gate was added without a new version.
+        Ordering::Equal => Ok(attestation.is_none()),
+        Ordering::Less => Ok(false),
+    }
+}
+
+impl Attestation {
+    /// Returns the attestation for a request that has passed `gate`.
+    pub fn of(gate: &Gate, routes: &MatchedRoutes, caller: Option<&Caller>) -> Self {
+        Self {
+            verifier: caller.map(|caller| Fingerprint::of(gate.consumers.all()[caller.consumer].verifier)),
+            ask: gate.ask(routes).map(|ask| Fingerprint::of(ask.digest)),
+            has_api_keys: gate.consumers.has_key_consumers(),
+            has_bearer_key: caller.is_some_and(|caller| caller.has_bearer_key),
+        }
+    }
+
+    /// Adds it to the headers of a relayed request.
+    pub fn write(self, headers: &mut Headers) {
+        let word =
+            |part: Option<Fingerprint>| part.map_or_else(|| "-".to_owned(), |part| format!("{:x}", part.0));
+        let keys = if self.has_bearer_key {
+            "bearer"
+        } else if self.has_api_keys {
+            "header"
+        } else {
+            "-"
+        };
+        headers.insert_known(HEADER, [SCHEME, &word(self.verifier), &word(self.ask), keys].join(" "));
+    }
+
+    /// Reads it from the headers of a relayed request. Further words are ignored.
+    #[inline]
+    pub fn read(headers: &Headers) -> Option<Self> {
+        Self::parse(headers.get(HEADER.name())?)
+    }
+
+    /// Removes it from the headers of a relayed request, with the API keys that only the edge may know as such.
+    pub fn remove_with_keys(self, headers: &mut Headers) {
+        headers.remove(HEADER.name());
+        if self.has_api_keys {
+            headers.remove(API_KEY);
+        }
+        if self.has_bearer_key {
+            headers.remove("authorization");
+        }
+    }
+
+    fn parse(value: &[u8]) -> Option<Self> {
+        let mut words = str::from_utf8(value).ok()?.split(' ');
+        words.next().filter(|scheme| *scheme == SCHEME)?;
+        let mut part = || match words.next()? {
+            "-" => Some(None),
+            digits => u128::from_str_radix(digits, 16).ok().map(|number| Some(Fingerprint(number))),
+        };
+        let (verifier, ask, keys) = (part()?, part()?, words.next()?);
+        Some(Self { verifier, ask, has_api_keys: keys != "-", has_bearer_key: keys == "bearer" })
+    }
+}
+
+const HEADER: KnownName = KnownName::new("proxy-authorization: ");
+const SCHEME: &str = "Graticule";

@@ -1,0 +1,186 @@
+//! Identifies the consumer of a request by its credentials, and checks the access rules.
+
+use std::rc::Rc;
+
+use http::Method;
+
+use super::token::{MissingKey, TokenError, VerifiedToken};
+use crate::Reason;
+use crate::headers::Headers;
+use crate::policy::{AccessRule, CertificateAuthorities, Consumer, Gate, Grant, MatchedRoutes};
+
+/// Verifies the credentials that need more than the tenant's document.
+pub trait Credentials {
+    /// Returns the subject of the client's certificate, if it is one of this consumer's.
+    fn certificate(&mut self, consumer: &Consumer, authorities: &CertificateAuthorities) -> Option<Rc<str>>;
+
+    /// Verifies a token, apart from the times at which it is valid.
+    fn token(&mut self, gate: &Gate, token: &[u8]) -> Result<Rc<VerifiedToken>, TokenError>;
+
+    /// Returns the seconds since 1970.
+    fn unix_time(&self) -> u64;
+}
+
+/// An authenticated client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Caller {
+    /// The position of its consumer among those of the gate.
+    pub consumer: usize,
+    /// The subject of its token or certificate, as a header value.
+    pub subject: Option<Rc<str>>,
+    /// Whether `authorization` is known to contain its API key.
+    pub has_bearer_key: bool,
+}
+
+/// Why a request is not authorized.
+#[derive(Debug, Clone)]
+pub enum Denial {
+    /// It has no valid credentials. The label says what is wrong with them.
+    Unauthenticated(&'static str),
+    /// Its token is valid apart from its age.
+    Expired(usize),
+    /// The rules do not permit the consumer at this position.
+    NotPermitted(usize),
+    /// The key that its token names is not known here.
+    MissingKey(MissingKey),
+}
+
+/// Returns the caller of a request, or `None` for an anonymous one that the rules permit. Where anyone has
+/// access, invalid credentials are ignored, because they may be meant for the backend.
+pub fn authorize(
+    gate: &Gate,
+    routes: &MatchedRoutes,
+    method: &Method,
+    headers: &Headers,
+    credentials: &mut impl Credentials,
+) -> Result<Option<Caller>, Denial> {
+    let rules = gate.access_rules(routes, method);
+    let permits = |grant: &Grant<'_>| rules.clone().all(|rule| rule.permits(grant));
+    let by_certificate = match by_certificate(gate, credentials, permits) {
+        Ok(caller) => return Ok(Some(caller)),
+        Err(denial) => denial,
+    };
+    match by_header(gate, headers, credentials, permits) {
+        Ok(caller) => Ok(Some(caller)),
+        Err(_) if rules.clone().all(AccessRule::is_anyone) => Ok(None),
+        Err(Denial::Unauthenticated(MISSING)) => Err(by_certificate),
+        Err(denial) => Err(denial),
+    }
+}
+
+fn by_certificate(
+    gate: &Gate,
+    credentials: &mut impl Credentials,
+    permits: impl Fn(&Grant<'_>) -> bool,
+) -> Result<Caller, Denial> {
+    let mut denial = Denial::Unauthenticated(MISSING);
+    for (at, authorities) in gate.consumers.with_certificates() {
+        let consumer = &gate.consumers.all()[at];
+        let Some(subject) = credentials.certificate(consumer, authorities) else { continue };
+        if permits(&Grant { consumer, scopes: &[], claims: &[] }) {
+            return Ok(Caller { consumer: at, subject: Some(subject), has_bearer_key: false });
+        }
+        denial = Denial::NotPermitted(at);
+    }
+    Err(denial)
+}
+
+fn by_header(
+    gate: &Gate,
+    headers: &Headers,
+    credentials: &mut impl Credentials,
+    permits: impl Fn(&Grant<'_>) -> bool,
+) -> Result<Caller, Denial> {
+    let (key, has_bearer_key) = if gate.consumers.has_key_consumers() && headers.contains(API_KEY) {
+        (headers.get_only(API_KEY).ok_or(Denial::Unauthenticated(MALFORMED))?, false)
+    } else if headers.contains("authorization") {
+        let only = headers.get_only("authorization").ok_or(Denial::Unauthenticated(MALFORMED))?;
+        let bearer = bearer(only).ok_or(Denial::Unauthenticated(MISSING))?;
+        if is_token(bearer) {
+            return by_token(gate, bearer, credentials, permits);
+        }
+        (bearer, true)
+    } else {
+        return Err(Denial::Unauthenticated(MISSING));
+    };
+    let at = gate.consumers.with_key(key).ok_or(Denial::Unauthenticated("api-key"))?;
+    let grant = Grant { consumer: &gate.consumers.all()[at], scopes: &[], claims: &[] };
+    permits(&grant)
+        .then_some(Caller { consumer: at, subject: None, has_bearer_key })
+        .ok_or(Denial::NotPermitted(at))
+}
+
+/// A token can belong to several consumers. The caller is the first one that the rules permit.
+fn by_token(
+    gate: &Gate,
+    token: &[u8],
+    credentials: &mut impl Credentials,
+    permits: impl Fn(&Grant<'_>) -> bool,
+) -> Result<Caller, Denial> {
+    let token = credentials.token(gate, token).map_err(|error| match error {
+        TokenError::Invalid(fault) => Denial::Unauthenticated(fault),
+        TokenError::MissingKey(missing) => Denial::MissingKey(missing),
+    })?;
+    let (now, first) = (credentials.unix_time(), token.consumers.first().map_or(0, |(at, _)| *at));
+    if now >= token.valid.end {
+        return Err(Denial::Expired(first));
+    } else if now < token.valid.start {
+        return Err(Denial::Unauthenticated("early"));
+    }
+    let is_permitted = |(at, scopes): &&(usize, Vec<Box<str>>)| {
+        permits(&Grant { consumer: &gate.consumers.all()[*at], scopes, claims: &token.claims })
+    };
+    let (at, _) = token.consumers.iter().find(is_permitted).ok_or(Denial::NotPermitted(first))?;
+    Ok(Caller { consumer: *at, subject: token.subject.clone(), has_bearer_key: false })
+}
+
+/// Returns the credential in a value of `authorization` with the scheme `Bearer`.
+pub(super) fn bearer(value: &[u8]) -> Option<&[u8]> {
+    let (scheme, rest) = value.split_at_checked(BEARER.len())?;
+    scheme.eq_ignore_ascii_case(BEARER).then(|| rest.trim_ascii())
+}
+
+/// Returns whether a bearer credential is meant as a token. Keys have no dots.
+pub(super) fn is_token(credential: &[u8]) -> bool {
+    memchr::memchr(b'.', credential).is_some()
+}
+
+impl Denial {
+    /// Returns the reason for the refusal.
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::Unauthenticated(_) => Reason::ConsumerUnknown,
+            Self::Expired(_) => Reason::ConsumerExpired,
+            Self::NotPermitted(_) => Reason::ConsumerNotPermitted,
+            Self::MissingKey(_) => Reason::IssuerUnavailable,
+        }
+    }
+
+    /// Returns the label of what is wrong with the credentials, for the access log.
+    pub fn fault(&self) -> Option<&'static str> {
+        match self {
+            Self::Unauthenticated(fault) => Some(fault),
+            Self::MissingKey(_) => Some("unknown-key"),
+            Self::Expired(_) | Self::NotPermitted(_) => None,
+        }
+    }
+
+    /// Returns whether the request has no credentials in its headers.
+    pub fn lacks_credentials(&self) -> bool {
+        matches!(self, Self::Unauthenticated(MISSING))
+    }
+
+    /// Returns the position of the consumer, if it is known.
+    pub fn consumer(&self) -> Option<usize> {
+        match self {
+            Self::Expired(consumer) | Self::NotPermitted(consumer) => Some(*consumer),
+            Self::Unauthenticated(_) | Self::MissingKey(_) => None,
+        }
+    }
+}
+
+/// The header for API keys.
+pub(super) const API_KEY: &str = "x-api-key";
+const BEARER: &[u8] = b"bearer ";
+const MISSING: &str = "missing";
+const MALFORMED: &str = "malformed";

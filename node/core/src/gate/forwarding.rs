@@ -1,0 +1,98 @@
+//! Changes the head of a request on its way to a backend: identity, credentials, header rules and path.
+
+use http::uri::PathAndQuery;
+
+use super::authorization::{API_KEY, Caller, bearer, is_token};
+use crate::headers::{Headers, KnownName};
+use crate::policy::{Gate, GateRoute, PathPrefix, is_same_name};
+
+/// The header with the name of the authenticated consumer.
+pub const CONSUMER: KnownName = KnownName::new("x-graticule-consumer: ");
+/// The header with the subject of the consumer's token or certificate.
+pub const SUBJECT: KnownName = KnownName::new("x-graticule-subject: ");
+
+/// Removes the headers that only the gate may set, in every spelling, and adds those that identify the caller.
+pub fn add_identity(gate: &Gate, caller: Option<&Caller>, headers: &mut Headers) {
+    headers.retain(|name, _| !is_same_name(CONSUMER.name(), name) && !is_same_name(SUBJECT.name(), name));
+    remove_reserved_headers(gate, headers);
+    let Some(caller) = caller else { return };
+    headers.append_known(CONSUMER, gate.consumers.all()[caller.consumer].name.as_str().as_bytes());
+    if let Some(subject) = &caller.subject {
+        headers.append_known(SUBJECT, subject.as_bytes());
+    }
+}
+
+/// Removes the [reserved headers](Gate::reserved_headers) in every spelling.
+pub fn remove_reserved_headers(gate: &Gate, headers: &mut Headers) {
+    if !gate.reserved_headers.is_empty() {
+        headers.retain(|name, _| !gate.reserved_headers.iter().any(|reserved| is_same_name(reserved, name)));
+    }
+}
+
+/// Removes API keys, which neither authorizers nor backends receive. Tokens stay, because backends read them.
+pub fn remove_api_keys(gate: &Gate, caller: Option<&Caller>, headers: &mut Headers) {
+    if !gate.consumers.has_key_consumers() {
+        return;
+    }
+    headers.remove(API_KEY);
+    let is_key =
+        |value| bearer(value).is_some_and(|key| !is_token(key) && gate.consumers.with_key(key).is_some());
+    if caller.is_some_and(|caller| caller.has_bearer_key) || headers.get_all("authorization").any(is_key) {
+        headers.remove("authorization");
+    }
+}
+
+/// Applies the header rules and the rewrite of a route.
+pub fn prepare_for_backend(route: &GateRoute, target: &mut PathAndQuery, headers: &mut Headers) {
+    if let Some(rules) = &route.request_headers {
+        rules.table.apply_to_request(headers);
+    }
+    if let (Some(rewrite), Some(rewritten)) = (&route.rewrite, rewritten_target(route, target)) {
+        *target = rewritten;
+        headers.retain(|name, _| !is_same_name(FORWARDED_PREFIX, name));
+        let prefix = rewrite.path_prefix.as_str();
+        headers.append(FORWARDED_PREFIX, if prefix.is_empty() { "/" } else { prefix });
+    }
+}
+
+/// Returns the target that backends receive, if the route rewrites it.
+pub fn rewritten_target(route: &GateRoute, target: &PathAndQuery) -> Option<PathAndQuery> {
+    let rewrite = route.rewrite.as_ref().filter(|_| target.as_str() != "*")?;
+    replace_prefix(target, &rewrite.path_prefix, &rewrite.table).try_into().ok()
+}
+
+/// Replaces the prefix in a target whose normalized path has it. The rest keeps its spelling, but begins with
+/// one `/`, so that the result cannot be read as `//host`.
+pub(super) fn replace_prefix(target: &PathAndQuery, prefix: &PathPrefix, replacement: &str) -> String {
+    let mut rest = if target.as_str() == "*" { "" } else { target.path() };
+    for _ in prefix.as_str().matches('/') {
+        rest = skip_separators(rest);
+        let end = (0..rest.len()).find(|at| separator_bytes(&rest.as_bytes()[*at..]) > 0);
+        rest = &rest[end.unwrap_or(rest.len())..];
+    }
+    let mut replaced = replacement.to_owned();
+    if !rest.is_empty() || replaced.is_empty() {
+        replaced.truncate(replacement.trim_end_matches('/').len());
+        replaced.extend(["/", skip_separators(rest)]);
+    }
+    replaced.extend(target.query().into_iter().flat_map(|query| ["?", query]));
+    replaced
+}
+
+fn skip_separators(mut path: &str) -> &str {
+    while let bytes @ 1.. = separator_bytes(path.as_bytes()) {
+        path = &path[bytes..];
+    }
+    path
+}
+
+/// Returns the length of the separator of segments that `path` begins with, or 0.
+fn separator_bytes(path: &[u8]) -> usize {
+    match path {
+        [b'/', ..] => 1,
+        [b'%', b'2', b'f' | b'F', ..] => 3,
+        _ => 0,
+    }
+}
+
+const FORWARDED_PREFIX: &str = "x-forwarded-prefix";

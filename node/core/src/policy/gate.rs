@@ -1,0 +1,170 @@
+//! The request policies of a tenant: who may call which path, and how requests and responses are changed.
+
+use std::sync::Arc;
+
+use http::Method;
+
+use super::{Digest, PathPrefix, RequestLimits};
+
+mod access;
+mod ask;
+mod consumers;
+mod cors;
+mod header_rules;
+mod https_url;
+mod key_set;
+mod networks;
+mod pages;
+mod prefix_match;
+
+pub use access::{Access, AccessRule, Grant};
+pub use ask::Ask;
+pub use consumers::{
+    ApiKeyDigest, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Credential, KeyLocation,
+    KeySource, TokenIssuer, TokenKeys,
+};
+pub use cors::{Cors, OriginPattern};
+pub use header_rules::HeaderRules;
+pub(crate) use header_rules::is_same_name;
+pub use https_url::HttpsUrl;
+pub use key_set::{KeyId, KeySet, KeySetError, SignatureFault};
+pub use networks::{NetworkDenial, NetworkList, Networks};
+pub use pages::{ErrorPages, FixedResponse, Page, Respond};
+use prefix_match::PrefixMatch;
+
+/// The request policies of one tenant.
+#[derive(Debug, Clone)]
+pub struct Gate {
+    /// The clients that the tenant knows.
+    pub consumers: Consumers,
+    /// The host that requests for all other hosts are redirected to.
+    pub redirect_host: Option<Box<str>>,
+    /// The tenant's own tables, for requests that no route matches.
+    pub general: GateRoute,
+    /// The routes that have tables of the gate, longest path prefix first.
+    pub routes: Vec<GateRoute>,
+    /// The request headers that only the gate may set. They are removed from the requests of clients.
+    pub reserved_headers: Vec<Box<str>>,
+    /// The claims of tokens that access rules depend on.
+    pub rule_claims: Vec<Box<str>>,
+    /// The digest of all of this, including the files that it was read from.
+    pub digest: Digest,
+}
+
+/// The tables for the paths under one prefix. Those that a route does not have are inherited from the longest
+/// route above it that has them, or from the tenant.
+#[derive(Debug, Clone, Default)]
+pub struct GateRoute {
+    /// The paths; empty for the tenant's own tables.
+    pub path_prefix: PathPrefix,
+    /// Who may send requests; `None` if anyone may.
+    pub access: Option<Inherited<Access>>,
+    /// The networks of clients. All must permit a client, because routes add to those above them.
+    pub networks: Vec<Inherited<Networks>>,
+    /// The origins of pages that may send requests.
+    pub cors: Option<Inherited<Cors>>,
+    /// Changes to the headers that backends receive.
+    pub request_headers: Option<Inherited<HeaderRules>>,
+    /// Changes to the headers that clients receive.
+    pub response_headers: Option<Inherited<HeaderRules>>,
+    /// The response that the gateway gives in place of a backend.
+    pub respond: Option<Inherited<Respond>>,
+    /// The path that replaces the prefix, without a trailing `/`.
+    pub rewrite: Option<Inherited<Box<str>>>,
+    /// The external authorizer.
+    pub ask: Option<Inherited<Ask>>,
+    /// The pages that replace error responses.
+    pub error_pages: Option<Inherited<ErrorPages>>,
+    /// The limits that replace the tenant's.
+    pub limits: Option<Inherited<RequestLimits>>,
+}
+
+/// A table that routes share, with the prefix of the route that it is written in.
+pub type Inherited<T> = Arc<Written<T>>;
+
+/// A table with the place where it is written.
+#[derive(Debug)]
+pub struct Written<T> {
+    /// The prefix of its route; empty for a table of the tenant.
+    pub path_prefix: PathPrefix,
+    /// The table.
+    pub table: T,
+}
+
+/// The position of a route in [`Gate::routes`]; the position after the last one stands for [`Gate::general`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GateRouteIndex(u16);
+
+/// The routes that apply to a path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MatchedRoutes {
+    /// The longest route whose prefix the path has.
+    pub exact: GateRouteIndex,
+    /// Routes that are at least as long, and whose prefix some backends read the path as. Their
+    /// restrictions apply as well, but they permit nothing.
+    pub similar: Vec<GateRouteIndex>,
+}
+
+impl Gate {
+    /// Returns the routes for a normalized path.
+    pub fn match_routes(&self, path: &str) -> MatchedRoutes {
+        let mut matched =
+            MatchedRoutes { exact: GateRouteIndex(self.routes.len() as u16), similar: Vec::new() };
+        let mut bytes_min = 0;
+        for (at, route) in self.routes.iter().enumerate() {
+            let bytes = route.path_prefix.as_str().len();
+            if bytes < bytes_min {
+                break;
+            }
+            match PrefixMatch::of(&route.path_prefix, path) {
+                Some(PrefixMatch::Exact) => (matched.exact, bytes_min) = (GateRouteIndex(at as u16), bytes),
+                Some(PrefixMatch::Similar) => matched.similar.push(GateRouteIndex(at as u16)),
+                None => {}
+            }
+        }
+        matched
+    }
+
+    /// Returns the routes for a path, unless its `alternatives` have others, or the external authorizer depends on
+    /// how a backend reads it.
+    pub fn unambiguous_routes(&self, path: &str, alternatives: &[String]) -> Option<MatchedRoutes> {
+        let routes = self.match_routes(path);
+        let is_clear = {
+            let mut asks = self.restricting(&routes).filter_map(|route| route.ask.as_ref());
+            asks.next().is_none_or(|first| asks.all(|other| Arc::ptr_eq(first, other)))
+                && alternatives.iter().all(|path| self.match_routes(path) == routes)
+        };
+        is_clear.then_some(routes)
+    }
+
+    /// Returns the access rules that a request must pass.
+    pub fn access_rules<'g>(
+        &'g self,
+        routes: &'g MatchedRoutes,
+        method: &'g Method,
+    ) -> impl Iterator<Item = &'g AccessRule> + Clone {
+        self.restricting(routes)
+            .filter_map(|route| route.access.as_ref())
+            .flat_map(|access| access.table.rules(method))
+    }
+
+    /// Returns the external authorizer of a request.
+    pub fn ask(&self, routes: &MatchedRoutes) -> Option<&Ask> {
+        self.restricting(routes).find_map(|route| Some(&route.ask.as_ref()?.table))
+    }
+
+    /// Returns the route at `index`.
+    pub fn route(&self, index: GateRouteIndex) -> &GateRoute {
+        self.routes.get(usize::from(index.0)).unwrap_or(&self.general)
+    }
+
+    /// Returns all routes whose restrictions apply, the exact one first.
+    pub fn restricting<'g>(&'g self, matched: &MatchedRoutes) -> impl Iterator<Item = &'g GateRoute> + Clone {
+        std::iter::once(&matched.exact).chain(&matched.similar).map(|index| self.route(*index))
+    }
+
+    /// Returns the tenant's own tables and all routes.
+    pub fn all_routes(&self) -> impl Iterator<Item = &GateRoute> + Clone {
+        std::iter::once(&self.general).chain(&self.routes)
+    }
+}

@@ -1,0 +1,226 @@
+//! Consumers: the clients of a tenant's API, and the credentials that identify them.
+
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use serde_json::Value;
+
+use super::key_set::KeySet;
+use crate::policy::{ConsumerName, Digest};
+
+/// All consumers of a tenant.
+#[derive(Debug, Clone, Default)]
+pub struct Consumers {
+    /// Ordered by name.
+    all: Vec<Consumer>,
+    /// The API keys with the positions of their consumers, ordered by digest.
+    keys: Arc<[(ApiKeyDigest, u32)]>,
+    /// The positions of consumers with tokens, those that require the most claims first.
+    with_tokens: Vec<u32>,
+    /// The positions of consumers with certificates, those that name subjects first.
+    with_certificates: Vec<u32>,
+}
+
+/// One consumer.
+#[derive(Debug, Clone)]
+pub struct Consumer {
+    /// Its name.
+    pub name: ConsumerName,
+    /// How it proves its identity.
+    pub credential: Credential,
+    /// The scopes that it always has. Tokens add theirs.
+    pub scopes: Vec<Box<str>>,
+    /// The digest of the keys or authorities that its credentials are verified with.
+    pub verifier: Digest,
+}
+
+/// The kind of credential of a consumer.
+#[derive(Debug, Clone)]
+pub enum Credential {
+    /// An API key.
+    Key,
+    /// A JSON Web Token.
+    Token(Box<TokenIssuer>),
+    /// A TLS client certificate.
+    Certificate(CertificateAuthorities),
+}
+
+/// The tokens of a consumer.
+#[derive(Debug, Clone)]
+pub struct TokenIssuer {
+    /// The exact value of `iss`.
+    pub issuer: Box<str>,
+    /// The audiences, of which a token must name one.
+    pub audience: Vec<Box<str>>,
+    /// The claims that a token must have.
+    pub claims: Vec<ClaimCondition>,
+    /// The claim that lists scopes; `None` for `scope` and `scp`.
+    pub scopes_claim: Option<Box<str>>,
+    /// The keys that sign the tokens.
+    pub keys: TokenKeys,
+}
+
+/// A claim that a token must have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClaimCondition {
+    /// Its name, or a path such as `realm_access.roles`.
+    pub name: Box<str>,
+    /// The accepted values.
+    pub values: Vec<Value>,
+}
+
+/// The public keys of an issuer.
+#[derive(Debug, Clone)]
+pub enum TokenKeys {
+    /// Keys from a file.
+    Fixed(Arc<KeySet>),
+    /// Keys that nodes fetch.
+    Fetched(Arc<KeySource>),
+}
+
+/// Where keys are fetched. Consumers with equal sources share the keys, also across tenants.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeySource {
+    /// The URL.
+    pub location: KeyLocation,
+    /// The certificates, in DER, by which the server is verified; empty for the public authorities.
+    pub authorities: Arc<[Vec<u8>]>,
+}
+
+/// The URL that leads to an issuer's keys.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeyLocation {
+    /// The issuer, whose discovery document names the key set.
+    Discovery(Box<str>),
+    /// The key set.
+    KeySet(Box<str>),
+}
+
+/// The client certificates of a consumer.
+#[derive(Debug, Clone)]
+pub struct CertificateAuthorities {
+    /// The authorities that issue them, in DER.
+    pub authorities: Arc<[Vec<u8>]>,
+    /// The names of which a certificate must have one; empty for all.
+    pub subjects: Vec<Box<str>>,
+}
+
+/// The SHA-256 digest of an API key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ApiKeyDigest(pub [u8; 32]);
+
+impl Consumers {
+    /// Creates the index. `all` is ordered by name, and `keys` by digest.
+    pub(crate) fn new(all: Vec<Consumer>, keys: Vec<(ApiKeyDigest, u32)>) -> Self {
+        let positions = |conditions: fn(&Credential) -> Option<usize>| {
+            let mut found: Vec<_> =
+                (0..).zip(&all).filter_map(|(at, one)| Some((conditions(&one.credential)?, at))).collect();
+            found.sort_by_key(|(conditions, _)| std::cmp::Reverse(*conditions));
+            found.into_iter().map(|(_, at)| at).collect()
+        };
+        let with_tokens = positions(|credential| Some(credential.token()?.claims.len()));
+        let with_certificates = positions(|credential| Some(credential.certificate()?.subjects.len().min(1)));
+        Self { all, keys: keys.into(), with_tokens, with_certificates }
+    }
+
+    /// Returns all consumers, ordered by name.
+    pub fn all(&self) -> &[Consumer] {
+        &self.all
+    }
+
+    /// Returns the consumer with this name.
+    pub fn named(&self, name: &str) -> Option<&Consumer> {
+        self.all.get(self.position(name)?)
+    }
+
+    /// Returns the position of the consumer with this name.
+    pub fn position(&self, name: &str) -> Option<usize> {
+        self.all.binary_search_by(|consumer| consumer.name.as_str().cmp(name)).ok()
+    }
+
+    /// Returns the digests of all API keys, in ascending order, with their consumers.
+    pub fn keys(&self) -> impl Iterator<Item = (&ApiKeyDigest, &Consumer)> {
+        self.keys.iter().map(|(digest, at)| (digest, &self.all[*at as usize]))
+    }
+
+    /// Returns whether any consumer is identified by API keys, even if all of them are revoked.
+    pub fn has_key_consumers(&self) -> bool {
+        self.all.len() > self.with_tokens.len() + self.with_certificates.len()
+    }
+
+    /// Returns the position of the consumer that has this API key.
+    pub fn with_key(&self, key: &[u8]) -> Option<usize> {
+        let wanted = self.has_key_consumers().then(|| ApiKeyDigest::of(key))?;
+        let found = self.keys.binary_search_by(|(digest, _)| digest.cmp(&wanted)).ok()?;
+        Some(self.keys[found].1 as usize)
+    }
+
+    /// Returns the consumers with tokens and their positions, the most specific first.
+    pub fn with_tokens(&self) -> impl Iterator<Item = (usize, &TokenIssuer)> {
+        let positions = self.with_tokens.iter().map(|at| *at as usize);
+        positions.filter_map(|at| Some((at, self.all[at].credential.token()?)))
+    }
+
+    /// Returns the consumers with certificates and their positions, the most specific first.
+    pub fn with_certificates(&self) -> impl Iterator<Item = (usize, &CertificateAuthorities)> {
+        let positions = self.with_certificates.iter().map(|at| *at as usize);
+        positions.filter_map(|at| Some((at, self.all[at].credential.certificate()?)))
+    }
+
+    /// Returns the sources of the keys that nodes have to fetch.
+    pub fn key_sources(&self) -> impl Iterator<Item = &Arc<KeySource>> {
+        self.with_tokens().filter_map(|(_, issuer)| match &issuer.keys {
+            TokenKeys::Fetched(source) => Some(source),
+            TokenKeys::Fixed(_) => None,
+        })
+    }
+}
+
+impl Credential {
+    /// Returns the issuer, if the credential is a token.
+    pub fn token(&self) -> Option<&TokenIssuer> {
+        if let Self::Token(issuer) = self { Some(issuer) } else { None }
+    }
+
+    /// Returns the authorities, if the credential is a certificate.
+    pub fn certificate(&self) -> Option<&CertificateAuthorities> {
+        if let Self::Certificate(authorities) = self { Some(authorities) } else { None }
+    }
+}
+
+impl ClaimCondition {
+    /// Returns whether the claim has an accepted value, or is a list that contains one.
+    pub fn is_met_by(&self, claim: &Value) -> bool {
+        let items = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
+        items.iter().any(|item| self.values.contains(item))
+    }
+}
+
+impl KeyLocation {
+    /// Returns the URL as it is written in the document.
+    pub fn url(&self) -> &str {
+        let (Self::Discovery(url) | Self::KeySet(url)) = self;
+        url
+    }
+}
+
+impl ApiKeyDigest {
+    /// Returns the digest of a key.
+    pub fn of(key: &[u8]) -> Self {
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(digest(&SHA256, key).as_ref());
+        Self(bytes)
+    }
+
+    /// Parses 64 hexadecimal digits.
+    pub fn from_hex(text: &str) -> Option<Self> {
+        let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
+        let pairs: &[[u8; 2]; 32] = pairs.try_into().ok()?;
+        let digit = |byte: u8| char::from(byte).to_digit(16);
+        let mut bytes = [0; 32];
+        for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
+            *byte = (digit(*high)? << 4 | digit(*low)?) as u8;
+        }
+        Some(Self(bytes))
+    }
+}

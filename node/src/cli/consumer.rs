@@ -1,0 +1,37 @@
+//! `graticule consumer key`: generates an API key, and its entry in a tenant's document.
+
+use graticule_node_core::policy::ConsumerName;
+
+use super::token::Secret;
+use super::{Failure, output};
+
+/// Manage the consumers of tenants.
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum ConsumerCommand {
+    /// Generate an API key, and the digest that goes into the tenant's document
+    Key {
+        /// Name of the consumer. Without it, only the digest is printed, as a line for a list of keys
+        name: Option<ConsumerName>,
+        /// Print the key and its digest as JSON
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+/// Writes the entry to standard output, and the key itself, which is stored nowhere, to standard error.
+pub(super) fn run(ConsumerCommand::Key { name, json }: &ConsumerCommand) -> Result<(), Failure> {
+    let Secret { text: key, sha256 } = Secret::generate::<KEY_BYTES>("gk_")?;
+    if *json {
+        return output::print_json(&serde_json::json!({ "key": key, "sha256": sha256 }));
+    }
+    output::print_error(format_args!("the key, which is shown only once: {key}"));
+    output::print(match name.as_ref().map(ConsumerName::as_str) {
+        Some(name) if name.contains('.') => format!("[consumers.\"{name}\"]\nkeys = [\"{sha256}\"]"),
+        Some(name) => format!("[consumers.{name}]\nkeys = [\"{sha256}\"]"),
+        None => sha256,
+    });
+    Ok(())
+}
+
+/// With its prefix, a key fits into one block of SHA-256, which is computed for every request.
+const KEY_BYTES: usize = 24;

@@ -1,0 +1,34 @@
+//! Reads the files that documents name from their directory.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use graticule_node_core::document::FileReader;
+
+use crate::identity::parse_authorities;
+use crate::world::Disk;
+
+/// The files in a directory of documents.
+#[derive(Debug)]
+pub(super) struct DirectoryFiles {
+    pub(super) directory: PathBuf,
+    pub(super) disk: Arc<dyn Disk>,
+}
+
+impl FileReader for DirectoryFiles {
+    fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, String> {
+        self.disk
+            .read(&self.directory.join(path), bytes_max)
+            .map(Bytes::from)
+            .map_err(|error| error.to_string())
+    }
+
+    fn name(&self, path: &str) -> String {
+        self.directory.join(path).display().to_string()
+    }
+
+    fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+        parse_authorities(contents)
+    }
+}

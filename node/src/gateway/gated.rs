@@ -1,0 +1,106 @@
+//! The state of a request whose tenant has request policies, and the stages that change heads.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use graticule_node_core::gate::{self, Attestation, Caller, Denial};
+use graticule_node_core::policy::{ConsumerName, Gate, GateRoute, MatchedRoutes, Tenant, TenantIndex};
+use graticule_node_core::{Reason, Snapshot};
+use tokio::time::Instant;
+
+use super::ActivePolicy;
+use super::account::RequestRecord;
+use crate::message::{Response, UpstreamRequest};
+use crate::response_body::ResponseBody;
+
+/// A request at the edge, under one version of its tenant's gate.
+#[derive(Debug)]
+pub(super) struct GatedRequest {
+    /// Holds the gate with a count of this worker's own, so that workers do not contend for the gate's.
+    active: Rc<ActivePolicy>,
+    tenant: TenantIndex,
+    pub(super) routes: MatchedRoutes,
+    /// The client, if it is authenticated.
+    pub(super) caller: Option<Caller>,
+    /// Whether the request has passed the access rules.
+    pub(super) is_authorized: bool,
+    /// Until when the request waits for the keys of an issuer.
+    pub(super) key_deadline: Option<Instant>,
+}
+
+/// A gate with the results for one request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct AppliedGate<'g> {
+    pub(super) gate: &'g Gate,
+    pub(super) routes: &'g MatchedRoutes,
+    pub(super) caller: Option<&'g Caller>,
+}
+
+impl GatedRequest {
+    pub(super) fn new(active: Rc<ActivePolicy>, tenant: TenantIndex, routes: MatchedRoutes) -> Self {
+        Self { active, tenant, routes, caller: None, is_authorized: false, key_deadline: None }
+    }
+
+    /// Returns whether it was created under the documents of this snapshot.
+    pub(super) fn is_current(&self, snapshot: &Snapshot) -> bool {
+        Arc::ptr_eq(&self.active.policy, &snapshot.policy)
+    }
+
+    pub(super) fn applied(&self) -> Option<AppliedGate<'_>> {
+        let tenant: &Tenant = self.active.policy.tenant(self.tenant)?;
+        Some(AppliedGate {
+            gate: tenant.gate.as_deref()?,
+            routes: &self.routes,
+            caller: self.caller.as_ref(),
+        })
+    }
+}
+
+impl<'g> AppliedGate<'g> {
+    /// Returns the route whose tables change the request and its response.
+    pub(super) fn route(self) -> &'g GateRoute {
+        self.gate.route(self.routes.exact)
+    }
+
+    /// Returns the name of the caller's consumer.
+    pub(super) fn consumer(self) -> Option<ConsumerName> {
+        self.caller.map(|caller| self.gate.consumers.all()[caller.consumer].name.clone())
+    }
+
+    /// Returns a copy of the request with the caller's identity. The original stays as it is, for other attempts.
+    pub(super) fn identified(self, request: &UpstreamRequest) -> Box<UpstreamRequest> {
+        let UpstreamRequest { method, target, authority, headers, is_upgrade } = request;
+        let mut headers = headers.copy_with_room();
+        gate::add_identity(self.gate, self.caller, &mut headers);
+        let (method, target, authority) = (method.clone(), target.clone(), authority.clone());
+        Box::new(UpstreamRequest { method, target, authority, headers, is_upgrade: *is_upgrade })
+    }
+
+    /// Returns the request as the serving node receives it.
+    pub(super) fn for_tunnel(self, request: &UpstreamRequest) -> Box<UpstreamRequest> {
+        let mut request = self.identified(request);
+        Attestation::of(self.gate, self.routes, self.caller).write(&mut request.headers);
+        request
+    }
+
+    /// Applies the last stage to a response. `is_secure` says whether the client uses TLS.
+    pub(super) fn finish(
+        self,
+        request: &UpstreamRequest,
+        is_secure: bool,
+        response: &mut Response<ResponseBody>,
+    ) {
+        let (route, status) = (self.route(), response.status());
+        if let Some(page) = gate::error_page(route, &request.headers, status, response.headers_mut()) {
+            *response.body_mut() = ResponseBody::own(page);
+        }
+        gate::finish_response(route, &request.headers, is_secure, response.headers_mut());
+    }
+}
+
+/// Records why a request is not authorized, and returns the reason for its refusal.
+pub(super) fn record_denial(account: &mut RequestRecord, gate: &Gate, denial: &Denial) -> Reason {
+    account.consumer = denial.consumer().map(|at| gate.consumers.all()[at].name.clone());
+    account.consumer_fault = denial.fault();
+    denial.reason()
+}

@@ -1,0 +1,126 @@
+//! Applies a tenant's gate to a relayed request. Of the documents of the two nodes, the newer one decides about access.
+
+use graticule_node_core::framing::RequestHead;
+use graticule_node_core::gate::{self, Attestation, CONSUMER, Caller, Denial, SUBJECT, must_authorize_again};
+use graticule_node_core::path::NormalizedPath;
+use graticule_node_core::policy::{Gate, MatchedRoutes, TenantIndex};
+use graticule_node_core::{Reason, Snapshot};
+
+use super::Gateway;
+use super::account::RequestRecord;
+use super::credentials::{Evidence, NotAuthorized};
+use super::gated::{AppliedGate, record_denial};
+use super::last_stages::LocalRequest;
+use crate::message::{Response, UpstreamRequest};
+use crate::upstream::PooledBody;
+
+/// What the serving node has to do for a request of which it or the edge has a gate.
+#[derive(Debug)]
+pub(super) struct RelayedGate {
+    tenant: TenantIndex,
+    attestation: Option<Attestation>,
+    /// The routes of this node's gate, if it has one.
+    routes: Option<MatchedRoutes>,
+    must_authorize: bool,
+}
+
+impl RelayedGate {
+    /// Returns `None` if neither node has a gate for the tenant.
+    #[inline]
+    pub(super) fn of(
+        snapshot: &Snapshot,
+        index: TenantIndex,
+        head: &RequestHead,
+        path: &NormalizedPath<'_>,
+    ) -> Result<Option<Box<Self>>, Reason> {
+        let tenant = snapshot.policy.tenant(index).ok_or(Reason::PolicySkew)?;
+        let (gate, attestation) = (tenant.gate.as_deref(), Attestation::read(&head.headers));
+        if gate.is_none() && attestation.is_none() {
+            return Ok(None);
+        }
+        let routes = gate
+            .map(|gate| gate.unambiguous_routes(&path.path, &path.alternatives).ok_or(Reason::PolicySkew));
+        let routes = routes.transpose()?;
+        let ask = gate.zip(routes.as_ref()).and_then(|(gate, routes)| gate.ask(routes));
+        let must_authorize =
+            must_authorize_again(attestation, tenant.version.0.cmp(&head.tenant_version), ask)?;
+        Ok(Some(Box::new(Self { tenant: index, attestation, routes, must_authorize })))
+    }
+}
+
+impl Gateway {
+    /// Prepares a relayed request for a backend. Returns the authorizer's response if it rejects the request.
+    pub(super) async fn apply_relayed_gate(
+        &self,
+        relayed: &RelayedGate,
+        snapshot: &Snapshot,
+        request: &mut UpstreamRequest,
+        account: &mut RequestRecord,
+    ) -> Result<Option<Response<PooledBody>>, Reason> {
+        let tenant = relayed.tenant;
+        let own = snapshot
+            .policy
+            .tenant(tenant)
+            .and_then(|tenant| tenant.gate.as_deref())
+            .zip(relayed.routes.as_ref());
+        let mut caller = None;
+        match own {
+            Some((gate, routes)) if relayed.must_authorize => {
+                let authorized =
+                    Box::pin(self.authorize_again(gate, routes, relayed.attestation, request)).await;
+                caller = authorized.map_err(|denial| refusal(account, gate, &denial))?;
+                gate::add_identity(gate, caller.as_ref(), &mut request.headers);
+            }
+            Some((gate, _)) if relayed.attestation.is_none() => {
+                gate::add_identity(gate, None, &mut request.headers);
+            }
+            Some((gate, _)) => gate::remove_reserved_headers(gate, &mut request.headers),
+            None => {}
+        }
+        account.consumer = header_text(request, CONSUMER.name()).and_then(|name| name.parse().ok());
+        relayed
+            .attestation
+            .into_iter()
+            .for_each(|attestation| attestation.remove_with_keys(&mut request.headers));
+        let Some((gate, routes)) = own else { return Ok(None) };
+        let local = LocalRequest { snapshot, tenant, slot: account.slot() };
+        self.apply_last_stages(local, AppliedGate { gate, routes, caller: caller.as_ref() }, request).await
+    }
+
+    async fn authorize_again(
+        &self,
+        gate: &Gate,
+        routes: &MatchedRoutes,
+        attestation: Option<Attestation>,
+        request: &UpstreamRequest,
+    ) -> Result<Option<Caller>, Denial> {
+        let evidence = match attestation.and_then(|attestation| attestation.verifier) {
+            Some(verifier) => Evidence::Attested {
+                verifier,
+                subject: header_text(request, SUBJECT.name()).unwrap_or_default(),
+            },
+            None => Evidence::Connection(None),
+        };
+        let mut deadline = None;
+        loop {
+            match self.authorize(gate, routes, request, evidence) {
+                Ok(caller) => return Ok(caller),
+                Err(NotAuthorized::Denied(denial)) => return Err(denial),
+                Err(NotAuthorized::AwaitsKey(wait)) => self.await_key(wait, &mut deadline).await?,
+            }
+        }
+    }
+}
+
+/// Returns the reason for a denial. The client may have a certificate that only the edge has seen; then it can try
+/// again when the edge has the new document.
+fn refusal(account: &mut RequestRecord, gate: &Gate, denial: &Denial) -> Reason {
+    let reason = record_denial(account, gate, denial);
+    let may_have_certificate =
+        denial.lacks_credentials() && gate.consumers.with_certificates().next().is_some();
+    if may_have_certificate { Reason::PolicySkew } else { reason }
+}
+
+fn header_text<'r>(request: &'r UpstreamRequest, name: &str) -> Option<&'r str> {
+    str::from_utf8(request.headers.get(name)?).ok()
+}

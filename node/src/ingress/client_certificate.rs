@@ -1,0 +1,94 @@
+//! The certificates of clients. A handshake proves only that the client has the key; its issuer is checked for each
+//! tenant that it sends requests to, so no server name can bypass the check.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use graticule_node_core::gate::encode_subject;
+use graticule_node_core::policy::{CertificateAuthorities, Digest};
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::identity::Roots;
+
+/// The certificate chain that the client of a connection has presented.
+#[derive(Debug)]
+pub struct ClientCertificate {
+    chain: Vec<CertificateDer<'static>>,
+    checks: RefCell<Vec<Check>>,
+}
+
+/// The result of checking the chain for one consumer.
+#[derive(Debug)]
+struct Check {
+    verifier: Digest,
+    subject: Option<Rc<str>>,
+    until: SystemTime,
+}
+
+impl ClientCertificate {
+    /// Keeps a chain, which begins with the client's own certificate.
+    pub(super) fn new(chain: &[CertificateDer<'static>]) -> Self {
+        Self { chain: chain.iter().take(CHAIN_LENGTH_MAX).cloned().collect(), checks: RefCell::default() }
+    }
+
+    /// Returns the client's name as a header value, if `trusted` accepts the certificate. `verifier` is the digest of
+    /// `trusted`, under which the result is remembered for a short time.
+    pub fn subject(
+        &self,
+        verifier: Digest,
+        trusted: &CertificateAuthorities,
+        now: SystemTime,
+    ) -> Option<Rc<str>> {
+        let mut checks = self.checks.borrow_mut();
+        checks.retain(|check| now < check.until);
+        if let Some(check) = checks.iter().find(|check| check.verifier == verifier) {
+            return check.subject.clone();
+        }
+        let (subject, expires) = self.verify(trusted, now).unzip();
+        let until = expires.into_iter().fold(now + CHECK_AGE_MAX, SystemTime::min);
+        checks.truncate(CHECKS_MAX - 1);
+        checks.push(Check { verifier, subject: subject.clone(), until });
+        subject
+    }
+
+    /// Returns the subject, and when the certificate expires.
+    fn verify(&self, trusted: &CertificateAuthorities, now: SystemTime) -> Option<(Rc<str>, SystemTime)> {
+        let (own, intermediates) = self.chain.split_first()?;
+        let (_, parsed) = X509Certificate::from_der(own).ok()?;
+        let is_accepted = |name: &&str| trusted.subjects.iter().any(|subject| **subject == **name);
+        let name = match names(&parsed) {
+            mut names if trusted.subjects.is_empty() => names.next().unwrap_or_default(),
+            mut names => names.find(is_accepted)?,
+        };
+        let roots = Arc::new(Roots::of_authorities(&trusted.authorities).authorities);
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build().ok()?;
+        let time = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).ok()?);
+        verifier.verify_client_cert(own, intermediates, time).ok()?;
+        let expires = Duration::from_secs(parsed.validity().not_after.timestamp().try_into().ok()?);
+        Some((encode_subject(name), UNIX_EPOCH.checked_add(expires)?))
+    }
+}
+
+/// Returns the alternative names of a certificate (URI, DNS and email), and then its common name.
+fn names<'c>(certificate: &'c X509Certificate<'c>) -> impl Iterator<Item = &'c str> {
+    let alternative = certificate.subject_alternative_name().ok().flatten();
+    let alternative =
+        alternative.into_iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
+            GeneralName::URI(name) | GeneralName::DNSName(name) | GeneralName::RFC822Name(name) => {
+                Some(*name)
+            }
+            _ => None,
+        });
+    alternative.chain(certificate.subject().iter_common_name().filter_map(|name| name.as_str().ok()))
+}
+
+const CHAIN_LENGTH_MAX: usize = 6;
+const CHECKS_MAX: usize = 256;
+const CHECK_AGE_MAX: Duration = Duration::from_mins(1);

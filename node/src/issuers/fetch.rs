@@ -1,0 +1,87 @@
+//! Fetches an issuer's discovery document and key set over HTTPS.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use graticule_node_core::gate::issuer::{discovery_url, key_set_url};
+use graticule_node_core::policy::{HttpsUrl, KeyLocation, KeySet, KeySource};
+use http::{Request, StatusCode, header};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::ServerName;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use crate::identity::{Roots, WallClock};
+use crate::message::BodyError;
+use crate::task;
+use crate::world::{Stream, World};
+
+/// Returns the keys of a source, or why they cannot be had.
+pub(super) async fn keys(world: &World, source: &KeySource) -> Result<KeySet, String> {
+    let tls = connector(world, &source.authorities).map_err(|error| error.to_string())?;
+    let invalid = || "its URL is invalid".to_owned();
+    let url = match &source.location {
+        KeyLocation::KeySet(url) => HttpsUrl::parse(url).ok_or_else(invalid)?,
+        KeyLocation::Discovery(issuer) => {
+            key_set_url(issuer, &get(world, &tls, &discovery_url(issuer).ok_or_else(invalid)?).await?)?
+        }
+    };
+    KeySet::parse(&get(world, &tls, &url).await?).map_err(|error| error.to_string())
+}
+
+fn connector(world: &World, authorities: &[Vec<u8>]) -> Result<TlsConnector, rustls::Error> {
+    let roots = if authorities.is_empty() { Roots::public() } else { Roots::of_authorities(authorities) };
+    let (provider, clock) = (aws_lc_rs::default_provider(), WallClock(Arc::clone(&world.clock)));
+    let config = ClientConfig::builder_with_details(Arc::new(provider), Arc::new(clock))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots.authorities)
+        .with_no_client_auth();
+    Ok(TlsConnector::from(Arc::new(config)))
+}
+
+/// Returns the body of a response with status 200. Redirects are not followed.
+async fn get(world: &World, tls: &TlsConnector, url: &HttpsUrl) -> Result<Bytes, String> {
+    let exchanged = timeout(REQUEST_TIMEOUT, exchange(world, tls, url)).await;
+    let exchanged = exchanged.unwrap_or_else(|_| Err("no response in time".into()));
+    exchanged.map_err(|error| format!("https://{}{}: {error}", url.authority, url.target.path()))
+}
+
+async fn exchange(world: &World, tls: &TlsConnector, url: &HttpsUrl) -> Result<Bytes, BodyError> {
+    let stream = connect(world, &world.names.resolve(&url.host_and_port()).await?).await?;
+    let stream = tls.connect(ServerName::try_from(url.server_name().to_owned())?, stream).await?;
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let _connection = task::spawn("issuer connection", async move {
+        // A connection error also fails the request below.
+        let _ = connection.await;
+    });
+    let request = Request::get(url.target.as_str())
+        .header(header::HOST, url.authority.as_str())
+        .header(header::ACCEPT, "application/json, application/jwk-set+json")
+        .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")));
+    let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
+    if response.status() != StatusCode::OK {
+        return Err(format!("the response has status {}", response.status()).into());
+    }
+    Ok(Limited::new(response.into_body(), KeySet::BYTES_MAX).collect().await?.to_bytes())
+}
+
+/// Connects to the first address that accepts a connection.
+async fn connect(world: &World, addresses: &[SocketAddr]) -> Result<Stream, BodyError> {
+    let (last, others) = addresses.split_last().ok_or("its name has no address")?;
+    for address in others.iter().take(OTHER_ADDRESSES_MAX) {
+        if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, world.net.connect(*address)).await {
+            return Ok(stream);
+        }
+    }
+    Ok(world.net.connect(*last).await?)
+}
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long connecting to an address may take if there is another one to try.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const OTHER_ADDRESSES_MAX: usize = 6;

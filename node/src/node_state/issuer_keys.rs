@@ -1,0 +1,124 @@
+//! The fetched keys of token issuers, which the control runtime publishes and workers read.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use graticule_node_core::Moment;
+use graticule_node_core::gate::issuer::IssuerState;
+use graticule_node_core::policy::{KeyId, KeySource};
+use tokio::sync::Notify;
+
+/// The issuers of all tenants, by the source of their keys.
+pub(crate) type IssuerTable = BTreeMap<Arc<KeySource>, Arc<Issuer>>;
+
+/// The keys of all issuers.
+#[derive(Debug, Default)]
+pub(crate) struct IssuerKeys {
+    table: ArcSwap<IssuerTable>,
+    /// Rises whenever the keys of any issuer change.
+    version: AtomicU64,
+    table_replaced: Notify,
+    /// The number of fetches that have succeeded.
+    pub(crate) successes: AtomicU64,
+    /// The number of fetches that have failed.
+    pub(crate) failures: AtomicU64,
+}
+
+/// The keys of one source, and the workers' requests for more.
+#[derive(Debug)]
+pub(crate) struct Issuer {
+    state: ArcSwap<IssuerState>,
+    state_replaced: Notify,
+    /// The ids of keys that tokens have named, or 0. One id can displace another, which is then named again.
+    wanted: [AtomicU64; WANTED_KEYS_MAX],
+    /// Notified when an id is added to `wanted`.
+    pub(crate) key_wanted: Notify,
+}
+
+impl IssuerKeys {
+    /// Returns the version of all keys. Tokens that were verified under another one must be verified again.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// Returns all issuers.
+    pub(crate) fn table(&self) -> Arc<IssuerTable> {
+        self.table.load_full()
+    }
+
+    /// Returns the issuer of a source. There is none for a moment after a document has added it.
+    pub(crate) fn get(&self, source: &KeySource) -> Option<Arc<Issuer>> {
+        self.table.load().get(source).cloned()
+    }
+
+    /// Waits until a source has an issuer.
+    pub(crate) async fn added(&self, source: &KeySource) {
+        until(&self.table_replaced, || self.table.load().contains_key(source)).await;
+    }
+
+    pub(crate) fn set_table(&self, table: IssuerTable) {
+        self.table.store(Arc::new(table));
+        self.version.fetch_add(1, Ordering::Release);
+        self.table_replaced.notify_waiters();
+    }
+
+    /// Publishes the state of one issuer.
+    pub(crate) fn publish(&self, issuer: &Issuer, state: &IssuerState) {
+        let digest = |state: &IssuerState| state.keys().map(|keys| keys.digest());
+        let before = issuer.state.swap(Arc::new(state.clone()));
+        if digest(&before) != digest(state) {
+            self.version.fetch_add(1, Ordering::Release);
+        }
+        issuer.state_replaced.notify_waiters();
+    }
+}
+
+impl Issuer {
+    pub(crate) fn new(now: Moment) -> Self {
+        Self {
+            state: ArcSwap::from_pointee(IssuerState::new(now)),
+            state_replaced: Notify::new(),
+            wanted: Default::default(),
+            key_wanted: Notify::new(),
+        }
+    }
+
+    pub(crate) fn state(&self) -> Arc<IssuerState> {
+        self.state.load_full()
+    }
+
+    /// Waits until the state is another one than `seen`.
+    pub(crate) async fn changed_from(&self, seen: &Arc<IssuerState>) {
+        until(&self.state_replaced, || !Arc::ptr_eq(&self.state.load(), seen)).await;
+    }
+
+    /// Asks for a fetch, because a token names a missing key.
+    pub(crate) fn want(&self, id: KeyId) {
+        let id = id.0.get();
+        if self.wanted[id as usize % WANTED_KEYS_MAX].swap(id, Ordering::AcqRel) != id {
+            self.key_wanted.notify_one();
+        }
+    }
+
+    /// Returns the keys that have been asked for since the last call.
+    pub(crate) fn take_wanted(&self) -> impl Iterator<Item = KeyId> {
+        self.wanted.iter().filter_map(|slot| NonZeroU64::new(slot.swap(0, Ordering::AcqRel)).map(KeyId))
+    }
+}
+
+/// Waits until `is_done` holds, which can change only before `changed` notifies its waiters.
+async fn until(changed: &Notify, is_done: impl Fn() -> bool) {
+    loop {
+        let notified = pin!(changed.notified());
+        if is_done() {
+            return;
+        }
+        notified.await;
+    }
+}
+
+const WANTED_KEYS_MAX: usize = 32;
