@@ -223,3 +223,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} may exceed budgets"
           action: It has no steward, its clock drifts, or its name is used twice. graticule budget TENANT shows which.
+      - alert: GraticuleIssuerKeysOld
+        expr: graticule_issuer_keys_age_seconds > 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has not fetched the keys of {{ $labels.issuer }} for an hour"
+          action: Its log says why. It trusts the last keys for 24 hours, but loses them in a restart, and cannot learn new ones.

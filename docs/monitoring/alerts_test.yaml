@@ -363,3 +363,16 @@ tests:
           - {labels: '{alertname="GraticuleBudgetsApproximate",instance="a"}', value: 1}
           - {labels: '{alertname="GraticuleBudgetsApproximate",instance="b"}', value: 1}
           - {labels: '{alertname="GraticuleVoterSilent"}', value: 1}
+
+  - name: the keys of one issuer are fetched every ten minutes, and those of another are not
+    interval: 10m
+    input_series:
+      - series: graticule_issuer_keys_age_seconds{instance="a",issuer="up"}
+        values: 599x9
+      - series: graticule_issuer_keys_age_seconds{instance="a",issuer="down"}
+        values: 0+600x9
+    promql_expr_test:
+      - expr: count by (alertname, issuer) (ALERTS{alertstate="firing"})
+        eval_time: 71m
+        exp_samples:
+          - {labels: '{alertname="GraticuleIssuerKeysOld",issuer="down"}', value: 1}

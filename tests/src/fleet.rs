@@ -90,6 +90,18 @@ impl Fleet {
         self.directory.path().join(name)
     }
 
+    /// Copies the documents to a new directory with this name, and returns its path.
+    pub fn copy_documents(&self, name: &str) -> PathBuf {
+        let (from, to) = (self.documents(), self.scratch(name));
+        fs::create_dir_all(to.join("tenants")).expect("a directory for documents");
+        fs::copy(from.join("fleet.toml"), to.join("fleet.toml")).expect("the fleet document is copied");
+        for file in fs::read_dir(from.join("tenants")).expect("the tenants' documents") {
+            let file = file.expect("a document");
+            fs::copy(file.path(), to.join("tenants").join(file.file_name())).expect("a document is copied");
+        }
+        to
+    }
+
     /// Issues a certificate for a node of the mesh, which is valid for a day, and writes it to the
     /// directory `out`.
     pub fn issue(&self, region: &str, node: &str, out: &Path) -> IdentityFiles {

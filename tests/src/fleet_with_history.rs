@@ -83,13 +83,7 @@ impl FleetWithHistory {
 
     /// Copies the documents to a new directory, and changes that of a tenant.
     pub fn changed(&self, name: &str, tenant: &str, change: impl FnOnce(String) -> String) -> PathBuf {
-        let (from, to) = (self.fleet.documents(), self.fleet.scratch(name));
-        fs::create_dir_all(to.join("tenants")).expect("a directory for documents");
-        fs::copy(from.join("fleet.toml"), to.join("fleet.toml")).expect("the fleet document is copied");
-        for file in fs::read_dir(from.join("tenants")).expect("the tenants' documents") {
-            let file = file.expect("a document");
-            fs::copy(file.path(), to.join("tenants").join(file.file_name())).expect("a document is copied");
-        }
+        let to = self.fleet.copy_documents(name);
         let file = to.join(format!("tenants/{tenant}.toml"));
         let document = fs::read_to_string(&file).expect("the tenant's document");
         fs::write(&file, change(document)).expect("the document is written");

@@ -148,11 +148,12 @@ const GROUND: [&str; 7] =
 const JOINS: [&str; 3] = ["cli", "main", "node"];
 
 /// Allowed imports between the other modules, each with its reason.
-const AGREED: [(&str, &str, &str); 11] = [
+const AGREED: [(&str, &str, &str); 12] = [
     ("admin", "history", "shows the history of documents, and submits changes"),
     ("gateway", "ingress", "implements its handler"),
     ("gateway", "relay", "or through a tunnel"),
     ("gateway", "upstream", "sends requests to backends of this region"),
+    ("ingress", "certificates", "selects the TLS configuration for each handshake"),
     ("leases", "peers", "asks the steward through their tunnels"),
     ("peers", "history", "passes on what other nodes send about it"),
     ("replication", "history", "maintains it"),

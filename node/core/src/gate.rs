@@ -32,3 +32,6 @@ pub use screening::{Answer, ScreenedRequest, screen};
 pub use subject::encode_subject;
 pub use token::{MissingKey, TokenError, VerifiedToken, verify_token};
 pub use token_cache::TokenCache;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,129 @@
+//! Tests the errors in request policies, and the files that they name.
+
+use super::*;
+use crate::policy::NetworkDenial;
+
+#[rustfmt::skip]
+const MISTAKES: &[(&str, &str)] = &[
+    ("consumers.x = { keys = [] }", "1:1: error: there are consumers, but the tenant has no `access`"),
+    ("access = 'consumers'", "1:10: error: this rule needs a consumer, but the tenant has none"),
+    ("access = 'anyon'", "did you mean `anyone`?"),
+    ("access = false", "expected \"anyone\", \"consumers\", or a table"),
+    ("access = { consumers = ['ap'] }\nconsumers.app.keys = []", "1:25: error: unknown consumer `ap`"),
+    ("access = { consumers = [] }\nconsumers.app.keys = []", "expected at least one item"),
+    ("access = { GET = 'anyone' }", "1:10: error: there is no rule for the other methods"),
+    ("access = { get = 'anyone', '*' = 'anyone' }", "expected one method in capitals"),
+    ("access = { scopes = ['a b'] }\nconsumers.app.keys = []", "one scope without spaces"),
+    ("consumers.x = { scopes = [] }", "this consumer has no credentials"),
+    ("consumers.x = { keys = [], issuer = 'https://a' }", "`issuer` does not apply to a consumer with `keys`"),
+    ("consumers.x = { issuer = 'https://a' }", "missing key `audience`"),
+    ("consumers.x = { issuer = 'https://a', audience = [] }", "expected at least one item"),
+    ("consumers.x = { issuer = 'http://a', audience = ['a'] }", "1:26: error: expected a URL that begins with `https://`"),
+    ("consumers.x = { issuer = 'a', audience = ['a'], jwks = 'http://a' }", "begins with `https://`"),
+    ("consumers.x = { issuer = 'a', audience = ['a'], jwks = 'file:big.html' }", "the key set has more than"),
+    ("consumers.x = { issuer = 'a', audience = ['a'], jwks = 'file:list.txt' }", "list.txt:1:1: error: expected a JSON Web"),
+    ("consumers.x = { keys = ['secret'] }", "1:25: error: expected the SHA-256 digest of a key"),
+    ("consumers.x = { keys = ['file:list.txt'] }", "list.txt:2:1: error: expected the SHA-256 digest"),
+    ("consumers = { x.keys = ['$app-key'], y.keys = ['$app-key'] }", "`x` and `y` have the same key"),
+    ("consumers.App = { keys = [] }", "`App` is not a consumer name"),
+    ("networks.deny = ['0.0.0.0/0', '::/0']", "these networks deny every client"),
+    ("networks = { allow = ['10.1.0.0/16'], deny = ['10.0.0.0/8'] }", "these networks deny every client"),
+    ("networks.allow = []", "these networks deny every client"),
+    ("networks.deny = ['file:list.txt']", "list.txt:3:3: error: expected an address or a network"),
+    ("networks.deny = ['file:none.txt']", "1:18: error: `none.txt` cannot be read"),
+    ("networks.deny = ['file:../list.txt']", "without `..`"),
+    ("networks.deny = ['list.txt']", "for a file, write `file:PATH`"),
+    ("cors = { origins = ['*'], credentials = true }", "1:21: error: `*` with `credentials`"),
+    ("cors.origins = ['https://a.example/']", "an origin has no path"),
+    ("cors.origins = ['null']", "the origin `null` cannot be permitted"),
+    ("cors.origins = ['a.example']", "expected an origin with its scheme"),
+    ("headers.request.Connection = 'close'", "`connection` cannot be changed"),
+    ("headers.response.content-length = false", "cannot be changed"),
+    ("headers.request.host = 'a'", "cannot be changed"),
+    ("headers.request.via = false", "cannot be changed"),
+    ("headers.request.x_forwarded_for = 'a'", "cannot be changed"),
+    ("headers.request.x-graticule-consumer = 'a'", "cannot be changed"),
+    ("headers.request.a = \"b\\r\\nc: d\"", "on one line"),
+    ("headers.request = { a = 'x', A = 'y' }", "`a` is written twice"),
+    ("headers.request.a = 1", "write \"1\""),
+    ("route = [{ path_prefix = '/a', respond = { redirect = '/a/b' } }]", "is redirected again, without end"),
+    ("respond = { redirect = 'https://a.example/x' }", "is redirected again, without end"),
+    ("route = [{ path_prefix = '/a', respond = { redirect = '//b.example' } }]", "expected a path such as"),
+    ("respond = { status = 503, file = 'big.html' }", "the limit for a page is 65536"),
+    ("respond = { status = 200, file = 'certificates/node.key' }", "one of the extensions"),
+    ("respond = { status = 302 }", "a redirect needs a target"),
+    ("respond = { body = 'x' }", "missing key `status`"),
+    ("route = [{ path_prefix = '/a', respond = { status = 503 }, rewrite = '/b' }]", "`respond` and `rewrite` in one route"),
+    ("route = [{ path_prefix = '/a', rewrite = '/b/../c' }]", "expected a path such as `/v2/orders`"),
+    ("rewrite = '/b'", "unknown key `rewrite`"),
+    ("redirect_host = 'b.example'", "1:17: error: no `[[match]]` claims exactly the host `b.example`"),
+    ("ask = { pool = 'auth', path = '/' }", "unknown pool `auth`"),
+    ("ask = { pool = 'auth', path = '/' }\nnamed_pools.auth.de.backends = ['10.0.0.2:80']", "there is no pool `auth` in `ch`"),
+    ("error_pages.200 = 'a.html'", "expected a status from 400 to 599"),
+    ("budgets.a = { rate = '1/s', per = 'consumer' }", "this budget needs consumers"),
+    ("budgets.a = { rate = '1/s', consumer = 'y' }\nconsumers.x.keys = []", "unknown consumer `y`"),
+];
+
+#[test]
+fn mistakes_are_reported_with_their_place_and_without_keys() {
+    let files =
+        [("list.txt", &b"# a comment\n192.0.2.1\n  10.0.0.0/33\n"[..]), ("big.html", &vec![b'x'; 300_000])];
+    let is_missed = |(wrong, expected): &&(&str, &str)| {
+        let errors = load(wrong, &files).err().unwrap_or_default();
+        !errors.contains(expected) || !errors.contains("tenants/a.toml:1:") || errors.contains("secret")
+    };
+    let missed: Vec<_> =
+        MISTAKES.iter().filter(is_missed).map(|(wrong, _)| (wrong, load(wrong, &files).err())).collect();
+    assert!(missed.is_empty(), "{missed:#?}");
+}
+
+#[test]
+fn list_is_read_as_people_save_it() {
+    let text = "# threats\n\n 198.51.100.0/24 ; SBL1\n192.0.2.77/24\t# host bits\n";
+    let utf16: Vec<u8> =
+        "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+    let saved = [
+        text.to_owned(),
+        format!("\u{feff}{text}"),
+        text.replace('\n', "\r\n"),
+        text.replace('\n', "\r"),
+        text.trim().to_owned(),
+    ];
+    for contents in saved.map(String::into_bytes).into_iter().chain([utf16]) {
+        let gate = gate_with_files(
+            "networks.deny = ['file:lists/threats.txt']",
+            &[("lists/threats.txt", &contents)],
+        );
+        let checked = gate.general.networks[0].table.check("192.0.2.1".parse().ok());
+        assert_eq!(checked, Err(NetworkDenial::Denied { file: Some("lists/threats.txt"), line: 4 }));
+    }
+}
+
+#[test]
+fn list_has_at_most_a_million_entries() {
+    let load =
+        |entries| load("networks.deny = ['file:a.txt']", &[("a.txt", "::1\n".repeat(entries).as_bytes())]);
+    assert!(load(1_000_001).unwrap_err().contains("a.txt:1000001:1: error: more than 1000000 entries"));
+}
+
+#[test]
+fn digest_covers_files_but_not_layout() {
+    let digest = |policies: &str, list: &[u8]| load(policies, &[("a.txt", list)]).unwrap().policy.digest;
+    let written = digest("networks.deny = ['file:a.txt', '::1']", b"::2");
+    assert_eq!(written, digest("networks = { deny = [\"::1\", 'file:a.txt'] } # the same", b"::2"));
+    assert_ne!(written, digest("networks.deny = ['file:a.txt', '::1']", b"::3"));
+    assert!(load("", &[]).unwrap().policy.tenants[0].gate.is_none());
+}
+
+#[test]
+fn rewrite_into_a_protected_route_is_a_warning() {
+    let warnings = |target: &str| {
+        let routes = format!(
+            "{{ path_prefix = '/admin', access = 'consumers' }}, {{ path_prefix = '/a', rewrite = '{target}' }}"
+        );
+        shown(&load(&format!("{CONSUMERS}access = 'anyone'\nroute = [{routes}]"), &[]).unwrap().warnings)
+    };
+    assert!(warnings("/").contains("this rewrite leads to `/admin` without the rules of that route"));
+    assert!(warnings("/admin/x").contains("leads to `/admin`"));
+    assert_eq!(warnings("/v2"), "");
+}
