@@ -293,12 +293,28 @@ pub struct LoggedRequest {
     /// The trace id. Personal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace_id: Option<String>,
+    /// The authenticated consumer. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+    /// What is wrong with the request's credentials. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer_fault: Option<String>,
 }
 
 impl LoggedRequest {
     /// Removes all personal fields.
     pub fn without_personal_data(self) -> Self {
-        Self { client: None, method: None, host: None, path: None, request_id: None, trace_id: None, ..self }
+        Self {
+            client: None,
+            method: None,
+            host: None,
+            path: None,
+            request_id: None,
+            trace_id: None,
+            consumer: None,
+            consumer_fault: None,
+            ..self
+        }
     }
 }
 

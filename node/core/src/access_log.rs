@@ -70,6 +70,10 @@ pub struct PersonalData<'a> {
     pub request_id: Option<&'a [u8]>,
     /// The trace id.
     pub trace_id: Option<TraceId>,
+    /// The name of the authenticated consumer.
+    pub consumer: Option<&'a str>,
+    /// The label of what is wrong with the request's credentials.
+    pub consumer_fault: Option<&'static str>,
 }
 
 impl Entry<'_> {
@@ -123,6 +127,12 @@ impl PersonalData<'_> {
             None => object.null(key!("request_id")),
         }
         object.optional(key!("trace_id"), self.trace_id);
+        if let Some(consumer) = self.consumer {
+            object.word(key!("consumer"), consumer);
+        }
+        if let Some(fault) = self.consumer_fault {
+            object.word(key!("consumer_fault"), fault);
+        }
     }
 }
 

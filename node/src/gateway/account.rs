@@ -283,7 +283,11 @@ impl RequestRecord {
         if let Some((owner, mask)) = recorded {
             entry.tenant = Some(owner.id.as_str());
             entry.backend = self.asked(owner);
-            entry.personal = self.head.as_ref().map(|head| head.personal(mask));
+            entry.personal = self.head.as_ref().map(|head| PersonalData {
+                consumer: self.consumer.as_ref().map(ConsumerName::as_str),
+                consumer_fault: self.consumer_fault,
+                ..head.personal(mask)
+            });
         }
         self.gateway.record(&entry, now);
     }
@@ -342,6 +346,8 @@ impl LoggedHead {
             path: target.path(),
             request_id: headers.get(X_REQUEST_ID.as_str()),
             trace_id: self.trace.map(TraceId::of),
+            consumer: None,
+            consumer_fault: None,
         }
     }
 }

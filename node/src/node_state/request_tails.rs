@@ -118,6 +118,8 @@ mod tests {
             path: "/secret",
             request_id: None,
             trace_id: None,
+            consumer: None,
+            consumer_fault: None,
         };
         let entry = Entry {
             ended_us: 0,

@@ -28,6 +28,8 @@ fn personal(path: &str) -> PersonalData<'_> {
         path,
         request_id: Some(b"r-1"),
         trace_id: None,
+        consumer: None,
+        consumer_fault: None,
     }
 }
 
@@ -66,6 +68,17 @@ fn line_has_all_fields_in_order() {
         "\n"
     );
     assert_eq!(line(Some(personal("/a"))), expected);
+}
+
+#[test]
+fn consumer_and_its_fault_are_appended_only_if_they_are_set() {
+    let plain = line(Some(personal("/")));
+    let with = |field: &str| plain.replace("}\n", &format!(",{field}}}\n"));
+    assert!(!plain.contains("consumer"), "{plain}");
+    let known = PersonalData { consumer: Some("mobile-app"), ..personal("/") };
+    assert_eq!(line(Some(known)), with(r#""consumer":"mobile-app""#));
+    let rejected = PersonalData { consumer_fault: Some("signature"), ..personal("/") };
+    assert_eq!(line(Some(rejected)), with(r#""consumer_fault":"signature""#));
 }
 
 #[test]
