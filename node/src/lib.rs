@@ -8,6 +8,7 @@ pub mod admin;
 pub mod body;
 pub mod certificates;
 pub mod cli;
+mod database;
 pub mod documents;
 pub mod gateway;
 pub mod history;

@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use redb::{
-    Builder, Database, ReadableDatabase, ReadableTable, StorageError, TableDefinition, WriteTransaction,
-};
+use redb::{Database, ReadableDatabase, ReadableTable, StorageError, TableDefinition, WriteTransaction};
 
+use crate::database;
 use crate::world::Disk;
 
-mod backend;
 mod error;
 
-use backend::Backend;
 pub use error::{StoreError, StoreProblem};
 
 /// The history on disk. Calls block until the disk responds: use it on a background thread.
@@ -63,7 +60,7 @@ impl Store {
     /// Opens the store at `path` and reads its contents. Creates it if the file is missing or empty. A
     /// file that is refused is not changed.
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<(Self, Contents), StoreError> {
-        let opened = open(disk, path);
+        let opened = database::open(disk, path, create, read);
         let (database, contents) = opened.map_err(|problem| StoreError { path: path.to_owned(), problem })?;
         Ok((Self { path: path.to_owned(), database }, contents))
     }
@@ -76,38 +73,13 @@ impl Store {
     }
 }
 
-fn open(disk: &dyn Disk, path: &Path) -> Result<(Database, Contents), StoreProblem> {
-    let mut backend = Backend::new(disk.open(path)?);
-    if backend.length()? == 0 {
-        // Replaces the whole file at once, so that a crash leaves no incomplete database. The empty file
-        // stays locked until the new one is.
-        create(&backend)?;
-        disk.replace(path, &backend.contents()?)?;
-        backend = Backend::new(disk.open(path)?);
-    }
-    let database = database(&backend)?;
-    let contents = read(&database)?;
-    backend.apply()?;
-    Ok((database, contents))
-}
-
-fn database(backend: &Backend) -> Result<Database, StoreProblem> {
-    let mut builder = Builder::new();
-    // Without the check, redb may panic on damaged files.
-    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
-    Ok(builder.create_with_backend(backend.clone())?)
-}
-
-/// Creates an empty store.
-fn create(backend: &Backend) -> Result<(), StoreProblem> {
-    let database = database(backend)?;
-    let writing = database.begin_write()?;
+/// Creates the tables of an empty store.
+fn create(writing: &WriteTransaction) -> Result<(), redb::Error> {
     writing.open_table(STORE)?.insert(FORMAT_KEY, FORMAT)?;
     writing.open_table(META)?;
     writing.open_table(LOG)?;
     writing.open_table(RECORDS)?;
-    writing.commit()?;
-    Ok(database.close()?)
+    Ok(())
 }
 
 fn read(database: &Database) -> Result<Contents, StoreProblem> {
@@ -130,9 +102,7 @@ fn read(database: &Database) -> Result<Contents, StoreProblem> {
 }
 
 fn write(database: &Database, transaction: Transaction) -> Result<(), StoreProblem> {
-    let mut writing = database.begin_write()?;
-    // Otherwise, redb would take a damaged last transaction for an interrupted one, and undo it.
-    writing.set_two_phase_commit(true);
+    let writing = database::begin_write(database)?;
     change_tables(&writing, transaction)?;
     Ok(writing.commit()?)
 }
@@ -170,8 +140,6 @@ const RECORDS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("records");
 const FORMAT_KEY: &str = "format";
 /// The newest format that this version reads, and the one that it writes.
 const FORMAT: u64 = 1;
-/// The maximum size of redb's cache.
-const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests;
