@@ -26,6 +26,7 @@ use tokio::time::timeout;
 use crate::history::HistoryHandle;
 use crate::node_state::{DrainControl, NodeState};
 use crate::task::{self, Background};
+use crate::usage::UsageLog;
 use crate::world::{Clock, Listener, Stream, WriteTimeoutStream};
 
 mod access;
@@ -47,6 +48,7 @@ mod problems;
 mod remote;
 mod responses;
 mod tls;
+mod usage;
 mod why;
 mod why_gate;
 
@@ -96,6 +98,8 @@ pub struct AdminState {
     pub background: Arc<Background>,
     /// The history of the fleet's documents, if this node takes part in it.
     pub history: Option<HistoryHandle>,
+    /// The usage records, if they are enabled.
+    pub usage: Option<UsageLog>,
 }
 
 /// An admin call that is sent to another node.
@@ -239,6 +243,9 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Watch => get(handlers::watch),
         Route::Forecast => get(handlers::forecast),
         Route::Budgets => get(handlers::budgets),
+        Route::Usage => get(usage::totals),
+        Route::UsageRecords => get(usage::records),
+        Route::UsageAcknowledge => post(usage::acknowledge),
         Route::Session => get(handlers::session),
         Route::Drain | Route::Undrain => post(handlers::drain),
         Route::History => get(history::overview),

@@ -28,6 +28,7 @@ pub(crate) mod run;
 mod signer;
 mod status;
 mod token;
+mod usage;
 mod voter;
 mod why;
 
@@ -60,6 +61,8 @@ enum Command {
     Why(why::WhyOptions),
     /// Show demand, use and shares of budgets
     Budget(budget::BudgetOptions),
+    /// Show requests and bytes by tenant and consumer, or export them for billing
+    Usage(usage::UsageOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
     Drain(drain::DrainOptions),
     /// Cancel a shutdown while the node is still running
@@ -130,6 +133,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Status(options) => status::run(&options.admin),
         Command::Why(options) => why::run(options),
         Command::Budget(options) => budget::run(options),
+        Command::Usage(options) => usage::run(options),
         Command::Drain(options) => drain::drain(&options),
         Command::Undrain(options) => drain::undrain(&options),
         Command::Signer(options) => signer::run(&options),

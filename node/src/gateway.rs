@@ -36,11 +36,13 @@ mod facts;
 mod gated;
 mod last_stages;
 mod limits;
+mod meter;
 mod relayed_gate;
 mod serving;
 mod slots;
 
 use date::DateCache;
+pub(crate) use meter::Meter;
 use slots::Slots;
 
 /// The part of the node's configuration that a gateway needs.
@@ -85,6 +87,8 @@ pub struct Gateway {
     in_flight: InFlight,
     slots: Rc<Slots>,
     recorders: Recorders,
+    /// The counts by tenant and consumer.
+    pub(crate) meter: Rc<Meter>,
     chance: RefCell<Chance>,
     dates: DateCache,
     hosts: RecentHosts,
@@ -151,6 +155,7 @@ impl Gateway {
         // The first request loads another one if this is not the node's first snapshot.
         let current = RefCell::new((0, Rc::new(snapshot)));
         Self {
+            meter: Rc::new(Meter::new(Arc::clone(&shared), Arc::clone(&world.clock))),
             shared,
             world,
             backends,

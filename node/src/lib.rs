@@ -29,3 +29,4 @@ pub mod telemetry;
 mod testing;
 pub mod tunnel;
 pub mod upstream;
+pub mod usage;

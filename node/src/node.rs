@@ -21,6 +21,7 @@ use crate::task::Task;
 pub use crate::task::Threads;
 use crate::telemetry::AccessLog;
 use crate::tunnel::{EndpointError, EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
+use crate::usage::UsageLog;
 use crate::world::{InheritedSockets, World};
 
 mod activate;
@@ -60,6 +61,8 @@ pub struct Node {
     workers: Vec<Worker>,
     /// Stopped last, because workers write their remaining entries when they stop.
     access_log: Option<AccessLog>,
+    /// Saved after the workers have handed over their last counts.
+    usage: Option<UsageLog>,
 }
 
 #[derive(Debug)]
@@ -235,8 +238,8 @@ impl Node {
         }
     }
 
-    /// Closes all tunnels with the given reason and stops the node. Takes at most a second: a worker
-    /// that has not stopped by then is abandoned and ends with the process.
+    /// Closes all tunnels with the given reason and stops the node. Then it saves the last usage. A worker
+    /// that has not stopped within a second is abandoned and ends with the process.
     pub async fn stop(mut self, shutdown_reason: ShutdownReason) {
         self.shared.drain.finish();
         self.phase.send_replace(Phase::Ended(shutdown_reason));
@@ -251,6 +254,9 @@ impl Node {
         if let ((), Err(_)) = tokio::join!(control_ends, workers_end) {
             tracing::error!("worker did not stop in time; exiting without it");
             self.workers.clear();
+        }
+        if let Some(usage) = self.usage.take() {
+            usage.finish().await;
         }
         if let Some(log) = self.access_log.take() {
             log.finish().await;

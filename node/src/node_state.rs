@@ -19,6 +19,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use crate::tunnel::{AbortedStreamCount, ShutdownReason};
 
 mod access_log_buffer;
+mod accounting;
 mod drain_control;
 mod issuer_keys;
 mod lease_control;
@@ -28,6 +29,7 @@ mod request_tails;
 mod span_sender;
 
 pub use access_log_buffer::{AccessLogBuffer, LogMessage};
+pub use accounting::{Accounting, UsageQueue};
 pub use drain_control::DrainControl;
 pub(crate) use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
 pub(crate) use lease_control::{LeaseControl, LeaseStatus};
@@ -71,6 +73,8 @@ pub struct NodeState {
     pub documents_rejected: AtomicU64,
     /// The subscriptions of operators to finished requests.
     pub request_tails: RequestTails,
+    /// The counts by tenant and consumer.
+    pub accounting: Accounting,
     pub(crate) leases: LeaseControl,
     pub(crate) issuers: IssuerKeys,
     load: AtomicU32,
@@ -108,6 +112,7 @@ impl NodeState {
             reloads: Reloads::default(),
             documents_rejected: AtomicU64::new(0),
             request_tails: RequestTails::default(),
+            accounting: Accounting::default(),
             leases: LeaseControl::default(),
             issuers: IssuerKeys::default(),
             load: AtomicU32::new(0),

@@ -150,6 +150,7 @@ const JOINS: [&str; 3] = ["cli", "main", "node"];
 /// Allowed imports between the other modules, each with its reason.
 const AGREED: [(&str, &str, &str); 12] = [
     ("admin", "history", "shows the history of documents, and submits changes"),
+    ("admin", "usage", "provides the usage records for export"),
     ("gateway", "ingress", "implements its handler"),
     ("gateway", "relay", "or through a tunnel"),
     ("gateway", "upstream", "sends requests to backends of this region"),

@@ -14,6 +14,9 @@ use crate::history::{
 use crate::types::{
     DrainQuery, Drained, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel, Why, WhyQuery,
 };
+use crate::usage::{
+    UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
+};
 
 /// A call: a method, a path, a body, and the type of the response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -138,6 +141,21 @@ pub fn session() -> Call<Session> {
 /// Returns the budgets of tenants at every node.
 pub fn budgets(query: &BudgetQuery) -> Call<Vec<Reported<Budget>>> {
     Call::new(format!("/v1/budgets?{}", encode(query)))
+}
+
+/// Gets what the called node has served in a month.
+pub fn usage(query: &UsageQuery) -> Call<UsageTotals> {
+    Call::new(format!("/v1/usage?{}", encode(query)))
+}
+
+/// Gets usage records of the called node that are not acknowledged.
+pub fn usage_records(query: &UsagePageQuery) -> Call<UsagePage> {
+    Call::new(format!("/v1/usage/records?{}", encode(query)))
+}
+
+/// Removes usage records from the called node. Call it only when they are durable elsewhere.
+pub fn acknowledge_usage(query: &UsageAcknowledgeQuery) -> Call<UsageAcknowledged> {
+    Call::new(format!("/v1/usage/acknowledge?{}", encode(query))).posting()
 }
 
 /// Estimates what would happen if nodes left.

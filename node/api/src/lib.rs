@@ -12,6 +12,7 @@ mod openapi;
 mod routes;
 mod tls;
 mod types;
+mod usage;
 
 pub use budgets::{Budget, BudgetQuery};
 pub use client::{Call, ClientError, Method};
@@ -25,4 +26,8 @@ pub use tls::{client_tls, connection_advice};
 pub use types::{
     Candidate, Change, DrainQuery, Drained, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload,
     Tenant, Tunnel, Why, WhyQuery, WhyStage,
+};
+pub use usage::{
+    Usage, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageRecord,
+    UsageTotals,
 };

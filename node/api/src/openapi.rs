@@ -16,6 +16,9 @@ use crate::types::{
     Change, DrainQuery, Drained, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel, Why,
     WhyQuery,
 };
+use crate::usage::{
+    UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
+};
 
 /// Returns the description of the API. `version` is the version of the software.
 pub fn openapi(version: &str) -> Value {
@@ -92,6 +95,9 @@ fn answer(route: Route, schemas: &mut SchemaGenerator) -> (&'static str, Schema)
         Route::Watch => ("text/event-stream", updates(schemas)),
         Route::Forecast => (json, schemas.subschema_for::<Forecast>()),
         Route::Budgets => (json, schemas.subschema_for::<Vec<Reported<Budget>>>()),
+        Route::Usage => (json, schemas.subschema_for::<UsageTotals>()),
+        Route::UsageRecords => (json, schemas.subschema_for::<UsagePage>()),
+        Route::UsageAcknowledge => (json, schemas.subschema_for::<UsageAcknowledged>()),
         Route::Session => (json, schemas.subschema_for::<Session>()),
         Route::Drain | Route::Undrain => (json, schemas.subschema_for::<Vec<Drained>>()),
         Route::History => (json, schemas.subschema_for::<History>()),
@@ -131,6 +137,9 @@ fn parameters(route: Route) -> Vec<Value> {
         Route::Why => query::<WhyQuery>(),
         Route::Watch => query::<WatchQuery>(),
         Route::Budgets => query::<BudgetQuery>(),
+        Route::Usage => query::<UsageQuery>(),
+        Route::UsageRecords => query::<UsagePageQuery>(),
+        Route::UsageAcknowledge => query::<UsageAcknowledgeQuery>(),
         Route::Forecast => query::<ForecastQuery>(),
         Route::Drain | Route::Undrain => query::<DrainQuery>(),
         Route::HistoryVoters => query::<VoterQuery>(),

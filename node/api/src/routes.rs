@@ -44,6 +44,9 @@ routes! {
     Watch: "/v1/watch", "Lists of the whole fleet, followed by their changes, as server-sent events";
     Forecast: "/v1/forecast", "The estimated effect of nodes leaving";
     Budgets: "/v1/budgets", "The budgets of tenants at every node";
+    Usage: "/v1/usage", "What this node has served in a month, by tenant and consumer";
+    UsageRecords: "/v1/usage/records", "This node's usage records that are not acknowledged, oldest first";
+    UsageAcknowledge: "/v1/usage/acknowledge", "Removes the usage records up to a cursor, after their export";
     Session: "/v1/session", "The name and role of the caller's token";
     Drain: "/v1/drain", "Drains nodes without losing requests";
     Undrain: "/v1/undrain", "Cancels the drain of nodes that still accept connections";
@@ -70,6 +73,7 @@ impl Route {
             self,
             Self::Drain
                 | Self::Undrain
+                | Self::UsageAcknowledge
                 | Self::HistoryFound
                 | Self::HistoryRecover
                 | Self::HistoryChanges

@@ -13,7 +13,7 @@ mod timestamp;
 
 pub use filter::EntryFilter;
 use json::{Object, key};
-pub use timestamp::Timestamps;
+pub use timestamp::{Timestamps, rfc_3339};
 
 /// An access log entry.
 #[derive(Debug, Clone, Copy)]

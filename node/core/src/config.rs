@@ -21,9 +21,11 @@ mod history;
 mod http2;
 mod ingress;
 mod mesh;
+mod metrics;
 mod otlp;
 mod overrides;
 mod setting_locations;
+mod usage;
 
 pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use geo::GeoConfig;
@@ -31,8 +33,10 @@ pub use history::HistoryConfig;
 pub use http2::Http2Limits;
 pub use ingress::{IngressConfig, IngressLimits};
 pub use mesh::{HostAndPort, HostAndPortError, MeshConfig};
+pub use metrics::MetricsConfig;
 pub use otlp::OtlpConfig;
 pub use setting_locations::SettingLocations;
+pub use usage::UsageConfig;
 
 settings! {
     /// The configuration of one node.
@@ -71,8 +75,10 @@ settings! {
         /// The file of the access log, if it is enabled; [`NodeConfig::STANDARD_OUTPUT`] stands for
         /// standard output.
         access_log: Option<PathBuf> = optional(access_log);
-        /// Maximum number of tenants with metrics of their own; the others share one set.
-        metrics_tenants_max: u32 = within("tenants_max", default(100, count(1..=10_000))) => "metrics";
+        /// The limits on the number of series.
+        metrics: MetricsConfig = section(MetricsConfig::read);
+        /// The usage records for billing, if they are enabled.
+        usage: Option<UsageConfig> = optional(UsageConfig::read);
         /// The collector for traces and metrics, if there is one.
         otlp: Option<OtlpConfig> = optional(OtlpConfig::read);
         /// Where each setting was written, for diagnostics.

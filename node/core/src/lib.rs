@@ -35,6 +35,7 @@ pub mod shutdown;
 pub mod slots;
 mod text;
 mod time;
+pub mod usage;
 
 pub use decide::{Snapshot, decide};
 pub use policy::Policy;

@@ -1,5 +1,6 @@
 //! Metrics in the format of Prometheus, with a limited number of tenant labels.
 
+mod consumers;
 mod exposition;
 mod mesh;
 mod monotonic_sums;
@@ -8,6 +9,7 @@ mod rates;
 mod requests;
 mod tenants;
 
+pub use consumers::{ConsumerRequests, ConsumerSeries};
 pub use exposition::{Exposition, Family, Kind, Label, Sample, Value};
 pub use mesh::write_mesh;
 use monotonic_sums::MonotonicSums;

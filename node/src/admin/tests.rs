@@ -23,6 +23,7 @@ mod events;
 mod forecast;
 mod tls;
 mod tokens;
+mod usage;
 
 /// An admin server of `node-1` in `eu`, with `edge-1` in `us` as a peer.
 pub(super) struct Server {
@@ -91,6 +92,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         watchers: watchers(),
         background: Arc::new(Background::start("admin", Threads::Own).unwrap()),
         history: None,
+        usage: None,
     };
     (state, calls)
 }

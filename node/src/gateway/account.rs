@@ -15,6 +15,7 @@ use graticule_node_core::outcome::{Outcome, Protocol, Role};
 use graticule_node_core::policy::{AddressMask, ConsumerName, PoolName, Tenant, TenantIndex};
 use graticule_node_core::{Moment, Reason, RegionIndex, Snapshot, path};
 
+use super::meter::MeteredRequest;
 use super::slots::Slot;
 use super::{ActivePolicy, Gateway, Recorders};
 use crate::body::Traffic;
@@ -43,6 +44,8 @@ pub(super) struct RequestRecord {
     /// The last decision, and the part of the snapshot that it is based on.
     decided: Option<(Rc<ActivePolicy>, DecisionSummary)>,
     traffic: Option<Traffic>,
+    /// Set once a backend has responded, if usage is recorded.
+    usage: Option<MeteredRequest>,
     outcome: Outcome,
     /// The last attempt to send the request to a backend.
     last_attempt: LastAttempt,
@@ -125,6 +128,7 @@ impl RequestRecord {
             first_byte: None,
             decided,
             traffic,
+            usage: None,
             outcome,
             last_attempt: LastAttempt::default(),
             head,
@@ -219,7 +223,32 @@ impl RequestRecord {
         }
         self.accepted = response.body().accepted();
         self.slot.start_response();
+        if self.gateway.meter.records_usage() {
+            self.usage = self.begin_usage();
+        }
         response.body_mut().watch(self);
+    }
+
+    /// Counts the request as usage if the response comes from a backend that this node has sent it to. So
+    /// the two ends of a tunnel do not both count it, and it is recorded where it may be served.
+    fn begin_usage(&self) -> Option<MeteredRequest> {
+        let is_from_backend = self.outcome.reason.is_none() && self.last_attempt.get().is_some();
+        let tenant = self.tenant().filter(|_| is_from_backend)?;
+        Some(self.gateway.meter.begin(&tenant.id, self.consumer.as_ref(), self.traffic.as_ref()))
+    }
+
+    /// Counts the request for its consumer, whose name is personal data.
+    fn count_consumer(&self, outcome: &Outcome) {
+        if let Some(consumer) = &self.consumer
+            && let Some(tenant) = self.tenant()
+        {
+            self.gateway.meter.count_finished(&tenant.id, self.recorded().map(|_| consumer), outcome);
+        }
+    }
+
+    fn tenant(&self) -> Option<&Tenant> {
+        let (active, verdict) = self.decided.as_ref()?;
+        active.policy.tenant(verdict.tenant?).map(Arc::as_ref)
     }
 
     fn trace(&self, outcome: Outcome) {
@@ -360,6 +389,9 @@ impl BodyObserver for RequestRecord {
     fn passed(&mut self, bytes: usize) {
         self.outcome.bytes_down += bytes as u64;
         self.traffic.iter().for_each(|traffic| traffic.count_down(bytes));
+        if let Some(usage) = &self.usage {
+            usage.count_down(bytes);
+        }
         self.slot.record_response_bytes(bytes);
     }
 
@@ -383,6 +415,10 @@ impl Drop for RequestRecord {
             Some((active, verdict)) => self.gateway.count(active, verdict.tenant, &outcome),
             None => self.gateway.count(&self.gateway.active(&self.gateway.snapshot()), None, &outcome),
         }
+        if let Some(usage) = &self.usage {
+            self.gateway.meter.end(usage);
+        }
+        self.count_consumer(&outcome);
         self.log(&outcome, now);
         self.trace(outcome);
     }

@@ -24,6 +24,7 @@ use crate::replication::{Driver, DriverParts};
 use crate::task::{self, Background, Task, Threads};
 use crate::telemetry::LogCounts;
 use crate::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
+use crate::usage::UsageLog;
 
 mod mesh;
 mod observability;
@@ -43,6 +44,8 @@ pub(super) struct ControlSetup {
     pub(super) access_log: Option<Arc<LogCounts>>,
     /// The spans from workers and their counters, if traces are exported.
     pub(super) spans: Option<(Arc<SpanCounts>, mpsc::Receiver<Span>)>,
+    /// The usage records, if they are enabled.
+    pub(super) usage: Option<UsageLog>,
 }
 
 /// The running tasks of the control runtime.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use graticule_node_core::config::{NodeConfig, OtlpConfig};
+use graticule_node_core::metrics::ConsumerSeries;
 use tokio::sync::{mpsc, watch};
 
 use super::control::{self, Control, ControlSetup};
@@ -14,6 +15,7 @@ use crate::node_state::{DrainControl, Phase, Span, SpanSender};
 use crate::task;
 use crate::telemetry::AccessLog;
 use crate::tunnel::EndpointGuard;
+use crate::usage::{Origin, UsageLog};
 use crate::world::World;
 
 mod workers;
@@ -27,6 +29,7 @@ pub(super) async fn start(
     let resources = Resources::open(world, config, threads).await?;
     let (config, shared) = (Arc::clone(&resources.config), Arc::clone(&resources.shared));
     let access_log = open_access_log(&resources)?;
+    let usage = start_accounting(&resources)?;
     let (traces, spans) = config.otlp.as_ref().map(span_sender).unzip();
     let recorders =
         || Recorders { access_log: access_log.as_ref().map(AccessLog::buffer), traces: traces.clone() };
@@ -48,12 +51,14 @@ pub(super) async fn start(
         reloads: [reloads, reloads_of_databases],
         access_log: access_log.as_ref().map(AccessLog::counts),
         spans: traces.map(|traces| Arc::clone(traces.counts())).zip(spans),
+        usage: usage.clone(),
     };
     let Control { tasks: mut control, view, history } = control::start(setup, codec.open().await?).await?;
     let (ending, ended) = watch::channel(None);
     let leaving = shutdown::run(Arc::clone(&drain_control), Arc::clone(&shared), phase.clone(), ending);
     let joining = shutdown::join(Arc::clone(&shared), history);
     control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
+    control.extend(usage.clone().map(|usage| task::spawn("usage", usage.run())));
     Ok(Node {
         addresses,
         shared,
@@ -66,6 +71,7 @@ pub(super) async fn start(
         control,
         workers: workers.running,
         access_log,
+        usage,
     })
 }
 
@@ -73,6 +79,18 @@ fn open_access_log(resources: &Resources) -> Result<Option<AccessLog>, StartErro
     let Some(path) = &resources.config.access_log else { return Ok(None) };
     let log = AccessLog::start(&resources.world, path.clone(), resources.threads);
     log.map(Some).map_err(|error| StartError::AccessLog(path.clone(), error))
+}
+
+/// Prepares the metrics of consumers, and the usage records if they are enabled.
+fn start_accounting(resources: &Resources) -> Result<Option<UsageLog>, StartError> {
+    let Resources { world, config, shared, identity, threads, .. } = resources;
+    *shared.accounting.consumers() = ConsumerSeries::new(config.metrics.consumers_max as usize);
+    let Some(settings) = config.usage else { return Ok(None) };
+    let origin = Origin { node: config.name.to_string(), region: identity.own().region.to_string() };
+    let log = UsageLog::new(world, &config.data, settings, origin, *threads);
+    let log = log.map_err(|error| StartError::Thread(error.to_string()))?;
+    shared.accounting.usage.get_or_init(|| Arc::clone(log.queue()));
+    Ok(Some(log))
 }
 
 fn span_sender(otlp: &OtlpConfig) -> (SpanSender, mpsc::Receiver<Span>) {

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::StartError;
 use crate::certificates::ServerConfigs;
-use crate::gateway::{Gateway, GatewaySettings, Recorders};
+use crate::gateway::{Gateway, GatewaySettings, Meter, Recorders};
 use crate::identity::refusal::PeerRefusal;
 use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
 use crate::ingress::{self, IngressLimits, ListenerConfig};
@@ -51,7 +51,7 @@ pub(super) async fn run(
     mut phase: watch::Receiver<Phase>,
 ) {
     let (shared, index) = (Arc::clone(&setup.shared), setup.settings.worker);
-    let Started { tasks, parting, address } = match start(setup, &phase) {
+    let Started { tasks, parting, address, meter } = match start(setup, &phase) {
         Ok(started) => started,
         Err(error) => {
             let _ = ready.send(Err(error));
@@ -70,12 +70,15 @@ pub(super) async fn run(
         _ => ShutdownReason::Stopped,
     };
     parting.close_and_wait(shutdown_reason, tasks).await;
+    // Before `phase` is dropped, which tells the node that this worker has stopped.
+    meter.flush();
 }
 
 struct Started {
     tasks: Vec<Task>,
     parting: EndpointGuard,
     address: ClientAddresses,
+    meter: Rc<Meter>,
 }
 
 /// The addresses of the HTTP listener and, if it is configured, of the HTTPS listener.
@@ -148,14 +151,16 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let is_inherited = listeners.iter().any(|config| config.listener.is_inherited());
     let joining = is_inherited.then(|| dialler.shared.joining.subscribe());
     let serving = ingress::run(listeners, limits, Rc::clone(&gateway), (open, phase.clone()));
+    let meter = Rc::clone(&gateway.meter);
     let mut tasks = vec![
+        task::spawn("meter", Rc::clone(&meter).run()),
         task::spawn("snapshots", refresh(Arc::clone(&dialler.shared), Rc::clone(&tunnels), gateway)),
         task::spawn("ingress", after_joining(joining, serving)),
         task::spawn("tunnel acceptor", accepting),
         task::spawn("tunnel targets", retarget(dialler, tunnels)),
     ];
     tasks.extend(flushing);
-    Ok(Started { tasks, parting, address })
+    Ok(Started { tasks, parting, address, meter })
 }
 
 /// Delays `serving` until the node has joined the mesh. Clients that have queued in an inherited socket

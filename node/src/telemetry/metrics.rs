@@ -20,6 +20,7 @@ use crate::node_state::{NodeState, SpanCounts};
 use crate::task::{self, Polls};
 use crate::world::Clock;
 
+mod accounting;
 mod budgets;
 mod certificates;
 mod control;
@@ -133,6 +134,7 @@ impl Metrics {
         certificates::write(self.sources.certificates.as_ref(), &mut page);
         reloads::write(&self.sources.shared.reloads, &mut page);
         issuers::write(&self.sources.shared.issuers, self.sources.clock.now(), &mut page);
+        accounting::write(&self.sources.shared.accounting, self.sources.clock.now(), &mut page);
         control::write(&self.sources.polls, &mut page);
         if let Some(history) = &self.sources.history {
             history::write(&history.state(), &self.sources.shared, &mut page);

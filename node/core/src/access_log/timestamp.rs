@@ -27,11 +27,19 @@ impl Timestamps {
 
 /// Writes a second: the text from the opening quote to the decimal point.
 fn write_second(second: u64, out: &mut Vec<u8>) {
+    out.extend_from_slice(format!("\"{}.", date_and_time(second)).as_bytes());
+}
+
+/// Formats a second since the Unix epoch without a fraction, such as `2026-12-25T18:00:00Z`.
+pub fn rfc_3339(second: u64) -> String {
+    date_and_time(second) + "Z"
+}
+
+fn date_and_time(second: u64) -> String {
     let (days, rest) = (second / DAY_S, second % DAY_S);
     let (year, month, day) = civil(days);
     let (hour, minute, second) = (rest / 3_600, rest / 60 % 60, rest % 60);
-    let text = format!("\"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.");
-    out.extend_from_slice(text.as_bytes());
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")
 }
 
 /// Returns year, month and day for a number of days since 1970. Counts years from March, so that a leap

@@ -63,6 +63,17 @@ fn errors(text: &str, overrides: &[(&str, &str)]) -> String {
 }
 
 #[test]
+fn usage_is_off_by_default_and_its_period_divides_a_day() {
+    assert_eq!(read(MINIMAL).usage, None);
+    let usage = read(&format!("{MINIMAL}\n[usage]\nperiod = \"15m\"\n")).usage.unwrap();
+    assert_eq!((usage.period.as_secs(), usage.records_max), (900, 1_000_000));
+    for period in ["7m", "1500ms"] {
+        let found = errors(MINIMAL, &[("usage.period", period)]);
+        assert!(found.contains("expected whole seconds that divide a day"), "{found}");
+    }
+}
+
+#[test]
 fn missing_settings_have_defaults() {
     let config = read(MINIMAL);
     assert_eq!((config.name.as_str(), config.workers), ("n1", None));

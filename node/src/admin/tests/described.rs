@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns why `value` does not match `schema`. Supports only the parts of JSON Schema that the API's
 /// types use.
-fn wrong(document: &Value, schema: &Value, value: &Value) -> Option<String> {
+pub(super) fn wrong(document: &Value, schema: &Value, value: &Value) -> Option<String> {
     if let Some(reference) = schema["$ref"].as_str() {
         let name = reference.rsplit('/').next().unwrap();
         return wrong(document, &document["components"]["schemas"][name], value);
@@ -53,6 +53,11 @@ fn every_response_matches_api_description() {
             if method == "post" && path.starts_with("/v1/history/") {
                 let (status, problem) = server.ask("POST", path).await;
                 assert_eq!((status, &problem["title"]), (409, &"No history".into()), "{path}");
+                continue;
+            }
+            if path.starts_with("/v1/usage") {
+                let (status, problem) = server.ask(&method.to_uppercase(), path).await;
+                assert_eq!((status, &problem["title"]), (409, &"No usage records".into()), "{path}");
                 continue;
             }
             let content = &operation["responses"]["200"]["content"];

@@ -32,7 +32,7 @@ pub(super) fn metrics(setup: &ControlSetup, fleet: &FleetState, polls: Arc<Polls
         spans: setup.spans.as_ref().map(|(counts, _)| Arc::clone(counts)),
         polls,
         clock: Arc::clone(&resources.world.clock),
-        tenants_max: resources.config.metrics_tenants_max as usize,
+        tenants_max: resources.config.metrics.tenants_max as usize,
     }))
 }
 
@@ -77,6 +77,7 @@ pub(super) fn admin_state(
         fleet_lists: Arc::default(),
         watchers: admin::watchers(),
         background,
+        usage: setup.usage.clone(),
         history: fleet.history.clone(),
     })
 }

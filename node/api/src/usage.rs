@@ -1,0 +1,99 @@
+//! Usage records for billing, their export, and totals by month.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// What one node has served for one tenant and consumer in one period. It never changes. Records with the
+/// same tenant, consumer and period add up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UsageRecord {
+    /// Identifies the record among those of all nodes: 32 hexadecimal digits.
+    pub id: String,
+    /// The start of the period, as RFC 3339 in UTC.
+    pub start: String,
+    /// The first instant after the period.
+    pub end: String,
+    /// The node that sent the requests to backends.
+    pub node: String,
+    /// The region of that node and of the backends.
+    pub region: String,
+    /// The tenant, the consumer and their amounts.
+    #[serde(flatten)]
+    pub usage: Usage,
+}
+
+/// The amounts of one tenant and consumer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Usage {
+    /// The tenant's id.
+    pub tenant: String,
+    /// The consumer's name; missing for anonymous requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+    /// Requests that a backend has responded to.
+    pub requests: u64,
+    /// Bytes of request bodies, and of what clients sent through upgraded connections.
+    pub bytes_up: u64,
+    /// Bytes of response bodies, and of what backends sent through upgraded connections.
+    pub bytes_down: u64,
+}
+
+/// The query of `/v1/usage`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UsageQuery {
+    /// A month in UTC, such as `2026-12`; by default the current one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub month: Option<String>,
+    /// Only this tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+}
+
+/// What a node has served in one month, including exported records and the current period.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UsageTotals {
+    /// The month in UTC, such as `2026-12`.
+    pub month: String,
+    /// One element for each tenant and consumer.
+    pub totals: Vec<Usage>,
+    /// Whether there are more totals than a response can contain.
+    pub truncated: bool,
+    /// The number of records, of all tenants and months, that wait for their export.
+    pub unexported: u64,
+}
+
+/// The query of `/v1/usage/records`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UsagePageQuery {
+    /// The cursor of the previous page; by default the page begins with the oldest record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+}
+
+/// Records that are not acknowledged, in the order in which they were completed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UsagePage {
+    /// The records.
+    pub records: Vec<UsageRecord>,
+    /// The opaque position of the last record; null if there are no records.
+    pub cursor: Option<String>,
+    /// Whether more records follow.
+    pub more: bool,
+}
+
+/// The query of `/v1/usage/acknowledge`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UsageAcknowledgeQuery {
+    /// The cursor of a page. Its records and all earlier ones are removed.
+    pub cursor: String,
+}
+
+/// The result of an acknowledgement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UsageAcknowledged {
+    /// The number of removed records; 0 if the cursor was acknowledged before.
+    pub removed: u64,
+}

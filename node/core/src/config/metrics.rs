@@ -1,0 +1,15 @@
+//! `[metrics]`: limits on the number of series.
+
+use crate::document::settings::{default, settings};
+use crate::document::value_readers::count;
+
+settings! {
+    /// The configuration of metrics.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct MetricsConfig {
+        /// Maximum number of tenants with metrics of their own; the others share one set.
+        tenants_max: u32 = default(100, count(1..=10_000));
+        /// Maximum number of consumers, of all tenants, with series of their own; the others share one set.
+        consumers_max: u32 = default(200, count(0..=10_000));
+    }
+}

@@ -1,0 +1,158 @@
+//! `graticule usage`: shows what tenants and consumers have used, and exports the records for billing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use graticule_node_api::{Usage, UsageQuery, UsageTotals, client};
+use serde::Serialize;
+
+use super::Failure;
+use super::client::{Caller, block_on, call_as};
+use super::output::{print, print_error, print_json, table};
+
+mod export;
+mod export_file;
+
+/// Show the totals of a month by tenant and consumer, or export usage records.
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(super) struct UsageOptions {
+    #[command(subcommand)]
+    command: Option<UsageCommand>,
+    /// Show only this tenant
+    #[arg(long, value_name = "ID")]
+    tenant: Option<String>,
+    /// The month in UTC; by default the current one
+    #[arg(long, value_name = "YYYY-MM")]
+    month: Option<String>,
+    #[command(flatten)]
+    nodes: NodesOptions,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum UsageCommand {
+    /// Append the records that are not yet exported to a file, as JSON lines; after a failure, run it again
+    Export(export::ExportOptions),
+}
+
+/// The admin APIs of several nodes.
+#[derive(Debug, clap::Args)]
+struct NodesOptions {
+    /// Admin APIs of the nodes, repeated or separated by commas; `https://HOST:PORT` with TLS
+    /// [default: 127.0.0.1:9901]
+    #[arg(long, env = "GRATICULE_ADMIN", value_delimiter = ',', value_name = "HOST:PORT")]
+    admin: Vec<String>,
+    /// Token for the admin APIs
+    #[arg(long, env = "GRATICULE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
+    token: Option<String>,
+    /// CA certificates to trust for `https://` addresses, instead of those that browsers trust
+    #[arg(long, env = "GRATICULE_ADMIN_CA", value_name = "FILE")]
+    admin_ca: Option<PathBuf>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// The totals of several nodes.
+#[derive(Debug, Serialize)]
+struct Report<'a> {
+    nodes: Vec<&'a str>,
+    #[serde(flatten)]
+    usage: UsageTotals,
+}
+
+/// Admin APIs by the names of their nodes.
+type Nodes<'a> = BTreeMap<String, Caller<'a>>;
+
+pub(super) fn run(options: UsageOptions) -> Result<(), Failure> {
+    let UsageOptions { command, tenant, month, nodes } = options;
+    match command {
+        Some(UsageCommand::Export(options)) => block_on(export::run(&options))?,
+        None => block_on(show(UsageQuery { month, tenant }, &nodes))?,
+    }
+}
+
+async fn show(mut query: UsageQuery, options: &NodesOptions) -> Result<(), Failure> {
+    let (nodes, mut failures) = options.connect().await;
+    // Totals without one of the nodes would look complete.
+    failures.pop().map_or(Ok(()), Err)?;
+    let mut parts = Vec::new();
+    for caller in nodes.values() {
+        let part = call_as(*caller, &client::usage(&query)).await?;
+        // The clocks of the nodes may disagree about the current month.
+        query.month = Some(part.month.clone());
+        parts.push(part);
+    }
+    let report = Report { nodes: nodes.keys().map(String::as_str).collect(), usage: sum(parts) };
+    if report.usage.truncated {
+        print_error("warning: a node has more totals than it can report; select a tenant with --tenant");
+    }
+    if options.json {
+        return print_json(&report);
+    }
+    let UsageTotals { month, totals, unexported, .. } = &report.usage;
+    print(format_args!("usage in {month} (UTC) at {}\n", report.nodes.join(", ")));
+    let rows: Vec<_> = totals.iter().map(row).collect();
+    print(table(&["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"], &rows));
+    print(format_args!("\nrecords that wait for `graticule usage export`: {unexported}"));
+    Ok(())
+}
+
+impl NodesOptions {
+    /// Finds the node of each address, so that a node with two addresses counts once. Returns the nodes,
+    /// and the failures of the other addresses.
+    async fn connect(&self) -> (Nodes<'_>, Vec<Failure>) {
+        let default = self.admin.is_empty().then_some(ADMIN_DEFAULT);
+        let (mut nodes, mut failures, mut known) = (Nodes::new(), Vec::new(), BTreeSet::new());
+        for admin in self.admin.iter().map(|admin| admin.trim()).chain(default) {
+            let caller =
+                Caller { admin, token: self.token.as_deref(), authorities: self.admin_ca.as_deref() };
+            match call_as(caller, &client::nodes()).await {
+                Ok(members) => {
+                    let this = members.iter().find(|member| member.this);
+                    nodes.insert(this.map_or_else(|| admin.to_owned(), |this| this.name.to_string()), caller);
+                    known.extend(members.iter().map(|member| member.name.to_string()));
+                }
+                Err(failure) => failures.push(failure),
+            }
+        }
+        let missing: Vec<_> = known.into_iter().filter(|name| !nodes.contains_key(name)).collect();
+        if !missing.is_empty() {
+            let missing = missing.join(", ");
+            print_error(format_args!(
+                "warning: each node has its own records; --admin does not include {missing}"
+            ));
+        }
+        (nodes, failures)
+    }
+}
+
+/// Adds up the totals of several nodes, in the order of tenants and consumers.
+fn sum(parts: Vec<UsageTotals>) -> UsageTotals {
+    let mut sum = UsageTotals { month: String::new(), totals: Vec::new(), truncated: false, unexported: 0 };
+    for part in parts {
+        sum.month = part.month;
+        sum.totals.extend(part.totals);
+        sum.truncated |= part.truncated;
+        sum.unexported = sum.unexported.saturating_add(part.unexported);
+    }
+    sum.totals.sort_by(|a, b| (&a.tenant, &a.consumer).cmp(&(&b.tenant, &b.consumer)));
+    sum.totals.dedup_by(|next, kept| {
+        let is_same = (&next.tenant, &next.consumer) == (&kept.tenant, &kept.consumer);
+        if is_same {
+            kept.requests = kept.requests.saturating_add(next.requests);
+            kept.bytes_up = kept.bytes_up.saturating_add(next.bytes_up);
+            kept.bytes_down = kept.bytes_down.saturating_add(next.bytes_down);
+        }
+        is_same
+    });
+    sum
+}
+
+fn row(usage: &Usage) -> Vec<String> {
+    let names = [usage.tenant.clone(), usage.consumer.clone().unwrap_or_else(|| "(anonymous)".to_owned())];
+    let numbers = [usage.requests, usage.bytes_up, usage.bytes_down].map(|number| number.to_string());
+    names.into_iter().chain(numbers).collect()
+}
+
+const ADMIN_DEFAULT: &str = "127.0.0.1:9901";

@@ -1,0 +1,204 @@
+//! `graticule usage export`: moves usage records from nodes to a file, each exactly once.
+//!
+//! A page of records is durable in the file before it is acknowledged, so no record is lost. After a crash
+//! between the two steps, the node offers the page again, and its ids are found in the file.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use graticule_node_api::{UsageAcknowledgeQuery, UsagePage, UsagePageQuery, client};
+use serde::Serialize;
+
+use super::NodesOptions;
+use super::export_file::ExportFile;
+use crate::cli::client::{Caller, call_as};
+use crate::cli::output::{print, print_error, print_json};
+use crate::cli::{Failure, shown};
+use crate::usage::UsageStore;
+use crate::world::{Disk, World};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ExportOptions {
+    /// The file to append to; it is created if it is missing
+    file: PathBuf,
+    /// The data directory of a stopped node, whose records are exported including the current period
+    #[arg(long, value_name = "DIRECTORY")]
+    data: Option<PathBuf>,
+    #[command(flatten)]
+    nodes: NodesOptions,
+}
+
+/// Where records come from.
+enum Source<'a> {
+    Node(Caller<'a>),
+    Stopped(Box<UsageStore>),
+}
+
+/// The state and the result of an export.
+#[derive(Debug, Default, Serialize)]
+struct Export {
+    /// The number of records that were appended.
+    exported: usize,
+    /// The number of records that an interrupted export had already appended.
+    skipped: usize,
+    #[serde(skip)]
+    failures: Vec<Failure>,
+}
+
+pub(super) async fn run(options: &ExportOptions) -> Result<(), Failure> {
+    let disk = World::system().disk;
+    let mut file = ExportFile::open(&*disk, &options.file)?;
+    let (mut export, mut sources) = (Export::default(), Vec::new());
+    if let Some(data) = &options.data {
+        sources.push((shown(data), open_stopped(&*disk, data)?));
+    }
+    if options.data.is_none() || !options.nodes.admin.is_empty() {
+        let (nodes, failures) = options.nodes.connect().await;
+        sources.extend(nodes.into_iter().map(|(name, caller)| (name, Source::Node(caller))));
+        export.failures = failures;
+    }
+    // Records that are in the file precede all others of their node, so the search ends with the first
+    // round that finds none.
+    let mut may_repeat = true;
+    while !sources.is_empty() {
+        let pages = export.fetch(sources).await;
+        may_repeat = export.append(&mut file, &pages, may_repeat)?;
+        sources = export.acknowledge(pages).await;
+    }
+    export.report(options)
+}
+
+/// A page, with the source that it came from and the name of that source.
+struct Fetched<'a> {
+    name: String,
+    source: Source<'a>,
+    page: UsagePage,
+}
+
+impl Export {
+    /// Gets the oldest page of each source. Sources that fail are left out.
+    async fn fetch<'a>(&mut self, sources: Vec<(String, Source<'a>)>) -> Vec<Fetched<'a>> {
+        let mut pages = Vec::new();
+        for (name, source) in sources {
+            match source.page().await {
+                Ok(page) => pages.push(Fetched { name, source, page }),
+                Err(failure) => self.fail(&name, failure),
+            }
+        }
+        pages
+    }
+
+    /// Makes the records of all pages durable in the file. If they `may_repeat`, those that it contains are
+    /// skipped. Returns whether there were any.
+    fn append(
+        &mut self,
+        file: &mut ExportFile,
+        pages: &[Fetched<'_>],
+        may_repeat: bool,
+    ) -> Result<bool, Failure> {
+        let records = || pages.iter().flat_map(|fetched| &fetched.page.records);
+        let mut new: BTreeSet<_> = records().map(|record| record.id.as_str()).collect();
+        if may_repeat {
+            file.scan(|id| {
+                new.remove(id);
+            })?;
+        }
+        let (exported, skipped) = (new.len(), records().count() - new.len());
+        file.append(records().filter(|record| new.remove(record.id.as_str())))?;
+        self.exported += exported;
+        self.skipped += skipped;
+        Ok(skipped > 0)
+    }
+
+    /// Acknowledges all pages. Returns the sources that have more records.
+    async fn acknowledge<'a>(&mut self, pages: Vec<Fetched<'a>>) -> Vec<(String, Source<'a>)> {
+        let mut remaining = Vec::new();
+        for Fetched { name, mut source, page } in pages {
+            let Some(cursor) = page.cursor else { continue };
+            match source.acknowledge(cursor).await {
+                Ok(removed) if removed < page.records.len() as u64 => {
+                    self.fail(&name, Failure::Failed(CONCURRENT.to_owned()));
+                }
+                Ok(_) if page.more => remaining.push((name, source)),
+                Ok(_) => {}
+                Err(failure) => self.fail(&name, failure),
+            }
+        }
+        remaining
+    }
+
+    fn fail(&mut self, name: &str, failure: Failure) {
+        self.failures.push(match failure {
+            Failure::Failed(message) => Failure::with_cause(name, message),
+            Failure::Found => Failure::Found,
+        });
+    }
+
+    fn report(&self, options: &ExportOptions) -> Result<(), Failure> {
+        let file = shown(&options.file);
+        if options.nodes.json {
+            print_json(self)?;
+        } else {
+            print(format_args!(
+                "records appended to {file}: {}; already there: {}",
+                self.exported, self.skipped
+            ));
+        }
+        for failure in &self.failures {
+            if let Failure::Failed(message) = failure {
+                print_error(format_args!("error: {message}"));
+            }
+        }
+        if self.failures.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::Failed(format!(
+            "the export is incomplete; leave {file} in place and run the command again"
+        )))
+    }
+}
+
+impl Source<'_> {
+    async fn page(&self) -> Result<UsagePage, Failure> {
+        match self {
+            Self::Node(caller) => call_as(*caller, &client::usage_records(&UsagePageQuery::default())).await,
+            Self::Stopped(store) => store.page(None).map_err(store_failure),
+        }
+    }
+
+    /// Returns the number of removed records.
+    async fn acknowledge(&mut self, cursor: String) -> Result<u64, Failure> {
+        match self {
+            Self::Node(caller) => {
+                let call = client::acknowledge_usage(&UsageAcknowledgeQuery { cursor });
+                Ok(call_as(*caller, &call).await?.removed)
+            }
+            Self::Stopped(store) => {
+                store.acknowledge(&cursor.parse().map_err(store_failure)?).map_err(store_failure)
+            }
+        }
+    }
+}
+
+fn open_stopped(disk: &dyn Disk, data: &Path) -> Result<Source<'static>, Failure> {
+    let path = data.join(UsageStore::FILE);
+    // Opening the store would create it.
+    disk.stamp(&path).map_err(|error| {
+        Failure::Failed(format!(
+            "{}: {error}; expected the `data` directory of a node with `[usage]`",
+            shown(&path)
+        ))
+    })?;
+    let opened =
+        UsageStore::open(disk, data, u64::MAX).and_then(|mut store| store.complete_all().map(|()| store));
+    opened
+        .map(|store| Source::Stopped(Box::new(store)))
+        .map_err(|error| Failure::with_cause(shown(&path), error))
+}
+
+fn store_failure(error: impl std::fmt::Display) -> Failure {
+    Failure::with_cause(UsageStore::FILE, error)
+}
+
+const CONCURRENT: &str = "another export has acknowledged the same records, so its file contains them too; remove \
+                          the duplicates by `id`, and run one export at a time";

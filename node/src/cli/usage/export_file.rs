@@ -1,0 +1,196 @@
+//! The file that usage records are exported to, with one record on each line.
+
+use std::io;
+use std::path::Path;
+
+use graticule_node_api::UsageRecord;
+use serde::Deserialize;
+
+use crate::cli::{Failure, shown};
+use crate::world::{Disk, DiskFile};
+
+/// A file of records. It is locked, so that only one export appends to it.
+#[derive(Debug)]
+pub(super) struct ExportFile {
+    name: String,
+    file: Box<dyn DiskFile>,
+}
+
+/// The part of a record that identifies it.
+#[derive(Deserialize)]
+struct Identified<'a> {
+    id: &'a str,
+}
+
+impl ExportFile {
+    /// Opens the file, and creates it if it is missing.
+    pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Self, Failure> {
+        let name = shown(path);
+        match disk.open(path) {
+            Ok(file) => Ok(Self { name, file }),
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+                Err(Failure::with_cause(name, "another export is writing this file; wait until it has ended"))
+            }
+            Err(error) => Err(Failure::with_cause(format!("cannot open {name}"), error)),
+        }
+    }
+
+    /// Calls `found` with the id of every record, and removes a last line that a crash has cut off. A file
+    /// with other contents is refused and not changed. Must be called before the first append.
+    pub(super) fn scan(&mut self, mut found: impl FnMut(&str)) -> Result<(), Failure> {
+        let length = self.file.length().map_err(|error| self.failed(&error))?;
+        let (mut rest, mut position, mut number) = (Vec::new(), 0, 1);
+        while position < length {
+            let (kept, more) = (rest.len(), (length - position).min(READ_BYTES as u64));
+            rest.resize(kept + more as usize, 0);
+            self.file.read_exact_at(&mut rest[kept..], position).map_err(|error| self.failed(&error))?;
+            position += more;
+            let complete = rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            for line in rest[..complete].split_inclusive(|byte| *byte == b'\n') {
+                found(id(line).map_err(|error| self.invalid(number, error.column()))?);
+                number += 1;
+            }
+            rest.drain(..complete);
+            if rest.len() > LINE_BYTES_MAX && !is_cut_off(&rest) || rest.len() > READ_BYTES {
+                return Err(self.invalid(number, 1));
+            }
+        }
+        let repaired = match id(&rest) {
+            _ if rest.is_empty() => Ok(()),
+            // It may be acknowledged already, if an editor has removed the last line end.
+            Ok(id) => {
+                found(id);
+                self.file.write_all_at(b"\n", length)
+            }
+            Err(_) if is_cut_off(&rest) => self.file.set_length(length - rest.len() as u64),
+            Err(error) => return Err(self.invalid(number, error.column())),
+        };
+        repaired.map_err(|error| self.failed(&error))
+    }
+
+    /// Appends records. When this returns, the whole file is durable, including what an interrupted export
+    /// has written.
+    pub(super) fn append<'r>(
+        &mut self,
+        records: impl Iterator<Item = &'r UsageRecord>,
+    ) -> Result<(), Failure> {
+        let write = || {
+            let mut text = Vec::new();
+            for record in records {
+                serde_json::to_writer(&mut text, record)?;
+                text.push(b'\n');
+            }
+            self.file.write_all_at(&text, self.file.length()?)?;
+            self.file.sync()
+        };
+        write().map_err(|error| self.failed(&error))
+    }
+
+    fn failed(&self, error: &io::Error) -> Failure {
+        let name = &self.name;
+        Failure::Failed(format!(
+            "{name}: {error}; leave the file in place, fix the cause and run the command again"
+        ))
+    }
+
+    fn invalid(&self, line: u64, column: usize) -> Failure {
+        let place = format!("{}:{line}:{}", self.name, column.max(1));
+        let advice = "remove the line if it is damaged, or export to a file that contains only records";
+        Failure::Failed(format!("{place}: expected a usage record; {advice}"))
+    }
+}
+
+fn id(line: &[u8]) -> serde_json::Result<&str> {
+    serde_json::from_slice::<Identified<'_>>(line).map(|record| record.id)
+}
+
+/// Returns whether `text` can be the beginning of a record, followed by the zeros that a power failure
+/// leaves in place of unwritten data.
+fn is_cut_off(text: &[u8]) -> bool {
+    let written = &text[..text.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
+    written.len() <= LINE_BYTES_MAX && (written.starts_with(LINE_START) || LINE_START.starts_with(written))
+}
+
+const LINE_START: &[u8] = b"{\"id\":\"";
+const LINE_BYTES_MAX: usize = 4_096;
+const READ_BYTES: usize = 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use graticule_node_api::Usage;
+
+    use super::*;
+    use crate::world::World;
+
+    fn record(number: usize) -> UsageRecord {
+        let usage = Usage { tenant: "acme".into(), consumer: None, requests: 1, bytes_up: 2, bytes_down: 3 };
+        let (start, end) = ("2026-12-25T18:00:00Z".into(), "2026-12-25T19:00:00Z".into());
+        UsageRecord {
+            id: format!("{number:032x}"),
+            start,
+            end,
+            node: "eu-1".into(),
+            region: "eu".into(),
+            usage,
+        }
+    }
+
+    /// Appends the records that the file lacks.
+    fn export(path: &Path, records: &[UsageRecord]) -> Result<(), Failure> {
+        let mut file = ExportFile::open(&*World::system().disk, path)?;
+        let mut found = std::collections::BTreeSet::new();
+        file.scan(|id| assert!(found.insert(id.to_owned()), "{id} occurs twice"))?;
+        file.append(records.iter().filter(|record| !found.contains(&record.id)))
+    }
+
+    #[test]
+    fn export_that_was_cut_off_at_any_byte_is_completed() {
+        let (directory, records) = (tempfile::tempdir().unwrap(), [record(1), record(2)]);
+        let path = directory.path().join("usage.jsonl");
+        export(&path, &records).unwrap();
+        let whole = fs::read(&path).unwrap();
+        for length in 0..=whole.len() {
+            let zeros = if length % 7 == 0 { 5_000 } else { 0 };
+            fs::write(&path, [&whole[..length], &vec![0; zeros]].concat()).unwrap();
+            export(&path, &records).unwrap();
+            assert!(fs::read(&path).unwrap() == whole, "cut off after {length} bytes");
+        }
+    }
+
+    #[test]
+    fn records_are_found_in_a_file_of_several_reads() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, records) =
+            (directory.path().join("usage.jsonl"), (0..7_000).map(record).collect::<Vec<_>>());
+        export(&path, &records[..6_999]).unwrap();
+        export(&path, &records).unwrap();
+        let text = fs::read_to_string(&path).unwrap();
+        assert!(text.len() > READ_BYTES);
+        assert_eq!(text.lines().count(), 7_000);
+    }
+
+    #[test]
+    fn file_with_other_contents_is_refused_and_not_changed() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("notes");
+        let long = "x".repeat(2 * READ_BYTES);
+        for (text, place) in
+            [("{\"id\":\"a\"}\nsome text\n", ":2:1: "), ("some text", ":1:1: "), (&long, ":1:1: ")]
+        {
+            fs::write(&path, text).unwrap();
+            let Err(Failure::Failed(message)) = export(&path, &[record(1)]) else { panic!("{place}") };
+            assert!(message.contains(&format!("notes{place}expected a usage record")), "{message}");
+            assert!(fs::read_to_string(&path).unwrap() == text);
+        }
+    }
+
+    #[test]
+    fn second_export_to_the_same_file_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usage.jsonl");
+        let _first = ExportFile::open(&*World::system().disk, &path).unwrap();
+        assert!(matches!(export(&path, &[]), Err(Failure::Failed(text)) if text.contains("another export")));
+    }
+}

@@ -1,0 +1,151 @@
+//! Counts one worker's requests and bytes by tenant and consumer, and hands the counts over in batches.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_core::metrics::ConsumerRequests;
+use graticule_node_core::outcome::{Class, Outcome};
+use graticule_node_core::policy::{ConsumerName, TenantId};
+use graticule_node_core::usage::Amounts;
+use tokio::sync::Notify;
+
+use crate::body::Traffic;
+use crate::node_state::{NodeState, UsageQueue};
+use crate::world::Clock;
+
+mod counters;
+mod uploads;
+
+use counters::Counters;
+use uploads::Uploads;
+
+/// The counts of one worker that the rest of the node does not have yet.
+#[derive(Debug)]
+pub(crate) struct Meter {
+    shared: Arc<NodeState>,
+    clock: Arc<dyn Clock>,
+    /// `None` if usage is not recorded.
+    queue: Option<Arc<UsageQueue>>,
+    finished: RefCell<Counters<ConsumerRequests>>,
+    usage: RefCell<Counters<Amounts>>,
+    uploads: RefCell<Uploads>,
+    /// Whether [`Meter::run`] waits for `used`. A meter without counts sets no timer.
+    is_idle: Cell<bool>,
+    used: Notify,
+}
+
+/// The usage of one request whose response has begun. Its bytes count while they pass, so that a crash
+/// does not lose those of a long stream.
+#[derive(Debug)]
+pub(super) struct MeteredRequest {
+    amounts: Rc<Cell<Amounts>>,
+    /// The position in [`Uploads`], if the request has a body.
+    upload: Option<u32>,
+}
+
+impl Meter {
+    pub(super) fn new(shared: Arc<NodeState>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            queue: shared.accounting.usage.get().cloned(),
+            shared,
+            clock,
+            finished: RefCell::default(),
+            usage: RefCell::default(),
+            uploads: RefCell::default(),
+            is_idle: Cell::new(true),
+            used: Notify::new(),
+        }
+    }
+
+    /// Returns whether usage is recorded.
+    pub(super) fn records_usage(&self) -> bool {
+        self.queue.is_some()
+    }
+
+    /// Counts a request that a backend has responded to. `traffic` has the bytes of its body.
+    pub(super) fn begin(
+        &self,
+        tenant: &TenantId,
+        consumer: Option<&ConsumerName>,
+        traffic: Option<&Traffic>,
+    ) -> MeteredRequest {
+        let amounts = self.usage.borrow_mut().of(tenant, consumer);
+        add(&amounts, Amounts { requests: 1, ..Amounts::default() });
+        let upload = traffic.map(|traffic| self.uploads.borrow_mut().insert(traffic, &amounts));
+        self.wake();
+        MeteredRequest { amounts, upload }
+    }
+
+    /// Counts the last bytes of a request.
+    pub(super) fn end(&self, request: &MeteredRequest) {
+        if let Some(position) = request.upload {
+            self.uploads.borrow_mut().remove(position);
+        }
+    }
+
+    /// Counts a finished request of a consumer for the metrics. `consumer` is `None` if its name must not
+    /// be recorded here.
+    pub(super) fn count_finished(
+        &self,
+        tenant: &TenantId,
+        consumer: Option<&ConsumerName>,
+        outcome: &Outcome,
+    ) {
+        let counter = self.finished.borrow_mut().of(tenant, consumer);
+        let mut requests = counter.get();
+        requests.count(outcome.role, Class::of(outcome.status));
+        counter.set(requests);
+        self.wake();
+    }
+
+    /// Hands the counts over periodically, while there are any.
+    pub(crate) async fn run(self: Rc<Self>) {
+        loop {
+            while self.is_idle.get() {
+                self.used.notified().await;
+            }
+            tokio::time::sleep(FLUSH_INTERVAL).await;
+            self.flush();
+            self.is_idle.set(self.finished.borrow().is_empty() && self.usage.borrow().is_empty());
+        }
+    }
+
+    /// Hands all counts over, including those of requests in flight.
+    pub(crate) fn flush(&self) {
+        let finished = self.finished.borrow_mut().take();
+        if !finished.is_empty() {
+            let (mut series, now) = (self.shared.accounting.consumers(), self.clock.now());
+            for (key, requests) in finished {
+                series.add(key.tenant, key.consumer, &requests, now);
+            }
+        }
+        if let Some(queue) = &self.queue {
+            self.uploads.borrow_mut().count();
+            queue.add(self.usage.borrow_mut().take());
+        }
+    }
+
+    fn wake(&self) {
+        if self.is_idle.replace(false) {
+            self.used.notify_one();
+        }
+    }
+}
+
+impl MeteredRequest {
+    /// Counts bytes of the response body.
+    pub(super) fn count_down(&self, bytes: usize) {
+        add(&self.amounts, Amounts { bytes_down: bytes as u64, ..Amounts::default() });
+    }
+}
+
+fn add(counter: &Cell<Amounts>, more: Amounts) {
+    let mut amounts = counter.get();
+    amounts += more;
+    counter.set(amounts);
+}
+
+/// The maximum time for which a worker keeps a count to itself.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,0 +1,92 @@
+//! The counts by tenant and consumer that workers hand over in batches.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
+
+use graticule_node_core::metrics::ConsumerSeries;
+use graticule_node_core::usage::{Amounts, Period, UnsavedUsage, UsageKey};
+
+use crate::world::Clock;
+
+/// The counts of all workers. Requests never take its locks: workers do, a few times a second.
+#[derive(Debug, Default)]
+pub struct Accounting {
+    consumers: Mutex<ConsumerSeries>,
+    /// Set before the workers start, if usage is recorded.
+    pub usage: OnceLock<Arc<UsageQueue>>,
+}
+
+impl Accounting {
+    /// Locks the metrics of consumers.
+    pub fn consumers(&self) -> MutexGuard<'_, ConsumerSeries> {
+        // Counters are usable even if a holder of the lock has panicked.
+        self.consumers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Usage on its way from the workers to the disk, and the state of its writer.
+#[derive(Debug)]
+pub struct UsageQueue {
+    clock: Arc<dyn Clock>,
+    period: Duration,
+    unsaved: Mutex<UnsavedUsage>,
+    /// The amounts that were dropped because a table was full.
+    lost: Mutex<Amounts>,
+    /// The number of records that wait for their export.
+    pub unexported: AtomicU64,
+    /// Whether the last attempt to write to the disk has failed.
+    pub is_failing: AtomicBool,
+}
+
+impl UsageQueue {
+    /// Creates a queue for periods of this length.
+    pub fn new(clock: Arc<dyn Clock>, period: Duration) -> Self {
+        Self {
+            clock,
+            period,
+            unsaved: Mutex::default(),
+            lost: Mutex::default(),
+            unexported: AtomicU64::new(0),
+            is_failing: AtomicBool::new(false),
+        }
+    }
+
+    /// Adds usage to the current period.
+    pub fn add(&self, usage: impl IntoIterator<Item = (UsageKey, Amounts)>) {
+        let mut unsaved = self.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
+        // The clock is read under the lock, so that a period gets no more usage once `take` has seen its end.
+        let period = Period::containing(self.now_s(), self.period);
+        for (key, amounts) in usage {
+            if !unsaved.add(period, key, amounts) {
+                self.lose(amounts);
+            }
+        }
+    }
+
+    /// Takes all usage. Returns it with the current time in seconds since the Unix epoch.
+    pub fn take(&self) -> (UnsavedUsage, u64) {
+        let mut unsaved = self.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
+        (std::mem::take(&mut *unsaved), self.now_s())
+    }
+
+    /// Counts amounts that no record will contain.
+    pub fn lose(&self, amounts: Amounts) {
+        *self.lost.lock().unwrap_or_else(PoisonError::into_inner) += amounts;
+    }
+
+    /// Returns the amounts that were lost since the start of the node.
+    pub fn lost(&self) -> Amounts {
+        *self.lost.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the disk accepted the last write.
+    pub fn is_writable(&self) -> bool {
+        !self.is_failing.load(Ordering::Relaxed)
+    }
+
+    /// Returns the current time in seconds since the Unix epoch.
+    pub fn now_s(&self) -> u64 {
+        self.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    }
+}

@@ -1,0 +1,36 @@
+//! Metrics of consumers and of usage records.
+
+use std::sync::atomic::Ordering;
+
+use graticule_node_core::Moment;
+use graticule_node_core::metrics::{Exposition, Kind};
+
+use crate::node_state::{Accounting, UsageQueue};
+
+/// Adds the metric families of consumers if there are any, and those of usage records if they are enabled.
+pub(super) fn write(accounting: &Accounting, now: Moment, page: &mut Exposition) {
+    // A copy is written, so that no worker waits for the lock meanwhile.
+    let consumers = {
+        let mut consumers = accounting.consumers();
+        consumers.expire(now);
+        consumers.clone()
+    };
+    consumers.write(page);
+    if let Some(queue) = accounting.usage.get() {
+        write_usage(queue, page);
+    }
+}
+
+fn write_usage(queue: &UsageQueue, page: &mut Exposition) {
+    let help = "Usage records that wait for their export.";
+    let unexported = queue.unexported.load(Ordering::Relaxed);
+    page.single("graticule_usage_records_unexported", Kind::Gauge, help, unexported as f64);
+    let help = "Whether the last write of usage to the disk has succeeded: 1 or 0.";
+    page.single("graticule_usage_writable", Kind::Gauge, help, queue.is_writable().into());
+    let lost = queue.lost();
+    let help = "Requests that no usage record contains, because a table was full.";
+    page.single("graticule_usage_lost_requests_total", Kind::Counter, help, lost.requests as f64);
+    let help = "Bytes that no usage record contains, because a table was full.";
+    let bytes = lost.bytes_up.saturating_add(lost.bytes_down);
+    page.single("graticule_usage_lost_bytes_total", Kind::Counter, help, bytes as f64);
+}
