@@ -1,6 +1,7 @@
 //! Cross-origin resource sharing: the origins whose pages may call a tenant.
 
 use std::fmt;
+use std::net::Ipv6Addr;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -103,7 +104,11 @@ fn host_and_port(scheme: &str, authority: &str) -> Result<(HostPattern, String),
     };
     let port =
         port.filter(|port| !matches!((scheme, *port), ("http://", HTTP_PORT) | ("https://", HTTPS_PORT)));
-    let host = host.parse::<HostPattern>().map_err(|error| error.to_string())?;
+    let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')?.parse::<Ipv6Addr>().ok())
+    {
+        Some(address) => HostPattern::Exact(format!("[{address}]")),
+        None => host.parse::<HostPattern>().map_err(|error| error.to_string())?,
+    };
     Ok((host, port.map_or_else(String::new, |port| format!(":{port}"))))
 }
 

@@ -290,7 +290,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("query", "name = \"v\"", "name = \"w\"",
             &["rule for GET /api?w=2 with x-beta: 1 added", "rule for GET /api?v=2 with x-beta: 1 removed"]),
         Case("cookie", "\"/part\"", "\"/part\"\ncookie = { name = \"c\", value = \"1\" }",
-            &["rule for /part removed", "rule for /part with cookie c=1 added"]),
+            &["rule for /part with cookie c=1 added", "rule for /part removed"]),
         Case("pool", "pool = \"canary\"", "pool = \"default\"",
             &["rule for GET /api?v=2 with x-beta: 1: pool default instead of canary"]),
         Case("split", "canary = 1 }", "canary = 2 }",
