@@ -1,6 +1,7 @@
 //! The backends of this node's region: connections, health checks and trusted certificates.
 
 pub mod checks;
+mod client_certificates;
 mod connections;
 mod executor;
 #[cfg(test)]
@@ -8,6 +9,7 @@ pub(crate) mod testing;
 mod transport;
 mod trust;
 
+pub use client_certificates::ClientCertificateStore;
 pub use connections::{
     BackendAttempt, Connections, LastAttempt, OutgoingRequest, PoolContext, PooledBody, TargetPool,
 };

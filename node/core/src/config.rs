@@ -59,6 +59,9 @@ settings! {
         mesh: MeshConfig = required(MESH_EXAMPLE, MeshConfig::read);
         /// The address and the access tokens of the admin API.
         admin: AdminConfig = section(admin::read);
+        /// The directory with the certificates that pools present to backends, as `TENANT/NAME.pem` and
+        /// `TENANT/NAME.key`.
+        client_certificates: Option<PathBuf> = within("client_certificates", optional(path)) => "backends";
         /// The DNS servers that resolve the names of backends; the system's own if there are none.
         dns_servers: Vec<SocketAddr> = within("servers", default(Vec::new(), values(8, address))) => "dns";
         /// The sources for geolocation of IP addresses.
@@ -149,6 +152,7 @@ impl NodeConfig {
             .into_iter()
             .chain(certificates)
             .chain(&mut self.admin.certificates)
+            .chain(&mut self.client_certificates)
             .chain(log)
             .chain(&mut self.geo.databases)
             .for_each(|path| *path = directory.join(&*path));

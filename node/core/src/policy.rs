@@ -15,6 +15,7 @@ mod address_mask;
 mod budget;
 mod certificate_requirements;
 mod claims;
+mod client_certificate;
 mod client_country;
 mod consumer_name;
 mod content;
@@ -30,6 +31,7 @@ pub use certificate_requirements::{
     CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
 };
 pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim, HostPattern, HostPatternError};
+pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
 pub use client_country::ClientCountry;
 pub use consumer_name::{ConsumerName, ConsumerNameError};
 pub use content::{Content, ContentCondition, ContentRule, CookieClaim, PoolShare, QueryClaim, TrafficSplit};

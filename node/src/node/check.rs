@@ -10,6 +10,7 @@ use super::resources::certificates::{load_identity, read_certificates, unlisted}
 use super::{StartError, reload, warnings};
 use crate::certificates::Certificates;
 use crate::documents::Documents;
+use crate::upstream::ClientCertificateStore;
 use crate::world::World;
 
 /// Checks a configuration and the files that it names without writing files or binding sockets. Returns
@@ -40,6 +41,11 @@ pub(super) fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
         warnings.extend(directory.authority_warnings(&loaded.documents, world.clock.wall()));
         let tenants = loaded.documents.tenants.iter().filter(|_| config.history.is_none());
         warnings.extend(tenants.filter_map(|tenant| tenant.approximate_budget_warning()).take(1));
+    }
+    if let (Ok(identity), Ok(loaded)) = (&identity, &documents) {
+        let directory = config.client_certificates.clone();
+        let store = ClientCertificateStore { directory, region: identity.own().region };
+        warnings.extend(store.faults(world, &loaded.documents));
     }
     let documents = documents.err().map(StartError::Documents);
     let log = access_log_fault(world, config);

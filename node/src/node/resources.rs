@@ -21,7 +21,7 @@ use crate::node_state::NodeState;
 use crate::replication::{self, DriverParts};
 use crate::task::Background;
 use crate::tunnel::{self, TunnelPurpose};
-use crate::upstream::{PoolContext, Trust};
+use crate::upstream::{ClientCertificateStore, PoolContext, Trust};
 use crate::world::{Listener, World};
 
 pub(super) mod certificates;
@@ -73,8 +73,10 @@ impl Resources {
         let certificates = load_certificates(&world, &config, &files.loaded)?;
         let admin_certificates = load_admin_certificates(&world, &config, certificates.as_ref())?;
         let (reports, failing) = mpsc::channel(FAILING_MAX);
-        let pools = PoolContext { failing: reports, trust: Trust::default() };
-        // The documents have loaded without errors, so all authority files are usable.
+        let directory = config.client_certificates.clone();
+        let trust = Trust::new(ClientCertificateStore { directory, region: identity.own().region });
+        let pools = PoolContext { failing: reports, trust };
+        // An unusable client certificate affects only its tenant. The first reload logs it.
         pools.trust.adopt(&world, &config.documents, &[&files.loaded.policy]);
         let files = ReloadSetup {
             world: world.clone(),

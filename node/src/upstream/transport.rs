@@ -58,9 +58,9 @@ async fn secure(
     protocol: Protocol,
 ) -> Result<Stream, ConnectError> {
     let untrusted = |error: &str| ConnectError::Untrusted(io::Error::other(error.to_owned()));
-    let config = trust
-        .config(tls, protocol)
-        .ok_or_else(|| untrusted("the authorities of the pool could not be read"))?;
+    let config = trust.config(tls, protocol);
+    let config =
+        config.ok_or_else(|| untrusted("the CA file or client certificate of the pool is unusable"))?;
     let name = ServerName::try_from(tls.name.to_string()).map_err(|error| untrusted(&error.to_string()))?;
     let connector = TlsConnector::from(config);
     let stream = connector.connect(name, stream).await.map_err(ConnectError::Untrusted)?;

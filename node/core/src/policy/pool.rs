@@ -4,9 +4,12 @@ use std::borrow::Cow;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderName;
+
+use super::ClientCertificateId;
 
 /// The backends of a tenant in one region, under one name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -169,7 +172,7 @@ pub enum Protocol {
     Http2,
 }
 
-/// The expected certificate of a backend.
+/// The TLS settings of a pool. Connections and health checks are shared only if these are equal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackendTls {
     /// The name that the certificate must contain.
@@ -177,6 +180,8 @@ pub struct BackendTls {
     /// The file of trusted certificate authorities, relative to the documents; `None` for those that
     /// browsers trust.
     pub authorities: Option<Box<str>>,
+    /// The certificate that is presented to backends that ask for one.
+    pub client_certificate: Option<Arc<ClientCertificateId>>,
 }
 
 /// An active health check of a backend.

@@ -110,7 +110,8 @@ impl DocumentFiles {
     /// unusable file.
     fn read_authorities(&mut self, new: Option<&Policy>) -> Vec<String> {
         let (fleet, directory) = (self.documents.fleet(), self.documents.directory());
-        let named = authority_files(directory, new.unwrap_or(&self.policy));
+        let mut named = authority_files(directory, new.unwrap_or(&self.policy));
+        named.extend(self.trust.client_certificate_files(new.unwrap_or(&self.policy)));
         let gate_files = self.cache.named_files().iter().map(|path| directory.join(&**path));
         if self.watcher.set_named_files(std::iter::once(fleet).chain(gate_files).chain(named).collect())
             && !self.cache.named_files().is_empty()
@@ -121,7 +122,7 @@ impl DocumentFiles {
         let policies: Vec<_> = new.into_iter().chain([&*self.policy]).collect();
         let errors = self.trust.adopt(&self.world, directory, &policies);
         for error in errors.iter().filter(|error| self.log_dedup.is_new(error)) {
-            tracing::error!(%error, "cannot load a pool's certificate authorities; keeping the last known good ones");
+            tracing::error!(%error, "cannot load a TLS file of a pool");
         }
         errors
     }

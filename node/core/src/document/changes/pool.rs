@@ -62,8 +62,11 @@ fn hash(key: &HashKey) -> Part {
 }
 
 fn tls(tls: &BackendTls) -> Part {
-    let BackendTls { name, authorities } = tls;
-    Part::default().with("name", value(name)).with("ca", authorities.as_ref().map(value))
+    let BackendTls { name, authorities, client_certificate } = tls;
+    Part::default()
+        .with("name", value(name))
+        .with("ca", authorities.as_ref().map(value))
+        .with("client_certificate", client_certificate.as_ref().map(|id| value(id.name())))
 }
 
 fn check(check: &HealthCheck, tls: Option<&BackendTls>) -> Part {

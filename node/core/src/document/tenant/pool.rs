@@ -10,11 +10,12 @@ use crate::document::diagnostics::{Diagnostics, Located, Location};
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use crate::document::toml_tree::{Entry, Node};
 use crate::document::value_readers::{duration, one_of};
-use crate::policy::{BackendTls, Balance, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant};
+use crate::policy::{Balance, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant, TenantId};
 
 mod backend;
 mod balance;
 mod canonical;
+mod client_certificate;
 mod health_check;
 mod resilience;
 mod tls;
@@ -34,7 +35,7 @@ pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>) -> ByRegion {
             "add `[pools.<region>]` with `backends`",
         );
     }
-    written.map_or_else(BTreeMap::new, |at| by_region(diagnostics, at.value))
+    written.map_or_else(BTreeMap::new, |at| by_region(diagnostics, at.value, owner(table).as_ref()))
 }
 
 /// Reads the named pools.
@@ -62,22 +63,33 @@ pub(super) fn read_named(
                 "add `[named_pools.<name>.<region>]`",
             );
         }
-        Some((name, Located { value: by_region(diagnostics, pools), location: entry.location }))
+        let value = by_region(diagnostics, pools, owner(table).as_ref());
+        Some((name, Located { value, location: entry.location }))
     };
     written.iter().filter_map(read).collect()
 }
 
-fn by_region(diagnostics: &Diagnostics, written: &[Entry]) -> ByRegion {
-    let written = at_most(diagnostics, written, RegionSet::REGIONS_MAX, "pools");
-    written.iter().filter_map(|entry| pool(diagnostics, entry)).collect()
+/// Returns the tenant's id. If it is invalid, that is reported where the id is read.
+fn owner(document: &Table<'_>) -> Option<TenantId> {
+    document.entry("id")?.node.as_text()?.parse().ok()
 }
 
-fn pool(diagnostics: &Diagnostics, entry: &Entry) -> Option<(RegionName, Located<Box<Pool>>)> {
+fn by_region(diagnostics: &Diagnostics, written: &[Entry], tenant: Option<&TenantId>) -> ByRegion {
+    let written = at_most(diagnostics, written, RegionSet::REGIONS_MAX, "pools");
+    written.iter().filter_map(|entry| pool(diagnostics, entry, tenant)).collect()
+}
+
+fn pool(
+    diagnostics: &Diagnostics,
+    entry: &Entry,
+    tenant: Option<&TenantId>,
+) -> Option<(RegionName, Located<Box<Pool>>)> {
     let name = name(diagnostics, entry);
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
     let backends = table.required("backends", backend::list).map(|at| at.value);
     let protocol = table.or("protocol", Protocol::Http1, one_of(PROTOCOLS));
-    let tls = table.optional("tls", BackendTls::read).map(|at| at.value);
+    let tls =
+        table.optional("tls", |diagnostics, node| tls::read(diagnostics, node, tenant)).map(|at| at.value);
     let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };
     let default = Pool::of([]);
     let balance = balance::read(diagnostics, &table, backends.as_deref().unwrap_or_default());

@@ -249,6 +249,8 @@ const CASES: &[(&str, &[Case])] = &[
         Case("name", "\"b.example\", ca", "\"c.example\", ca",
             &["pool in de: tls.name c.example instead of b.example"]),
         Case("ca", ", ca = \"ca/b.pem\"", "", &["pool in de: tls.ca removed"]),
+        Case("client_certificate", ", ca = ", ", client_certificate = \"gateway\", ca = ",
+            &["pool in de: tls.client_certificate gateway added"]),
     ]),
     ("Health checks", &[
         Case("kind", "kind = \"grpc\", service = \"a.B\"", "kind = \"tcp\"",

@@ -49,7 +49,12 @@ fn protocol(protocol: Protocol) -> u64 {
 
 fn tls(tls: &BackendTls) -> Canonical {
     let file = tls.authorities.as_ref().map(|file| Canonical::default().text(file));
-    Canonical::default().text(&tls.name).maybe(file)
+    let canonical = Canonical::default().text(&tls.name).maybe(file);
+    // Pools without a client certificate have the same digest as in releases without them.
+    match &tls.client_certificate {
+        None => canonical,
+        Some(id) => canonical.text("client_certificate").text(id.name()),
+    }
 }
 
 fn check(check: &HealthCheck) -> Canonical {

@@ -73,7 +73,11 @@ connect_timeout = "2s"
 response_timeout = "3s""#,
     );
     let seconds = Duration::from_secs;
-    let tls = BackendTls { name: "backend.example".into(), authorities: Some("ca/backends.pem".into()) };
+    let tls = BackendTls {
+        name: "backend.example".into(),
+        authorities: Some("ca/backends.pem".into()),
+        client_certificate: None,
+    };
     assert_eq!(read.balance, Balance::Maglev(HashKey::Cookie("session".into())));
     assert_eq!((read.protocol, read.tls.as_ref()), (Protocol::Http2, Some(&tls)));
     let check = read.check.unwrap();

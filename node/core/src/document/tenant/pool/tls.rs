@@ -1,16 +1,20 @@
-//! `tls`: the expected name in the certificates of backends, and the trusted certificate authorities.
+//! `tls`: the name and the authorities of the certificates of backends, and the pool's own certificate.
 
+use super::client_certificate;
 use crate::document::diagnostics::{Diagnostics, shortened};
-use crate::document::settings::{optional, required, settings};
+use crate::document::table_reader::{Key, Table, key, keys};
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::{parsed, text};
-use crate::policy::{BackendTls, HostPattern};
+use crate::policy::{BackendTls, HostPattern, TenantId};
 
-settings! {
-    BackendTls {
-        name = required("\"backend.example\"", name);
-        authorities = optional(file) => "ca";
-    }
+/// Reads the table of a pool of `tenant`.
+pub(super) fn read(diagnostics: &Diagnostics, node: &Node, tenant: Option<&TenantId>) -> Option<BackendTls> {
+    let table = Table::open(diagnostics, node, KEYS)?;
+    let name = table.required("name", name);
+    let authorities = table.optional("ca", file).map(|at| at.value);
+    let read = |diagnostics: &Diagnostics, node: &Node| client_certificate::read(diagnostics, node, tenant);
+    let client_certificate = table.optional("client_certificate", read).map(|at| at.value);
+    Some(BackendTls { name: name?.value, authorities, client_certificate })
 }
 
 fn name(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
@@ -35,4 +39,5 @@ fn file(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     None
 }
 
+const KEYS: &[Key] = &[key("name", "\"backend.example\""), keys("ca client_certificate")];
 const FILE_BYTES_MAX: usize = 255;
