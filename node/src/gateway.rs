@@ -22,13 +22,14 @@ use crate::ingress::{Client, Handler, Upload};
 use crate::message::{ClientRequest, Response};
 use crate::node_state::{AccessLogBuffer, NodeState, SpanSender};
 use crate::relay::Tunnels;
-use crate::response_body::ResponseBody;
+use crate::response_body::{EncoderSlots, ResponseBody};
 use crate::upstream::{Connections, TargetPool};
 use crate::world::World;
 
 mod account;
 mod answer;
 mod arrival;
+mod compression;
 mod credentials;
 mod date;
 mod dispatch;
@@ -93,6 +94,7 @@ pub struct Gateway {
     dates: DateCache,
     hosts: RecentHosts,
     tokens: RefCell<TokenCache>,
+    encoders: EncoderSlots,
     /// The newest snapshot, with its number.
     current: RefCell<(u64, SharedSnapshot)>,
     active: RefCell<Rc<ActivePolicy>>,
@@ -169,6 +171,7 @@ impl Gateway {
             dates: DateCache::default(),
             hosts: RecentHosts::default(),
             tokens: RefCell::default(),
+            encoders: EncoderSlots::default(),
             current,
             active,
         }

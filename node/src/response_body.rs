@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use graticule_node_core::Moment;
+use graticule_node_core::policy::Encoding;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 
@@ -14,6 +15,12 @@ use crate::body::BoxedBody;
 use crate::body::{self, UpgradeInput};
 use crate::message::BodyError;
 use crate::upstream::PooledBody;
+
+mod compressed;
+mod encoder;
+
+use compressed::CompressedBody;
+pub use compressed::{EncoderSlot, EncoderSlots};
 
 /// The body of a response to a client, or to a node at the other end of a tunnel.
 #[derive(Debug)]
@@ -46,6 +53,7 @@ enum Kind {
     Own(Box<Full<Bytes>>),
     Backend(PooledBody),
     Tunnel(Pin<Box<dyn RelayedBody>>),
+    Compressed(Box<CompressedBody>),
     #[cfg(test)]
     Test(BoxedBody),
 }
@@ -56,6 +64,7 @@ impl fmt::Debug for Kind {
             Self::Own(_) => "Own",
             Self::Backend(_) => "Backend",
             Self::Tunnel(_) => "Tunnel",
+            Self::Compressed(_) => "Compressed",
             #[cfg(test)]
             Self::Test(_) => "Test",
         })
@@ -87,6 +96,12 @@ impl ResponseBody {
         Self { kind: Kind::Test(body::boxed(body)), observer: None, input: None }
     }
 
+    /// Compresses the body from now on. An observer that is set later counts the compressed bytes.
+    pub fn compress(&mut self, encoding: Encoding, slot: EncoderSlot) {
+        let source = std::mem::replace(self, Self::own(Bytes::new()));
+        self.kind = Kind::Compressed(Box::new(CompressedBody::new(source, encoding, slot)));
+    }
+
     /// Sets the destination of the client's data after an upgrade.
     pub(crate) fn set_input(&mut self, input: UpgradeInput) {
         self.input = Some(input);
@@ -109,6 +124,7 @@ impl ResponseBody {
     pub fn accepted(&self) -> Option<Moment> {
         match &self.kind {
             Kind::Tunnel(body) => body.accepted(),
+            Kind::Compressed(body) => body.accepted(),
             _ => None,
         }
     }
@@ -123,6 +139,7 @@ impl ResponseBody {
                 Poll::Ready(frame.map(|frame| frame.map(body::strip_unsafe_trailers)))
             }
             Kind::Tunnel(body) => body.as_mut().poll_frame(cx),
+            Kind::Compressed(body) => body.poll_frame(cx),
             #[cfg(test)]
             Kind::Test(body) => body.as_mut().poll_frame(cx),
         }
@@ -164,6 +181,7 @@ impl Body for ResponseBody {
             Kind::Own(body) => body.is_end_stream(),
             Kind::Backend(body) => body.is_end_stream(),
             Kind::Tunnel(body) => body.is_end_stream(),
+            Kind::Compressed(body) => body.is_end_stream(),
             #[cfg(test)]
             Kind::Test(body) => body.is_end_stream(),
         }
@@ -174,6 +192,7 @@ impl Body for ResponseBody {
             Kind::Own(body) => body.size_hint(),
             Kind::Backend(body) => body.size_hint(),
             Kind::Tunnel(body) => body.size_hint(),
+            Kind::Compressed(_) => SizeHint::default(),
             #[cfg(test)]
             Kind::Test(body) => body.size_hint(),
         }

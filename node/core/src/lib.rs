@@ -8,6 +8,7 @@ pub mod backlog;
 pub mod budget;
 pub mod change_log;
 mod codec;
+pub mod compression;
 pub mod config;
 pub mod decide;
 pub mod document;

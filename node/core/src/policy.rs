@@ -17,6 +17,7 @@ mod certificate_requirements;
 mod claims;
 mod client_certificate;
 mod client_country;
+mod compression;
 mod consumer_name;
 mod content;
 mod gate;
@@ -33,6 +34,7 @@ pub use certificate_requirements::{
 pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim, HostPattern, HostPatternError};
 pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
 pub use client_country::ClientCountry;
+pub use compression::{Compression, Encoding, MediaTypePattern, MediaTypePatternError};
 pub use consumer_name::{ConsumerName, ConsumerNameError};
 pub use content::{Content, ContentCondition, ContentRule, CookieClaim, PoolShare, QueryClaim, TrafficSplit};
 pub(crate) use gate::is_same_name;

@@ -122,6 +122,10 @@ fn changes(route: &GateRoute, request: &Hypothesis<'_>) -> impl Iterator<Item = 
             let credentials = if cors.table.credentials { ", with credentials" } else { "" };
             ("cors", &cors.path_prefix, format!("pages of {}{credentials}", origins.join(", ")))
         }),
+        route.compression.as_ref().map(|compression| {
+            let names: Vec<_> = compression.table.encodings.iter().map(|encoding| encoding.name()).collect();
+            ("compression", &compression.path_prefix, names.join(", "))
+        }),
     ];
     stages.into_iter().flatten().map(|(name, prefix, detail)| stage(name, prefix, APPLIES, detail))
 }

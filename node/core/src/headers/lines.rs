@@ -176,7 +176,7 @@ impl Headers {
 
     /// Adds an element to a header that is a list. All of its lines become one, in which commas separate
     /// them.
-    pub(super) fn append_element(&mut self, name: &str, element: &[u8]) {
+    pub(crate) fn append_element(&mut self, name: &str, element: &[u8]) {
         let start = self.text.len();
         if !self.may_repeat
             && let Some(at) = self.lines.iter().position(|line| line.is_named(name, &self.text))

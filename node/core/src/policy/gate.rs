@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::Method;
 
-use super::{Digest, PathPrefix, RequestLimits};
+use super::{Compression, Digest, PathPrefix, RequestLimits};
 
 mod access;
 mod ask;
@@ -75,6 +75,8 @@ pub struct GateRoute {
     pub ask: Option<Inherited<Ask>>,
     /// The pages that replace error responses.
     pub error_pages: Option<Inherited<ErrorPages>>,
+    /// Which responses are compressed.
+    pub compression: Option<Inherited<Compression>>,
     /// The limits that replace the tenant's.
     pub limits: Option<Inherited<RequestLimits>>,
 }
@@ -151,6 +153,12 @@ impl Gate {
     /// Returns the external authorizer of a request.
     pub fn ask(&self, routes: &MatchedRoutes) -> Option<&Ask> {
         self.restricting(routes).find_map(|route| Some(&route.ask.as_ref()?.table))
+    }
+
+    /// Returns the compression of a response. A route without it may protect secrets, so that is a restriction.
+    pub fn compression(&self, routes: &MatchedRoutes) -> Option<&Compression> {
+        let exact = self.route(routes.exact).compression.as_ref()?;
+        self.restricting(routes).all(|route| route.compression.is_some()).then_some(&exact.table)
     }
 
     /// Returns the route at `index`.

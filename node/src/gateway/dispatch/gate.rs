@@ -88,6 +88,9 @@ impl Pending {
     pub(in crate::gateway) fn finish(&self, response: &mut Response<ResponseBody>) {
         if let Some(gate) = self.gate() {
             gate.finish(&self.facts.request, self.is_secure(), response);
+            if let Some(settings) = gate.gate.compression(gate.routes) {
+                self.gateway.compress(settings, &self.facts.request, response);
+            }
         }
     }
 

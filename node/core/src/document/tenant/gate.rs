@@ -12,6 +12,7 @@ use crate::policy::{Claim, Consumers, Digest, Gate, GateRoute, HostPattern, Path
 
 mod access;
 mod ask;
+mod compression;
 mod consumers;
 mod cors;
 mod headers;
@@ -44,7 +45,7 @@ pub(in crate::document) enum TableName {
 }
 
 /// The keys of the gate that both tenants and routes have.
-pub(super) const SHARED_KEYS: &str = "access networks cors headers respond ask error_pages";
+pub(super) const SHARED_KEYS: &str = "access networks cors headers respond ask error_pages compression";
 /// The keys of the gate that only routes have.
 pub(super) const ROUTE_KEYS: &str = "rewrite limits";
 /// The keys of the gate that only tenants have.

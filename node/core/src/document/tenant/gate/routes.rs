@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::reader::GateReader;
-use super::{access, ask, cors, headers, is_in_route, networks, pages};
+use super::{access, ask, compression, cors, headers, is_in_route, networks, pages};
 use crate::document::diagnostics::{Diagnostics, shortened};
 use crate::document::table_reader::Table;
 use crate::document::toml_tree::Node;
@@ -67,6 +67,9 @@ fn shared_tables(
     replace(&mut route.respond, prefix, table, "respond", |node| pages::respond(reader, node, prefix));
     replace(&mut route.ask, prefix, table, "ask", |node| ask::read(reader, node));
     replace(&mut route.error_pages, prefix, table, "error_pages", |node| pages::error_pages(reader, node));
+    replace(&mut route.compression, prefix, table, "compression", |node| {
+        compression::read(diagnostics, node)
+    });
     route
 }
 

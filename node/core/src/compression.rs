@@ -1,0 +1,143 @@
+//! Decides whether a response is compressed, and adapts its headers.
+
+use http::StatusCode;
+
+use crate::headers::Headers;
+use crate::policy::{Compression, Encoding};
+
+mod accept_encoding;
+
+/// The properties of a request that determine the encoding of its response.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Negotiation {
+    encoding: Option<Encoding>,
+    /// Whether the client revalidates a response with a strong `ETag`, which was therefore not compressed.
+    has_strong_validator: bool,
+}
+
+impl Negotiation {
+    /// Reads the headers of a request as the client has sent them.
+    pub fn new(settings: &Compression, request: &Headers) -> Self {
+        let encoding = accept_encoding::select(request, &settings.encodings);
+        let has_weak_validator = elements(request, "if-none-match").any(|tag| tag.starts_with(b"W/"));
+        Self {
+            encoding: encoding.filter(|_| !forbids_transformation(request)),
+            has_strong_validator: request.contains("if-none-match") && !has_weak_validator,
+        }
+    }
+
+    /// Adapts the headers of a response, and returns the encoding that its body must get. `body_bytes` is
+    /// the length of the body if that is known without `Content-Length`.
+    ///
+    /// The method is irrelevant, so that a response to `HEAD` gets the headers of one to `GET`.
+    pub fn apply(
+        self,
+        settings: &Compression,
+        status: StatusCode,
+        response: &mut Headers,
+        body_bytes: Option<u64>,
+    ) -> Option<Encoding> {
+        if !is_negotiable(settings, status, response, body_bytes) {
+            return None;
+        }
+        add_vary(response);
+        let encoding = self.encoding?;
+        match status {
+            // Ranges refer to the bytes of the backend.
+            _ if status == StatusCode::PARTIAL_CONTENT || response.contains("content-range") => None,
+            StatusCode::NOT_MODIFIED if self.has_strong_validator => None,
+            StatusCode::NOT_MODIFIED => {
+                describe_encoded(response);
+                None
+            }
+            _ => {
+                describe_encoded(response);
+                response.insert("content-encoding", encoding.name());
+                Some(encoding)
+            }
+        }
+    }
+
+    /// Returns the negotiation for a response that cannot be compressed now.
+    pub fn without_encoding(self) -> Self {
+        Self { encoding: None, ..self }
+    }
+}
+
+/// The headers and trailers with digests of the uncompressed content.
+pub const DIGESTS: [&str; 4] = ["content-digest", "repr-digest", "digest", "content-md5"];
+
+/// Returns whether the complete response would be compressed for a client that accepts it. 206 and 304
+/// responses do not always show that; they count unless their headers rule it out.
+fn is_negotiable(
+    settings: &Compression,
+    status: StatusCode,
+    response: &Headers,
+    body_bytes: Option<u64>,
+) -> bool {
+    let is_encoded =
+        elements(response, "content-encoding").any(|name| !name.eq_ignore_ascii_case(b"identity"));
+    // A signature (RFC 9421) may cover the headers that compression changes.
+    if is_encoded || forbids_transformation(response) || response.contains("signature-input") {
+        return false;
+    }
+    let media_type = response.get("content-type").and_then(|value| value.split(|byte| *byte == b';').next());
+    let media_type = media_type.map(<[u8]>::trim_ascii);
+    let is_included = |media_type: &[u8]| {
+        !is_stream(media_type) && settings.content_types.iter().any(|pattern| pattern.matches(media_type))
+    };
+    match status.as_u16() {
+        100..200 | 204 | 205 => false,
+        206 | 304 => media_type.is_none_or(|name| is_included(name) || name.eq_ignore_ascii_case(RANGES)),
+        _ => {
+            let declared =
+                response.get("content-length").and_then(|value| str::from_utf8(value).ok()?.parse().ok());
+            media_type.is_some_and(is_included)
+                && declared.or(body_bytes).is_none_or(|bytes| bytes >= settings.body_bytes_min.into())
+        }
+    }
+}
+
+/// Returns whether a media type is that of an event stream or of gRPC, which are never compressed.
+pub(crate) fn is_stream(media_type: &[u8]) -> bool {
+    media_type.eq_ignore_ascii_case(b"text/event-stream")
+        || media_type.get(..GRPC.len()).is_some_and(|start| start.eq_ignore_ascii_case(GRPC))
+}
+
+fn forbids_transformation(headers: &Headers) -> bool {
+    elements(headers, "cache-control").any(|directive| directive.eq_ignore_ascii_case(b"no-transform"))
+}
+
+fn add_vary(response: &mut Headers) {
+    if !elements(response, "vary").any(|name| name == b"*" || name.eq_ignore_ascii_case(b"accept-encoding")) {
+        // Some caches read only one line of this header.
+        response.append_element("vary", b"Accept-Encoding");
+    }
+}
+
+/// Removes or weakens the headers that describe the exact bytes of the uncompressed body.
+fn describe_encoded(response: &mut Headers) {
+    for name in ["content-length", "accept-ranges"].into_iter().chain(DIGESTS) {
+        response.remove(name);
+    }
+    match response.get("etag") {
+        Some(tag) if tag.starts_with(b"\"") => response.insert("etag", [b"W/", tag].concat()),
+        // A tag without quotes has no weak form.
+        Some(tag) if !tag.starts_with(b"W/") => response.remove("etag"),
+        _ => {}
+    }
+}
+
+/// Returns the non-empty elements of a comma-separated list over all its lines.
+fn elements<'h>(headers: &'h Headers, name: &'h str) -> impl Iterator<Item = &'h [u8]> {
+    let elements = headers.get_all(name).flat_map(|line| line.split(|byte| *byte == b','));
+    elements.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty())
+}
+
+/// The beginning of the media types of gRPC and gRPC-Web.
+const GRPC: &[u8] = b"application/grpc";
+/// The media type of a response with several ranges.
+const RANGES: &[u8] = b"multipart/byteranges";
+
+#[cfg(test)]
+mod tests;

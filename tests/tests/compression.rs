@@ -1,0 +1,170 @@
+//! Compressed responses, from a backend of the edge's region and through a tunnel.
+
+use std::process::Command;
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_tests::{Connection, Fleet, SingleBackendFleet, TestRequest, raw_backend, read_head, run_test};
+use http::Method;
+use http_body_util::BodyExt;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+
+#[test]
+fn curl_decodes_every_encoding() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, _) = fleet().await;
+        for (region, version) in
+            ["eu-central", "us-east"].into_iter().flat_map(|region| VERSIONS.map(|v| (region, v)))
+        {
+            for (encoding, path) in
+                ["gzip", "br", "zstd"].into_iter().flat_map(|name| [(name, "/"), (name, "/chunked")])
+            {
+                let mut curl = Command::new("curl");
+                curl.args([
+                    "--silent",
+                    "--noproxy",
+                    "*",
+                    "--compressed",
+                    version,
+                    "-H",
+                    "host: shop.example",
+                ]);
+                curl.args(["--write-out", "%{stderr}%header{content-encoding} %{size_download}"]);
+                curl.args([
+                    "-H",
+                    &format!("accept-encoding: {encoding}"),
+                    &format!("http://{}{path}", fleet.edge(region)),
+                ]);
+                let output = tokio::task::spawn_blocking(move || curl.output())
+                    .await
+                    .unwrap()
+                    .expect("curl is installed");
+                let report = String::from_utf8(output.stderr).unwrap();
+                let case = format!("{region} {version} {path}: {report}");
+                assert!(output.status.success() && output.stdout == document().as_bytes(), "{case}");
+                let (used, bytes) = report.split_once(' ').unwrap();
+                assert!(used == encoding && bytes.parse::<usize>().unwrap() < document().len() / 5, "{case}");
+            }
+        }
+    });
+}
+
+#[test]
+fn head_and_not_modified_agree_with_get() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, _) = fleet().await;
+        for mut connection in connections(&fleet).await {
+            let get = connection.ask(&request(Method::GET, "/")).await.unwrap();
+            let head = connection.ask(&request(Method::HEAD, "/")).await.unwrap();
+            let revalidation = request(Method::GET, "/").header("if-none-match", "W/\"v1\"");
+            let unchanged = connection.ask(&revalidation).await.unwrap();
+            for response in [&get, &head, &unchanged] {
+                let found =
+                    ["etag", "vary", "content-length", "accept-ranges"].map(|name| response.header(name));
+                assert_eq!(found, [Some("W/\"v1\""), Some("Accept-Encoding"), None, None]);
+            }
+            assert_eq!([&get, &head].map(|response| response.header("content-encoding")), [Some("gzip"); 2]);
+            assert_eq!((unchanged.status.as_u16(), head.body.len()), (304, 0));
+        }
+    });
+}
+
+#[test]
+fn excluded_responses_keep_their_bytes() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, _) = fleet().await;
+        for mut connection in connections(&fleet).await {
+            let requests = ["/events", "/range", "/plain", "/strict"].map(|path| request(Method::GET, path));
+            for request in requests.into_iter().chain([TestRequest::get("shop.example", "/")]) {
+                let response = connection.ask(&request).await.unwrap();
+                let found = ["content-encoding", "etag"].map(|name| response.header(name));
+                assert_eq!(found, [None, Some("\"v1\"")], "{request:?}");
+                assert!(response.body == document(), "{request:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn paused_response_is_flushed_and_keeps_its_trailers_or_its_error() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, resume) = fleet().await;
+        for path in ["/paused", "/broken"] {
+            for mut connection in connections(&fleet).await {
+                let request = request(Method::GET, path).header("te", "trailers");
+                let response = connection.start(request.request()).await.unwrap();
+                assert_eq!(response.headers()["content-encoding"], "gzip");
+                let (mut body, mut received) = (response.into_body(), Vec::new());
+                while !received.ends_with(SYNC_FLUSH) {
+                    received.extend(body.frame().await.unwrap().unwrap().into_data().unwrap());
+                }
+                resume.notify_one();
+                let trailer =
+                    body.collect().await.ok().map(|rest| rest.trailers().unwrap()["x-rows"].clone());
+                assert_eq!(trailer, (path == "/paused").then(|| 1.into()));
+            }
+        }
+    });
+}
+
+/// Starts a fleet. The returned value lets the backend continue a paused response.
+async fn fleet() -> (Fleet, Rc<Notify>) {
+    let resume = Rc::new(Notify::new());
+    let paused = Rc::clone(&resume);
+    let backend = raw_backend(move |stream| serve(stream, Rc::clone(&paused))).await;
+    let rules = "compression = true\nroute = [{ path_prefix = \"/plain\", compression = false }, \
+                 { path_prefix = \"/strict\", compression = { encodings = [\"br\"] } }]";
+    (SingleBackendFleet { rules, ..SingleBackendFleet::default() }.fleet("shop", backend).await, resume)
+}
+
+/// Opens an HTTP/1.1 and an HTTP/2 connection to each region.
+async fn connections(fleet: &Fleet) -> Vec<Connection> {
+    let mut connections = Vec::new();
+    for edge in ["eu-central", "us-east"].map(|region| fleet.edge(region)) {
+        connections.push(Connection::open(edge).await.expect("a connection"));
+        connections.push(Connection::open_http2(edge).await.expect("a connection"));
+    }
+    connections
+}
+
+fn request(method: Method, path: &str) -> TestRequest {
+    TestRequest::with(method, "shop.example", path, "").header("accept-encoding", "gzip")
+}
+
+fn document() -> String {
+    let rows: Vec<_> =
+        (0..10_000).map(|id| format!("{{\"id\":{id},\"customer\":\"customer-{}\"}}", id % 97)).collect();
+    rows.join("\n")
+}
+
+/// Responds to one request according to its path.
+async fn serve(mut stream: TcpStream, resume: Rc<Notify>) {
+    let request = read_head(&mut stream).await;
+    let path = request.split(' ').nth(1).expect("a request line");
+    let (document, is_head) = (document(), request.starts_with("HEAD"));
+    let whole = format!("content-length: {}\r\n\r\n{}", document.len(), if is_head { "" } else { &document });
+    let chunk = |data: &str| format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n{data}\r\n", data.len());
+    let json = "content-type: application/json\r\naccept-ranges: bytes";
+    let (status, rest) = match path {
+        _ if request.contains("if-none-match") => (304, "\r\n".to_owned()),
+        "/events" => (200, format!("content-type: text/event-stream\r\n{whole}")),
+        "/range" => (206, format!("{json}\r\ncontent-range: bytes 0-{}/*\r\n{whole}", document.len() - 1)),
+        "/chunked" => (200, format!("{json}\r\n{}0\r\n\r\n", chunk(&document))),
+        "/paused" | "/broken" => (200, format!("{json}\r\n{}", chunk("first row"))),
+        _ => (200, format!("{json}\r\n{whole}")),
+    };
+    let response = format!("HTTP/1.1 {status} Status\r\nconnection: close\r\netag: \"v1\"\r\n{rest}");
+    stream.write_all(response.as_bytes()).await.expect("the node reads the response");
+    if matches!(path, "/paused" | "/broken") {
+        resume.notified().await;
+    }
+    if path == "/paused" {
+        stream.write_all(b"0\r\nx-rows: 1\r\n\r\n").await.expect("the node reads the trailers");
+    }
+}
+
+const VERSIONS: [&str; 2] = ["--http1.1", "--http2-prior-knowledge"];
+/// The end of the empty block that follows flushed data in gzip.
+const SYNC_FLUSH: &[u8] = &[0, 0, 0xff, 0xff];
