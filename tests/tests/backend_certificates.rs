@@ -72,6 +72,24 @@ fn missing_certificate_is_reported_and_changed_files_are_reloaded() {
     });
 }
 
+#[test]
+fn document_cannot_reveal_a_private_key_through_errors() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, _) = prepare("").await;
+        let file = fleet.documents().join("tenants/anonymous.toml");
+        let document = fs::read_to_string(&file).unwrap();
+        fs::write(&file, format!("networks.deny = [\"file:backend.key\"]\n{document}")).unwrap();
+        let stderr =
+            run(["check".to_owned(), fleet.documents().display().to_string()]).await.ended_with(1).stderr;
+        assert!(
+            stderr.contains("anonymous.toml:1:") && stderr.contains("contains a private key"),
+            "{stderr}"
+        );
+        let key = fs::read_to_string(fleet.documents().join("backend.key")).unwrap();
+        assert!(!key.lines().any(|line| stderr.contains(line)), "{stderr}");
+    });
+}
+
 /// Prepares a node with three tenants that share one backend. Two of them name a client certificate.
 async fn prepare(pool: &str) -> (Fleet, Authority) {
     let fleet = Fleet::prepare(Plan::new([EU_CENTRAL])).await;

@@ -18,10 +18,13 @@ pub(super) struct DirectoryFiles {
 
 impl FileReader for DirectoryFiles {
     fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, String> {
-        self.disk
-            .read(&self.directory.join(path), bytes_max)
-            .map(Bytes::from)
-            .map_err(|error| error.to_string())
+        let contents =
+            self.disk.read(&self.directory.join(path), bytes_max).map_err(|error| error.to_string())?;
+        // Keys of the node can be next to the documents. Errors quote lines, and the history copies files.
+        if String::from_utf8_lossy(&contents).contains(PRIVATE_KEY_LABEL) {
+            return Err("it contains a private key, and documents must not refer to such files".to_owned());
+        }
+        Ok(contents.into())
     }
 
     fn name(&self, path: &str) -> String {
@@ -32,3 +35,6 @@ impl FileReader for DirectoryFiles {
         parse_authorities(contents)
     }
 }
+
+/// The end of the first line of every kind of private key in PEM.
+const PRIVATE_KEY_LABEL: &str = "PRIVATE KEY-----";
