@@ -44,6 +44,8 @@ pub(crate) enum Purpose {
     Fault = 6,
     /// What crashes leave of unsynced files.
     Disk = 7,
+    /// The keys of token issuers and of their certificates.
+    Issuer = 8,
 }
 
 /// Returns a generator that depends only on the seed, the purpose and `path`.

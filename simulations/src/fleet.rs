@@ -24,14 +24,16 @@ pub(crate) mod backend;
 pub(crate) mod client;
 pub(crate) mod geo;
 pub(crate) mod history;
+pub(crate) mod issuer;
 mod machine;
 
 use crate::plan::{self, ACCESS_LOG, ADMIN_PORT, BACKEND_PORT, GEO, HOME, NodePlan, Role, tenant_path};
-pub use crate::plan::{BudgetPlan, FleetPlan, RegionPlan, TenantPlan};
+pub use crate::plan::{BudgetPlan, FleetPlan, IssuerPlan, RegionPlan, TenantPlan};
 pub(crate) use crate::plan::{HTTP_PORT, MESH, MESH_PORT};
 pub use backend::ReceivedRequest;
 use backend::{Journal, Site};
 pub use client::Answer;
+use issuer::Issuer;
 pub use machine::Machine;
 
 /// A running fleet. Dropping it stops all its processes.
@@ -44,6 +46,7 @@ pub struct Fleet {
     travellers: RefCell<BTreeMap<(String, Option<Country>), Host>>,
     handover: EnvelopeStore,
     journal: Journal,
+    issuers: Vec<Issuer>,
     _backends: Vec<Process>,
 }
 
@@ -65,14 +68,24 @@ impl Fleet {
                 backends.push(backend::start(site, region, &journal)?);
             }
         }
+        let issuers = issuer::start_all(simulation, plan)?;
         let mut machines = BTreeMap::new();
-        for (node, host, image) in hosts(simulation, plan)? {
+        for (node, host, image) in hosts(simulation, plan, &issuers)? {
             machines.insert(node.name, Machine::new(host, &node.region.name, image, &handover));
         }
         let (simulation, plan) = (simulation.clone(), plan.clone());
         let travellers = RefCell::default();
-        let fleet =
-            Self { simulation, plan, machines, clients, travellers, handover, journal, _backends: backends };
+        let fleet = Self {
+            simulation,
+            plan,
+            machines,
+            clients,
+            travellers,
+            handover,
+            journal,
+            issuers,
+            _backends: backends,
+        };
         fleet.shape_ways();
         fleet.begin_history().await?;
         for machine in fleet.machines().filter(|machine| !machine.is_running()) {
@@ -111,6 +124,11 @@ impl Fleet {
     /// Returns the host of a region's clients, or an error if there is no such region.
     pub fn client(&self, region: &str) -> io::Result<&Host> {
         self.clients.get(region).ok_or_else(|| absent("region", region))
+    }
+
+    /// Returns an issuer of tokens by name.
+    pub(crate) fn issuer(&self, name: &str) -> Option<&Issuer> {
+        self.issuers.iter().find(|issuer| issuer.name() == name)
     }
 
     /// Returns the plan that the fleet was started from.
@@ -161,15 +179,8 @@ impl Fleet {
     }
 
     /// Replaces a tenant document on a node's disk.
-    pub(crate) fn put_document(
-        &self,
-        node: &str,
-        tenant: &str,
-        version: u64,
-        residency: &str,
-    ) -> io::Result<()> {
-        let tenant = self.plan.tenant(tenant).ok_or_else(|| absent("tenant", tenant))?;
-        let document = self.plan.tenant_document(tenant, version, residency);
+    pub(crate) fn put_document(&self, node: &str, tenant: &TenantPlan, version: u64) -> io::Result<()> {
+        let document = self.plan.tenant_document(tenant, version);
         self.machine(node)?.host().disk().put(format!("{HOME}/{}", tenant_path(&tenant.id)), document);
         Ok(())
     }
@@ -322,7 +333,11 @@ fn backend_site(simulation: &Simulation, host: &Host) -> Site {
 type Image = Vec<(String, Vec<u8>)>;
 
 /// Creates the host of every node and the initial files of its disk.
-fn hosts(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Vec<(NodePlan, Host, Image)>> {
+fn hosts(
+    simulation: &Simulation,
+    plan: &FleetPlan,
+    issuers: &[Issuer],
+) -> io::Result<Vec<(NodePlan, Host, Image)>> {
     let nodes = plan.nodes();
     for node in &nodes {
         simulation.name(&node.dns_name(), &[node.address]);
@@ -331,7 +346,7 @@ fn hosts(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Vec<(NodePlan,
     let database = geo::database();
     let mesh = MESH.parse().map_err(io::Error::other)?;
     let (documents, settings) = match plan.history_voters {
-        0 => (plan.documents(), String::new()),
+        0 => (issuer::with_authorities(plan.documents(), issuers), String::new()),
         _ => (Vec::new(), history::settings()?),
     };
     let mut authority = None;

@@ -12,6 +12,10 @@ use rand::rngs::SmallRng;
 use crate::chance::{Purpose, generator};
 use crate::scenario::Scenario;
 
+mod consumers;
+
+pub use consumers::text_with_consumers;
+
 /// Reads the scenario that was generated for a seed.
 pub fn parse(seed: u64, text: String) -> io::Result<Scenario> {
     let name = format!("generated-{seed}");

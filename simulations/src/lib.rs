@@ -9,6 +9,7 @@
 mod chance;
 pub mod cli;
 mod clock;
+mod credentials;
 mod disk;
 mod entropy;
 pub mod fleet;

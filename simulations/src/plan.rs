@@ -22,6 +22,19 @@ pub struct FleetPlan {
     /// The number of voters of the history that the nodes get their documents from, each in another
     /// region; 0 if documents are files.
     pub history_voters: u8,
+    /// The issuers of tokens.
+    pub issuers: Vec<IssuerPlan>,
+}
+
+/// An OIDC issuer.
+#[derive(Debug, Clone)]
+pub struct IssuerPlan {
+    /// Its name, which is the first label of its host name.
+    pub name: String,
+    /// The location of its host.
+    pub coordinates: Coordinates,
+    /// How long its tokens are valid.
+    pub token_lifetime: Duration,
 }
 
 /// A region. Its nodes are named `<region>-1`, `<region>-2` and so on.
@@ -50,6 +63,8 @@ pub struct TenantPlan {
     pub id: String,
     /// The lines of its document's residency table.
     pub residency: String,
+    /// The top-level lines of its document that contain request policies.
+    pub gate: String,
     /// The regions where the tenant has a pool.
     pub pools: Vec<String>,
     /// How long a backend may take to start its response; the product's default if `None`.
@@ -75,17 +90,12 @@ impl TenantPlan {
         format!("{}.example", self.id)
     }
 
-    /// Returns version `version` of the tenant's document with the rules `residency`. `backends` returns
-    /// the backend addresses of a region; a region without addresses gets no pool.
-    pub fn document(
-        &self,
-        version: u64,
-        residency: &str,
-        backends: impl Fn(&str) -> Vec<SocketAddr>,
-    ) -> String {
+    /// Returns version `version` of the tenant's document. `backends` returns the backend addresses of a
+    /// region; a region without addresses gets no pool.
+    pub fn document(&self, version: u64, backends: impl Fn(&str) -> Vec<SocketAddr>) -> String {
+        let Self { id, residency, gate, .. } = self;
         let mut text = format!(
-            "version = {version}\nid = \"{}\"\n\n[[match]]\nhost = \"{}\"\n\n[residency]\n{residency}\n",
-            self.id,
+            "version = {version}\nid = \"{id}\"\n{gate}\n[[match]]\nhost = \"{}\"\n\n[residency]\n{residency}\n",
             self.host(),
         );
         for region in &self.pools {
@@ -153,6 +163,14 @@ impl FleetPlan {
         self.regions.iter().find(|region| region.node_names().any(|name| name == node))
     }
 
+    /// Returns the address of a node in memory.
+    pub(crate) fn address_of(&self, node: &str) -> Option<IpAddr> {
+        (1..).zip(&self.regions).find_map(|(number, region)| {
+            let (position, _) = (1..=region.nodes).zip(region.node_names()).find(|(_, name)| name == node)?;
+            Some(address(number, Role::Node(position)))
+        })
+    }
+
     /// Returns the names of all nodes, by region.
     pub fn node_names(&self) -> impl Iterator<Item = String> {
         self.regions.iter().flat_map(RegionPlan::node_names)
@@ -195,14 +213,14 @@ impl FleetPlan {
     /// Returns the first versions of all documents, with their paths in the directory of documents.
     pub(crate) fn documents(&self) -> Vec<(String, String)> {
         let tenants = self.tenants.iter().map(|tenant| {
-            let text = self.tenant_document(tenant, FIRST_VERSION, &tenant.residency);
+            let text = self.tenant_document(tenant, FIRST_VERSION);
             (tenant_path(&tenant.id), text)
         });
         std::iter::once(("fleet.toml".to_owned(), self.document())).chain(tenants).collect()
     }
 
     /// Returns a tenant document for a fleet in memory.
-    pub(crate) fn tenant_document(&self, tenant: &TenantPlan, version: u64, residency: &str) -> String {
+    pub(crate) fn tenant_document(&self, tenant: &TenantPlan, version: u64) -> String {
         let backends = |name: &str| {
             let found = (1..).zip(&self.regions).find(|(_, region)| region.name == name);
             let addresses = found.map(|(number, region)| {
@@ -211,7 +229,7 @@ impl FleetPlan {
             let addresses = addresses.into_iter().flatten();
             addresses.map(|address| SocketAddr::new(address, BACKEND_PORT)).collect()
         };
-        tenant.document(version, residency, backends)
+        tenant.document(version, backends)
     }
 
     /// Returns the DNS names of the seeds that every node is configured with: all nodes of a small
@@ -305,6 +323,21 @@ pub(crate) fn tenant_path(tenant: &str) -> String {
 /// Returns the DNS name of a node.
 pub(crate) fn dns_name(node: &str) -> String {
     format!("{node}.nodes.example")
+}
+
+/// Returns the DNS name of an issuer.
+pub(crate) fn issuer_host(issuer: &str) -> String {
+    format!("{issuer}.issuers.example")
+}
+
+/// Returns the URL by which an issuer identifies itself.
+pub(crate) fn issuer_url(issuer: &str) -> String {
+    format!("https://{}", issuer_host(issuer))
+}
+
+/// Returns the path of the certificate of an issuer's authority in the directory of documents.
+pub(crate) fn issuer_ca_path(issuer: &str) -> String {
+    format!("issuer-{issuer}.pem")
 }
 
 /// The purpose of a host in a region.

@@ -30,6 +30,7 @@ mod publications;
 pub(crate) mod recorder;
 mod records;
 mod truth;
+mod wallet;
 mod watch;
 
 use documents::UsedDocuments;
@@ -37,6 +38,7 @@ use driver::Driver;
 use memory::Memory;
 use recorder::EventRecorder;
 use truth::GroundTruth;
+use wallet::Wallet;
 
 /// The state that all tasks of a run share.
 struct RunContext {
@@ -50,6 +52,8 @@ struct RunContext {
     samples: RefCell<Vec<Sample>>,
     /// When each load's requests were sent, by request number.
     sent: RefCell<Vec<Vec<Duration>>>,
+    /// The credentials of each load's requests.
+    wallets: RefCell<Vec<Wallet>>,
     /// The number of requests whose clients are still waiting.
     waiting: Cell<u64>,
     /// The number of invariant checks so far.
@@ -139,6 +143,7 @@ pub(crate) async fn perform(
     let zero = Instant::now();
     let (samples, waiting, invariant_checks) = Default::default();
     let sent = RefCell::new(vec![Vec::new(); scenario.loads.len()]);
+    let wallets = RefCell::new(scenario.loads.iter().map(|load| Wallet::new(&scenario, load)).collect());
     let stage = Rc::new(RunContext {
         scenario,
         seed,
@@ -148,6 +153,7 @@ pub(crate) async fn perform(
         truth,
         samples,
         sent,
+        wallets,
         waiting,
         invariant_checks,
         documents,
@@ -173,6 +179,15 @@ impl RunContext {
     /// Returns the time since load began.
     fn now(&self) -> Duration {
         self.zero.elapsed()
+    }
+
+    /// Returns how often the fleet is observed. Where hours pass while an issuer is down, the `usual`
+    /// interval would cost more than the nodes do.
+    fn look_interval(&self, usual: Duration) -> Duration {
+        let Scenario { fleet, duration, .. } = &self.scenario;
+        let is_long =
+            *duration >= LONG_DURATION_MIN && !fleet.issuers.is_empty() && fleet.history_voters == 0;
+        if is_long { LONG_LOOK_INTERVAL } else { usual }
     }
 
     /// Counts an invariant check.
@@ -249,6 +264,8 @@ pub(crate) const SETTLING: Duration = Duration::from_secs(4);
 /// How long serving nodes may continue to process requests that clients have given up.
 const AFTERMATH: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const LONG_DURATION_MIN: Duration = Duration::from_mins(10);
+const LONG_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum duration of a scenario whose requests are counted in short intervals.
 const FINE_DURATION_MAX: Duration = Duration::from_mins(2);
 const FINE_BUCKET: Duration = Duration::from_millis(250);

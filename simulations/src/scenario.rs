@@ -12,11 +12,14 @@ use graticule_node_core::document::{Diagnostic, Source};
 
 use crate::plan::FleetPlan;
 
+mod caller;
 mod context;
 mod documents;
 mod fault;
 mod fleet;
 mod form;
+mod gate;
+mod issuer;
 mod load;
 mod objective;
 mod period;
@@ -27,7 +30,10 @@ mod table;
 mod timed_fault;
 mod values;
 
+pub use caller::{Caller, Shows};
 pub use fault::{BackendFault, Checks, DiskFate, Fault, GeoFault, LinkImpairment};
+pub use gate::{Access, Consumer, Gate, Networks, Requirement, Route};
+pub use issuer::IssuerFault;
 pub use load::{Arrivals, Load};
 pub(crate) use load::{MARK, marked};
 pub use objective::{Demand, Objective};
@@ -54,6 +60,8 @@ pub struct Scenario {
     pub fleet: FleetPlan,
     /// The location of the regions in the scenario file.
     pub regions_location: Location,
+    /// The location of the issuers in the scenario file.
+    pub issuers_location: Location,
     /// Every tenant's rules, parsed independently of the node in order to verify it.
     pub rules: BTreeMap<String, Rules>,
     /// The requests to send.

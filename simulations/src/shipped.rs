@@ -1,7 +1,10 @@
-//! The scenarios that come with the program, from `simulations/scenarios`.
+//! The scenarios that come with the program, from `simulations/scenarios`, and from `simulations/consumers`
+//! those that are too long to run with many seeds.
 
 /// Names and texts of the scenarios, ordered by name.
 pub(crate) const SHIPPED: &[(&str, &str)] = &[
+    ("access-narrowed", include_str!("../scenarios/access-narrowed.toml")),
+    ("backend-lost-after-rewrite", include_str!("../scenarios/backend-lost-after-rewrite.toml")),
     ("backends-flap", include_str!("../scenarios/backends-flap.toml")),
     ("budget-follows-demand", include_str!("../scenarios/budget-follows-demand.toml")),
     ("clocks-drift", include_str!("../scenarios/clocks-drift.toml")),
@@ -12,6 +15,9 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("flash-crowd", include_str!("../scenarios/flash-crowd.toml")),
     ("geo-broken", include_str!("../scenarios/geo-broken.toml")),
     ("gray-failure", include_str!("../scenarios/gray-failure.toml")),
+    ("issuer-down-at-start", include_str!("../scenarios/issuer-down-at-start.toml")),
+    ("issuer-down-for-an-hour", include_str!("../consumers/issuer-down-for-an-hour.toml")),
+    ("keys-rotated", include_str!("../scenarios/keys-rotated.toml")),
     ("names-lost", include_str!("../scenarios/names-lost.toml")),
     ("noisy-neighbour", include_str!("../scenarios/noisy-neighbour.toml")),
     ("one-way-loss", include_str!("../scenarios/one-way-loss.toml")),
@@ -33,8 +39,12 @@ mod tests {
 
     #[test]
     fn every_scenario_file_is_included() {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-        let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+        let directories =
+            ["scenarios", "consumers"].map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name));
+        let files = directories
+            .iter()
+            .flat_map(|directory| fs::read_dir(directory).unwrap())
+            .map(|entry| entry.unwrap().path());
         let mut files: Vec<_> =
             files.map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned()).collect();
         files.sort();

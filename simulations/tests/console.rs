@@ -41,10 +41,12 @@ fn plan() -> FleetPlan {
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
         history_voters: 0,
+        issuers: Vec::new(),
         tenants: vec![TenantPlan {
             id: "globe".to_owned(),
             residency: "allow = [\"any\"]".to_owned(),
             pools: vec!["eu-central".to_owned(), "us-east".to_owned()],
+            gate: String::new(),
             response_timeout: None,
             budget: None,
         }],

@@ -27,6 +27,7 @@ fn plan(nodes_per_region: u8) -> FleetPlan {
         id: id.to_owned(),
         residency: format!("allow = [\"country:{country}\"]"),
         pools: vec![region.to_owned()],
+        gate: String::new(),
         response_timeout: None,
         budget: None,
     };
@@ -35,6 +36,7 @@ fn plan(nodes_per_region: u8) -> FleetPlan {
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
         history_voters: 0,
+        issuers: Vec::new(),
         tenants: vec![tenant("berlin", "DE", "eu-central"), tenant("boston", "US", "us-east")],
     }
 }

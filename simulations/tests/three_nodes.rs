@@ -42,6 +42,7 @@ fn plan(third: &str) -> FleetPlan {
         id: id.to_owned(),
         residency: residency.to_owned(),
         pools: pools.iter().map(|&region| region.to_owned()).collect(),
+        gate: String::new(),
         response_timeout: None,
         budget: None,
     };
@@ -58,6 +59,7 @@ fn plan(third: &str) -> FleetPlan {
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
         history_voters: 0,
+        issuers: Vec::new(),
         tenants: vec![
             tenant("berlin", "allow = [\"set:EU\"]", &["eu-central"]),
             tenant(

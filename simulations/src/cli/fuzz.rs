@@ -10,6 +10,7 @@ use crate::run::run as rehearse;
 
 /// Run generated faults over a fleet of nine nodes.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct FuzzOptions {
     /// One seed
     #[arg(long, default_value_t = 1, conflicts_with = "seeds", value_parser = value_parser!(u64).range(..=SEED_MAX))]
@@ -27,6 +28,9 @@ pub(super) struct FuzzOptions {
     /// Overload a strict budget, and check that no fault lets the fleet exceed it
     #[arg(long, conflicts_with = "history")]
     budget: bool,
+    /// Rotate keys, stop an issuer for an hour and tighten access rules, on two nodes
+    #[arg(long, conflicts_with_all = ["history", "budget"])]
+    consumers: bool,
     #[command(flatten)]
     shown: ShowOptions,
 }
@@ -36,6 +40,8 @@ pub(super) fn run(options: &FuzzOptions) -> Result<(), Failure> {
         (generated::text_with_history, "graticule-sim fuzz --history")
     } else if options.budget {
         (generated::text_with_budget, "graticule-sim fuzz --budget")
+    } else if options.consumers {
+        (generated::text_with_consumers, "graticule-sim fuzz --consumers")
     } else {
         (generated::text, "graticule-sim fuzz")
     };

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use graticule::task;
 use graticule::world::{Listener, Stream, World};
 use graticule_node_core::headers::X_REQUEST_ID;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -47,6 +47,8 @@ pub struct ReceivedRequest {
     pub request_id: String,
     /// The length of the body.
     pub body_bytes: usize,
+    /// Names and values of the headers other than those that every request has.
+    pub other_headers: Vec<(String, String)>,
 }
 
 /// The requests that all backends have received, in order, and the active backend faults.
@@ -206,7 +208,18 @@ impl Backend {
         let body_bytes = body.collect().await?.to_bytes().len();
         if !is_check {
             let (region, method) = (self.region.clone(), parts.method);
-            let receipt = ReceivedRequest { at, region, host, method, target, via, request_id, body_bytes };
+            let other_headers = other_headers(&parts.headers);
+            let receipt = ReceivedRequest {
+                at,
+                region,
+                host,
+                method,
+                target,
+                via,
+                request_id,
+                body_bytes,
+                other_headers,
+            };
             self.journal.0.receipts.borrow_mut().push(receipt);
         }
         let latency = trouble + if is_check { Duration::ZERO } else { self.latency };
@@ -220,3 +233,23 @@ impl Backend {
         Ok(response)
     }
 }
+
+fn other_headers(headers: &HeaderMap) -> Vec<(String, String)> {
+    let others = headers.iter().filter(|(name, _)| !USUAL_HEADERS.contains(&name.as_str()));
+    others
+        .map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
+        .collect()
+}
+
+/// Headers that every request has. Keeping them would multiply the memory of a long run.
+const USUAL_HEADERS: [&str; 9] = [
+    "content-length",
+    "forwarded",
+    "host",
+    "traceparent",
+    "via",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-proto",
+    "x-request-id",
+];

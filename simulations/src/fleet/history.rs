@@ -13,7 +13,7 @@ use http::{Request, header};
 use http_body_util::Full;
 use serde::de::DeserializeOwned;
 
-use super::{Answer, Fleet};
+use super::{Answer, Fleet, issuer};
 use crate::plan::{FIRST_VERSION, HOME, MESH};
 
 impl Fleet {
@@ -21,7 +21,8 @@ impl Fleet {
     /// other nodes get them from there.
     pub(super) async fn begin_history(&self) -> io::Result<()> {
         let Some(founder) = self.plan.voters().next() else { return Ok(()) };
-        let (machine, documents) = (self.machine(&founder)?, self.plan.documents());
+        let machine = self.machine(&founder)?;
+        let documents = issuer::with_authorities(self.plan.documents(), &self.issuers);
         for (path, text) in &documents {
             machine.host().disk().put(format!("{HOME}/{path}"), text.clone());
         }

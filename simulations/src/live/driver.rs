@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::files;
 use super::fleet::LiveFleet;
-use crate::fleet::{ReceivedRequest, geo};
+use crate::fleet::{ReceivedRequest, TenantPlan, geo};
 use crate::run::driver::{Client, Driver, PeerConditions};
 use crate::run::recorder::EventRecorder;
 use crate::scenario::{BackendFault, GeoFault};
@@ -159,8 +159,8 @@ impl Driver for Live {
         files::replace_geo(&self.fleet.node(node)?.local.home, how)
     }
 
-    fn put_document(&self, node: &str, tenant: &str, version: u64, residency: &str) -> io::Result<()> {
-        self.fleet.put_document(self.fleet.node(node)?, tenant, version, residency)
+    fn put_document(&self, node: &str, tenant: &TenantPlan, version: u64) -> io::Result<()> {
+        self.fleet.put_document(self.fleet.node(node)?, tenant, version)
     }
 
     fn start_backend_fault(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault) {

@@ -20,7 +20,7 @@ use super::whole_lines::WholeLines;
 use super::{Programs, files, janitor};
 use crate::chance::{Purpose, generator};
 use crate::fleet::backend::{self, Journal, Site};
-use crate::fleet::{FleetPlan, MESH};
+use crate::fleet::{FleetPlan, MESH, TenantPlan};
 use crate::run::driver::PeerConditions;
 
 /// A running fleet. On drop, the processes end first, then the network stops, then the files are
@@ -142,23 +142,16 @@ impl LiveFleet {
     /// Replaces all tenant documents of a node by their first versions.
     pub(super) fn restore_documents(&self, node: &LiveNode) -> io::Result<()> {
         let mut tenants = self.plan.tenants.iter();
-        tenants.try_for_each(|tenant| self.put_document(node, &tenant.id, 1, &tenant.residency))
+        tenants.try_for_each(|tenant| self.put_document(node, tenant, 1))
     }
 
     /// Replaces a tenant document of a node.
-    pub(super) fn put_document(
-        &self,
-        node: &LiveNode,
-        tenant: &str,
-        version: u64,
-        residency: &str,
-    ) -> io::Result<()> {
-        let tenant = self.plan.tenant(tenant).ok_or_else(|| absent("tenant", tenant))?;
+    pub(super) fn put_document(&self, node: &LiveNode, tenant: &TenantPlan, version: u64) -> io::Result<()> {
         let backends = |region: &str| {
             let there = self.backends.iter().filter(|backend| backend.region == region);
             there.map(|backend| backend.address).collect()
         };
-        let document = tenant.document(version, residency, backends);
+        let document = tenant.document(version, backends);
         files::replace_document(&node.local.home, &tenant.id, &document)
     }
 

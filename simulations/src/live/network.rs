@@ -85,7 +85,14 @@ mod tests {
             let region = RegionPlan { nodes: 2, ..RegionPlan::new("r", "DE".parse().unwrap(), here) };
             let (regions, tenants) = (vec![region], Vec::new());
             let jitter = Duration::ZERO;
-            let plan = FleetPlan { regions, tenants, requests_in_flight_max: 1, jitter, history_voters: 0 };
+            let plan = FleetPlan {
+                regions,
+                tenants,
+                requests_in_flight_max: 1,
+                jitter,
+                history_voters: 0,
+                issuers: Vec::new(),
+            };
             let network = LiveNetwork::new(&plan, 1);
             let one = UdpSocket::bind("127.0.0.1:0").await.unwrap();
             let other = UdpSocket::bind("127.0.0.1:0").await.unwrap();

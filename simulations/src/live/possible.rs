@@ -14,6 +14,10 @@ pub fn unsupported_in_live(file: &str, scenario: &Scenario) -> Vec<Diagnostic> {
             page.error_with(timed.location, message, HELP);
         }
     }
+    if !scenario.fleet.issuers.is_empty() {
+        let message = "real processes cannot reach simulated issuers: of consumers, only API keys work here";
+        page.error_with(scenario.issuers_location, message, HELP);
+    }
     let nodes = scenario.fleet.node_names().count();
     if nodes > NODES_MAX {
         let message = format!("{nodes} nodes are too many for one machine: there can be {NODES_MAX}");
@@ -59,6 +63,16 @@ mod tests {
         for fault in ["kind = \"crash\"", "kind = \"stall\"", "kind = \"crash\"\ndisk = \"lost\""] {
             assert_eq!(found(2, &format!("{fault}\nnodes = [\"any\"]")), [""; 0], "{fault}");
         }
+    }
+
+    #[test]
+    fn issuers_are_rejected() {
+        let found = found(
+            2,
+            "kind = \"issuer\"\nissuer = \"login\"\nhow = \"down\"\n[issuers.login]\nregion = \"a\"",
+        );
+        let expected = "s.toml:15:2: error: real processes cannot reach simulated issuers";
+        assert!(found.len() == 1 && found[0].starts_with(expected), "{found:?}");
     }
 
     #[test]

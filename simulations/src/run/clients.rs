@@ -30,6 +30,7 @@ pub(super) async fn play(stage: Rc<RunContext>, position: usize) {
         sleep_until(stage.zero + at).await;
         let stage = Rc::clone(&stage);
         stage.sent.borrow_mut()[position].push(stage.now());
+        stage.wallets.borrow_mut()[position].draw(&stage, load);
         stage.waiting.set(stage.waiting.get() + 1);
         task::spawn_detached("client", async move {
             ask(&stage, position, number).await;
@@ -161,6 +162,7 @@ fn request(
     let body = Bytes::from(vec![b'x'; load.body_bytes as usize]);
     let mut request = Request::builder().method(load.method.clone()).uri(target).header(header::HOST, host);
     request = request.header(TRACEPARENT, trace_of(position, number));
+    request = stage.wallets.borrow()[position].present(number, request);
     if let Some(told) = client.told {
         request = request.header(X_FORWARDED_FOR, told.to_string());
     }

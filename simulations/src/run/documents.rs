@@ -126,6 +126,7 @@ fn used(stage: &RunContext, node: &str, before: Option<u64>, document: &Tenant) 
         stage.recorder.note("document", node, format!("uses version {version} of {tenant}"));
         let now = stage.now();
         let document = (signed.rules.clone(), signed.works);
+        stage.truth.borrow_mut().gates.set((node, tenant), version, &signed.rules.gate, now);
         stage.truth.borrow_mut().document_changed((node, tenant), document, now);
     }
 }

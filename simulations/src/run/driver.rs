@@ -20,7 +20,8 @@ use http::Request;
 use http_body_util::Full;
 
 use crate::Link;
-use crate::fleet::{Answer, ReceivedRequest};
+use crate::fleet::issuer::Issuer;
+use crate::fleet::{Answer, ReceivedRequest, TenantPlan};
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
 
@@ -95,11 +96,16 @@ pub(crate) trait Driver {
     fn put_geo(&self, node: &str, how: Option<GeoFault>) -> io::Result<()>;
 
     /// Replaces a tenant document on a node's disk.
-    fn put_document(&self, node: &str, tenant: &str, version: u64, residency: &str) -> io::Result<()>;
+    fn put_document(&self, node: &str, tenant: &TenantPlan, version: u64) -> io::Result<()>;
 
     /// Returns the documents that a node uses, or `None` if it is down or the environment cannot observe
     /// them.
     fn documents(&self, _node: &str) -> Option<Arc<Policy>> {
+        None
+    }
+
+    /// Returns an issuer of tokens, or `None` if the environment has none of this name.
+    fn issuer(&self, _name: &str) -> Option<&Issuer> {
         None
     }
 

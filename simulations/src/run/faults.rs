@@ -15,7 +15,9 @@ use super::truth::life::ProcessState;
 use super::truth::{Component, parts_of};
 use super::{RunContext, documents, publications};
 use crate::fleet::TenantPlan;
-use crate::scenario::{DiskFate, Fault, GeoFault, LinkImpairment, Occurrence, Rules};
+use crate::fleet::issuer::Issuer;
+use crate::plan::FIRST_VERSION;
+use crate::scenario::{DiskFate, Fault, GeoFault, IssuerFault, LinkImpairment, Occurrence, Rules};
 
 mod layers;
 mod ways;
@@ -57,7 +59,7 @@ impl ActiveFault {
         let parts = parts_of(&fault);
         self.stage.truth.borrow_mut().fault_started(&parts, self.number, self.stage.now());
         self.report(self.begin(&fault).await);
-        if let Fault::Upgrade { .. } = fault {
+        if let Fault::Upgrade { .. } | Fault::Issuer { how: IssuerFault::Rotated { .. }, .. } = fault {
             return self.stage.recorder.fault_over(told);
         }
         let Some(ends) = occurrence.ends else { return };
@@ -112,6 +114,7 @@ impl ActiveFault {
                 self.replaced.documents.cover(&(node.clone(), tenant.clone()), self.number, rules.clone());
                 self.publish(node, tenant, rules)
             }),
+            Fault::Issuer { issuer, how } => self.issuer(issuer)?.start_fault(self.number, *how),
         }
     }
 
@@ -136,7 +139,12 @@ impl ActiveFault {
             Fault::Document { nodes, tenant, .. } => {
                 nodes.iter().try_for_each(|node| self.right_document(node, tenant))
             }
+            Fault::Issuer { issuer, .. } => self.issuer(issuer).map(|issuer| issuer.end_fault(self.number)),
         }
+    }
+
+    fn issuer(&self, name: &str) -> io::Result<&Issuer> {
+        self.stage.driver.issuer(name).ok_or_else(|| io::Error::other(format!("there is no issuer `{name}`")))
     }
 
     /// Updates the expected state of a node's process.
@@ -170,6 +178,7 @@ impl ActiveFault {
             self.replaced.documents.clear(&(node.to_owned(), tenant.clone()));
             truth.mark_repaired(&Component::Document(node.to_owned(), tenant.clone()), now);
             truth.set_rules(node, tenant, rules.clone(), now);
+            truth.gates.set((node, tenant), FIRST_VERSION, &rules.gate, now);
         }
         Ok(())
     }
@@ -183,6 +192,7 @@ impl ActiveFault {
         while self.really(node, |life| life.is_wanted(number)) {
             let Err(error) = self.stage.driver.start(node).await else {
                 self.update_process(node, |life, _| life.start());
+                self.stage.truth.borrow_mut().gates.restarted(node, self.stage.now());
                 self.stage.recorder.note("node", node, "starts");
                 return Ok(());
             };
@@ -316,8 +326,11 @@ impl ActiveFault {
     /// Writes a tenant document to a node's disk, with a higher version than all earlier ones.
     fn publish(&self, node: &str, tenant: &str, rules: &Rules) -> io::Result<()> {
         let version = self.replaced.next_version();
-        self.stage.driver.put_document(node, tenant, version, &rules.document())?;
-        self.stage.truth.borrow_mut().set_rules(node, tenant, rules.clone(), self.stage.now());
+        let Some(plan) = self.stage.scenario.fleet.tenant(tenant) else { return Ok(()) };
+        self.stage.driver.put_document(node, &rules.applied_to(plan), version)?;
+        let (mut truth, now) = (self.stage.truth.borrow_mut(), self.stage.now());
+        truth.set_rules(node, tenant, rules.clone(), now);
+        truth.gates.set((node, tenant), version, &rules.gate, now);
         Ok(())
     }
 }

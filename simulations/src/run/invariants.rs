@@ -9,6 +9,7 @@ use crate::fleet::ReceivedRequest;
 use crate::judge::Sample;
 use crate::scenario::{Load, marked};
 
+mod access;
 mod availability;
 mod budgets;
 mod draining;
@@ -16,6 +17,7 @@ mod gossip;
 mod latency;
 mod residency;
 
+use access::Decider;
 use availability::answered_if_possible;
 pub(super) use budgets::within_budgets;
 use draining::{not_by_who_leaves, not_from_who_has_left};
@@ -62,6 +64,9 @@ pub(super) fn received(stage: &RunContext, receipt: &ReceivedRequest) {
         }
     }
     not_by_who_leaves(stage, receipt, (edge, server), at);
+    let (edge, server) =
+        (Decider { node: edge, since: edge_since }, Decider { node: server, since: server_since });
+    access::received(stage, receipt, edge, server);
 }
 
 /// Checks a request whose client has a response or has given up.
@@ -80,6 +85,7 @@ pub(super) fn answered(stage: &RunContext, sample: &Sample) {
         violation(stage, "served-in-place", Some(&sample.last_edge), what);
     }
     received_in_place(stage, sample, (load, &edge.name));
+    access::answered(stage, sample);
     answered_if_possible(stage, sample, load);
     answered_in_time(stage, sample, load);
     not_from_who_has_left(stage, sample, load);

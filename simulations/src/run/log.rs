@@ -11,6 +11,7 @@ use tracing::subscriber::{DefaultGuard, Interest};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use super::recorder::{EventRecorder, InvariantViolation};
+use crate::credentials;
 use crate::scenario::MARK;
 
 /// Records everything that is logged on this thread until the guard is dropped.
@@ -123,6 +124,9 @@ pub(crate) fn process_log_event(recorder: &EventRecorder, node: &str, heard: &Lo
     }
     if says(MARK) {
         violation("recorded-in-place", format!("the log contains a request: {message}{fields}"));
+    }
+    if credentials::is_revealed_in(message) || credentials::is_revealed_in(fields) {
+        violation("credentials-are-not-logged", format!("the log contains a credential: {message}{fields}"));
     }
     if *level <= Level::WARN {
         recorder.note("log", node, format!("{level} {message}{fields}"));

@@ -19,7 +19,8 @@ use http::Request;
 use http_body_util::Full;
 
 use super::driver::{Client, Driver, PeerConditions};
-use crate::fleet::{Answer, Fleet, HTTP_PORT, Machine, ReceivedRequest};
+use crate::fleet::issuer::Issuer;
+use crate::fleet::{Answer, Fleet, HTTP_PORT, Machine, ReceivedRequest, TenantPlan};
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
 use crate::{Link, Simulation};
@@ -169,12 +170,16 @@ impl Driver for Memory {
         self.fleet.put_geo(node, how)
     }
 
-    fn put_document(&self, node: &str, tenant: &str, version: u64, residency: &str) -> io::Result<()> {
-        self.fleet.put_document(node, tenant, version, residency)
+    fn put_document(&self, node: &str, tenant: &TenantPlan, version: u64) -> io::Result<()> {
+        self.fleet.put_document(node, tenant, version)
     }
 
     fn documents(&self, node: &str) -> Option<Arc<Policy>> {
         Some(Arc::clone(&self.fleet.machine(node).ok()?.snapshot().ok()?.policy))
+    }
+
+    fn issuer(&self, name: &str) -> Option<&Issuer> {
+        self.fleet.issuer(name)
     }
 
     async fn ask_admin(&self, node: &str, request: Request<Full<Bytes>>) -> io::Result<Answer> {

@@ -29,8 +29,8 @@ struct Publication<'f> {
 pub(super) async fn publish(stage: &RunContext, number: u64, fault: &Fault) -> io::Result<()> {
     let Fault::Publish { tenant, rules, backends, now } = fault else { return Ok(()) };
     let scenario = &stage.scenario;
-    let rules = rules.as_ref().or_else(|| scenario.rules.get(tenant)).cloned();
-    let (Some(plan), Some(rules)) = (scenario.fleet.tenant(tenant), rules) else { return Ok(()) };
+    let Some(plan) = scenario.fleet.tenant(tenant) else { return Ok(()) };
+    let rules = rules.clone();
     let publication =
         Publication { note: format!("fault {number}"), tenant: plan, rules, works: *backends, now: *now };
     let documents = &stage.documents;
@@ -100,7 +100,7 @@ impl Publication<'_> {
             let fallback = SignedVersion::new(current.rules, current.works, current.is_staged);
             stage.documents.sign((tenant, next + 1), fallback);
         }
-        let mut text = stage.scenario.fleet.tenant_document(self.tenant, next, &self.rules.document());
+        let mut text = stage.scenario.fleet.tenant_document(&self.rules.applied_to(self.tenant), next);
         if !self.works {
             text = text.replace(&format!(":{}\"", plan::BACKEND_PORT), &format!(":{CLOSED_PORT}\""));
         }

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::recorder::InvariantViolation;
 use super::{RunContext, clients, invariants};
+use crate::credentials;
 use crate::fleet::TenantPlan;
 use crate::scenario::Load;
 
@@ -22,7 +23,7 @@ struct Line {
 /// Checks all access logs until the task is dropped.
 pub(super) async fn watch(stage: Rc<RunContext>) {
     loop {
-        sleep(LOOK_INTERVAL).await;
+        sleep(stage.look_interval(LOOK_INTERVAL)).await;
         read(&stage);
     }
 }
@@ -42,6 +43,9 @@ fn judge(stage: &RunContext, node: &str, text: &str) {
     let violation = |invariant, what| {
         stage.recorder.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
     };
+    if credentials::is_revealed_in(text) {
+        violation("credentials-are-not-logged", format!("access log line contains a credential: {text}"));
+    }
     let Ok(line) = serde_json::from_str::<Line>(text) else {
         return violation("logs-are-readable", format!("access log line is not a JSON object: {text}"));
     };

@@ -8,10 +8,12 @@ use graticule_geo::Country;
 
 use crate::fleet::{FleetPlan, RegionPlan};
 use crate::places;
-use crate::scenario::{Fault, Permission, PlaceSet, Rules, Scenario, Unknown};
+use crate::scenario::{Fault, IssuerFault, Permission, PlaceSet, Rules, Scenario, Unknown};
 
+pub(super) mod gates;
 pub(super) mod life;
 
+use gates::GateHistory;
 use life::{HealthChange, ProcessState};
 
 /// The state of all components and its history.
@@ -26,6 +28,8 @@ pub(super) struct GroundTruth {
     lives: BTreeMap<String, ProcessState>,
     /// Every document version that a node had on its disk, with the time of the change.
     documents: BTreeMap<(String, String), Vec<(Duration, Rules)>>,
+    /// The request policies in these documents.
+    pub(super) gates: GateHistory,
 }
 
 /// A component that a fault can affect.
@@ -39,6 +43,8 @@ pub(super) enum Component {
     Geo(String),
     /// A node's document of a tenant.
     Document(String, String),
+    /// An issuer of tokens.
+    Issuer(String),
 }
 
 #[derive(Debug, Default)]
@@ -65,7 +71,7 @@ impl GroundTruth {
                 ((node.clone(), tenant.clone()), vec![(Duration::ZERO, rules.clone())])
             })
         });
-        Self { documents: documents.collect(), ..Self::default() }
+        Self { documents: documents.collect(), gates: GateHistory::new(scenario), ..Self::default() }
     }
 
     /// Marks components as affected by a fault.
@@ -222,6 +228,7 @@ pub(super) fn parts_of(fault: &Fault) -> Vec<Component> {
         Fault::Document { nodes, tenant, .. } => {
             nodes.iter().map(|node| Component::Document(node.clone(), tenant.clone())).collect()
         }
+        Fault::Issuer { issuer, how: IssuerFault::Down | IssuerFault::Slow { .. } } => vec![Component::Issuer(issuer.clone())],
         // The state of a node's process determines whether the node is affected. Drifting clocks and
         // wrong names may have no effect: clocks are never compared, and only a node that knows no peers
         // needs names.
@@ -231,6 +238,8 @@ pub(super) fn parts_of(fault: &Fault) -> Vec<Component> {
         | Fault::Upgrade { .. }
         | Fault::Clock { .. }
         | Fault::Names { .. }
+        // A rotation is part of normal operation.
+        | Fault::Issuer { .. }
         // Each node is affected when it uses the new document.
         | Fault::Publish { .. } => Vec::new(),
     }

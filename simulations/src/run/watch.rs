@@ -27,7 +27,7 @@ pub(super) async fn watch(stage: Rc<RunContext>) {
             mind.note(&stage, node, stage.driver.peer_conditions(node));
             ear.note(&stage, node, stage.driver.gossip_view(node));
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(stage.look_interval(LOOK_INTERVAL)).await;
     }
 }
 

@@ -1,13 +1,13 @@
 //! What is known about a scenario while its parts are read.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_core::document::FleetDocument;
 use graticule_node_core::document::reading::{Diagnostics, Entry, Location, Node, shortened};
 
-use super::{Load, Scenario};
+use super::{Load, Rules, Scenario};
 use crate::plan::FleetPlan;
 
 /// The parts of a scenario that others refer to. Invalid ones are omitted, but their names are known, so
@@ -24,6 +24,8 @@ pub(super) struct Context<'d> {
     pub(super) document: Option<Arc<FleetDocument>>,
     /// How long the scenario lasts.
     pub(super) duration: Duration,
+    /// The rules of the valid tenants.
+    pub(super) rules: BTreeMap<String, Rules>,
     /// The valid loads.
     pub(super) loads: Vec<Load>,
 }
@@ -37,9 +39,19 @@ impl<'d> Context<'d> {
             requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
             jitter: Duration::ZERO,
             history_voters: 0,
+            issuers: Vec::new(),
         };
         let (broken, duration) = (BTreeSet::new(), Scenario::DURATION_MAX);
-        Self { diagnostics, root, fleet, broken, document: None, duration, loads: Vec::new() }
+        Self {
+            diagnostics,
+            root,
+            fleet,
+            broken,
+            document: None,
+            duration,
+            rules: BTreeMap::new(),
+            loads: Vec::new(),
+        }
     }
 
     /// Returns the names of all tables in the table `group`, including invalid ones.

@@ -22,15 +22,16 @@ pub(super) fn fleet(context: &Context<'_>) -> Option<Arc<FleetDocument>> {
     document
 }
 
-/// Reports errors that nodes would find in a tenant document with this residency. `table` has the key
-/// `residency`.
-pub(super) fn tenant(context: &Context<'_>, table: &Node, tenant: &TenantPlan, residency: &str) {
+/// Reports errors that nodes would find in a tenant's document, at the key of `table` that they concern.
+pub(super) fn tenant(context: &Context<'_>, table: &Node, tenant: &TenantPlan) {
     let Some(fleet) = &context.document else { return };
-    let text = context.fleet.tenant_document(tenant, 1, residency);
+    let text = context.fleet.tenant_document(tenant, 1);
     let (_, found) = document::check_tenant(&Source::new("tenant.toml", text.clone()), Some(fleet));
     for refused in found.iter().filter(|found| found.is_error()) {
         let begun = |part: &str| text.lines().take(refused.line as usize).any(|line| line.starts_with(part));
         let rules = entry(table, "residency").filter(|_| begun("[residency]") && !begun("[pools."));
+        let line = text.lines().take(refused.line as usize).last().filter(|_| !begun("[[match]]"));
+        let rules = rules.or_else(|| entry(table, line?.split_once(" = ")?.0));
         report(context, rules.map_or(table.location, |rules| rules.node.location), "tenant", refused);
     }
 }

@@ -6,9 +6,10 @@ use graticule_node_core::document::reading::{Located, Node};
 
 use super::context::{Context, entry};
 use super::form::{Flat, Form, table};
+use super::issuer::issuer_fault;
 use super::table::{Table, Written, written};
 use super::values::{boolean, integer, list, name_in, one_of, share, span};
-use super::{Rules, documents, select};
+use super::{Gate, IssuerFault, Rules, documents, select};
 
 written! {
     /// A fault. Selectors are resolved to single nodes.
@@ -104,23 +105,27 @@ written! {
             /// The tenant whose document is replaced.
             tenant: String = name_in("tenants", "tenant").required("\"berlin\""),
             /// The rules of the new document.
-            rules: Rules = table::<Rules>()
-                .required("{ allow = [\"set:EU\"] }")
-                .named("residency")
-                .check(check_document),
+            rules: Rules = Flat(replaced_rules),
         },
         /// A changed document of a tenant is published through the fleet's history, as by `graticule
         /// apply`.
         Publish as "publish" {
             /// The tenant whose document changes.
             tenant: String = name_in("tenants", "tenant").required("\"berlin\"").check(check_history),
-            /// The rules of the new document; those of the tenant if absent.
-            rules: Option<Rules> = table::<Rules>().optional().named("residency").check(check_published),
+            /// The rules of the new document.
+            rules: Rules = Flat(changed_rules),
             /// Whether the backends in the new document exist.
             backends: bool = one_of(BACKENDS).or("reachable"),
             /// Whether it takes effect on all nodes at once, which is only possible if it permits nothing
             /// new.
             now: bool = boolean().optional(),
+        },
+        /// An issuer of tokens is down, responds late, or rotates its signing key.
+        Issuer as "issuer" {
+            /// The affected issuer.
+            issuer: String = name_in("issuers", "issuer").required("\"login\""),
+            /// The effect.
+            how: IssuerFault = Flat(issuer_fault),
         },
     }
 }
@@ -191,7 +196,7 @@ pub enum GeoFault {
 }
 
 impl Fault {
-    /// Returns the affected nodes; none for backend faults and publications.
+    /// Returns the affected nodes; none for publications and for faults of backends and issuers.
     pub fn nodes(&self) -> Vec<String> {
         match self {
             Self::Crash { nodes, .. }
@@ -204,7 +209,7 @@ impl Fault {
             | Self::Document { nodes, .. } => nodes.clone(),
             Self::Cut { from, to } | Self::Link { from, to, .. } => from.iter().chain(to).cloned().collect(),
             Self::Partition { groups } => groups.concat(),
-            Self::Backends { .. } | Self::Publish { .. } => Vec::new(),
+            Self::Backends { .. } | Self::Publish { .. } | Self::Issuer { .. } => Vec::new(),
         }
     }
 
@@ -275,19 +280,49 @@ fn backend_fault(table: &mut Table<'_>) -> Option<BackendFault> {
     Some(fault)
 }
 
-/// Reports a changed file of nodes that get their documents from a history, and errors that nodes would
-/// find in it.
-fn check_document(context: &Context<'_>, fault: &Node, rules: &Located<Rules>) {
+written! {
+    /// The keys that a new document changes.
+    struct Changes {
+        /// The new residency rules; those of the tenant if absent.
+        residency: Option<Rules> = table::<Rules>().optional(),
+        /// The new request policies.
+        gate: Gate = Flat(Gate::visit),
+    }
+}
+
+/// Reads the rules of a changed file, which nodes with a history do not have.
+fn replaced_rules(table: &mut Table<'_>) -> Option<Rules> {
+    let changes = Changes::visit(table)?;
+    let (context, fault) = table.source?;
+    if changes.residency.is_none() && changes.gate.is_empty() {
+        let help = "add `residency = { allow = [\"set:EU\"] }`, `access`, or another request policy";
+        context.diagnostics.error_with(fault.location, "the new document changes nothing", help);
+    }
     if context.fleet.history_voters > 0 {
         let message = "nodes of a fleet with a history have no files of documents";
         context.diagnostics.error_with(fault.location, message, "use the kind `publish`");
     }
-    check_rules(context, fault, &rules.value);
+    changes.apply(context, fault)
 }
 
-fn check_published(context: &Context<'_>, fault: &Node, rules: &Located<Option<Rules>>) {
-    if let Some(rules) = &rules.value {
-        check_rules(context, fault, rules);
+fn changed_rules(table: &mut Table<'_>) -> Option<Rules> {
+    let changes = Changes::visit(table)?;
+    let (context, fault) = table.source?;
+    changes.apply(context, fault)
+}
+
+impl Changes {
+    /// Returns the rules of the fault's tenant with these changes, and reports errors that nodes would
+    /// find in its document.
+    fn apply(self, context: &Context<'_>, fault: &Node) -> Option<Rules> {
+        let tenant = context.fleet.tenant(entry(fault, "tenant")?.node.as_text()?)?;
+        let first = context.rules.get(&tenant.id)?;
+        let rules =
+            Rules { gate: self.gate.or(&first.gate), ..self.residency.unwrap_or_else(|| first.clone()) };
+        if rules != *first {
+            documents::tenant(context, fault, &rules.applied_to(tenant));
+        }
+        Some(rules)
     }
 }
 
@@ -295,14 +330,6 @@ fn check_history(context: &Context<'_>, fault: &Node, _tenant: &Located<String>)
     if context.fleet.history_voters == 0 {
         let help = "add `history = { voters = 1 }` to `[fleet]`, or use the kind `document`";
         context.diagnostics.error_with(fault.location, "the fleet has no history of documents", help);
-    }
-}
-
-/// Reports errors that nodes would find in a document of the tenant with these rules.
-fn check_rules(context: &Context<'_>, fault: &Node, rules: &Rules) {
-    let tenant = entry(fault, "tenant").and_then(|entry| context.fleet.tenant(entry.node.as_text()?));
-    if let Some(tenant) = tenant {
-        documents::tenant(context, fault, tenant, &rules.document());
     }
 }
 

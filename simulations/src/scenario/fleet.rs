@@ -10,11 +10,11 @@ use graticule_node_core::policy::TenantId;
 use serde_json::json;
 
 use super::context::Context;
-use super::form::{Form, named, table};
+use super::form::{Flat, Form, named, table};
 use super::table::written;
 use super::values::{boolean, country, form, integer, list, number, time};
-use super::{Rules, documents, select};
-use crate::plan::{BudgetPlan, RegionPlan, TenantPlan};
+use super::{Gate, Rules, documents, select};
+use crate::plan::{BudgetPlan, FleetPlan, RegionPlan, TenantPlan};
 
 written! {
     /// The settings of all nodes.
@@ -68,6 +68,8 @@ written! {
             time(Duration::from_millis(1)..=Duration::from_mins(10)).optional(),
         /// The budget for all its requests at all nodes together.
         budget: Option<Budget> = table::<Budget>().optional(),
+        /// Its request policies.
+        gate: Gate = Flat(Gate::visit),
     }
 }
 
@@ -80,6 +82,15 @@ written! {
         burst: Option<u32> = integer::<u32>(1..=1_000_000).optional(),
         /// Whether it is never exceeded, which needs a history.
         strict: bool = boolean().or("false"),
+    }
+}
+
+impl FleetSettings {
+    /// Copies the settings to a plan.
+    pub(super) fn apply(self, fleet: &mut FleetPlan) {
+        fleet.requests_in_flight_max = self.requests_in_flight_max;
+        fleet.jitter = self.jitter;
+        fleet.history_voters = self.history.map_or(0, |history| history.voters);
     }
 }
 
@@ -150,7 +161,8 @@ pub(super) fn tenant(
     written: Option<Tenant>,
 ) -> Option<(TenantPlan, Rules)> {
     let id: Option<TenantId> = name(context.diagnostics, entry);
-    let Tenant { pools, residency: rules, response_timeout, budget } = written?;
+    let Tenant { pools, residency, response_timeout, budget, gate } = written?;
+    let rules = Rules { gate, ..residency };
     let budget = budget.map(|Budget { per_second, burst, strict }| BudgetPlan {
         per_second,
         burst: burst.unwrap_or(per_second),
@@ -159,11 +171,12 @@ pub(super) fn tenant(
     let plan = TenantPlan {
         id: id?.as_str().to_owned(),
         residency: rules.document(),
+        gate: rules.gate.document(),
         pools,
         response_timeout,
         budget,
     };
-    documents::tenant(context, &entry.node, &plan, &plan.residency);
+    documents::tenant(context, &entry.node, &plan);
     Some((plan, rules))
 }
 

@@ -11,9 +11,9 @@ use rand::Rng;
 use super::context::{Context, entry};
 use super::form::{Flat, Form, table};
 use super::period::{begin, end, time_at};
-use super::select;
 use super::table::{Table, Written, written};
 use super::values::{boolean, country, integer, moment, name_in, number, one_of, text, time};
+use super::{Caller, select};
 
 written! {
     /// A series of similar requests.
@@ -34,6 +34,8 @@ written! {
         pub method: Method = one_of(METHODS).then(|_, _, method| Some(method.clone())).or("GET"),
         /// The path, with or without a query.
         pub path: String = text().then(check_path).or("/"),
+        /// The credentials of the clients.
+        pub caller: Caller = Flat(Caller::visit),
         /// The length of each request's body in bytes.
         pub body_bytes: u32 = integer(0..=BODY_BYTES_MAX).or("0"),
         /// The distribution of arrival times.

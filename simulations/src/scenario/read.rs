@@ -9,11 +9,12 @@ use serde_json::Value as Json;
 use super::context::Context;
 use super::fleet::{FleetSettings, regions, tenant};
 use super::form::{Later, TABLES_MAX, named, table, tables};
+use super::issuer::issuers;
 use super::load::load;
 use super::table::written;
 use super::values::{integer, text, time};
-use super::{Load, Objective, Rules, Scenario, TimedFault, documents};
-use crate::plan::{RegionPlan, TenantPlan};
+use super::{Load, Objective, Rules, Scenario, TimedFault, caller, documents};
+use crate::plan::{IssuerPlan, RegionPlan, TenantPlan};
 
 written! {
     /// The keys of a scenario. Those that refer to others are read after them.
@@ -37,6 +38,8 @@ written! {
         regions: Later<(Vec<RegionPlan>, BTreeSet<String>)> = regions()
             .required("{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }")
             .later(),
+        /// The OIDC issuers whose tokens tenants accept.
+        issuers: Later<Vec<IssuerPlan>> = issuers().optional().later(),
         /// The tenants, whose requests the fleet serves.
         tenants: Later<Vec<(TenantPlan, Rules)>> = named(tenant)
             .required("{ berlin = { pools = [\"region:eu-central\"], residency = { allow = [\"set:EU\"] } } }")
@@ -69,19 +72,18 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node, name: &str) -> Option
     let (duration, convergence) = (keys.duration.read(&context), keys.convergence.read(&context));
     context.duration = duration.as_ref().map_or(context.duration, |at| at.value);
     if let Some(settings) = keys.fleet.read(&context).and_then(|at| at.value) {
-        context.fleet.requests_in_flight_max = settings.requests_in_flight_max;
-        context.fleet.jitter = settings.jitter;
-        context.fleet.history_voters = settings.history.map_or(0, |history| history.voters);
+        settings.apply(&mut context.fleet);
     }
     if let Some(regions) = keys.regions.read(&context) {
         (context.fleet.regions, context.broken) = regions.value;
         context.document = if context.broken.is_empty() { documents::fleet(&context) } else { None };
         check_voters(&context);
     }
-    let tenants = keys.tenants.read(&context).map(|at| at.value).unwrap_or_default();
-    let (tenants, rules): (Vec<_>, Vec<_>) = tenants.into_iter().unzip();
-    let rules = tenants.iter().map(|tenant| tenant.id.clone()).zip(rules).collect();
-    context.fleet.tenants = tenants;
+    context.fleet.issuers = keys.issuers.read(&context).map(|at| at.value).unwrap_or_default();
+    for (tenant, rules) in keys.tenants.read(&context).map(|at| at.value).unwrap_or_default() {
+        context.rules.insert(tenant.id.clone(), rules);
+        context.fleet.tenants.push(tenant);
+    }
     context.loads = keys.load.read(&context).map(|at| at.value).unwrap_or_default();
     let mut faults = keys.fault.read(&context).map(|at| at.value).unwrap_or_default();
     faults.sort_by_key(|fault| fault.at);
@@ -96,12 +98,14 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node, name: &str) -> Option
         duration: duration.value,
         convergence: convergence?.value,
         regions_location: context.location(&["regions"]),
-        fleet: context.fleet,
-        rules,
-        loads: context.loads,
+        issuers_location: context.location(&["issuers"]),
+        fleet: context.fleet.clone(),
+        rules: context.rules.clone(),
+        loads: context.loads.clone(),
         faults,
         objectives: objectives?.value,
     };
+    scenario.loads.iter().for_each(|load| caller::check(&context, &scenario, load));
     warn_of_late_faults(diagnostics, &scenario, duration.location);
     Some(scenario)
 }

@@ -9,14 +9,15 @@ use graticule_node_core::document::reading::{Node, shortened};
 
 use super::context::Context;
 use super::form::{Flat, Form, tables};
-use super::select;
 use super::table::written;
 use super::values::{self, all, one_of, text, whole};
+use super::{Gate, select};
 use crate::places;
+use crate::plan::TenantPlan;
 
 written! {
     /// A tenant's residency rules.
-    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[derive(Debug, Clone, PartialEq)]
     pub struct Rules {
         /// The permission for clients that match no rule in `by_client`.
         pub everybody: Permission = Flat(Permission::visit),
@@ -28,6 +29,9 @@ written! {
         pub home: Option<String> = home().optional(),
         /// Which nodes may receive requests.
         pub receive: Receive = one_of(RECEIVE).or("any"),
+        /// The request policies of the same document.
+        // They are added later, because their keys are beside this table.
+        pub gate: Gate = Flat(|_| Some(Gate::default())),
     }
 }
 
@@ -77,6 +81,11 @@ pub enum Receive {
 }
 
 impl Rules {
+    /// Returns a tenant with these rules in place of its own.
+    pub fn applied_to(&self, tenant: &TenantPlan) -> TenantPlan {
+        TenantPlan { residency: self.document(), gate: self.gate.document(), ..tenant.clone() }
+    }
+
     /// Returns the keys of the `[residency]` table in the tenant document.
     pub fn document(&self) -> String {
         let mut text = self.everybody.document();

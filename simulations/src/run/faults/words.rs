@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::scenario::{DiskFate, Fault, LinkImpairment};
+use crate::scenario::{DiskFate, Fault, IssuerFault, LinkImpairment};
 
 /// Returns a short description of a fault, as shown in reports.
 pub(super) fn words(fault: &Fault) -> String {
@@ -38,6 +38,13 @@ pub(super) fn words(fault: &Fault) -> String {
             format!("publication of a document of {tenant}{broken}{}", if *now { ", at once" } else { "" })
         }
         Fault::Document { nodes, tenant, .. } => format!("new document of {tenant} on {}", list(nodes)),
+        Fault::Issuer { issuer, how } => match how {
+            IssuerFault::Down => format!("issuer {issuer} down"),
+            IssuerFault::Slow { latency } => format!("issuer {issuer} {latency:?} slower"),
+            IssuerFault::Rotated { overlap } => {
+                format!("new key of issuer {issuer}, the old one ends in {overlap:?}")
+            }
+        },
     }
 }
 

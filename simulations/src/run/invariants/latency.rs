@@ -67,6 +67,7 @@ fn delays(fault: &Fault) -> bool {
             | Fault::Geo { .. }
             | Fault::Document { .. }
             | Fault::Publish { .. }
+            | Fault::Issuer { .. }
     )
 }
 

@@ -4,7 +4,7 @@ use graticule_geo::Coordinates;
 
 use super::*;
 use crate::fleet::RegionPlan;
-use crate::scenario::Receive;
+use crate::scenario::{Gate, Receive};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -18,6 +18,7 @@ fn fleet() -> FleetPlan {
         requests_in_flight_max: 1,
         jitter: Duration::ZERO,
         history_voters: 0,
+        issuers: Vec::new(),
     }
 }
 
@@ -34,7 +35,14 @@ fn permission(allow: &[&str], deny: &[&str], fallback: &[&[&str]]) -> Permission
 }
 
 fn rules(everybody: Permission) -> Rules {
-    Rules { everybody, by_client: Vec::new(), unknown: Unknown::Refuse, home: None, receive: Receive::Any }
+    Rules {
+        everybody,
+        by_client: Vec::new(),
+        unknown: Unknown::Refuse,
+        home: None,
+        receive: Receive::Any,
+        gate: Gate::default(),
+    }
 }
 
 fn names(regions: BTreeSet<String>) -> Vec<String> {

@@ -1,0 +1,142 @@
+//! The credentials that simulated clients present, and the record of what each request carried.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use http::request::Builder;
+
+use super::RunContext;
+use crate::credentials::{self, SUBJECT_PREFIX};
+use crate::fleet::issuer::{Claims, Forgery, Issuer};
+use crate::scenario::{Consumer, Load, Scenario, Shows};
+
+/// What a request presents.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Credential {
+    Nothing,
+    /// An API key.
+    Key(Rc<str>),
+    Token(Rc<Token>),
+}
+
+/// A token, with the facts that a node has to find out.
+#[derive(Debug, PartialEq)]
+pub(super) struct Token {
+    pub(super) text: String,
+    /// The consumer that it was issued for, which determines issuer, audience and claims.
+    pub(super) holder: Consumer,
+    pub(super) scopes: Vec<String>,
+    /// The number of the issuer's key that it names.
+    pub(super) key: usize,
+    pub(super) is_genuine: bool,
+    /// When it expires, in seconds since load began.
+    pub(super) expires_seconds: f64,
+}
+
+/// The credentials of one load.
+#[derive(Debug, Default)]
+pub(super) struct Wallet {
+    /// Whether any document of the load's tenant has request policies.
+    is_used: bool,
+    /// What each request has presented, by number.
+    shown: Vec<Credential>,
+    /// The token that clients reuse until shortly before it expires.
+    kept: Option<Rc<Token>>,
+}
+
+impl Wallet {
+    pub(super) fn new(scenario: &Scenario, load: &Load) -> Self {
+        Self { is_used: scenario.has_gate(&load.tenant), ..Self::default() }
+    }
+
+    /// Returns what a request has presented, or `None` if its tenant never has request policies.
+    pub(super) fn shown(&self, number: u64) -> Option<&Credential> {
+        self.shown.get(usize::try_from(number).ok()?)
+    }
+
+    /// Chooses the credential of the next request.
+    pub(super) fn draw(&mut self, stage: &RunContext, load: &Load) {
+        if self.is_used {
+            let credential = self.next(stage, load).unwrap_or(Credential::Nothing);
+            self.shown.push(credential);
+        }
+    }
+
+    fn next(&mut self, stage: &RunContext, load: &Load) -> Option<Credential> {
+        let (caller, consumer) = (&load.caller, stage.scenario.consumer_of(load)?);
+        if caller.shows == Shows::Nothing {
+            return None;
+        }
+        let Some(issuer) = &consumer.issuer else {
+            let name = caller.key.as_ref().or(consumer.keys.first())?;
+            // No consumer has an empty name, so no document lists such a key.
+            let owner = caller.consumer.as_deref().filter(|_| caller.shows != Shows::Forged);
+            return Some(Credential::Key(credentials::api_key(owner.unwrap_or_default(), name).into()));
+        };
+        let (issuer, number, now) = (stage.driver.issuer(issuer)?, self.shown.len(), stage.now());
+        let issue = || Rc::new(TokenOrder { load, consumer, number, now }.issue(issuer));
+        // Nodes must verify a new token, and may have cached the result for an old one.
+        if caller.shows != Shows::Valid || !number.is_multiple_of(3) {
+            return Some(Credential::Token(issue()));
+        }
+        let kept = self.kept.take().filter(|kept| kept.expires_seconds > (now + RENEWAL).as_secs_f64());
+        Some(Credential::Token(Rc::clone(self.kept.insert(kept.unwrap_or_else(issue)))))
+    }
+
+    /// Adds the credential of a request to its headers. Some requests also claim to be another consumer.
+    pub(super) fn present(&self, number: u64, mut request: Builder) -> Builder {
+        let Some(credential) = self.shown(number) else { return request };
+        if number.is_multiple_of(5) {
+            request = IDENTITY_HEADERS.iter().fold(request, |request, name| request.header(*name, IMPOSTOR));
+        }
+        match credential {
+            Credential::Nothing => request,
+            Credential::Key(key) if !number.is_multiple_of(3) => request.header("x-api-key", &**key),
+            Credential::Key(key) => request.header("authorization", format!("Bearer {key}")),
+            Credential::Token(token) => request.header("authorization", format!("Bearer {}", token.text)),
+        }
+    }
+}
+
+/// What a client asks an issuer for.
+struct TokenOrder<'o> {
+    load: &'o Load,
+    consumer: &'o Consumer,
+    /// The number of the request.
+    number: usize,
+    now: Duration,
+}
+
+impl TokenOrder<'_> {
+    fn issue(&self, issuer: &Issuer) -> Token {
+        let Self { load, consumer, number, now } = *self;
+        let (shows, scopes) = (load.caller.shows, &load.caller.scopes);
+        let (unix, lifetime) = (issuer.unix_seconds(), issuer.token_lifetime());
+        let (expires, expires_seconds) = if shows == Shows::Expired {
+            (unix - EXPIRED_FOR.as_secs(), now.as_secs_f64() - EXPIRED_FOR.as_secs_f64())
+        } else {
+            (unix + lifetime.as_secs(), (now + lifetime).as_secs_f64())
+        };
+        let subject = &format!("{SUBJECT_PREFIX}{number}");
+        let claims =
+            Claims { subject, audience: &consumer.audience, scopes, expires, others: &consumer.claims };
+        let forgery = (shows == Shows::Forged).then(|| Forgery::ALL[number % Forgery::ALL.len()]);
+        Token {
+            text: issuer.token(&claims, forgery),
+            holder: consumer.clone(),
+            scopes: scopes.clone(),
+            key: issuer.current_key(),
+            is_genuine: forgery.is_none(),
+            expires_seconds,
+        }
+    }
+}
+
+/// The value of the identity headers that clients send themselves. No consumer can have this name.
+pub(super) const IMPOSTOR: &str = "Impostor";
+/// The headers in which backends expect an identity, and a spelling that many of them do not distinguish.
+const IDENTITY_HEADERS: [&str; 3] = ["x-graticule-consumer", "x-graticule-subject", "x_graticule_consumer"];
+/// How long before its end clients replace a token.
+const RENEWAL: Duration = Duration::from_secs(10);
+/// The age of expired tokens, which is more than the clock skew that nodes tolerate.
+const EXPIRED_FOR: Duration = Duration::from_secs(70);

@@ -1,0 +1,99 @@
+//! The credentials that the clients of a load present.
+
+use super::context::Context;
+use super::gate::{PLAIN_HELP, is_plain, texts};
+use super::table::written;
+use super::values::{one_of, text};
+use super::{Consumer, Fault, Gate, Load, Scenario, TimedFault};
+
+written! {
+    /// Who the clients of a load are.
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct Caller {
+        /// The consumer whose credentials they present; none if absent.
+        pub consumer: Option<String> = text().optional(),
+        /// The state of these credentials.
+        pub shows: Shows = one_of(SHOWS).or("valid"),
+        /// The name of their API key; the consumer's first one if absent.
+        pub key: Option<String> = text().optional(),
+        /// The scopes in their tokens.
+        pub scopes: Vec<String> = texts().optional(),
+    }
+}
+
+/// The state of a client's credentials.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shows {
+    /// A genuine key or token.
+    Valid,
+    /// A genuine token that has expired.
+    Expired,
+    /// A key that no document lists, or a token that the issuer has not signed.
+    Forged,
+    /// No credentials.
+    Nothing,
+}
+
+impl Scenario {
+    /// Returns the request policies of a tenant in its first document, and in those of faults.
+    pub(crate) fn gates<'s>(&'s self, tenant: &'s str) -> impl Iterator<Item = &'s Gate> {
+        let changed = self.faults.iter().filter_map(move |TimedFault { fault, .. }| match fault {
+            Fault::Document { tenant: of, rules, .. } | Fault::Publish { tenant: of, rules, .. } => {
+                (of == tenant).then_some(rules)
+            }
+            _ => None,
+        });
+        self.rules.get(tenant).into_iter().chain(changed).map(|rules| &rules.gate)
+    }
+
+    /// Returns whether any document of a tenant has request policies.
+    pub(crate) fn has_gate(&self, tenant: &str) -> bool {
+        self.gates(tenant).any(|gate| !gate.is_empty())
+    }
+
+    /// Returns the consumer of a load, from the first document that has it.
+    pub(crate) fn consumer_of<'s>(&'s self, load: &'s Load) -> Option<&'s Consumer> {
+        let name = load.caller.consumer.as_ref()?;
+        self.gates(&load.tenant).find_map(|gate| gate.consumers.as_ref()?.get(name))
+    }
+}
+
+/// Reports keys of a load that do not fit the documents of its tenant.
+pub(super) fn check(context: &Context<'_>, scenario: &Scenario, load: &Load) {
+    let location = |key| context.location(&["load", &load.name, key]);
+    let error = |key, message: &str, help: &str| context.diagnostics.error_with(location(key), message, help);
+    let path = load.path.split('?').next().unwrap_or_default();
+    if scenario.has_gate(&load.tenant) && !is_plain(path) {
+        error("path", "a tenant with request policies needs a plain path such as `/orders/7`", PLAIN_HELP);
+    }
+    let Caller { consumer: name, shows, key, scopes } = &load.caller;
+    let Some(name) = name else {
+        if key.is_some() || !scopes.is_empty() || matches!(shows, Shows::Expired | Shows::Forged) {
+            error("consumer", "these credentials belong to no consumer", "add `consumer`");
+        }
+        return;
+    };
+    match scenario.consumer_of(load).map(|consumer| consumer.issuer.is_some()) {
+        // The errors of the tenant have been reported.
+        None if !scenario.rules.contains_key(&load.tenant) => {}
+        None => {
+            let message = format!("no document of `{}` has the consumer `{name}`", load.tenant);
+            error("consumer", &message, &format!("add `[tenants.{}.consumers.{name}]`", load.tenant));
+        }
+        Some(true) if key.is_some() => error("key", "this consumer has tokens, not API keys", "remove `key`"),
+        Some(false) if !scopes.is_empty() => {
+            error("scopes", "API keys have the scopes of their consumer", "move `scopes` to the consumer");
+        }
+        Some(false) if *shows == Shows::Expired => {
+            error("shows", "API keys do not expire", "remove the key with a fault of the kind `document`");
+        }
+        Some(_) => {}
+    }
+}
+
+const SHOWS: &[(&str, Shows)] = &[
+    ("valid", Shows::Valid),
+    ("expired", Shows::Expired),
+    ("forged", Shows::Forged),
+    ("nothing", Shows::Nothing),
+];
