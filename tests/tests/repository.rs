@@ -148,7 +148,7 @@ const GROUND: [&str; 8] =
 const JOINS: [&str; 3] = ["cli", "main", "node"];
 
 /// Allowed imports between the other modules, each with its reason.
-const AGREED: [(&str, &str, &str); 12] = [
+const AGREED: [(&str, &str, &str); 13] = [
     ("admin", "history", "shows the history of documents, and submits changes"),
     ("admin", "usage", "provides the usage records for export"),
     ("gateway", "ingress", "implements its handler"),

@@ -205,7 +205,7 @@ fn issuer_is_asked_once_for_a_rotation_and_not_flooded_by_unknown_keys() {
         let before = issuer.fetches.get();
         issuer.keys.replace(vec![2]);
         until_outcome(edge, &with_key(2), "200").await;
-        assert_ne!(outcome(edge, &cached).await, "200", "its key is withdrawn");
+        assert_eq!(outcome(edge, &cached).await, "consumer-unknown", "its key is withdrawn");
         for key in 10..60 {
             assert_eq!(outcome(edge, &with_key(key)).await, "issuer-unavailable");
         }

@@ -15,7 +15,7 @@ pub struct IssuerState {
     keys: Option<Arc<KeySet>>,
     /// When `keys` were fetched, or else when the source became known.
     fetched: Moment,
-    /// Keys that tokens named before a successful fetch began, and that it did not return; the latest last.
+    /// Keys that a successful fetch did not return, although the issuer or earlier tokens had named them; the latest last.
     absent: Arc<[KeyId]>,
     is_fetching: bool,
     /// When the next fetch is due if no token asks for one.
@@ -106,8 +106,9 @@ impl IssuerState {
             self.keys.take_if(|_| now.since(self.fetched) >= KEYS_AGE_MAX);
             return;
         };
-        let earlier = self.absent.iter().filter(|id| !wanted.contains(id));
-        let absent: Vec<_> = earlier.chain(wanted).copied().filter(|id| !keys.has_key(*id)).collect();
+        let earlier = self.absent.iter().filter(|id| !wanted.contains(id)).chain(wanted).copied();
+        let withdrawn = self.keys.iter().flat_map(|before| before.ids());
+        let absent: Vec<_> = earlier.chain(withdrawn).filter(|id| !keys.has_key(*id)).collect();
         self.absent = absent[absent.len().saturating_sub(ABSENT_KEYS_MAX)..].into();
         (self.keys, self.fetched) = (Some(Arc::new(keys)), now);
         (self.due, self.backoff) = (now + REFRESH_INTERVAL, BACKOFF_MIN);

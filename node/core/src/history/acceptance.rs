@@ -1,6 +1,7 @@
 //! Checks documents before they become part of the history.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use graticule_gossip_core::MeshName;
 
@@ -10,7 +11,9 @@ use super::entry::Change;
 use super::permission::permits_more;
 use super::signature::SignedDocument;
 use super::signer_rights::SignerRights;
-use crate::document::{Diagnostic, TenantDocument, check_fleet, check_tenant, first_conflict, load};
+use crate::document::{
+    Diagnostic, TenantDocument, check_fleet, check_tenant, first_conflict, load_with_files,
+};
 use crate::policy::{Fleet, SignerKey};
 
 /// The reason why a change is not accepted.
@@ -172,7 +175,9 @@ pub fn check_founding(
     let fleet = sources(|kind| *kind == DocumentKind::Fleet);
     let [fleet] = fleet.as_slice() else { return Err("expected one fleet document".to_owned()) };
     let tenants = sources(|kind| matches!(kind, DocumentKind::Tenant(_)));
-    let loaded = load(fleet, &tenants).map_err(|found| first_error(&found))?;
+    let files = documents.iter().filter_map(|file| Some((file.path.to_string(), file.contents.clone()?.0)));
+    let loaded = load_with_files(fleet, &tenants, Arc::new(files.collect::<BTreeMap<_, _>>()))
+        .map_err(|found| first_error(&found))?;
     if loaded.policy.fleet.mesh != *mesh {
         return Err(format!(
             "the documents are of mesh `{}`, this node of `{mesh}`",

@@ -58,6 +58,11 @@ fn retired_key_does_not_delay_a_rotation_and_can_return() {
     assert_eq!(state.missing_key(Some(KeyId::of("2")), at(121)), MissingKeyOutcome::Wait);
     fetch(&mut state, &retired, Some(9));
     assert!(state.has_key(retired[0]) && !state.has_key(KeyId::of("1")));
+    assert_eq!(
+        state.missing_key(Some(KeyId::of("1")), at(181)),
+        MissingKeyOutcome::Absent,
+        "it is withdrawn"
+    );
 }
 
 #[test]

@@ -130,6 +130,13 @@ fn history_begins_only_with_valid_documents_of_this_mesh() {
     assert!(check(&[foreign]).contains("mesh `other`"));
     let broken = root.sign("tenants/acme.toml", 1, Some(tenant("acme", 1, "\"country:XXX\"")));
     assert!(check(&[fleet_document.clone(), broken]).starts_with("tenants/acme.toml:6:"));
+    let with_list = tenant("acme", 1, BOTH) + "[networks]\ndeny = [\"file:list.txt\"]\n";
+    let with_list = root.sign("tenants/acme.toml", 1, Some(with_list));
+    assert!(check(&[fleet_document.clone(), with_list.clone()]).contains("`list.txt` cannot be read"));
+    assert_eq!(
+        check(&[fleet_document.clone(), with_list, root.sign("list.txt", 1, Some("::1".to_owned()))]),
+        ""
+    );
     let forged = SignedDocument { version: 2, ..acme };
     assert!(check(&[fleet_document, forged]).contains("signature"));
 }

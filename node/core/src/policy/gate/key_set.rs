@@ -101,9 +101,14 @@ impl KeySet {
         self.digest
     }
 
+    /// Returns the ids of its keys.
+    pub fn ids(&self) -> impl Iterator<Item = KeyId> {
+        self.keys.iter().filter_map(|key| key.id)
+    }
+
     /// Returns whether it has a key with this id.
     pub fn has_key(&self, id: KeyId) -> bool {
-        self.keys.iter().any(|key| key.id == Some(id))
+        self.ids().any(|known| known == id)
     }
 
     /// Returns whether any key could verify signatures of the algorithm with this name.

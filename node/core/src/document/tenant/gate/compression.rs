@@ -4,7 +4,7 @@ use crate::compression::is_stream;
 use crate::document::diagnostics::Diagnostics;
 use crate::document::table_reader::{Key, Table, keys};
 use crate::document::toml_tree::Node;
-use crate::document::value_readers::{count, mismatch, one_of, parsed, values};
+use crate::document::value_readers::{count, mismatch, non_empty, one_of, parsed, values};
 use crate::policy::{Compression, Encoding, MediaTypePattern};
 
 /// Reads `true` or a table.
@@ -18,28 +18,13 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Compression
         return None;
     }
     let table = Table::open(diagnostics, node, KEYS)?;
-    let encodings = non_empty(Encoding::NAMES.len(), one_of(Encoding::NAMES));
-    let content_types = non_empty(CONTENT_TYPES_MAX, content_type);
+    let encodings = non_empty(values(Encoding::NAMES.len(), one_of(Encoding::NAMES)));
+    let content_types = non_empty(values(CONTENT_TYPES_MAX, content_type));
     Some(Compression {
         encodings: table.or("encodings", default.encodings, encodings),
         content_types: table.or("content_types", default.content_types, content_types),
         body_bytes_min: table.or("body_bytes_min", default.body_bytes_min, count(1..=1 << 30)),
     })
-}
-
-/// Reads a list of 1 to `max` items.
-fn non_empty<T>(
-    max: usize,
-    item: impl Fn(&Diagnostics, &Node) -> Option<T>,
-) -> impl Fn(&Diagnostics, &Node) -> Option<Vec<T>> {
-    let read = values(max, item);
-    move |diagnostics, node| {
-        if node.as_list().is_some_and(|items| items.is_empty()) {
-            let help = "write `compression = false` to compress nothing";
-            diagnostics.error_with(node.location, "expected at least one item", help);
-        }
-        read(diagnostics, node)
-    }
 }
 
 fn content_type(diagnostics: &Diagnostics, node: &Node) -> Option<MediaTypePattern> {

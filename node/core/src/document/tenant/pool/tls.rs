@@ -1,10 +1,10 @@
 //! `tls`: the name and the authorities of the certificates of backends, and the pool's own certificate.
 
 use super::client_certificate;
-use crate::document::diagnostics::{Diagnostics, shortened};
+use crate::document::diagnostics::Diagnostics;
 use crate::document::table_reader::{Key, Table, key, keys};
 use crate::document::toml_tree::Node;
-use crate::document::value_readers::{parsed, text};
+use crate::document::value_readers::{file_path, parsed, text};
 use crate::policy::{BackendTls, HostPattern, TenantId};
 
 /// Reads the table of a pool of `tenant`.
@@ -27,17 +27,8 @@ fn name(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     }
 }
 
-/// Reads the path of a file below the directory of documents. Tenants cannot refer to any other file.
 fn file(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
-    let written = text(diagnostics, node)?;
-    let legal = |part: &str| !part.is_empty() && part != "." && part != ".." && !part.contains(['\\', '\0']);
-    if written.len() <= FILE_BYTES_MAX && written.split('/').all(legal) {
-        return Some(written.into());
-    }
-    let expected = "a file in the directory of the documents such as `ca/backends.pem`, without `..`";
-    diagnostics.error(node.location, format!("expected {expected}, found `{}`", shortened(&written)));
-    None
+    file_path(diagnostics, node.location, &text(diagnostics, node)?)
 }
 
 const KEYS: &[Key] = &[key("name", "\"backend.example\""), keys("ca client_certificate")];
-const FILE_BYTES_MAX: usize = 255;
