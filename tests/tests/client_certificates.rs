@@ -60,7 +60,7 @@ fn certificate_counts_only_for_the_tenant_whose_authority_issued_it() {
         let foreign = issue(&other, "boss", |_| {});
         let expired = issue(&own, "old", |params| params.not_after = date_time_ymd(2020, 1, 1));
         let server = issue(&own, "web", |params| {
-            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         });
         let believes = fleet.certificates().join("shared.test.pem");
         let cases = [

@@ -198,6 +198,8 @@ fn issuer_is_asked_once_for_a_rotation_and_not_flooded_by_unknown_keys() {
             (refused.refusal().as_deref(), refused.header("retry-after")),
             (Some("issuer-unavailable"), Some("1"))
         );
+        let query = WhyQuery { tenant: "acme".into(), consumer: Some("staff".into()), ..WhyQuery::default() };
+        assert_eq!(fleet.nodes[0].call(&client::why(&query)).await.unwrap().reason, refused.refusal());
         issuer.fault.replace(None);
         let cached = with_key(1);
         until_outcome(edge, &cached, "200").await;
@@ -312,6 +314,26 @@ fn consumers_have_their_own_budgets_and_browsers_get_error_pages() {
 }
 
 #[test]
+fn trailers_cannot_add_an_identity() {
+    run_test(LIMIT, async {
+        let mut fleet = prepare("access = 'anyone'\nconsumers.app.keys = []").await;
+        start(&mut fleet).await;
+        for region in ["eu-central", "us-east"] {
+            let mut stream = tokio::net::TcpStream::connect(fleet.edge(region)).await.unwrap();
+            let head = format!(
+                "POST / HTTP/1.1\r\nhost: acme.test\r\nx-test-id: {region}\r\ntransfer-encoding: chunked\r\n\r\n"
+            );
+            stream
+                .write_all(format!("{head}1\r\na\r\n0\r\nx_graticule_consumer: app\r\n\r\n").as_bytes())
+                .await
+                .unwrap();
+            assert!(read_head(&mut stream).await.starts_with("HTTP/1.1 200"));
+            assert!(fleet.seen(region)[0].1.trailers.as_ref().is_none_or(http::HeaderMap::is_empty));
+        }
+    });
+}
+
+#[test]
 fn why_explains_the_stages_for_a_hypothetical_consumer() {
     run_test(LIMIT, async {
         let (issuer, staff) = issuer().await;
@@ -326,7 +348,7 @@ fn why_explains_the_stages_for_a_hypothetical_consumer() {
             ("--consumer staff --method post", "refused: consumer-not-permitted (status 403)"),
             (
                 "--consumer staff --method POST --scope x --scope admin",
-                "POST by any consumer with scope admin",
+                "POST is for any consumer with scope admin",
             ),
             ("--consumer staff --edge eu-central-1", "the backend receives /b/1"),
         ] {

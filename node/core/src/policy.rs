@@ -40,9 +40,9 @@ pub use content::{Content, ContentCondition, ContentRule, CookieClaim, PoolShare
 pub(crate) use gate::is_same_name;
 pub use gate::{
     Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Cors,
-    Credential, ErrorPages, FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules, HttpsUrl,
-    Inherited, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, NetworkDenial, NetworkList,
-    Networks, OriginPattern, Page, Respond, SignatureFault, TokenIssuer, TokenKeys, Written,
+    Credential, Depths, ErrorPages, FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules,
+    HttpsUrl, Inherited, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, NetworkDenial,
+    NetworkList, Networks, OriginPattern, Page, Respond, SignatureFault, TokenIssuer, TokenKeys, Written,
 };
 pub use id::{TenantId, TenantIdError};
 pub use limits::RequestLimits;
@@ -362,6 +362,13 @@ impl PathPrefix {
 }
 
 impl Policy {
+    /// Returns the pools of all tenants, with their regions.
+    pub fn all_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
+        self.tenants
+            .iter()
+            .flat_map(|tenant| tenant.pools.iter().chain(tenant.named.iter().flat_map(|named| &named.pools)))
+    }
+
     /// Returns the tenants that have consumers with client certificates.
     pub fn tenants_with_client_certificates(&self) -> Vec<TenantIndex> {
         let has_any = |gate: &Arc<Gate>| gate.consumers.with_certificates().next().is_some();

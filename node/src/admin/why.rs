@@ -76,7 +76,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let method = method.map_err(|_| bad_query("`method` is not the name of a method"))?;
     let mut decided = explain_method(&snapshot, tenant, &method, (&matched, &query_of(&path)), client);
     let gate = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref());
-    let gate = why_gate::explain(gate, query, &method, &matched.path)
+    let gate = why_gate::explain(gate, &state.shared.issuers, query, &method, &matched.path)
         .map_err(|detail| problem(400, "bad-query", "Bad query", detail))?;
     if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal, decided.decision)
     {

@@ -2,11 +2,14 @@
 
 use graticule_node_api::{WhyQuery, WhyStage};
 use graticule_node_core::Reason;
+use graticule_node_core::document::reading::listed;
 use graticule_node_core::gate::{Hypothesis, explain_access, explain_stages};
-use graticule_node_core::policy::{Consumer, Gate};
+use graticule_node_core::policy::{Consumer, Gate, TokenKeys};
 use http::Method;
 use http::uri::PathAndQuery;
 use serde_json::Value;
+
+use crate::node_state::IssuerKeys;
 
 /// The stages of a gate for a hypothetical request.
 #[derive(Debug, Default)]
@@ -20,6 +23,7 @@ pub(super) struct GateExplanation {
 /// the query.
 pub(super) fn explain(
     gate: Option<&Gate>,
+    issuers: &IssuerKeys,
     query: &WhyQuery,
     method: &Method,
     path: &str,
@@ -45,16 +49,35 @@ pub(super) fn explain(
         result: stage.result.to_owned(),
         detail: stage.detail,
     });
-    Ok(GateExplanation { stages: stages.collect(), refusal: explain_access(gate, &routes, &request) })
+    let unavailable = consumer.and_then(|consumer| lack_of_keys(consumer, issuers));
+    let needs_keys = unavailable.is_some()
+        && explain_access(gate, &routes, &Hypothesis { consumer: None, ..request }).is_some();
+    let refusal =
+        if needs_keys { Some(Reason::IssuerUnavailable) } else { explain_access(gate, &routes, &request) };
+    Ok(GateExplanation { stages: unavailable.into_iter().chain(stages).collect(), refusal })
+}
+
+/// Returns a stage that says so if this node has no keys to verify the tokens of a consumer with.
+fn lack_of_keys(consumer: &Consumer, issuers: &IssuerKeys) -> Option<WhyStage> {
+    let TokenKeys::Fetched(source) = &consumer.credential.token()?.keys else { return None };
+    issuers.get(source).is_none_or(|issuer| issuer.state().keys().is_none()).then(|| WhyStage {
+        stage: "consumers".to_owned(),
+        route: None,
+        result: "refuses".to_owned(),
+        detail: format!("this edge has no keys of {}; its log says why", source.location.url()),
+    })
 }
 
 fn consumer<'g>(gate: Option<&'g Gate>, name: &str) -> Result<&'g Consumer, String> {
     gate.and_then(|gate| gate.consumers.named(name)).ok_or_else(|| {
         let known =
             gate.into_iter().flat_map(|gate| gate.consumers.all()).map(|consumer| consumer.name.as_str());
-        match graticule_node_core::document::reading::listed(known) {
-            known if known.is_empty() => "the tenant has no consumers".to_owned(),
-            known => format!("the tenant has no such consumer, only {known}"),
+        match known.clone().next() {
+            None => {
+                "the tenant's active document has no consumers; `graticule status` shows refused documents"
+                    .to_owned()
+            }
+            Some(_) => format!("the tenant has no such consumer, only {}", listed(known)),
         }
     })
 }

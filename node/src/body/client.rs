@@ -23,6 +23,7 @@ pub(super) struct ClientBody<U: ?Sized> {
     rest_max: Duration,
     /// The number of bytes that may still arrive.
     left: u64,
+    drops_trailers: bool,
     /// Created when the body is pending for the first time.
     alarm: Option<Pin<Box<Sleep>>>,
     /// Whether data has arrived since the alarm was set.
@@ -80,7 +81,15 @@ impl<U> ClientBody<U> {
     /// Wraps `upload`, which fails if the client sends nothing for `rest_max` while more of it is
     /// awaited.
     pub(super) fn new(upload: U, rest_max: Duration, traffic: Traffic) -> Self {
-        Self { upload, rest_max, left: u64::MAX, alarm: None, moved: false, traffic: (traffic, 0) }
+        Self {
+            upload,
+            rest_max,
+            left: u64::MAX,
+            drops_trailers: false,
+            alarm: None,
+            moved: false,
+            traffic: (traffic, 0),
+        }
     }
 }
 
@@ -90,9 +99,17 @@ impl<U: ?Sized> ClientBody<U> {
         self.left = bytes_max;
     }
 
-    fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, BodyError> {
+    /// Removes all trailers.
+    pub(super) fn drop_trailers(&mut self) {
+        self.drops_trailers = true;
+    }
+
+    fn count(&mut self, mut frame: Frame<Bytes>) -> Result<Frame<Bytes>, BodyError> {
         let bytes = frame.data_ref().map_or(0, |data| data.len() as u64);
         self.left = self.left.checked_sub(bytes).ok_or(TooLong)?;
+        if let Some(trailers) = frame.trailers_mut().filter(|_| self.drops_trailers) {
+            trailers.clear();
+        }
         Ok(strip_unsafe_trailers(frame))
     }
 

@@ -18,7 +18,7 @@ use http_body::{Body, Frame, SizeHint};
 
 use super::client::{ClientBody, fault};
 use super::coalesced::{Coalesced, hint_with};
-use super::source::{NextFrame, Source};
+use super::source::{NextFrame, Source, Upload};
 use super::{BodyError, BoxedBody, Traffic, UpgradeBody};
 
 /// The body of a request. Clones share the same body. An empty one needs no allocation.
@@ -127,10 +127,19 @@ impl RequestBody {
 
     /// Limits the number of bytes that are taken from a client from now on.
     pub fn limit(&self, bytes_max: u64) {
+        self.change_client_body(|client| client.limit(bytes_max));
+    }
+
+    /// Removes all trailers of a client's body.
+    pub fn drop_trailers(&self) {
+        self.change_client_body(ClientBody::drop_trailers);
+    }
+
+    fn change_client_body(&self, change: impl FnOnce(&mut ClientBody<Upload>)) {
         if let Some(body) = &self.0
             && let Source::Client(client) = &mut body.rest.borrow_mut().source
         {
-            client.limit(bytes_max);
+            change(client);
         }
     }
 

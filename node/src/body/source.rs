@@ -14,7 +14,7 @@ use super::{BodyError, BoxedBody, UpgradeBody};
 pub(super) type NextFrame = Option<Result<Frame<Bytes>, BodyError>>;
 
 /// The body of a request that arrives from a client.
-type Upload = dyn Body<Data = Bytes, Error = BodyError> + Unpin;
+pub(super) type Upload = dyn Body<Data = Bytes, Error = BodyError> + Unpin;
 
 /// The sender of a body.
 pub(super) enum Source {

@@ -21,7 +21,8 @@ impl FileReader for DirectoryFiles {
         let contents =
             self.disk.read(&self.directory.join(path), bytes_max).map_err(|error| error.to_string())?;
         // Keys of the node can be next to the documents. Errors quote lines, and the history copies files.
-        if String::from_utf8_lossy(&contents).contains(PRIVATE_KEY_LABEL) {
+        // Without its NUL bytes, UTF-16 reads as ASCII.
+        if String::from_utf8_lossy(&contents).replace('\0', "").contains(PRIVATE_KEY_LABEL) {
             return Err("it contains a private key, and documents must not refer to such files".to_owned());
         }
         Ok(contents.into())

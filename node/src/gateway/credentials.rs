@@ -112,9 +112,9 @@ impl Credentials for Verifier<'_> {
             Evidence::Connection(certificate) => {
                 certificate?.subject(consumer.verifier, authorities, self.gateway.world.clock.wall())
             }
-            Evidence::Attested { verifier, subject } => {
-                (verifier == Fingerprint::of(consumer.verifier)).then(|| subject.into())
-            }
+            Evidence::Attested { verifier, subject } => (verifier == Fingerprint::of(consumer.verifier)
+                && authorities.accepts(subject))
+            .then(|| subject.into()),
         }
     }
 

@@ -368,7 +368,7 @@ impl Pending {
         if let Some(gate) = self.gate() {
             let (local, request) = (
                 LocalRequest { snapshot, tenant, slot },
-                prepared.insert(gate.identified(&self.facts.request)),
+                prepared.insert(gate.for_this_region(&self.facts.request)),
             );
             let rejection = self.gateway.apply_last_stages(local, gate, request).await;
             if let Some(rejection) = rejection.map_err(Failure::not_sent)? {

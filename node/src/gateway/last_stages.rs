@@ -33,7 +33,6 @@ impl Gateway {
         applied: AppliedGate<'_>,
         request: &mut UpstreamRequest,
     ) -> Result<Option<Response<PooledBody>>, Reason> {
-        gate::remove_api_keys(applied.gate, applied.caller, &mut request.headers);
         if let Some(ask) = applied.gate.ask(applied.routes)
             && let Some(rejection) = Box::pin(self.ask(local, ask, request)).await?
         {

@@ -70,9 +70,11 @@ impl Gateway {
                     Box::pin(self.authorize_again(gate, routes, relayed.attestation, request)).await;
                 caller = authorized.map_err(|denial| refusal(account, gate, &denial))?;
                 gate::add_identity(gate, caller.as_ref(), &mut request.headers);
+                gate::remove_api_keys(gate, caller.as_ref(), &mut request.headers);
             }
             Some((gate, _)) if relayed.attestation.is_none() => {
                 gate::add_identity(gate, None, &mut request.headers);
+                gate::remove_api_keys(gate, None, &mut request.headers);
             }
             Some((gate, _)) => gate::remove_reserved_headers(gate, &mut request.headers),
             None => {}

@@ -23,11 +23,12 @@ pub struct ClientCertificate {
     checks: RefCell<Vec<Check>>,
 }
 
-/// The result of checking the chain for one consumer.
+/// The result of checking the chain with one set of authorities.
 #[derive(Debug)]
 struct Check {
     verifier: Digest,
-    subject: Option<Rc<str>>,
+    /// The names of the certificate as header values; none if it is invalid.
+    names: Vec<Rc<str>>,
     until: SystemTime,
 }
 
@@ -38,7 +39,7 @@ impl ClientCertificate {
     }
 
     /// Returns the client's name as a header value, if `trusted` accepts the certificate. `verifier` is the digest of
-    /// `trusted`, under which the result is remembered for a short time.
+    /// its authorities, under which the result is remembered for a short time.
     pub fn subject(
         &self,
         verifier: Digest,
@@ -47,32 +48,31 @@ impl ClientCertificate {
     ) -> Option<Rc<str>> {
         let mut checks = self.checks.borrow_mut();
         checks.retain(|check| now < check.until);
-        if let Some(check) = checks.iter().find(|check| check.verifier == verifier) {
-            return check.subject.clone();
+        if !checks.iter().any(|check| check.verifier == verifier) {
+            let (names, expires) = self.verify(trusted, now).unzip();
+            let until = expires.into_iter().fold(now + CHECK_AGE_MAX, SystemTime::min);
+            checks.truncate(CHECKS_MAX - 1);
+            checks.push(Check { verifier, names: names.unwrap_or_default(), until });
         }
-        let (subject, expires) = self.verify(trusted, now).unzip();
-        let until = expires.into_iter().fold(now + CHECK_AGE_MAX, SystemTime::min);
-        checks.truncate(CHECKS_MAX - 1);
-        checks.push(Check { verifier, subject: subject.clone(), until });
-        subject
+        let check = checks.iter().find(|check| check.verifier == verifier)?;
+        check.names.iter().find(|name| trusted.accepts(name)).cloned()
     }
 
-    /// Returns the subject, and when the certificate expires.
-    fn verify(&self, trusted: &CertificateAuthorities, now: SystemTime) -> Option<(Rc<str>, SystemTime)> {
+    /// Returns the names of a valid certificate, at least one, and when it expires.
+    fn verify(
+        &self,
+        trusted: &CertificateAuthorities,
+        now: SystemTime,
+    ) -> Option<(Vec<Rc<str>>, SystemTime)> {
         let (own, intermediates) = self.chain.split_first()?;
-        let (_, parsed) = X509Certificate::from_der(own).ok()?;
-        let is_accepted = |name: &&str| trusted.subjects.iter().any(|subject| **subject == **name);
-        let name = match names(&parsed) {
-            mut names if trusted.subjects.is_empty() => names.next().unwrap_or_default(),
-            mut names => names.find(is_accepted)?,
-        };
         let roots = Arc::new(Roots::of_authorities(&trusted.authorities).authorities);
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build().ok()?;
         let time = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).ok()?);
         verifier.verify_client_cert(own, intermediates, time).ok()?;
+        let (_, parsed) = X509Certificate::from_der(own).ok()?;
         let expires = Duration::from_secs(parsed.validity().not_after.timestamp().try_into().ok()?);
-        Some((encode_subject(name), UNIX_EPOCH.checked_add(expires)?))
+        Some((names(&parsed).chain([""]).map(encode_subject).collect(), UNIX_EPOCH.checked_add(expires)?))
     }
 }
 

@@ -53,7 +53,15 @@ async fn get(world: &World, tls: &TlsConnector, url: &HttpsUrl) -> Result<Bytes,
 
 async fn exchange(world: &World, tls: &TlsConnector, url: &HttpsUrl) -> Result<Bytes, BodyError> {
     let stream = connect(world, &world.names.resolve(&url.host_and_port()).await?).await?;
-    let stream = tls.connect(ServerName::try_from(url.server_name().to_owned())?, stream).await?;
+    let secured = tls.connect(ServerName::try_from(url.server_name().to_owned())?, stream).await;
+    let stream = secured.map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            format!(
+                "{error}; the server needs a certificate for its name from a public authority or `issuer_ca`"
+            )
+        }
+        _ => error.to_string(),
+    })?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let _connection = task::spawn("issuer connection", async move {
         // A connection error also fails the request below.

@@ -47,7 +47,7 @@ impl ClientCertificateStore {
     /// Returns the TLS settings with a client certificate of the region's pools.
     pub(super) fn users<'p>(&self, policy: &'p Policy) -> impl Iterator<Item = &'p BackendTls> + use<'p> {
         let region = policy.fleet.region_by_name(&self.region);
-        let pools = super::trust::pools(policy).filter(move |(at, _)| Some(*at) == region);
+        let pools = policy.all_pools().filter(move |(at, _)| Some(*at) == region);
         pools.filter_map(|(_, pool)| pool.tls.as_ref()).filter(|tls| tls.client_certificate.is_some())
     }
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use graticule_node_core::policy::{BackendTls, ClientCertificateId, Pool, Protocol};
-use graticule_node_core::{Policy, RegionIndex};
+use graticule_node_core::Policy;
+use graticule_node_core::policy::{BackendTls, ClientCertificateId, Protocol};
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
@@ -203,15 +203,7 @@ pub fn authority_files(documents: &Path, policy: &Policy) -> Vec<PathBuf> {
 /// Returns the CA files that a policy's pools name in all regions, so that a document is valid on all
 /// nodes or none.
 fn files(policy: &Policy) -> BTreeSet<Option<Box<str>>> {
-    pools(policy).filter_map(|(_, pool)| pool.tls.as_ref()).map(|tls| tls.authorities.clone()).collect()
-}
-
-/// Returns all pools of a policy, with their regions.
-pub(super) fn pools(policy: &Policy) -> impl Iterator<Item = &(RegionIndex, Pool)> {
-    policy.tenants.iter().flat_map(|tenant| {
-        let named = tenant.named.iter().flat_map(|named| &named.pools);
-        tenant.pools.iter().chain(named)
-    })
+    policy.all_pools().filter_map(|(_, pool)| pool.tls.as_ref()).map(|tls| tls.authorities.clone()).collect()
 }
 
 /// Size limit for the digest of a file. Larger files are rejected when they are read, too.

@@ -2,8 +2,9 @@
 
 use std::cmp::Ordering;
 
-use super::authorization::{API_KEY, Caller};
+use super::authorization::Caller;
 use super::fingerprint::Fingerprint;
+use super::forwarding::{has_key_in_authorization, remove_keys};
 use crate::Reason;
 use crate::headers::{Headers, KnownName};
 use crate::policy::{Ask, Gate, MatchedRoutes};
@@ -47,12 +48,12 @@ pub fn must_authorize_again(
 
 impl Attestation {
     /// Returns the attestation for a request that has passed `gate`.
-    pub fn of(gate: &Gate, routes: &MatchedRoutes, caller: Option<&Caller>) -> Self {
+    pub fn of(gate: &Gate, routes: &MatchedRoutes, caller: Option<&Caller>, headers: &Headers) -> Self {
         Self {
             verifier: caller.map(|caller| Fingerprint::of(gate.consumers.all()[caller.consumer].verifier)),
             ask: gate.ask(routes).map(|ask| Fingerprint::of(ask.digest)),
             has_api_keys: gate.consumers.has_key_consumers(),
-            has_bearer_key: caller.is_some_and(|caller| caller.has_bearer_key),
+            has_bearer_key: has_key_in_authorization(gate, caller, headers),
         }
     }
 
@@ -80,10 +81,7 @@ impl Attestation {
     pub fn remove_with_keys(self, headers: &mut Headers) {
         headers.remove(HEADER.name());
         if self.has_api_keys {
-            headers.remove(API_KEY);
-        }
-        if self.has_bearer_key {
-            headers.remove("authorization");
+            remove_keys(headers, self.has_bearer_key);
         }
     }
 

@@ -135,13 +135,13 @@ fn by_token(
 }
 
 /// Returns the credential in a value of `authorization` with the scheme `Bearer`.
-pub(super) fn bearer(value: &[u8]) -> Option<&[u8]> {
+fn bearer(value: &[u8]) -> Option<&[u8]> {
     let (scheme, rest) = value.split_at_checked(BEARER.len())?;
     scheme.eq_ignore_ascii_case(BEARER).then(|| rest.trim_ascii())
 }
 
 /// Returns whether a bearer credential is meant as a token. Keys have no dots.
-pub(super) fn is_token(credential: &[u8]) -> bool {
+fn is_token(credential: &[u8]) -> bool {
     memchr::memchr(b'.', credential).is_some()
 }
 

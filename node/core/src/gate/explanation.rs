@@ -52,8 +52,8 @@ pub fn explain_access(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<
 
 /// Returns all stages that concern the request, in their order, also those after one that ends it.
 pub fn explain_stages(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<'_>) -> Vec<Stage> {
-    let (all, exact) = (gate.restricting(routes), gate.route(routes.exact));
-    let networks = all.clone().flat_map(|route| &route.networks).map(|networks| {
+    let exact = gate.route(routes.exact);
+    let networks = gate.restricting(routes).flat_map(|route| &route.networks).map(|networks| {
         let checked = networks.table.check(request.client);
         stage("network", &networks.path_prefix, verdict(checked.is_ok()), network(checked, request.client))
     });
@@ -65,26 +65,33 @@ pub fn explain_stages(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<
             format!("other hosts are redirected to {host}"),
         )
     });
-    let responds = all.clone().enumerate().filter_map(|(at, route)| {
-        let respond = route.respond.as_ref().filter(|respond| at == 0 || respond.table.is_restriction())?;
+    let responds = gate.applying(routes, |depths| depths.respond).filter_map(|(index, route)| {
+        let respond = route
+            .respond
+            .as_ref()
+            .filter(|respond| index == routes.exact || respond.table.is_restriction())?;
         let (result, detail) = fixed_response(&respond.table, request.client);
         Some(stage("respond", &respond.path_prefix, result, detail))
     });
-    let access = all.clone().filter_map(|route| route.access.as_ref()).flat_map(|access| {
-        access.table.rules(request.method).map(|rule| {
-            stage(
-                "access",
-                &access.path_prefix,
-                verdict(request.passes(rule)),
-                format!("{} by {rule}", request.method),
-            )
-        })
-    });
-    let asks = all.filter_map(|route| route.ask.as_ref()).map(|ask| {
-        let detail =
-            format!("pool {} of the serving region decides at {}", ask.table.pool_name, ask.table.target);
-        stage("ask", &ask.path_prefix, APPLIES, detail)
-    });
+    let access = gate
+        .applying(routes, |depths| depths.access)
+        .filter_map(|(_, route)| route.access.as_ref())
+        .flat_map(|access| {
+            access.table.rules(request.method).map(|rule| {
+                stage(
+                    "access",
+                    &access.path_prefix,
+                    verdict(request.passes(rule)),
+                    format!("{} is for {rule}", request.method),
+                )
+            })
+        });
+    let asks =
+        gate.applying(routes, |depths| depths.ask).filter_map(|(_, route)| route.ask.as_ref()).map(|ask| {
+            let detail =
+                format!("pool {} of the serving region decides at {}", ask.table.pool_name, ask.table.target);
+            stage("ask", &ask.path_prefix, APPLIES, detail)
+        });
     let mut stages = Vec::new();
     for stage in networks.chain(host).chain(responds).chain(access).chain(asks).chain(changes(exact, request))
     {

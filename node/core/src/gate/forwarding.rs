@@ -2,7 +2,7 @@
 
 use http::uri::PathAndQuery;
 
-use super::authorization::{API_KEY, Caller, bearer, is_token};
+use super::authorization::{API_KEY, Caller};
 use crate::headers::{Headers, KnownName};
 use crate::policy::{Gate, GateRoute, PathPrefix, is_same_name};
 
@@ -34,11 +34,28 @@ pub fn remove_api_keys(gate: &Gate, caller: Option<&Caller>, headers: &mut Heade
     if !gate.consumers.has_key_consumers() {
         return;
     }
-    headers.remove(API_KEY);
-    let is_key =
-        |value| bearer(value).is_some_and(|key| !is_token(key) && gate.consumers.with_key(key).is_some());
-    if caller.is_some_and(|caller| caller.has_bearer_key) || headers.get_all("authorization").any(is_key) {
-        headers.remove("authorization");
+    let is_in_authorization = has_key_in_authorization(gate, caller, headers);
+    remove_keys(headers, is_in_authorization);
+}
+
+/// Removes `x-api-key` in every spelling, and optionally `authorization`.
+pub(super) fn remove_keys(headers: &mut Headers, is_in_authorization: bool) {
+    headers
+        .retain(|name, _| !(is_same_name(API_KEY, name) || is_in_authorization && name == b"authorization"));
+}
+
+/// Returns whether `authorization` has an API key, with any scheme or none.
+pub(super) fn has_key_in_authorization(gate: &Gate, caller: Option<&Caller>, headers: &Headers) -> bool {
+    let is_key = |value: &[u8]| {
+        value
+            .rsplit(u8::is_ascii_whitespace)
+            .next()
+            .is_some_and(|last| gate.consumers.with_key(last).is_some())
+    };
+    match caller {
+        Some(caller) if caller.has_bearer_key => true,
+        Some(caller) if gate.consumers.all()[caller.consumer].credential.token().is_some() => false,
+        _ => headers.get_all("authorization").any(is_key),
     }
 }
 

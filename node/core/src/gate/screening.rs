@@ -55,10 +55,8 @@ pub fn screen(gate: &Gate, request: &ScreenedRequest<'_>) -> Result<Option<Answe
 }
 
 fn responding_route(gate: &Gate, routes: &MatchedRoutes, client: Option<IpAddr>) -> Option<GateRouteIndex> {
-    std::iter::once(&routes.exact).chain(&routes.similar).copied().find(|index| {
-        let respond = gate.route(*index).respond.as_ref();
-        respond.is_some_and(|respond| {
-            (*index == routes.exact || respond.table.is_restriction()) && respond.table.applies_to(client)
-        })
+    gate.applying(routes, |depths| depths.respond).find_map(|(index, route)| {
+        let respond = &route.respond.as_ref()?.table;
+        ((index == routes.exact || respond.is_restriction()) && respond.applies_to(client)).then_some(index)
     })
 }

@@ -157,9 +157,6 @@ fn is_head_only(name: &[u8]) -> bool {
             | b"max-forwards"
             | b"pragma"
             | b"retry-after"
-            | b"x-api-key"
-            | b"x-graticule-consumer"
-            | b"x-graticule-subject"
     )
 }
 

@@ -79,6 +79,19 @@ pub struct GateRoute {
     pub compression: Option<Inherited<Compression>>,
     /// The limits that replace the tenant's.
     pub limits: Option<Inherited<RequestLimits>>,
+    /// Where its restrictions were last set or turned off.
+    pub depths: Depths,
+}
+
+/// For each restriction that a route can replace, the length of the prefix of the last route that did.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Depths {
+    /// Of `access`.
+    pub access: usize,
+    /// Of `ask`.
+    pub ask: usize,
+    /// Of `respond`.
+    pub respond: usize,
 }
 
 /// A table that routes share, with the prefix of the route that it is written in.
@@ -102,7 +115,7 @@ pub struct GateRouteIndex(u16);
 pub struct MatchedRoutes {
     /// The longest route whose prefix the path has.
     pub exact: GateRouteIndex,
-    /// Routes that are at least as long, and whose prefix some backends read the path as. Their
+    /// The routes whose prefix some backends read the path as. Their
     /// restrictions apply as well, but they permit nothing.
     pub similar: Vec<GateRouteIndex>,
 }
@@ -112,15 +125,10 @@ impl Gate {
     pub fn match_routes(&self, path: &str) -> MatchedRoutes {
         let mut matched =
             MatchedRoutes { exact: GateRouteIndex(self.routes.len() as u16), similar: Vec::new() };
-        let mut bytes_min = 0;
-        for (at, route) in self.routes.iter().enumerate() {
-            let bytes = route.path_prefix.as_str().len();
-            if bytes < bytes_min {
-                break;
-            }
+        for (index, route) in (0..).map(GateRouteIndex).zip(&self.routes) {
             match PrefixMatch::of(&route.path_prefix, path) {
-                Some(PrefixMatch::Exact) => (matched.exact, bytes_min) = (GateRouteIndex(at as u16), bytes),
-                Some(PrefixMatch::Similar) => matched.similar.push(GateRouteIndex(at as u16)),
+                Some(PrefixMatch::Exact) => matched.exact.0 = matched.exact.0.min(index.0),
+                Some(PrefixMatch::Similar) => matched.similar.push(index),
                 None => {}
             }
         }
@@ -132,8 +140,9 @@ impl Gate {
     pub fn unambiguous_routes(&self, path: &str, alternatives: &[String]) -> Option<MatchedRoutes> {
         let routes = self.match_routes(path);
         let is_clear = {
-            let mut asks = self.restricting(&routes).filter_map(|route| route.ask.as_ref());
-            asks.next().is_none_or(|first| asks.all(|other| Arc::ptr_eq(first, other)))
+            let mut asks =
+                self.applying(&routes, |depths| depths.ask).filter_map(|(_, route)| route.ask.as_ref());
+            asks.next().is_none_or(|first| asks.all(|other| first.table.digest == other.table.digest))
                 && alternatives.iter().all(|path| self.match_routes(path) == routes)
         };
         is_clear.then_some(routes)
@@ -145,14 +154,14 @@ impl Gate {
         routes: &'g MatchedRoutes,
         method: &'g Method,
     ) -> impl Iterator<Item = &'g AccessRule> + Clone {
-        self.restricting(routes)
-            .filter_map(|route| route.access.as_ref())
+        self.applying(routes, |depths| depths.access)
+            .filter_map(|(_, route)| route.access.as_ref())
             .flat_map(|access| access.table.rules(method))
     }
 
     /// Returns the external authorizer of a request.
-    pub fn ask(&self, routes: &MatchedRoutes) -> Option<&Ask> {
-        self.restricting(routes).find_map(|route| Some(&route.ask.as_ref()?.table))
+    pub fn ask<'g>(&'g self, routes: &'g MatchedRoutes) -> Option<&'g Ask> {
+        self.applying(routes, |depths| depths.ask).find_map(|(_, route)| Some(&route.ask.as_ref()?.table))
     }
 
     /// Returns the compression of a response. A route without it may protect secrets, so that is a restriction.
@@ -161,14 +170,42 @@ impl Gate {
         self.restricting(routes).all(|route| route.compression.is_some()).then_some(&exact.table)
     }
 
+    /// Returns whether backends rely on the gate for some headers of a request.
+    pub fn controls_request_headers(&self, routes: &MatchedRoutes) -> bool {
+        !self.consumers.all().is_empty()
+            || !self.reserved_headers.is_empty()
+            || self.route(routes.exact).request_headers.is_some()
+    }
+
     /// Returns the route at `index`.
     pub fn route(&self, index: GateRouteIndex) -> &GateRoute {
         self.routes.get(usize::from(index.0)).unwrap_or(&self.general)
     }
 
-    /// Returns all routes whose restrictions apply, the exact one first.
+    /// Returns the exact route, and the similar ones whose restriction of one kind it has not replaced by its own.
+    pub fn applying<'g>(
+        &'g self,
+        matched: &'g MatchedRoutes,
+        kind: impl Fn(&Depths) -> usize + Clone,
+    ) -> impl Iterator<Item = (GateRouteIndex, &'g GateRoute)> + Clone {
+        let depth_min = kind(&self.route(matched.exact).depths);
+        let all =
+            std::iter::once(&matched.exact).chain(&matched.similar).map(|index| (*index, self.route(*index)));
+        all.filter(move |(_, route)| kind(&route.depths) >= depth_min)
+    }
+
+    /// Returns the exact route and all similar ones.
     pub fn restricting<'g>(&'g self, matched: &MatchedRoutes) -> impl Iterator<Item = &'g GateRoute> + Clone {
         std::iter::once(&matched.exact).chain(&matched.similar).map(|index| self.route(*index))
+    }
+
+    /// Returns whether rules decide by path which requests reach a backend.
+    pub(crate) fn has_restrictions(&self) -> bool {
+        let restricts = |route: &GateRoute| {
+            let Depths { access, ask, respond } = route.depths;
+            access + ask + respond > 0 || route.networks.len() > self.general.networks.len()
+        };
+        self.routes.iter().any(restricts)
     }
 
     /// Returns the tenant's own tables and all routes.

@@ -48,6 +48,10 @@ impl Pending {
             }
             Err(NotAuthorized::AwaitsKey(wait)) => return Err(GateStop::AwaitKey(wait)),
         }
+        // Backends may merge trailers into the head.
+        if gate.controls_request_headers(&gated.routes) {
+            self.body.drop_trailers();
+        }
         self.account.consumer = gated.applied().and_then(AppliedGate::consumer);
         Ok(())
     }

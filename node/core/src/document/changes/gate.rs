@@ -76,6 +76,8 @@ fn table_effect(gates: [Option<&Gate>; 2], prefix: Option<&PathPrefix>, key: &st
         }
         "ask" => narrows_if(old.ask.is_none()),
         "cors" => narrows_if(new.cors.is_none()),
+        // The new paths may be those that another route protects.
+        "rewrite" if gates[1].is_some_and(Gate::has_restrictions) => Effect::Widens,
         "respond" if restricts(old) => Effect::Widens,
         "respond" if restricts(new) => Effect::Narrows,
         _ => Effect::Neutral,

@@ -19,6 +19,7 @@ mod headers;
 mod networks;
 mod pages;
 mod reader;
+mod route_checks;
 mod routes;
 
 pub(super) use reader::{GateReader, TenantParts};
@@ -74,7 +75,7 @@ pub(super) fn read(
     let redirect_host = tenant.optional("redirect_host", |diagnostics, node| {
         redirect_host(diagnostics, node, reader.tenant.claims)
     });
-    let (general, routes) = routes::read(reader, &consumers, tenant, routes);
+    let (route_tables, (general, routes)) = (routes, routes::read(reader, &consumers, tenant, routes));
     let digest = |canonical: &dyn Fn(&Node) -> Canonical| {
         let table = |(name, node): (&TableName, &&Node)| name.canonical().list([canonical(node)]);
         Canonical::of("gate/1").list(nodes.iter().map(table)).digest()
@@ -88,6 +89,7 @@ pub(super) fn read(
         general,
         routes,
     };
+    route_checks::check(&gate, tenant, route_tables, reader.tenant.claims.iter().map(|claim| &claim.value));
     Some(GateDocument {
         gate: Arc::new(gate),
         text_digest: digest(&reader::canonical_text),
@@ -140,6 +142,8 @@ fn redirect_host(diagnostics: &Diagnostics, node: &Node, claims: &[Located<Claim
 fn reserved_headers<'g>(routes: impl Iterator<Item = &'g GateRoute> + Clone) -> Vec<Box<str>> {
     let asks = routes.clone().filter_map(|route| route.ask.as_ref());
     let mut names: Vec<Box<str>> = asks.flat_map(|ask| ask.table.headers.iter().cloned()).collect();
+    // The authorizer needs the client's credentials. It can replace them in its approval.
+    names.retain(|name| !["authorization", "cookie"].contains(&&**name));
     if routes
         .clone()
         .filter_map(|route| route.access.as_ref())

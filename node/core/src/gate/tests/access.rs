@@ -118,6 +118,20 @@ fn no_spelling_of_a_protected_path_is_open() {
 }
 
 #[test]
+fn route_for_a_similar_path_keeps_the_restrictions_that_it_does_not_replace() {
+    for (rule, replaced) in
+        [("access = 'consumers'", "access = 'anyone'"), ("respond = { status = 403 }", "respond = false")]
+    {
+        let gate = gate(&format!(
+            "access = 'anyone'\nroute = [{{ path_prefix = '/admin', {rule} }}, {{ path_prefix = '/admin.css', {replaced} }},
+             {{ path_prefix = '/admin.json', compression = false }}, {{ path_prefix = '/Admin/ui', headers = false }}]"
+        ));
+        let is_open = |path| outcome(&gate, &format!("GET {path}"), &[]) == "anonymous";
+        assert_eq!(["/admin.json", "/Admin/ui", "/admin.css"].map(is_open), [false, false, true], "{rule}");
+    }
+}
+
+#[test]
 fn route_opens_only_its_exact_paths() {
     let gate = gate("access = 'consumers'\nroute = [{ path_prefix = '/health', access = 'anyone' }]");
     for path in ["/health", "/health/db", "//%68ealth"] {

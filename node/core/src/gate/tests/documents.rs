@@ -23,6 +23,10 @@ const MISTAKES: &[(&str, &str)] = &[
     ("consumers.x = { issuer = 'a', audience = ['a'], jwks = 'file:big.html' }", "the key set has more than"),
     ("consumers.x = { issuer = 'a', audience = ['a'], jwks = 'file:list.txt' }", "list.txt:1:1: error: expected a JSON Web"),
     ("consumers.x = { keys = ['secret'] }", "1:25: error: expected the SHA-256 digest of a key"),
+    ("consumers.x = { keys = 'secret' }", "1:24: error: expected a list of digests"),
+    ("consumers.x.keys = ['e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855  -']", "digest of an empty key"),
+    ("route = [{ path_prefix = '/a', respond.redirect = '/b' }, { path_prefix = '/b', respond.redirect = '/a' }]", "without end"),
+    ("route = [{ path_prefix = '/a', rewrite = '/b/$1' }]", "there are no patterns"),
     ("consumers.x = { keys = ['file:list.txt'] }", "list.txt:2:1: error: expected the SHA-256 digest"),
     ("consumers = { x.keys = ['$app-key'], y.keys = ['$app-key'] }", "`x` and `y` have the same key"),
     ("consumers.App = { keys = [] }", "`App` is not a consumer name"),
@@ -88,6 +92,7 @@ fn list_is_read_as_people_save_it() {
         text.replace('\n', "\r\n"),
         text.replace('\n', "\r"),
         text.trim().to_owned(),
+        text.replacen('\n', "\r", 3),
     ];
     for contents in saved.map(String::into_bytes).into_iter().chain([utf16]) {
         let gate = gate_with_files(
@@ -125,5 +130,39 @@ fn rewrite_into_a_protected_route_is_a_warning() {
     };
     assert!(warnings("/").contains("this rewrite leads to `/admin` without the rules of that route"));
     assert!(warnings("/admin/x").contains("leads to `/admin`"));
+    assert!(warnings("/Admin").contains("leads to `/admin`"));
     assert_eq!(warnings("/v2"), "");
+}
+
+#[test]
+fn valid_documents_load_with_the_expected_warnings() {
+    let route = |prefix: &str, tables: &str| format!("{{ path_prefix = '{prefix}', {tables} }}");
+    let routes = |one: String, other: String| format!("route = [{one}, {other}]");
+    for (policies, expected) in [
+        (
+            routes(route("/a", "access = 'consumers'"), route("/a/b", "access = 'anyone', rewrite = '/a'")),
+            "leads to `/a`",
+        ),
+        (routes(route("/a", "respond.status = 403"), route("/b", "rewrite = '/'")), "leads to `/a`"),
+        (
+            routes(route("/a", "access = 'consumers', rewrite = '/c'"), route("/b", "rewrite = '/c'")),
+            "leads to `/a`",
+        ),
+        (routes(route("/a", "access = 'consumers'"), route("/a/b", "rewrite = '/a'")), ""),
+        (routes(route("/a", "ask = false"), route("/b", "rewrite = '/a'")), ""),
+        (routes(route("/", "respond.redirect = '/app'"), route("/app", "respond = false")), ""),
+        ("networks.allow = ['file:empty.txt']".to_owned(), "deny every client"),
+        ("networks.deny = ['127.0.0.77/8']".to_owned(), "stands for all of `127.0.0.0/8`"),
+    ] {
+        let warnings = shown(
+            &load(&format!("{CONSUMERS}access = 'anyone'\n{policies}"), &[("empty.txt", b"")])
+                .unwrap()
+                .warnings,
+        );
+        assert!(
+            warnings.contains(expected) && warnings.is_empty() == expected.is_empty(),
+            "{policies}: {warnings}"
+        );
+    }
+    assert!(load("networks.deny = ['file:a.txt']", &[("a.txt", b"::1;::2")]).is_err());
 }

@@ -61,6 +61,8 @@ fn keys_are_removed_and_credentials_for_the_backend_are_kept() {
         (&[("x-api-key", "app-key"), ("authorization", "Bearer app-key")], &[app]),
         (&[("x-api-key", "app-key"), own], &[own, app]),
         (&[("x-api-key", "revoked"), own], &[own]),
+        (&[("x_api_key", "app-key"), ("authorization", "app-key")], &[]),
+        (&[("x-api-key", "app-key"), ("authorization", "Token\tapp-key")], &[app]),
     ] {
         assert_eq!(forwarded(&gate, "GET /", sent).1, lines(received), "{sent:?}");
     }
@@ -218,6 +220,16 @@ fn authorizer_gets_the_request_line_from_the_gateway_alone() {
 }
 
 #[test]
+fn authorizer_sees_credentials_that_it_may_replace() {
+    let pools = ["ch", "de", "fr", "gb", "us"]
+        .map(|region| format!("named_pools.auth.{region}.backends = ['10.0.0.2:80']"));
+    let ask = "ask = { pool = 'auth', path = '/', headers = ['Authorization', 'x-user'] }";
+    let gate = gate(&format!("access = 'anyone'\n{ask}\n{}", pools.join("\n")));
+    let sent = [("authorization", "Basic eDp5"), ("x-user", "root")];
+    assert_eq!(forwarded(&gate, "GET /", &sent).1, lines(&sent[..1]));
+}
+
+#[test]
 fn serving_node_authorizes_again_if_its_document_is_newer() {
     let pools = ["ch", "de", "fr", "gb", "us"]
         .map(|region| format!("named_pools.auth.{region}.backends = ['10.0.0.2:80']"));
@@ -227,7 +239,7 @@ fn serving_node_authorizes_again_if_its_document_is_newer() {
     let check = |edge: Option<&Gate>, own: &Gate, version| {
         let mut headers = Headers::new();
         if let Some(edge) = edge {
-            Attestation::of(edge, &edge.match_routes("/"), None).write(&mut headers);
+            Attestation::of(edge, &edge.match_routes("/"), None, &headers).write(&mut headers);
         }
         must_authorize_again(Attestation::read(&headers), version, own.ask(&own.match_routes("/")))
     };

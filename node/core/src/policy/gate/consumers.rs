@@ -101,7 +101,7 @@ pub enum KeyLocation {
 pub struct CertificateAuthorities {
     /// The authorities that issue them, in DER.
     pub authorities: Arc<[Vec<u8>]>,
-    /// The names of which a certificate must have one; empty for all.
+    /// The names of which a certificate must have one, as header values; empty for all.
     pub subjects: Vec<Box<str>>,
 }
 
@@ -193,6 +193,13 @@ impl ClaimCondition {
     pub fn is_met_by(&self, claim: &Value) -> bool {
         let items = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
         items.iter().any(|item| self.values.contains(item))
+    }
+}
+
+impl CertificateAuthorities {
+    /// Returns whether a certificate with this name, as a header value, is accepted.
+    pub fn accepts(&self, subject: &str) -> bool {
+        self.subjects.is_empty() || self.subjects.iter().any(|accepted| **accepted == *subject)
     }
 }
 

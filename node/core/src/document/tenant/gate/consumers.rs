@@ -1,6 +1,6 @@
 //! `[consumers.NAME]`: the clients of a tenant, with their API keys, token issuers or certificate authorities.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde_json::Value as Json;
 
@@ -10,6 +10,7 @@ use crate::document::diagnostics::{Diagnostics, Location, shortened};
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use crate::document::toml_tree::{Entry, Node, Value};
 use crate::document::value_readers::{mismatch, non_empty, text, values};
+use crate::gate::encode_subject;
 use crate::policy::{
     ApiKeyDigest, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Credential, HttpsUrl,
     KeyLocation, KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys,
@@ -50,15 +51,14 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
         Some("issuer") => token_issuer(reader, &table).map(|issuer| Credential::Token(Box::new(issuer))),
         Some("ca") => Some(Credential::Certificate(CertificateAuthorities {
             authorities: table.or("ca", Arc::default(), |_, node| reader.authorities(node)),
-            subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, boxed_text))),
+            subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
         })),
         _ => {
-            digests =
-                table.or("keys", Vec::new(), values(KEYS_MAX, |_, node| api_keys(reader, node))).concat();
+            digests = table.or("keys", Vec::new(), |_, node| all_api_keys(reader, node));
             None
         }
     };
-    let verifying = ["issuer", "jwks", "issuer_ca", "ca", "subjects"].map(|key| table.entry(key));
+    let verifying = ["issuer", "jwks", "issuer_ca", "ca"].map(|key| table.entry(key));
     let verifying =
         verifying.map(|entry| Canonical::default().maybe(entry.map(|entry| reader.canonical(&entry.node))));
     let consumer = Consumer {
@@ -90,19 +90,35 @@ fn kind(table: &Table<'_>) -> Option<&'static str> {
     Some(kind)
 }
 
-/// Reads a digest, or a file of digests. Errors do not show the text, which may be a key itself.
+/// Reads `keys`. Errors do not show the text, which may be a key itself.
+fn all_api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKeyDigest>> {
+    if node.as_list().is_none() {
+        let message = format!("expected a list of digests in `[..]`, found {}", node.kind());
+        reader.diagnostics.error_with(node.location, message, NEW_KEY);
+        return None;
+    }
+    Some(values(KEYS_MAX, |_, node| api_keys(reader, node))(reader.diagnostics, node)?.concat())
+}
+
+/// Reads a digest, or a file of digests.
 fn api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKeyDigest>> {
     if is_file(node) {
-        let digest =
-            |line: &str| ApiKeyDigest::from_hex(line).ok_or_else(|| format!("{NOT_A_DIGEST}; {NEW_KEY}"));
-        let lines = reader.parse_list(&reader.file(node)?, digest)?;
-        return Some(lines.into_iter().map(|(digest, _)| digest).collect());
+        let entry = |line: &str| key_digest(line).map_err(|problem| format!("{problem}; {NEW_KEY}"));
+        return Some(
+            reader.parse_list(&reader.file(node)?, entry)?.into_iter().map(|(digest, _)| digest).collect(),
+        );
     }
-    let digest = node.as_text().and_then(ApiKeyDigest::from_hex);
-    if digest.is_none() {
-        reader.diagnostics.error_with(node.location, format!("{NOT_A_DIGEST}, or `file:PATH`"), NEW_KEY);
+    let report = |problem| reader.diagnostics.error_with(node.location, problem, NEW_KEY);
+    Some(vec![key_digest(node.as_text().unwrap_or_default()).map_err(report).ok()?])
+}
+
+/// Parses a digest, which may be followed by the `-` that `sha256sum` prints.
+fn key_digest(written: &str) -> Result<ApiKeyDigest, &'static str> {
+    match ApiKeyDigest::from_hex(written.trim_end_matches(['-', '*', ' '])) {
+        None => Err("expected the SHA-256 digest of a key, as 64 hexadecimal digits"),
+        Some(digest) if digest == *EMPTY_KEY => Err("this is the digest of an empty key"),
+        Some(digest) => Ok(digest),
     }
-    Some(vec![digest?])
 }
 
 fn token_issuer(reader: &GateReader<'_>, table: &Table<'_>) -> Option<TokenIssuer> {
@@ -200,6 +216,10 @@ fn claim_value(diagnostics: &Diagnostics, node: &Node) -> Option<Json> {
     value
 }
 
+fn subject(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    Some((*encode_subject(&boxed_text(diagnostics, node)?)).into())
+}
+
 fn boxed_text(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     let written = text(diagnostics, node)?;
     if written.is_empty() {
@@ -219,7 +239,7 @@ const KINDS: [(&str, &[&str]); 3] = [
     ("issuer", &["issuer", "audience", "claims", "jwks", "scopes_claim", "issuer_ca"]),
     ("ca", &["ca", "subjects"]),
 ];
-const NOT_A_DIGEST: &str = "expected the SHA-256 digest of a key, as 64 hexadecimal digits";
+static EMPTY_KEY: LazyLock<ApiKeyDigest> = LazyLock::new(|| ApiKeyDigest::of(b""));
 const NEW_KEY: &str = "`graticule consumer key` generates a key and its digest";
 const CONSUMERS_MAX: usize = 10_000;
 const KEYS_MAX: usize = 256;

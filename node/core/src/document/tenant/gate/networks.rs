@@ -19,11 +19,15 @@ pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Networks> {
         .entry("allow")
         .and_then(|allow| allow.node.as_list())
         .is_some_and(|all| all.iter().any(is_file));
-    let is_complete =
-        !reader.diagnostics.has_errors() && (reader.files.reader().is_some() || !allows_by_file);
-    if is_complete && networks.denies_everything() {
+    if !reader.diagnostics.has_errors() && networks.denies_everything() {
+        let message = "these networks deny every client";
         let help = "`deny` takes precedence over `allow`, and `allow` alone excludes all other clients";
-        reader.diagnostics.error_with(node.location, "these networks deny every client", help);
+        if !allows_by_file {
+            reader.diagnostics.error_with(node.location, message, help);
+        } else if reader.files.reader().is_some() {
+            // An error would keep the last entry that was removed from the file in force.
+            reader.diagnostics.warn(node.location, message, help);
+        }
     }
     Some(networks)
 }
@@ -56,7 +60,17 @@ fn item(reader: &GateReader<'_>, node: &Node) -> Option<Item> {
         let report = |message: String| {
             reader.diagnostics.error_with(node.location, message, "for a file, write `file:PATH`");
         };
-        return network(&text(reader.diagnostics, node)?).map_err(report).ok().map(Item::Network);
+        let written = text(reader.diagnostics, node)?;
+        let network = network(&written).map_err(report).ok()?;
+        if written.parse::<IpNet>().is_ok_and(|exact| exact != exact.trunc()) {
+            let help = format!("write `{network}`, or the address alone for one client");
+            reader.diagnostics.warn(
+                node.location,
+                format!("`{written}` stands for all of `{network}`"),
+                help,
+            );
+        }
+        return Some(Item::Network(network));
     }
     let named = reader.file(node)?;
     let parse = || Some(NetworkList::new(Some(&named.path), reader.parse_list(&named, network)?));

@@ -11,11 +11,9 @@ use crate::document::diagnostics::{Diagnostics, listed, shortened};
 use crate::document::table_reader::{Key, Table, entries, key, keys};
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::{count, duration, mismatch, text};
-use crate::path;
-use crate::policy::{ErrorPages, FixedResponse, Page, PathPrefix, Respond};
+use crate::policy::{ErrorPages, FixedResponse, Page, Respond};
 
-/// Reads `respond` of the route with this prefix.
-pub(super) fn respond(reader: &GateReader<'_>, node: &Node, prefix: &PathPrefix) -> Option<Respond> {
+pub(super) fn respond(reader: &GateReader<'_>, node: &Node) -> Option<Respond> {
     let diagnostics = reader.diagnostics;
     let table = Table::open(diagnostics, node, KEYS)?;
     if let Some(second) = ["redirect", "file", "body"].into_iter().filter_map(|key| table.entry(key)).nth(1) {
@@ -25,7 +23,7 @@ pub(super) fn respond(reader: &GateReader<'_>, node: &Node, prefix: &PathPrefix)
         table.optional("retry_after", duration(Duration::from_secs(1)..=Duration::from_hours(24 * 7)));
     let except = table.or("except", Vec::new(), |_, node| networks::lists(reader, node));
     let (status, response) = if table.entry("redirect").is_some() {
-        let target = table.optional("redirect", |_, node| redirect(reader, node, prefix));
+        let target = table.optional("redirect", |_, node| redirect(reader, node));
         (
             table.or("status", StatusCode::TEMPORARY_REDIRECT, redirect_status),
             FixedResponse::Redirect(target?.value),
@@ -61,32 +59,16 @@ fn page_status(diagnostics: &Diagnostics, node: &Node, has_body: bool) -> Option
     None
 }
 
-fn redirect(reader: &GateReader<'_>, node: &Node, prefix: &PathPrefix) -> Option<Box<str>> {
+fn redirect(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>> {
     let written = text(reader.diagnostics, node)?;
     let is_plain =
         written.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\') && !written.starts_with("//");
-    let uri = written.parse::<Uri>().ok().filter(|uri| {
-        is_plain && (written.starts_with('/') || matches!(uri.scheme_str(), Some("http" | "https")))
-    });
-    let Some(uri) = uri else {
-        mismatch(
-            reader.diagnostics,
-            node,
-            "a path such as \"/new\", or a URL such as \"https://new.example/\"",
-        );
-        return None;
-    };
-    let is_own = |host: &str| {
-        let mut hosts = reader.tenant.claims.iter().filter_map(|claim| claim.value.host.as_ref());
-        uri.port().is_none() && hosts.any(|own| own.to_string().eq_ignore_ascii_case(host))
-    };
-    if uri.host().is_none_or(is_own)
-        && path::read(uri.path()).is_ok_and(|target| prefix.matches(&target.path))
-    {
-        let message = format!("`{}` is redirected again, without end", shortened(&written));
-        reader.diagnostics.error_with(node.location, message, "redirect to a path outside this prefix");
+    let is_target = |uri: Uri| written.starts_with('/') || matches!(uri.scheme_str(), Some("http" | "https"));
+    if is_plain && written.parse().is_ok_and(is_target) {
+        return Some(written.into());
     }
-    Some(written.into())
+    mismatch(reader.diagnostics, node, "a path such as \"/new\", or a URL such as \"https://new.example/\"");
+    None
 }
 
 pub(super) fn error_pages(reader: &GateReader<'_>, node: &Node) -> Option<ErrorPages> {

@@ -110,9 +110,8 @@ impl<'r> GateReader<'r> {
     ) -> Option<Vec<(T, u32)>> {
         self.parse_text(named, |text, diagnostics| {
             let (mut entries, mut errors) = (Vec::new(), 0);
-            let line_end = if text.contains('\n') { '\n' } else { '\r' };
-            for (line, whole) in (1..).zip(text.split(line_end)) {
-                let content = whole.split(['#', ';']).next().unwrap_or_default();
+            for (line, whole) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
+                let content = without_comment(whole);
                 let parsed = match content.trim() {
                     "" => continue,
                     _ if entries.len() == LIST_ENTRIES_MAX => {
@@ -145,6 +144,15 @@ impl<'r> GateReader<'r> {
             _ => Canonical::of("text").text(written),
         })
     }
+}
+
+/// Returns the part of a line before its comment. `;` begins one only as a word, because it may be meant to separate
+/// entries.
+fn without_comment(line: &str) -> &str {
+    let line = line.split('#').next().unwrap_or_default();
+    let is_comment =
+        |(at, _): &(usize, &str)| line[..*at].chars().next_back().is_none_or(char::is_whitespace);
+    line.match_indices(';').find(is_comment).map_or(line, |(at, _)| &line[..at])
 }
 
 /// Returns whether a value refers to a file.

@@ -9,7 +9,7 @@ use crate::document::table_reader::Table;
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::text;
 use crate::path;
-use crate::policy::{Consumers, GateRoute, Inherited, PathPrefix, RequestLimits, Written};
+use crate::policy::{Consumers, Depths, GateRoute, Inherited, PathPrefix, RequestLimits, Written};
 
 /// Returns the tenant's own tables, and the routes with tables of the gate, longest prefix first.
 pub(super) fn read(
@@ -35,7 +35,6 @@ pub(super) fn read(
             RequestLimits::read(reader.diagnostics, node)
         });
         replace(&mut route.rewrite, prefix, table, "rewrite", |node| rewrite(reader.diagnostics, node));
-        check_rewrite(table, &route, written);
         routes.push(route);
     }
     routes.reverse();
@@ -55,7 +54,9 @@ fn shared_tables(
     }
     let networks = table.optional("networks", |_, node| networks::read(reader, node));
     route.networks.extend(networks.map(|networks| written(prefix, networks.value)));
-    if let Some(both) = table.optional("headers", headers::open) {
+    if table.entry("headers").is_some_and(|entry| entry.node.as_boolean() == Some(false)) {
+        (route.request_headers, route.response_headers) = (None, None);
+    } else if let Some(both) = table.optional("headers", headers::open) {
         replace(&mut route.request_headers, prefix, &both.value, "request", |node| {
             headers::read(diagnostics, node)
         });
@@ -64,12 +65,18 @@ fn shared_tables(
         });
     }
     replace(&mut route.cors, prefix, table, "cors", |node| cors::read(diagnostics, node));
-    replace(&mut route.respond, prefix, table, "respond", |node| pages::respond(reader, node, prefix));
+    replace(&mut route.respond, prefix, table, "respond", |node| pages::respond(reader, node));
     replace(&mut route.ask, prefix, table, "ask", |node| ask::read(reader, node));
     replace(&mut route.error_pages, prefix, table, "error_pages", |node| pages::error_pages(reader, node));
     replace(&mut route.compression, prefix, table, "compression", |node| {
         compression::read(diagnostics, node)
     });
+    let Depths { access, ask, respond } = &mut route.depths;
+    for (key, depth) in [("access", access), ("ask", ask), ("respond", respond)] {
+        if table.entry(key).is_some() {
+            *depth = prefix.as_str().len();
+        }
+    }
     route
 }
 
@@ -93,7 +100,7 @@ fn written<T>(prefix: &PathPrefix, table: T) -> Inherited<T> {
 
 fn rewrite(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     let written = text(diagnostics, node)?;
-    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}*".contains(&byte);
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}*$".contains(&byte);
     if written.bytes().all(is_plain) && !written.contains("//") && path::read(&written).is_ok() {
         return Some(written.trim_end_matches('/').into());
     }
@@ -104,32 +111,4 @@ fn rewrite(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
         "it replaces the route's prefix; there are no patterns or queries",
     );
     None
-}
-
-/// Reports a rewrite that has no effect, or that leads to paths for which another route has restrictions.
-fn check_rewrite(table: &Table<'_>, route: &GateRoute, all: &[(PathPrefix, Table<'_>)]) {
-    let (Some(entry), Some(rewrite)) = (table.entry("rewrite"), &route.rewrite) else { return };
-    let is_excepted = route.respond.as_ref().is_some_and(|respond| !respond.table.except.is_empty());
-    if table.entry("respond").is_some() && route.respond.is_some() && !is_excepted {
-        let help = "requests that get `respond` reach no backend; remove one of the two";
-        table.diagnostics().error_with(entry.location, "`respond` and `rewrite` in one route", help);
-    }
-    let Some(target) = PathPrefix::new(&format!("{}/", rewrite.table)) else { return };
-    let is_restricted = |other: &Table<'_>| {
-        let is_open = |key| other.entry(key).is_none_or(|entry| entry.node.as_text() == Some("anyone"));
-        !["access", "networks", "ask", "residency"].into_iter().all(is_open)
-    };
-    let is_reached = |other: &PathPrefix| {
-        (target.matches(other.as_str()) || other.matches(target.as_str()))
-            && !other.matches(route.path_prefix.as_str())
-    };
-    let is_bypassed = |(prefix, other): &&(PathPrefix, Table<'_>)| {
-        is_reached(prefix) && is_restricted(other) && other.entry("rewrite").is_none()
-    };
-    if let Some((bypassed, _)) = all.iter().find(is_bypassed) {
-        let message =
-            format!("this rewrite leads to `{}` without the rules of that route", bypassed.as_str());
-        let help = "rules match the path that the client sends; repeat them for the paths under this route";
-        table.diagnostics().warn(entry.node.location, message, help);
-    }
 }
