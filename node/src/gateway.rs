@@ -9,7 +9,7 @@ use std::time::Duration;
 use graticule_gossip_core::NodeName;
 use graticule_node_core::access_log::Entry;
 use graticule_node_core::frame_meter::Flood;
-use graticule_node_core::gate::TokenCache;
+use graticule_node_core::gate::{CredentialCache, VerifiedToken};
 use graticule_node_core::headers::{self, ClientAddressRule, Headers, NodeHeaders, RecentHosts};
 use graticule_node_core::outcome::{Outcome, Protocol};
 use graticule_node_core::policy::{HashKey, Policy, PoolIndex, TenantIndex};
@@ -93,7 +93,9 @@ pub struct Gateway {
     chance: RefCell<Chance>,
     dates: DateCache,
     hosts: RecentHosts,
-    tokens: RefCell<TokenCache>,
+    tokens: RefCell<CredentialCache<Rc<VerifiedToken>>>,
+    /// The positions of the consumers of API keys.
+    api_keys: RefCell<CredentialCache<usize>>,
     encoders: EncoderSlots,
     /// The newest snapshot, with its number.
     current: RefCell<(u64, SharedSnapshot)>,
@@ -171,6 +173,7 @@ impl Gateway {
             dates: DateCache::default(),
             hosts: RecentHosts::default(),
             tokens: RefCell::default(),
+            api_keys: RefCell::default(),
             encoders: EncoderSlots::default(),
             current,
             active,

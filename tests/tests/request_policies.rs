@@ -118,7 +118,11 @@ fn newer_document_decides_whichever_node_has_it() {
         let authorizer =
             "ask = { pool = 'auth', path = '/' }\nnamed_pools.auth.eu-central.backends = ['127.0.0.1:1']";
         publish(&fleet, "us-east-1", &at_edge, 4, authorizer).await;
-        assert_eq!(outcome(edge, &with_token).await, "policy-skew", "the serving node cannot ask yet");
+        assert_eq!(
+            outcome(edge, &with_token).await,
+            "no-compliant-region",
+            "the serving node cannot ask yet"
+        );
     });
 }
 
@@ -382,7 +386,7 @@ fn history_publishes_lists_and_revokes_keys_at_once() {
         let directory = history.changed("next", "acme", |document| document);
         write_keys(&directory, &["kept", "added"]);
         let refused = history.apply("eu-central-1", &directory, &["--now"]).await;
-        assert!(!refused.status.success() && refused.stderr.contains("staged"), "{refused:?}");
+        assert!(!refused.status.success() && refused.stderr.contains("permit something new"), "{refused:?}");
         write_keys(&directory, &["kept"]);
         let applied = history.apply("eu-central-1", &directory, &["--now"]).await.succeeded();
         assert!(applied.stdout.contains("tenant acme: consumer app changed"), "{applied:?}");

@@ -7,6 +7,7 @@
 pub mod ask;
 mod attestation;
 mod authorization;
+mod credential_cache;
 mod explanation;
 mod fingerprint;
 mod forwarding;
@@ -16,10 +17,10 @@ mod response;
 mod screening;
 mod subject;
 mod token;
-mod token_cache;
 
 pub use attestation::{Attestation, must_authorize_again};
 pub use authorization::{Caller, Credentials, Denial, authorize};
+pub use credential_cache::CredentialCache;
 pub use explanation::{Hypothesis, Stage, explain_access, explain_stages};
 pub use fingerprint::Fingerprint;
 pub use forwarding::{
@@ -31,7 +32,6 @@ pub use response::{error_page, finish_response};
 pub use screening::{Answer, ScreenedRequest, screen};
 pub use subject::encode_subject;
 pub use token::{MissingKey, TokenError, VerifiedToken, verify_token};
-pub use token_cache::TokenCache;
 
 #[cfg(test)]
 mod tests;

@@ -37,7 +37,6 @@ pub use client_country::ClientCountry;
 pub use compression::{Compression, Encoding, MediaTypePattern, MediaTypePatternError};
 pub use consumer_name::{ConsumerName, ConsumerNameError};
 pub use content::{Content, ContentCondition, ContentRule, CookieClaim, PoolShare, QueryClaim, TrafficSplit};
-pub(crate) use gate::is_same_name;
 pub use gate::{
     Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Cors,
     Credential, Depths, ErrorPages, FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules,

@@ -93,7 +93,7 @@ pub struct Retries {
     is_exhausted: bool,
     /// Whether a pool or node was at a limit.
     was_overloaded: bool,
-    /// The last reason that blames a backend.
+    /// The last reason that blames a backend or an authorizer.
     backend_failure: Option<Reason>,
 }
 
@@ -249,7 +249,7 @@ impl Retries {
         };
         self.is_processed |= !failure.is_unprocessed();
         self.was_overloaded |= failure.reason == Reason::Overloaded;
-        if failure.fault().is_some() {
+        if failure.fault().is_some() || failure.reason == Reason::AuthorizerUnavailable {
             self.backend_failure = Some(failure.reason);
         }
     }

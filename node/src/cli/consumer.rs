@@ -33,5 +33,4 @@ pub(super) fn run(ConsumerCommand::Key { name, json }: &ConsumerCommand) -> Resu
     Ok(())
 }
 
-/// With its prefix, a key fits into one block of SHA-256, which is computed for every request.
 const KEY_BYTES: usize = 24;

@@ -118,6 +118,11 @@ impl Credentials for Verifier<'_> {
         }
     }
 
+    fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
+        let verify = || gate.consumers.with_key(key).ok_or(());
+        self.gateway.api_keys.borrow_mut().get_or_verify(gate, 0, key, verify).ok()
+    }
+
     fn token(&mut self, gate: &Gate, token: &[u8]) -> Result<Rc<VerifiedToken>, TokenError> {
         let issuers = &self.gateway.shared.issuers;
         let keys = |source: &Arc<KeySource>| {
@@ -133,7 +138,7 @@ impl Credentials for Verifier<'_> {
                 verify_token(gate, token, Some(verifier), keys).map(Rc::new)
             }
             Evidence::Connection(_) => {
-                let verify = || verify_token(gate, token, None, keys);
+                let verify = || verify_token(gate, token, None, keys).map(Rc::new);
                 self.gateway.tokens.borrow_mut().get_or_verify(gate, issuers.version(), token, verify)
             }
         };

@@ -4,7 +4,7 @@ use http::Method;
 use http::uri::{Authority, PathAndQuery};
 
 use crate::headers::{self, Headers, X_FORWARDED_PROTO};
-use crate::policy::{Ask, is_same_name};
+use crate::policy::Ask;
 
 /// Returns the headers of the question about a request. It is a GET request without a body.
 pub fn question(method: &Method, authority: &Authority, target: &PathAndQuery, request: &Headers) -> Headers {
@@ -14,11 +14,12 @@ pub fn question(method: &Method, authority: &Authority, target: &PathAndQuery, r
         ("x-forwarded-uri", target.as_str()),
     ];
     let mut question = request.clone();
-    question.retain(|name, _| {
-        let mut replaced = described.iter().map(|(name, _)| name).chain(&OMITTED);
-        !name.starts_with(b"if-") && !replaced.any(|known| is_same_name(known, name))
-    });
+    question.retain(|name, _| !name.starts_with(b"if-"));
+    for name in OMITTED {
+        question.remove_in_any_spelling(name);
+    }
     for (name, value) in described {
+        question.remove_in_any_spelling(name);
         question.append(name, value);
     }
     if !headers::forwarded_proto_is_tls(request) {

@@ -9,10 +9,13 @@ use crate::Reason;
 use crate::headers::Headers;
 use crate::policy::{AccessRule, CertificateAuthorities, Consumer, Gate, Grant, MatchedRoutes};
 
-/// Verifies the credentials that need more than the tenant's document.
+/// Verifies the credentials with the keys and caches of a node.
 pub trait Credentials {
     /// Returns the subject of the client's certificate, if it is one of this consumer's.
     fn certificate(&mut self, consumer: &Consumer, authorities: &CertificateAuthorities) -> Option<Rc<str>>;
+
+    /// Returns the position of the consumer that has an API key.
+    fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize>;
 
     /// Verifies a token, apart from the times at which it is valid.
     fn token(&mut self, gate: &Gate, token: &[u8]) -> Result<Rc<VerifiedToken>, TokenError>;
@@ -54,15 +57,14 @@ pub fn authorize(
     headers: &Headers,
     credentials: &mut impl Credentials,
 ) -> Result<Option<Caller>, Denial> {
-    let rules = gate.access_rules(routes, method);
-    let permits = |grant: &Grant<'_>| rules.clone().all(|rule| rule.permits(grant));
+    let permits = |grant: &Grant<'_>| gate.passes_access(routes, method, |rule| rule.permits(grant));
     let by_certificate = match by_certificate(gate, credentials, permits) {
         Ok(caller) => return Ok(Some(caller)),
         Err(denial) => denial,
     };
     match by_header(gate, headers, credentials, permits) {
         Ok(caller) => Ok(Some(caller)),
-        Err(_) if rules.clone().all(AccessRule::is_anyone) => Ok(None),
+        Err(_) if gate.passes_access(routes, method, AccessRule::is_anyone) => Ok(None),
         Err(Denial::Unauthenticated(MISSING)) => Err(by_certificate),
         Err(denial) => Err(denial),
     }
@@ -91,19 +93,18 @@ fn by_header(
     credentials: &mut impl Credentials,
     permits: impl Fn(&Grant<'_>) -> bool,
 ) -> Result<Caller, Denial> {
-    let (key, has_bearer_key) = if gate.consumers.has_key_consumers() && headers.contains(API_KEY) {
-        (headers.get_only(API_KEY).ok_or(Denial::Unauthenticated(MALFORMED))?, false)
-    } else if headers.contains("authorization") {
-        let only = headers.get_only("authorization").ok_or(Denial::Unauthenticated(MALFORMED))?;
-        let bearer = bearer(only).ok_or(Denial::Unauthenticated(MISSING))?;
+    let api_key = if gate.consumers.has_key_consumers() { only(headers, API_KEY)? } else { None };
+    let (key, has_bearer_key) = if let Some(key) = api_key {
+        (key, false)
+    } else {
+        let bearer =
+            only(headers, "authorization")?.and_then(bearer).ok_or(Denial::Unauthenticated(MISSING))?;
         if is_token(bearer) {
             return by_token(gate, bearer, credentials, permits);
         }
         (bearer, true)
-    } else {
-        return Err(Denial::Unauthenticated(MISSING));
     };
-    let at = gate.consumers.with_key(key).ok_or(Denial::Unauthenticated("api-key"))?;
+    let at = credentials.api_key(gate, key).ok_or(Denial::Unauthenticated("api-key"))?;
     let grant = Grant { consumer: &gate.consumers.all()[at], scopes: &[], claims: &[] };
     permits(&grant)
         .then_some(Caller { consumer: at, subject: None, has_bearer_key })
@@ -132,6 +133,15 @@ fn by_token(
     };
     let (at, _) = token.consumers.iter().find(is_permitted).ok_or(Denial::NotPermitted(first))?;
     Ok(Caller { consumer: *at, subject: token.subject.clone(), has_bearer_key: false })
+}
+
+/// Returns the value of a header that must not be repeated.
+#[inline]
+fn only<'h>(headers: &'h Headers, name: &str) -> Result<Option<&'h [u8]>, Denial> {
+    match headers.get_only(name) {
+        None if headers.contains(name) => Err(Denial::Unauthenticated(MALFORMED)),
+        value => Ok(value),
+    }
 }
 
 /// Returns the credential in a value of `authorization` with the scheme `Bearer`.

@@ -47,7 +47,7 @@ pub struct Stage {
 pub fn explain_access(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<'_>) -> Option<Reason> {
     let reason =
         if request.consumer.is_some() { Reason::ConsumerNotPermitted } else { Reason::ConsumerUnknown };
-    gate.access_rules(routes, request.method).any(|rule| !request.passes(rule)).then_some(reason)
+    (!gate.passes_access(routes, request.method, |rule| request.passes(rule))).then_some(reason)
 }
 
 /// Returns all stages that concern the request, in their order, also those after one that ends it.

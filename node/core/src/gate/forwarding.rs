@@ -4,7 +4,7 @@ use http::uri::PathAndQuery;
 
 use super::authorization::{API_KEY, Caller};
 use crate::headers::{Headers, KnownName};
-use crate::policy::{Gate, GateRoute, PathPrefix, is_same_name};
+use crate::policy::{Gate, GateRoute, PathPrefix};
 
 /// The header with the name of the authenticated consumer.
 pub const CONSUMER: KnownName = KnownName::new("x-graticule-consumer: ");
@@ -13,7 +13,8 @@ pub const SUBJECT: KnownName = KnownName::new("x-graticule-subject: ");
 
 /// Removes the headers that only the gate may set, in every spelling, and adds those that identify the caller.
 pub fn add_identity(gate: &Gate, caller: Option<&Caller>, headers: &mut Headers) {
-    headers.retain(|name, _| !is_same_name(CONSUMER.name(), name) && !is_same_name(SUBJECT.name(), name));
+    headers.remove_in_any_spelling(CONSUMER.name());
+    headers.remove_in_any_spelling(SUBJECT.name());
     remove_reserved_headers(gate, headers);
     let Some(caller) = caller else { return };
     headers.append_known(CONSUMER, gate.consumers.all()[caller.consumer].name.as_str().as_bytes());
@@ -24,9 +25,7 @@ pub fn add_identity(gate: &Gate, caller: Option<&Caller>, headers: &mut Headers)
 
 /// Removes the [reserved headers](Gate::reserved_headers) in every spelling.
 pub fn remove_reserved_headers(gate: &Gate, headers: &mut Headers) {
-    if !gate.reserved_headers.is_empty() {
-        headers.retain(|name, _| !gate.reserved_headers.iter().any(|reserved| is_same_name(reserved, name)));
-    }
+    gate.reserved_headers.iter().for_each(|name| headers.remove_in_any_spelling(name));
 }
 
 /// Removes API keys, which neither authorizers nor backends receive. Tokens stay, because backends read them.
@@ -40,8 +39,10 @@ pub fn remove_api_keys(gate: &Gate, caller: Option<&Caller>, headers: &mut Heade
 
 /// Removes `x-api-key` in every spelling, and optionally `authorization`.
 pub(super) fn remove_keys(headers: &mut Headers, is_in_authorization: bool) {
-    headers
-        .retain(|name, _| !(is_same_name(API_KEY, name) || is_in_authorization && name == b"authorization"));
+    headers.remove_in_any_spelling(API_KEY);
+    if is_in_authorization {
+        headers.remove("authorization");
+    }
 }
 
 /// Returns whether `authorization` has an API key, with any scheme or none.
@@ -66,7 +67,7 @@ pub fn prepare_for_backend(route: &GateRoute, target: &mut PathAndQuery, headers
     }
     if let (Some(rewrite), Some(rewritten)) = (&route.rewrite, rewritten_target(route, target)) {
         *target = rewritten;
-        headers.retain(|name, _| !is_same_name(FORWARDED_PREFIX, name));
+        headers.remove_in_any_spelling(FORWARDED_PREFIX);
         let prefix = rewrite.path_prefix.as_str();
         headers.append(FORWARDED_PREFIX, if prefix.is_empty() { "/" } else { prefix });
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use http::Method;
 
 use crate::Reason;
-use crate::policy::{Content, Gate, GateRouteIndex, MatchedRoutes};
+use crate::policy::{Content, Gate, GateRoute, GateRouteIndex, MatchedRoutes};
 
 /// The properties of a request that [`screen`] depends on.
 #[derive(Debug, Clone, Copy)]
@@ -37,8 +37,11 @@ pub enum Answer {
 pub fn screen(gate: &Gate, request: &ScreenedRequest<'_>) -> Result<Option<Answer>, Reason> {
     let Content { method, path, headers, .. } = request.content;
     let routes = gate.unambiguous_routes(path, request.alternatives).ok_or(Reason::BadRequest)?;
-    let mut networks = gate.restricting(&routes).flat_map(|route| &route.networks);
-    if networks.any(|networks| networks.table.check(request.client).is_err()) {
+    let permits = |route: &GateRoute| {
+        route.networks.iter().all(|networks| networks.table.check(request.client).is_ok())
+    };
+    // No route replaces the networks of another, so all have the same depth.
+    if !gate.all_pass(&routes, |_| 0, permits) {
         return Err(Reason::NetworkNotPermitted);
     }
     // Browsers follow no redirect of a preflight request, so it comes first.
@@ -55,6 +58,9 @@ pub fn screen(gate: &Gate, request: &ScreenedRequest<'_>) -> Result<Option<Answe
 }
 
 fn responding_route(gate: &Gate, routes: &MatchedRoutes, client: Option<IpAddr>) -> Option<GateRouteIndex> {
+    if gate.all_pass(routes, |depths| depths.respond, |route| route.respond.is_none()) {
+        return None;
+    }
     gate.applying(routes, |depths| depths.respond).find_map(|(index, route)| {
         let respond = &route.respond.as_ref()?.table;
         ((index == routes.exact || respond.is_restriction()) && respond.applies_to(client)).then_some(index)

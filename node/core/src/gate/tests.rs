@@ -100,6 +100,10 @@ impl Credentials for Node {
         None
     }
 
+    fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
+        gate.consumers.with_key(key)
+    }
+
     fn token(&mut self, gate: &Gate, token: &[u8]) -> Result<Rc<VerifiedToken>, TokenError> {
         verify_token(gate, token, None, |_| Some(Arc::new(Signer(1).key_set()))).map(Rc::new)
     }

@@ -141,7 +141,8 @@ impl Headers {
     }
 
     /// Adds a line with a constant name and a value that is known to be valid.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "copying a constant name then needs no call")]
+    #[inline(always)]
     pub(crate) fn append_known(&mut self, name: KnownName, value: &[u8]) {
         let start = self.text.len();
         self.text.extend_from_slice(name.text.as_bytes());
@@ -252,6 +253,24 @@ impl Headers {
         if self.contains(name) {
             self.retain(|other, _| other != name.as_bytes());
         }
+    }
+
+    /// Removes all lines of a header, also those that have `_` for `-` or the reverse, because CGI and WSGI backends
+    /// cannot tell them apart. `name` must be in lower case.
+    #[inline]
+    pub(crate) fn remove_in_any_spelling(&mut self, name: &str) {
+        // The hash depends on the first and the last character, and on the length.
+        let has_one_hash = !name.starts_with(['-', '_']) && !name.ends_with(['-', '_']);
+        if !has_one_hash || self.may_contain(name) {
+            self.remove_spellings(name.as_bytes());
+        }
+    }
+
+    fn remove_spellings(&mut self, name: &[u8]) {
+        let dashed = |byte: &u8| if *byte == b'_' { b'-' } else { *byte };
+        let is_same = |other: &[u8]| other == name || other.iter().map(dashed).eq(name.iter().map(dashed));
+        let text = &self.text;
+        self.lines.retain(|line| line.name_bytes as usize != name.len() || !is_same(line.name(text)));
     }
 
     /// Removes the lines for whose name and value `keeps` is false.

@@ -25,7 +25,6 @@ pub use consumers::{
 };
 pub use cors::{Cors, OriginPattern};
 pub use header_rules::HeaderRules;
-pub(crate) use header_rules::is_same_name;
 pub use https_url::HttpsUrl;
 pub use key_set::{KeyId, KeySet, KeySetError, SignatureFault};
 pub use networks::{NetworkDenial, NetworkList, Networks};
@@ -139,7 +138,7 @@ impl Gate {
     /// how a backend reads it.
     pub fn unambiguous_routes(&self, path: &str, alternatives: &[String]) -> Option<MatchedRoutes> {
         let routes = self.match_routes(path);
-        let is_clear = {
+        let is_clear = routes.similar.is_empty() && alternatives.is_empty() || {
             let mut asks =
                 self.applying(&routes, |depths| depths.ask).filter_map(|(_, route)| route.ask.as_ref());
             asks.next().is_none_or(|first| asks.all(|other| first.table.digest == other.table.digest))
@@ -148,15 +147,38 @@ impl Gate {
         is_clear.then_some(routes)
     }
 
-    /// Returns the access rules that a request must pass.
-    pub fn access_rules<'g>(
-        &'g self,
-        routes: &'g MatchedRoutes,
-        method: &'g Method,
-    ) -> impl Iterator<Item = &'g AccessRule> + Clone {
-        self.applying(routes, |depths| depths.access)
-            .filter_map(|(_, route)| route.access.as_ref())
-            .flat_map(|access| access.table.rules(method))
+    /// Returns whether `passes` holds for all access rules that apply to a request.
+    pub fn passes_access(
+        &self,
+        routes: &MatchedRoutes,
+        method: &Method,
+        passes: impl Fn(&AccessRule) -> bool,
+    ) -> bool {
+        self.all_pass(
+            routes,
+            |depths| depths.access,
+            |route| match &route.access {
+                None => true,
+                Some(access) if access.table.by_method.is_empty() => passes(&access.table.otherwise),
+                Some(access) => access.table.rules(method).all(&passes),
+            },
+        )
+    }
+
+    /// Returns whether `passes` holds for all routes that are [`applying`](Self::applying). Nearly all paths have no
+    /// similar route, which needs no iterator.
+    #[inline]
+    pub fn all_pass(
+        &self,
+        routes: &MatchedRoutes,
+        kind: fn(&Depths) -> usize,
+        passes: impl Fn(&GateRoute) -> bool,
+    ) -> bool {
+        if routes.similar.is_empty() {
+            passes(self.route(routes.exact))
+        } else {
+            self.applying(routes, kind).all(|(_, route)| passes(route))
+        }
     }
 
     /// Returns the external authorizer of a request.

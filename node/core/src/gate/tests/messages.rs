@@ -53,6 +53,15 @@ fn identity_headers_of_clients_are_removed_in_every_spelling() {
 }
 
 #[test]
+fn header_is_removed_in_every_spelling_also_at_its_ends() {
+    for (name, sent) in [("x-a-b", "x_a-b"), ("x_a", "x-a"), ("-a", "_a"), ("a_", "a-")] {
+        let mut headers = lines(&[(sent, "1"), ("x-a-c", "2"), (name, "3")]);
+        headers.remove_in_any_spelling(name);
+        assert_eq!(headers, lines(&[("x-a-c", "2")]), "{name}");
+    }
+}
+
+#[test]
 fn keys_are_removed_and_credentials_for_the_backend_are_kept() {
     let gate = gate("access = 'anyone'");
     let (app, own) = (("x-graticule-consumer", "app"), ("authorization", "Bearer session"));

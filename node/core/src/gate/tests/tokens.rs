@@ -104,13 +104,13 @@ fn attestation_replaces_only_the_signature_of_the_same_keys() {
 #[test]
 fn cached_token_is_verified_again_for_other_keys_or_documents() {
     let (gate, other) = (gate("access = 'consumers'"), gate("access = 'anyone'"));
-    let (token, mut cache, mut verified) = (Signer(1).token(&json!({})), TokenCache::default(), 0);
+    let (token, mut cache, mut verified) = (Signer(1).token(&json!({})), CredentialCache::default(), 0);
     for (gate, keys_version, expected) in
         [(&gate, 1, 1), (&gate, 1, 1), (&other, 1, 2), (&gate, 1, 2), (&gate, 2, 3)]
     {
         let verify = || {
             verified += 1;
-            verify_token(gate, token.as_bytes(), None, |_| Some(Arc::new(Signer(1).key_set())))
+            verify_token(gate, token.as_bytes(), None, |_| Some(Arc::new(Signer(1).key_set()))).map(Rc::new)
         };
         assert!(cache.get_or_verify(gate, keys_version, token.as_bytes(), verify).is_ok());
         assert_eq!(verified, expected);
@@ -125,21 +125,23 @@ fn cached_token_is_verified_again_for_other_keys_or_documents() {
 
 #[test]
 fn cache_keeps_a_busy_token_and_a_bounded_number_of_others() {
-    let (gate, mut cache) = (gate("access = 'consumers'"), TokenCache::default());
+    let (gate, mut cache) = (gate("access = 'consumers'"), CredentialCache::default());
     let mut is_cached = |token: u64, is_valid: bool| {
         let mut was_cached = true;
         let _ = cache.get_or_verify(&gate, 0, &token.to_le_bytes(), || {
             was_cached = false;
-            let verified =
-                VerifiedToken { consumers: Vec::new(), claims: Vec::new(), subject: None, valid: 0..1 };
-            is_valid.then_some(verified).ok_or(TokenError::Invalid("signature"))
+            is_valid.then_some(()).ok_or(TokenError::Invalid("signature"))
         });
         was_cached
     };
     is_cached(0, true);
     assert!((1..20_000).all(|token| !is_cached(token, true) && is_cached(0, false)));
     let cached = (0..20_000).filter(|token| is_cached(*token, false)).count();
-    assert!((TokenCache::TOKENS_MAX / 2..=TokenCache::TOKENS_MAX).contains(&cached), "{cached}");
+    assert!(
+        (CredentialCache::<()>::CREDENTIALS_MAX / 2..=CredentialCache::<()>::CREDENTIALS_MAX)
+            .contains(&cached),
+        "{cached}"
+    );
 }
 
 proptest! {

@@ -12,10 +12,9 @@ pub struct HeaderRules {
 }
 
 impl HeaderRules {
-    /// Changes the headers of a request. Spellings with `_` are removed too, because CGI and WSGI backends
-    /// cannot tell them apart.
+    /// Changes the headers of a request. Spellings with `_` are removed too.
     pub fn apply_to_request(&self, headers: &mut Headers) {
-        headers.retain(|name, _| !self.names.iter().any(|removed| is_same_name(removed, name)));
+        self.names.iter().for_each(|name| headers.remove_in_any_spelling(name));
         headers.append_all(&self.lines);
     }
 
@@ -24,10 +23,4 @@ impl HeaderRules {
         self.names.iter().for_each(|name| headers.remove(name));
         headers.append_all(&self.lines);
     }
-}
-
-/// Returns whether two names in lower case are equal if `_` is read as `-`.
-pub(crate) fn is_same_name(one: &str, other: &[u8]) -> bool {
-    let dashed = |byte: u8| if byte == b'_' { b'-' } else { byte };
-    one.len() == other.len() && one.bytes().zip(other).all(|(one, other)| dashed(one) == dashed(*other))
 }
