@@ -51,7 +51,7 @@ struct IssuerState {
 #[derive(Debug)]
 struct SigningKey {
     pair: Ed25519KeyPair,
-    /// When it is no longer published.
+    /// When the issuer removes the key from its JWKS.
     withdrawn: Option<Instant>,
 }
 
@@ -138,7 +138,7 @@ impl Issuer {
         self.state.keys.borrow().len() - 1
     }
 
-    /// Returns when a key is no longer published, which may be in the future.
+    /// Returns when the issuer removes a key from its JWKS, which may be in the future.
     pub(crate) fn withdrawal(&self, key: usize) -> Option<Instant> {
         self.state.keys.borrow().get(key)?.withdrawn
     }
