@@ -82,9 +82,14 @@ fn node_with_a_name_from_another_region_is_rejected() {
         says(&impostor, &[reason]).await;
 
         // The impostor is also rejected when it is dialled in place of the announced node.
+        // It is paused until that node is known, because the first one to connect keeps a name.
         fleet.node_mut("us-east-1").kill();
+        impostor.signal("STOP");
         fleet.node("us-east-1").redirect("eu-central-1", impostor.mesh);
         fleet.node_mut("us-east-1").start();
+        eventually("the node is known", LIMIT, async || knows(fleet.node("us-east-1"), "eu-central-1").await)
+            .await;
+        impostor.signal("CONT");
         says(fleet.node("us-east-1"), &["expected region `eu-central`"]).await;
         says(&impostor, &["expected region `eu-central`"]).await;
         let answer = ask(fleet.edge("us-east"), &TestRequest::get("eu-only.example", "/")).await;
@@ -115,7 +120,10 @@ fn expired_certificate_is_rejected() {
         let certificate = fleet.issue_until("us-east", "late", end, &out);
         let mut late = guest(&fleet, "late", &fleet, &certificate);
         late.start();
-        eventually("the certificate is still valid", LIMIT, async || knows(&fleet, "late").await).await;
+        eventually("the certificate is still valid", LIMIT, async || {
+            knows(fleet.node("eu-central-1"), "late").await
+        })
+        .await;
         let left = end.duration_since(wall()).unwrap_or_default();
         tokio::time::sleep(left + Duration::from_secs(1)).await;
 
@@ -172,8 +180,8 @@ async fn says(node: &Node, words: &[&str]) {
     .await;
 }
 
-async fn knows(fleet: &Fleet, name: &str) -> Result<(), String> {
-    let nodes = fleet.node("eu-central-1").call(&client::nodes()).await.map_err(|error| error.to_string())?;
+async fn knows(node: &Node, name: &str) -> Result<(), String> {
+    let nodes = node.call(&client::nodes()).await.map_err(|error| error.to_string())?;
     let found = nodes.iter().any(|node| node.name.as_str() == name && node.alive);
     if found { Ok(()) } else { Err(format!("{name} is not among {nodes:?}")) }
 }
