@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::headers::Headers;
+use crate::headers::{Headers, add_to_vary};
 use crate::policy::{Compression, Encoding};
 
 mod accept_encoding;
@@ -19,7 +19,7 @@ impl Negotiation {
     /// Reads the headers of a request as the client has sent them.
     pub fn new(settings: &Compression, request: &Headers) -> Self {
         let encoding = accept_encoding::select(request, &settings.encodings);
-        let has_weak_validator = elements(request, "if-none-match").any(|tag| tag.starts_with(b"W/"));
+        let has_weak_validator = request.elements("if-none-match").any(|tag| tag.starts_with(b"W/"));
         Self {
             encoding: encoding.filter(|_| !forbids_transformation(request)),
             has_strong_validator: request.contains("if-none-match") && !has_weak_validator,
@@ -40,7 +40,7 @@ impl Negotiation {
         if !is_negotiable(settings, status, response, body_bytes) {
             return None;
         }
-        add_vary(response);
+        add_to_vary(response, "Accept-Encoding");
         let encoding = self.encoding?;
         match status {
             // Ranges refer to the bytes of the backend.
@@ -76,7 +76,7 @@ fn is_negotiable(
     body_bytes: Option<u64>,
 ) -> bool {
     let is_encoded =
-        elements(response, "content-encoding").any(|name| !name.eq_ignore_ascii_case(b"identity"));
+        response.elements("content-encoding").any(|name| !name.eq_ignore_ascii_case(b"identity"));
     // A signature (RFC 9421) may cover the headers that compression changes.
     if is_encoded || forbids_transformation(response) || response.contains("signature-input") {
         return false;
@@ -105,14 +105,7 @@ pub(crate) fn is_stream(media_type: &[u8]) -> bool {
 }
 
 fn forbids_transformation(headers: &Headers) -> bool {
-    elements(headers, "cache-control").any(|directive| directive.eq_ignore_ascii_case(b"no-transform"))
-}
-
-fn add_vary(response: &mut Headers) {
-    if !elements(response, "vary").any(|name| name == b"*" || name.eq_ignore_ascii_case(b"accept-encoding")) {
-        // Some caches read only one line of this header.
-        response.append_element("vary", b"Accept-Encoding");
-    }
+    headers.has_element("cache-control", "no-transform")
 }
 
 /// Removes or weakens the headers that describe the exact bytes of the uncompressed body.
@@ -126,12 +119,6 @@ fn describe_encoded(response: &mut Headers) {
         Some(tag) if !tag.starts_with(b"W/") => response.remove("etag"),
         _ => {}
     }
-}
-
-/// Returns the non-empty elements of a comma-separated list over all its lines.
-fn elements<'h>(headers: &'h Headers, name: &'h str) -> impl Iterator<Item = &'h [u8]> {
-    let elements = headers.get_all(name).flat_map(|line| line.split(|byte| *byte == b','));
-    elements.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty())
 }
 
 /// The beginning of the media types of gRPC and gRPC-Web.

@@ -20,6 +20,7 @@ mod lines;
 mod recent_hosts;
 mod tracing;
 mod upgrade;
+mod vary;
 mod via;
 
 pub use client_address::{
@@ -46,6 +47,7 @@ pub use upgrade::{
     UpgradeConversion, connect_to_upgrade, is_websocket_accepted, upgrade_response_to_connect,
     upgrade_to_connect,
 };
+pub(crate) use vary::add_to_vary;
 pub use via::{NodeHeaders, is_loop};
 
 /// The maximum total length of the header lines that list a client's address and the proxies in front of

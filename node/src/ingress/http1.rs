@@ -241,11 +241,7 @@ fn set_connection_option(status: StatusCode, headers: &mut Headers, version: Ver
 
 /// Returns whether a client has asked for trailers (RFC 9110, section 6.5.1).
 fn accepts_trailers(headers: &Headers) -> bool {
-    if !headers.contains("te") {
-        return false;
-    }
-    let mut codings = headers.get_all("te").flat_map(|line| line.split(|byte| *byte == b','));
-    codings.any(|coding| coding.trim_ascii().eq_ignore_ascii_case(b"trailers"))
+    headers.contains("te") && headers.has_element("te", "trailers")
 }
 
 /// How long a client may take to send the rest of a request that was already responded to.

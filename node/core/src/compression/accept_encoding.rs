@@ -7,7 +7,7 @@ use crate::policy::Encoding;
 /// if the client accepts none of them, or prefers no encoding.
 pub(super) fn select(request: &Headers, offered: &[Encoding]) -> Option<Encoding> {
     let (mut named, mut identity, mut others) = ([None; Encoding::NAMES.len()], None, None);
-    for element in super::elements(request, "accept-encoding").take(CODINGS_MAX) {
+    for element in request.elements("accept-encoding").take(CODINGS_MAX) {
         let mut parts = element.splitn(2, |byte| *byte == b';').map(<[u8]>::trim_ascii);
         let name = parts.next().unwrap_or_default();
         let slot = match encoding(name) {

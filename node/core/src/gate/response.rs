@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::StatusCode;
 
-use crate::headers::{Headers, KnownName};
+use crate::headers::{Headers, KnownName, add_to_vary};
 use crate::policy::{Cors, GateRoute};
 
 /// Returns the body that replaces that of an error response, if the route has a page for it and the client accepts
@@ -66,20 +66,9 @@ fn add_cors(cors: &Cors, origin: Option<&[u8]>, response: &mut Headers) {
     }
 }
 
-fn add_to_vary(response: &mut Headers, name: &str) {
-    let is_covered = |listed: &[u8]| listed == b"*" || listed.eq_ignore_ascii_case(name.as_bytes());
-    let mut listed = response.get_all(VARY.name()).flat_map(|line| line.split(|byte| *byte == b','));
-    let has_it = listed.any(|listed| is_covered(listed.trim_ascii()));
-    drop(listed);
-    if !has_it {
-        response.append_known(VARY, name.as_bytes());
-    }
-}
-
 const ALLOW_ORIGIN: KnownName = KnownName::new("access-control-allow-origin: ");
 const ALLOW_CREDENTIALS: KnownName = KnownName::new("access-control-allow-credentials: ");
 const EXPOSE_HEADERS: KnownName = KnownName::new("access-control-expose-headers: ");
-const VARY: KnownName = KnownName::new("vary: ");
 /// The headers that describe a body.
 const BODY_HEADERS: [&str; 13] = [
     "content-digest",

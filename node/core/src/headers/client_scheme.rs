@@ -50,9 +50,7 @@ impl Scheme {
 
 /// Returns the first scheme of all `X-Forwarded-Proto` lines, which the first proxy has added.
 fn x_forwarded_proto(headers: &Headers) -> Option<Scheme> {
-    let lines = headers.get_all(X_FORWARDED_PROTO);
-    let mut names = lines.flat_map(|line| line.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
-    names.find(|name| !name.is_empty()).map(Scheme::of)
+    headers.elements(X_FORWARDED_PROTO).next().map(Scheme::of)
 }
 
 impl ClientAddressRule {

@@ -80,6 +80,18 @@ impl Headers {
         lines.iter().filter(move |line| line.is_named(name, &self.text)).map(|line| line.value(&self.text))
     }
 
+    /// Returns the non-empty elements of a comma-separated list over all its lines. `name` must be in lower case.
+    #[inline]
+    pub fn elements(&self, name: &str) -> impl Iterator<Item = &[u8]> {
+        let elements = self.get_all(name).flat_map(|line| line.split(|byte| *byte == b','));
+        elements.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty())
+    }
+
+    /// Returns whether such a list has an element, in any letter case.
+    pub fn has_element(&self, name: &str, wanted: &str) -> bool {
+        self.elements(name).any(|element| element.eq_ignore_ascii_case(wanted.as_bytes()))
+    }
+
     /// Returns the value of a header that has exactly one line. `name` must be in lower case.
     #[inline]
     pub(crate) fn get_only(&self, name: &str) -> Option<&[u8]> {
@@ -177,7 +189,7 @@ impl Headers {
 
     /// Adds an element to a header that is a list. All of its lines become one, in which commas separate
     /// them.
-    pub(crate) fn append_element(&mut self, name: &str, element: &[u8]) {
+    pub(super) fn append_element(&mut self, name: &str, element: &[u8]) {
         let start = self.text.len();
         if !self.may_repeat
             && let Some(at) = self.lines.iter().position(|line| line.is_named(name, &self.text))

@@ -70,11 +70,8 @@ pub(super) fn is_persistent(version: Version, headers: &Headers) -> bool {
         Some(b"keep-alive") => return true,
         _ => {}
     }
-    let has_option = |wanted: &[u8]| {
-        let mut options = headers.get_all("connection").flat_map(|line| line.split(|byte| *byte == b','));
-        options.any(|option| option.trim_ascii().eq_ignore_ascii_case(wanted))
-    };
-    !has_option(b"close") && (version != Version::HTTP_10 || has_option(b"keep-alive"))
+    !headers.has_element("connection", "close")
+        && (version != Version::HTTP_10 || headers.has_element("connection", "keep-alive"))
 }
 
 /// Appends all header lines and the empty line after them. `framing` replaces the headers that declare

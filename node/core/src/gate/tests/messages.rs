@@ -157,7 +157,7 @@ fn cors_headers_replace_those_of_the_backend() {
         ("access-control-allow-credentials", "true"),
         ("vary", "Accept"),
     ];
-    let vary = [("vary", "Accept"), ("vary", "Origin")];
+    let vary = [("vary", "Accept, Origin")];
     let permitted = [
         ("access-control-allow-origin", "https://app.example"),
         ("access-control-allow-credentials", "true"),
