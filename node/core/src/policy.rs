@@ -24,6 +24,7 @@ mod gate;
 mod id;
 mod limits;
 mod pool;
+mod prefix_match;
 mod signer;
 
 pub use address_mask::AddressMask;
@@ -346,12 +347,6 @@ impl PathPrefix {
     /// Returns whether `path` begins with the prefix.
     pub fn matches(&self, path: &str) -> bool {
         path.strip_prefix(self.0.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    }
-
-    /// Like [`matches`](Self::matches), but ignores the case of ASCII letters.
-    pub(crate) fn matches_in_any_case(&self, path: &str) -> bool {
-        let parts = path.as_bytes().split_at_checked(self.0.len());
-        matches!(parts, Some((start, [] | [b'/', ..])) if start.eq_ignore_ascii_case(self.0.as_bytes()))
     }
 
     /// Returns the prefix without a trailing `/`, so that the root is empty.

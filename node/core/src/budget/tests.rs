@@ -44,7 +44,8 @@ fn no_spelling_of_a_path_evades_its_budget() {
     let budgets =
         budgets("a = { rate = '1/s', path_prefix = '/login' }, b = { rate = '1/s', methods = ['PUT'] }");
     assert_eq!(admitted_of_ten(&budgets, "/login", 1), 1);
-    for same in ["/login/", "//login", "/%6cogin", "/LogIn", "/login;x=1", "/login%2fx", "/login%5Cx"] {
+    let normalized = ["/login/", "//login", "/%6cogin", "/login;x=1", "/login%2fx", "/login%5Cx"];
+    for same in normalized.into_iter().chain(["/LogIn", "/login.json", "/login.", "/login%20"]) {
         assert_eq!(admitted_of_ten(&budgets, same, 1), 0, "{same}");
     }
     for other in ["/", "/logins", "/x/login", "/logi%C3%A4"] {

@@ -7,6 +7,7 @@ use http::Method;
 
 use super::ConsumerName;
 use super::content::{Content, ContentCondition};
+use super::prefix_match::PrefixMatch;
 
 /// A limit for those requests of a tenant that match a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,8 +63,8 @@ pub struct Rate {
 pub struct RateError;
 
 impl Budget {
-    /// Returns whether the budget counts a request. So that no spelling of a path evades it, letter case
-    /// is ignored, and it is enough that one of the path's `alternatives` matches.
+    /// Returns whether the budget counts a request. So that no spelling of a path evades it, similar
+    /// paths count too, and it is enough that one of the path's `alternatives` matches.
     pub fn applies_to(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
         let matches = |method| self.condition.matches_except_path(&Content { method, ..*content });
         // Backends do the work of a `GET` for a `HEAD`.
@@ -75,7 +76,7 @@ impl Budget {
     pub fn covers_path(&self, path: &str, alternatives: &[String]) -> bool {
         let mut paths = [path].into_iter().chain(alternatives.iter().map(String::as_str));
         let prefix = self.condition.path_prefix.as_ref();
-        prefix.is_none_or(|prefix| paths.any(|path| prefix.matches_in_any_case(path)))
+        prefix.is_none_or(|prefix| paths.any(|path| PrefixMatch::of(prefix, path).is_some()))
     }
 
     /// Returns whether both count the same requests.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::Method;
 
+use super::prefix_match::PrefixMatch;
 use super::{Compression, Digest, PathPrefix, RequestLimits};
 
 mod access;
@@ -15,7 +16,6 @@ mod https_url;
 mod key_set;
 mod networks;
 mod pages;
-mod prefix_match;
 
 pub use access::{Access, AccessRule, Grant};
 pub use ask::Ask;
@@ -29,7 +29,6 @@ pub use https_url::HttpsUrl;
 pub use key_set::{KeyId, KeySet, KeySetError, SignatureFault};
 pub use networks::{NetworkDenial, NetworkList, Networks};
 pub use pages::{ErrorPages, FixedResponse, Page, Respond};
-use prefix_match::PrefixMatch;
 
 /// The request policies of one tenant.
 #[derive(Debug, Clone)]

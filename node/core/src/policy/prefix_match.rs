@@ -1,4 +1,4 @@
-//! Compares a path with the prefix of a route in the ways in which backends do.
+//! Compares a path with the prefix of a route or budget in the ways in which backends do.
 
 use crate::policy::PathPrefix;
 
