@@ -98,25 +98,40 @@ enum Command {
 #[derive(Debug, clap::Args)]
 struct AdminOptions {
     /// Address of a node's admin API; `https://HOST:PORT` if it has TLS
-    #[arg(long, env = "GRATICULE_ADMIN", default_value = "127.0.0.1:9901", value_name = "HOST:PORT")]
+    #[arg(long, env = "GRATICULE_ADMIN", default_value = ADMIN_DEFAULT, value_name = "HOST:PORT")]
     admin: String,
+    #[command(flatten)]
+    access: AdminAccess,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// The credentials for admin APIs, and the authorities of their certificates.
+#[derive(Debug, clap::Args)]
+struct AdminAccess {
     /// Token for the admin API
     #[arg(long, env = "GRATICULE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     token: Option<String>,
     /// CA certificates to trust for an `https://` address, instead of those that browsers trust
     #[arg(long, env = "GRATICULE_ADMIN_CA", value_name = "FILE")]
     admin_ca: Option<PathBuf>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
 }
 
 impl AdminOptions {
     /// Returns the address and credentials for calls.
     fn at(&self) -> Caller<'_> {
-        Caller { admin: &self.admin, token: self.token.as_deref(), authorities: self.admin_ca.as_deref() }
+        self.access.at(&self.admin)
     }
 }
+
+impl AdminAccess {
+    fn at<'a>(&'a self, admin: &'a str) -> Caller<'a> {
+        Caller { admin, token: self.token.as_deref(), authorities: self.admin_ca.as_deref() }
+    }
+}
+
+const ADMIN_DEFAULT: &str = "127.0.0.1:9901";
 
 /// Runs the command in the command line.
 pub fn main() -> ExitCode {

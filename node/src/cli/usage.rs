@@ -1,14 +1,13 @@
 //! `graticule usage`: shows what tenants and consumers have used, and exports the records for billing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 use graticule_node_api::{Usage, UsageQuery, UsageTotals, client};
 use serde::Serialize;
 
-use super::Failure;
 use super::client::{Caller, block_on, call_as};
 use super::output::{print, print_error, print_json, table};
+use super::{ADMIN_DEFAULT, AdminAccess, Failure};
 
 mod export;
 mod export_file;
@@ -42,12 +41,8 @@ struct NodesOptions {
     /// [default: 127.0.0.1:9901]
     #[arg(long, env = "GRATICULE_ADMIN", value_delimiter = ',', value_name = "HOST:PORT")]
     admin: Vec<String>,
-    /// Token for the admin APIs
-    #[arg(long, env = "GRATICULE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
-    token: Option<String>,
-    /// CA certificates to trust for `https://` addresses, instead of those that browsers trust
-    #[arg(long, env = "GRATICULE_ADMIN_CA", value_name = "FILE")]
-    admin_ca: Option<PathBuf>,
+    #[command(flatten)]
+    access: AdminAccess,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -105,8 +100,7 @@ impl NodesOptions {
         let default = self.admin.is_empty().then_some(ADMIN_DEFAULT);
         let (mut nodes, mut failures, mut known) = (Nodes::new(), Vec::new(), BTreeSet::new());
         for admin in self.admin.iter().map(|admin| admin.trim()).chain(default) {
-            let caller =
-                Caller { admin, token: self.token.as_deref(), authorities: self.admin_ca.as_deref() };
+            let caller = self.access.at(admin);
             match call_as(caller, &client::nodes()).await {
                 Ok(members) => {
                     let this = members.iter().find(|member| member.this);
@@ -154,5 +148,3 @@ fn row(usage: &Usage) -> Vec<String> {
     let numbers = [usage.requests, usage.bytes_up, usage.bytes_down].map(|number| number.to_string());
     names.into_iter().chain(numbers).collect()
 }
-
-const ADMIN_DEFAULT: &str = "127.0.0.1:9901";
