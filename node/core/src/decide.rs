@@ -126,23 +126,14 @@ impl Stages<'_> {
     }
 }
 
-/// Returns the decision for a hypothetical GET request of `tenant` for its main host; nothing is sent. `query` is the
-/// part of the target after `?`.
+/// Returns the decision for a hypothetical request of `tenant` for its main host; nothing is sent. `query` is the part
+/// of the target after `?`.
 pub fn explain(
     snapshot: &Snapshot,
     tenant: TenantIndex,
-    (path, query): (&NormalizedPath<'_>, &str),
-    client: Option<IpAddr>,
-) -> ExplainedDecision {
-    explain_method(snapshot, tenant, &Method::GET, (path, query), client)
-}
-
-/// Like [`explain`], for any method.
-pub fn explain_method(
-    snapshot: &Snapshot,
-    tenant: TenantIndex,
     method: &Method,
-    (path, query): (&NormalizedPath<'_>, &str),
+    path: &NormalizedPath<'_>,
+    query: &str,
     client: Option<IpAddr>,
 ) -> ExplainedDecision {
     let headers = Headers::new();

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use axum::extract::Query;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, Problem, Why, WhyQuery};
-use graticule_node_core::decide::{ClientCountry, Decision, ExplainedDecision, explain_method};
+use graticule_node_core::decide::{ClientCountry, Decision, ExplainedDecision, explain};
 use graticule_node_core::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
 use graticule_node_core::{RegionIndex, Snapshot, path as paths};
 use http::Method;
@@ -74,7 +74,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let method =
         query.method.as_deref().map_or(Ok(Method::GET), |method| method.to_ascii_uppercase().parse());
     let method = method.map_err(|_| bad_query("`method` is not the name of a method"))?;
-    let mut decided = explain_method(&snapshot, tenant, &method, (&matched, &query_of(&path)), client);
+    let mut decided = explain(&snapshot, tenant, &method, &matched, &query_of(&path), client);
     let gate = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref());
     let gate = why_gate::explain(gate, &state.shared.issuers, query, &method, &matched.path)
         .map_err(|detail| problem(400, "bad-query", "Bad query", detail))?;
