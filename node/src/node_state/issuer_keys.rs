@@ -34,7 +34,7 @@ pub(crate) struct Issuer {
     state: ArcSwap<IssuerState>,
     state_replaced: Notify,
     /// The ids of keys that tokens have named, or 0. One id can displace another, which is then named again.
-    wanted: [AtomicU64; WANTED_KEYS_MAX],
+    wanted: [AtomicU64; WANTED_SLOTS],
     /// Notified when an id is added to `wanted`.
     pub(crate) key_wanted: Notify,
 }
@@ -99,7 +99,7 @@ impl Issuer {
     /// Asks for a fetch, because a token names a missing key.
     pub(crate) fn want(&self, id: KeyId) {
         let id = id.0.get();
-        if self.wanted[id as usize % WANTED_KEYS_MAX].swap(id, Ordering::AcqRel) != id {
+        if self.wanted[id as usize % WANTED_SLOTS].swap(id, Ordering::AcqRel) != id {
             self.key_wanted.notify_one();
         }
     }
@@ -121,4 +121,4 @@ async fn until(changed: &Notify, is_done: impl Fn() -> bool) {
     }
 }
 
-const WANTED_KEYS_MAX: usize = 32;
+const WANTED_SLOTS: usize = 32;
