@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use graticule_node_api::{WhyQuery, client};
 use graticule_tests::{
-    EU_CENTRAL, Fleet, FleetWithHistory, Issuer, Node, Plan, TestRequest, US_EAST, ask, eventually,
-    raw_backend, read_head, run, run_test,
+    EU_CENTRAL, Fleet, FleetWithHistory, Issuer, Load, Node, Outcome, Plan, Step, TestRequest, US_EAST, ask,
+    eventually, now, raw_backend, read_head, run, run_test,
 };
 use http::Method;
 use serde_json::json;
@@ -21,6 +21,7 @@ use tokio::net::TcpListener;
 
 const LIMIT: Duration = Duration::from_mins(3);
 const SOON: Duration = Duration::from_secs(30);
+const PHASE: Duration = Duration::from_secs(1);
 const IN_GERMANY: &str = "match = [{ host = 'acme.test' }]\nresidency.allow = ['country:DE']\n";
 
 fn digest(key: &str) -> String {
@@ -123,6 +124,42 @@ fn newer_document_decides_whichever_node_has_it() {
             "no-compliant-region",
             "the serving node cannot ask yet"
         );
+    });
+}
+
+#[test]
+fn newer_document_of_the_serving_node_decides_under_load() {
+    run_test(LIMIT, async {
+        let mut fleet = prepare("").await;
+        let serving = fleet.copy_documents("serving");
+        fleet.node_mut("eu-central-1").set(&format!("documents={}", serving.display()));
+        start(&mut fleet).await;
+        let step = |path| Step { host: "acme.test", method: Method::GET, path, body_bytes: 0 };
+        let load =
+            Load::start(&[fleet.edge("us-east")], 8, ["/", "/admin"].map(step), Duration::from_millis(5));
+        tokio::time::sleep(PHASE).await;
+
+        let stricter = format!(
+            "access = 'anyone'\nconsumers.app.keys = ['{}']\nroute = [{{ path_prefix = '/admin', access = 'consumers' }}]",
+            digest("key")
+        );
+        let written = now();
+        publish(&fleet, "eu-central-1", &serving, 2, &stricter).await;
+        let active = now();
+        tokio::time::sleep(PHASE).await;
+        publish(&fleet, "us-east-1", &fleet.documents(), 2, &stricter).await;
+        tokio::time::sleep(PHASE).await;
+
+        let outcomes = load.stop().await;
+        let must_reject = |outcome: &&Outcome| outcome.step.path == "/admin" && outcome.started > active;
+        for outcome in outcomes.iter().filter(|outcome| outcome.step.path == "/" || outcome.ended < written) {
+            assert!(outcome.is_served(), "{outcome:?}");
+        }
+        for outcome in outcomes.iter().filter(must_reject) {
+            assert_eq!(outcome.told(), "401 consumer-unknown");
+            assert!(fleet.seen(&outcome.id).is_empty(), "{outcome:?}");
+        }
+        assert!(outcomes.iter().any(|outcome| must_reject(&outcome) && outcome.started < active + PHASE));
     });
 }
 
