@@ -57,9 +57,10 @@ def graticule(processes, backend, binary, budgets, size=3, pools=3):
     until("all nodes run", lambda: all(node.get("/v1/health") for node in nodes))
     run("history", "found", ".", "--key", "root.key", "--admin", local(nodes[0].admin))
     until("all nodes have the history", lambda: all('"node-0"' in node.get("/v1/history") for node in nodes))
+    # A node that is still loading thousands of documents may not answer the leader in time.
+    until("all nodes are ready", lambda: all(node.get("/v1/ready") for node in nodes))
     for voter in ("node-1", "node-2"):
         run("voter", "add", voter, "--admin", local(nodes[0].admin))
-    until("all nodes are ready", lambda: all(node.get("/v1/ready") for node in nodes))
     for node in nodes:
         node.process.move({cores()[1]})
     return settled(nodes)
