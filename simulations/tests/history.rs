@@ -102,6 +102,31 @@ groups = [["eu-central-1", "us-east-1"], ["eu-central-2", "eu-west-1"]]
 }
 
 #[test]
+fn node_without_its_disk_copies_a_large_history_over_a_slow_link() {
+    // The documents of these tenants take more than ten seconds at the speed of the link.
+    let tenant =
+        |number| format!("[tenants.t{number}]\npools = [\"any\"]\nresidency = {{ allow = [\"any\"] }}\n");
+    let tenants: String = (0..400).map(tenant).collect();
+    let faults = r#"
+[[fault]]
+kind = "crash"
+at = "3s"
+for = "1s"
+disk = "lost"
+nodes = ["us-east-1"]
+
+[[fault]]
+kind = "link"
+at = "3s"
+from = ["set:EU"]
+to = ["us-east-1"]
+bytes_per_second = 15_000
+"#;
+    let events = rollout(&format!("{tenants}{faults}"));
+    assert!(nodes_with_new_version(&events).contains("us-east-1"), "{events:#?}");
+}
+
+#[test]
 fn runs_with_a_history_are_equal() {
     let text = FLEET.replace("54s", "16s");
     let (first, second) = (outcome(&text, 3), outcome(&text, 3));

@@ -10,7 +10,7 @@ use graticule_node_core::history::{Entry, Notice, Request, Response};
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::time::timeout;
 
-use super::streams::{HISTORY_TIMEOUT, read_all};
+use super::streams::{CALL_TIMEOUT, HISTORY_TIMEOUT, read_all};
 use super::{Link, Mesh};
 use crate::message::BodyError;
 use crate::task;
@@ -54,10 +54,12 @@ impl Mesh {
         }
     }
 
-    /// Sends a request to a node and returns its response.
+    /// Sends a request with a small response to a node, and returns that response.
     pub(crate) async fn call_history(&self, node: &NodeName, request: &Request) -> Result<Response, String> {
         let link = self.links.to(node).ok_or_else(|| format!("there is no tunnel to `{node}`"))?;
-        let called = call_history(&link.connection, request).await;
+        let called = timeout(CALL_TIMEOUT, call_history(&link.connection, request)).await;
+        let called =
+            called.map_err(|_| format!("`{node}` did not answer within {} s", CALL_TIMEOUT.as_secs()))?;
         if called.as_ref().is_ok_and(Bytes::is_empty) {
             return Err(format!(
                 "`{node}` takes no part in the history; add `[history]` to its configuration"
@@ -103,7 +105,8 @@ pub(crate) async fn call_history(connection: &Connection, request: &Request) -> 
         sender.finish()?;
         read_all(&mut receiver, RESPONSE_BYTES_MAX).await
     };
-    timeout(HISTORY_TIMEOUT, called).await?
+    let called = timeout(HISTORY_TIMEOUT, called).await;
+    called.map_err(|_| format!("the response takes more than {} s", HISTORY_TIMEOUT.as_secs()))?
 }
 
 fn send(link: &Link, message: Bytes) {

@@ -82,7 +82,8 @@ impl Mesh {
     }
 
     async fn take_gossip(&self, link: &Link, mut stream: RecvStream) -> Result<(), BodyError> {
-        let message = framing::decode_gossip(read_all(&mut stream, framing::GOSSIP_BYTES_MAX).await?)?;
+        let bytes = timeout(READ_TIMEOUT, read_all(&mut stream, framing::GOSSIP_BYTES_MAX)).await??;
+        let message = framing::decode_gossip(bytes)?;
         let node = link.peer.node.clone();
         let announced = self.view.borrow().members.get(&node).map(|member| member.announcement.mesh.base);
         let from = announced.unwrap_or_else(|| link.connection.remote_address());
@@ -125,7 +126,7 @@ impl Mesh {
         mut sender: SendStream,
         mut receiver: RecvStream,
     ) -> Result<(), BodyError> {
-        let bytes = read_all(&mut receiver, CALL_BYTES_MAX).await?;
+        let bytes = timeout(READ_TIMEOUT, read_all(&mut receiver, CALL_BYTES_MAX)).await??;
         let mut answer = BytesMut::new();
         match kind {
             StreamKind::Exceptions => {
@@ -218,18 +219,17 @@ pub(super) fn only<P: Protocol>(mut decoder: Decoder<P>, bytes: Bytes) -> Result
 
 /// Reads the rest of a stream in order, as its kind was read. `read_to_end` must not be used after
 /// ordered reads: it reads unordered, counts retransmitted bytes twice, and then never detects the end.
+///
+/// The caller limits the time, according to the size that it permits.
 pub(super) async fn read_all(stream: &mut RecvStream, bytes_max: usize) -> Result<Bytes, BodyError> {
-    let reading = async {
-        let mut whole = BytesMut::new();
-        while let Some(chunk) = stream.read_chunk(READ_BYTES_MAX, true).await? {
-            if whole.len() + chunk.bytes.len() > bytes_max {
-                return Err(BodyError::from(format!("more than {bytes_max} bytes")));
-            }
-            whole.extend_from_slice(&chunk.bytes);
+    let mut whole = BytesMut::new();
+    while let Some(chunk) = stream.read_chunk(READ_BYTES_MAX, true).await? {
+        if whole.len() + chunk.bytes.len() > bytes_max {
+            return Err(BodyError::from(format!("more than {bytes_max} bytes")));
         }
-        Ok(whole.freeze())
-    };
-    timeout(READ_TIMEOUT, reading).await?
+        whole.extend_from_slice(&chunk.bytes);
+    }
+    Ok(whole.freeze())
 }
 
 /// Maximum number of nodes that are tried to forward a call.
@@ -245,4 +245,4 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 /// The time for a call about the history. All documents of a large fleet take seconds on a slow link.
 pub(super) const HISTORY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time from the first byte of a peer's request to the last byte of the answer.
-const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(15);

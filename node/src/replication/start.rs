@@ -109,11 +109,14 @@ async fn copy_from_seeds(
             seeds.map(|seed| Box::pin(records_of((&world, &endpoint, identity), seed, index))).collect();
         let copied = if copying.is_empty() {
             Err("there is no seed".to_owned())
+        } else if has_files {
+            // The node can serve, and copies a large history while it runs.
+            let copied = timeout(SEED_TIMEOUT, select_ok(copying)).await;
+            copied
+                .unwrap_or_else(|_| Err("no seed has responded in time".to_owned()))
+                .map(|(update, _)| update)
         } else {
-            timeout(SEED_TIMEOUT, select_ok(copying)).await.map_or_else(
-                |_| Err("no seed has responded in time".to_owned()),
-                |copied| copied.map(|(update, _)| update),
-            )
+            select_ok(copying).await.map(|(update, _)| update)
         };
         let installed = copied.and_then(|update| parts.install(update));
         match installed {
@@ -138,12 +141,15 @@ async fn records_of(
     seed: String,
     index: u64,
 ) -> Result<CatalogueUpdate, String> {
-    let addresses = world.names.resolve(&seed).await.map_err(|error| format!("{seed}: {error}"))?;
-    let address = addresses.first().copied().ok_or_else(|| format!("{seed} has no address"))?;
-    let (expect, carries) = (ExpectedPeer::ANY, TunnelPurpose::Control);
-    let dial = Dial { address, expect, expected_rtt: Duration::from_millis(100), carries };
-    let dialled = tunnel::dial(endpoint, identity, dial, |_| Ok(())).await;
-    let (connection, _) = dialled.map_err(|error| format!("{seed}: {error}"))?;
+    let connecting = async {
+        let addresses = world.names.resolve(&seed).await.map_err(|error| format!("{seed}: {error}"))?;
+        let address = addresses.first().copied().ok_or_else(|| format!("{seed} has no address"))?;
+        let (expect, carries) = (ExpectedPeer::ANY, TunnelPurpose::Control);
+        let dial = Dial { address, expect, expected_rtt: Duration::from_millis(100), carries };
+        tunnel::dial(endpoint, identity, dial, |_| Ok(())).await.map_err(|error| format!("{seed}: {error}"))
+    };
+    let connected = timeout(SEED_TIMEOUT, connecting).await;
+    let (connection, _) = connected.map_err(|_| format!("{seed} has not responded in time"))??;
     let response = peers::call_history(&connection, &Request::Since(index)).await;
     match response.and_then(|response| Ok(Response::decode(&response)?)) {
         Ok(Response::Update { update, .. }) if update.index > index => Ok(update),
@@ -224,6 +230,6 @@ impl DriverParts {
     }
 }
 
-/// The time for all seeds together to respond.
+/// The time to connect to a seed. For a node that has documents, it includes the transfer.
 const SEED_TIMEOUT: Duration = Duration::from_secs(3);
 const SEED_PAUSE: Duration = Duration::from_secs(1);
