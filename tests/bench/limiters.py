@@ -1,5 +1,6 @@
 """Fleets of Graticule, HAProxy and nginx with a rate limit, all on one core and without access logs."""
 
+import json
 import socket
 import subprocess
 import time
@@ -56,8 +57,8 @@ def graticule(processes, backend, binary, budgets, size=3, pools=3):
         nodes.append(Node(processes.start(name, command, set(cores())), port, admin))
     until("all nodes run", lambda: all(node.get("/v1/health") for node in nodes))
     run("history", "found", ".", "--key", "root.key", "--admin", local(nodes[0].admin))
-    until("all nodes have the history", lambda: all('"node-0"' in node.get("/v1/history") for node in nodes))
-    # A node that is still loading thousands of documents may not answer the leader in time.
+    # A node cannot become a voter while it verifies thousands of documents.
+    until("all nodes have the history", lambda: all(json.loads(node.get("/v1/history"))["voters"] for node in nodes))
     until("all nodes are ready", lambda: all(node.get("/v1/ready") for node in nodes))
     for voter in ("node-1", "node-2"):
         run("voter", "add", voter, "--admin", local(nodes[0].admin))
