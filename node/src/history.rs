@@ -19,9 +19,9 @@ use crate::task::Background;
 pub(crate) mod documents_disk;
 mod prepared;
 pub(crate) mod saved;
-pub(crate) mod signing_key;
-pub mod store;
 
+pub(crate) use graticule_node_identity::signing_key;
+pub use graticule_node_storage::history as store;
 pub(crate) use prepared::{PreparedNode, prepare};
 
 /// What the rest of the node knows about the history, and sends to it. Cheap to clone.

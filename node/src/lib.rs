@@ -8,7 +8,6 @@ pub mod admin;
 pub mod body;
 pub mod certificates;
 pub mod cli;
-mod database;
 pub mod documents;
 pub mod gateway;
 pub mod history;

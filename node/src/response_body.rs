@@ -17,7 +17,6 @@ use crate::message::BodyError;
 use crate::upstream::PooledBody;
 
 mod compressed;
-mod encoder;
 
 use compressed::CompressedBody;
 pub use compressed::{EncoderSlot, EncoderSlots};

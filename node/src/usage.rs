@@ -11,12 +11,9 @@ use crate::node_state::UsageQueue;
 use crate::task::{Background, Threads};
 use crate::world::World;
 
-mod cursor;
-mod store;
 mod writer;
 
-pub use cursor::Cursor;
-pub use store::{Origin, UsageError, UsageStore};
+pub use graticule_node_storage::usage::{Cursor, Origin, UsageError, UsageStore};
 use writer::Writer;
 
 /// The usage records of this node. Cheap to clone.

@@ -6,15 +6,19 @@ use std::fs;
 use graticule_tests::{Source, sources, workspace};
 
 /// All crates of the workspace, each with the crates of the workspace on which it may depend.
-const CRATES: [(&str, &[&str]); 12] = [
+const CRATES: [(&str, &[&str]); 16] = [
     // The console has no privileges: it uses the admin API like any other client.
     ("admin-tui", &["graticule-node-api"]),
     ("geo", &[]),
     ("gossip/core", &["graticule-geo"]),
-    ("node/core", &["graticule-geo", "graticule-gossip-core"]),
+    ("node/time", &[]),
+    ("node/raft", &["graticule-node-time"]),
+    ("node/core", &["graticule-geo", "graticule-gossip-core", "graticule-node-raft", "graticule-node-time"]),
+    ("node/compression", &["graticule-node-core"]),
     ("node/api", &["graticule-geo", "graticule-gossip-core"]),
     ("gossip", &["graticule-gossip-core"]),
     ("node/runtime", &["graticule-node-core"]),
+    ("node/storage", &["graticule-node-api", "graticule-node-core", "graticule-node-runtime"]),
     ("node/identity", &["graticule-gossip-core", "graticule-node-core", "graticule-node-runtime"]),
     (
         "node/local-fleet",
@@ -34,9 +38,11 @@ const CRATES: [(&str, &[&str]); 12] = [
             "graticule-gossip-core",
             "graticule-local-fleet",
             "graticule-node-api",
+            "graticule-node-compression",
             "graticule-node-core",
             "graticule-node-identity",
             "graticule-node-runtime",
+            "graticule-node-storage",
         ],
     ),
     (
@@ -55,7 +61,8 @@ const CRATES: [(&str, &[&str]); 12] = [
 ];
 
 /// Crates without I/O. Time and random numbers are arguments.
-const PURE: [&str; 4] = ["geo", "gossip/core", "node/core", "node/api"];
+const PURE: [&str; 7] =
+    ["geo", "gossip/core", "node/api", "node/compression", "node/core", "node/raft", "node/time"];
 
 #[test]
 fn crates_depend_only_on_allowed_crates() {
@@ -141,8 +148,8 @@ fn decision_stages_do_not_import_each_other() {
 }
 
 /// Modules that every module of the node may import.
-const GROUND: [&str; 8] =
-    ["body", "database", "http1", "informational", "message", "node_state", "response_body", "tunnel"];
+const GROUND: [&str; 7] =
+    ["body", "http1", "informational", "message", "node_state", "response_body", "tunnel"];
 
 /// Modules that connect others: the node itself, and the command line.
 const JOINS: [&str; 3] = ["cli", "main", "node"];

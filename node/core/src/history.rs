@@ -10,12 +10,13 @@ mod entry;
 mod in_force;
 mod messages;
 mod permission;
-pub mod replica;
 mod rollout;
 mod signature;
 mod signer_rights;
 #[cfg(test)]
 mod testing;
+
+pub use graticule_node_raft as replica;
 
 pub use crate::policy::{SignerKey, SignerKeyError};
 pub use acceptance::{ChangeRefusal, check_change, check_founding};

@@ -35,11 +35,10 @@ pub mod shared;
 pub mod shutdown;
 pub mod slots;
 mod text;
-mod time;
 pub mod usage;
 
 pub use decide::{Snapshot, decide};
+pub use graticule_node_time::Moment;
 pub use policy::Policy;
 pub use refusal::Reason;
 pub use region_set::{RegionIndex, RegionSet};
-pub use time::Moment;

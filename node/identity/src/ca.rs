@@ -20,9 +20,11 @@ use super::fault::date;
 use super::{IdentityError, pem, tls};
 
 mod files;
+mod hosts;
 mod period;
 
 pub use files::{Issue, IssuedFiles, init, issue};
+pub use hosts::HostAuthority;
 
 use period::Period;
 

@@ -29,12 +29,15 @@ mod certificate;
 mod error;
 mod fault;
 pub mod inspection;
+mod leaf;
+pub mod listed;
 mod material;
 mod pair;
 mod pem;
 pub mod refusal;
 mod roots;
 mod secret;
+pub mod signing_key;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -45,6 +48,7 @@ mod verifier;
 pub use certificate::system_time;
 pub use certificate::{PeerIdentity, Serial};
 pub use error::IdentityError;
+pub use leaf::LeafCertificate;
 pub use pair::PairFiles;
 pub use roots::{Roots, parse_authorities, read_roots};
 pub use secret::TunnelSecret;

@@ -6,9 +6,8 @@ use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
 use rustls::sign::CertifiedKey;
-use x509_parser::extensions::GeneralName;
 
-use crate::identity::{IdentityError, PairFiles, system_time};
+use crate::identity::{IdentityError, LeafCertificate, PairFiles};
 use crate::world::Disk;
 
 /// A certificate with its key.
@@ -33,8 +32,9 @@ impl Pair {
         let (chain, key) = files.read(disk)?;
         let certified = files.join(chain, key, provider)?;
         let bad = |problem: &str| IdentityError::file(certificate, problem, RENEW);
-        let read = read(&certified.cert[0]);
-        let (names, not_after) = read.ok_or_else(|| bad("cannot be read as an X.509 certificate"))?;
+        let leaf = LeafCertificate::parse(&certified.cert[0]);
+        let leaf = leaf.ok_or_else(|| bad("cannot be read as an X.509 certificate"))?;
+        let (names, not_after) = (leaf.dns_names(), leaf.not_after());
         if names.is_empty() && !may_be_nameless {
             return Err(bad("has no DNS name among its subject alternative names"));
         }
@@ -43,18 +43,6 @@ impl Pair {
         }
         Ok(Self { certified: Arc::new(certified), names, not_after })
     }
-}
-
-/// Returns the DNS names in a certificate, and when it expires.
-fn read(leaf: &[u8]) -> Option<(Vec<String>, SystemTime)> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(leaf).ok()?;
-    let extension = certificate.subject_alternative_name().ok()?;
-    let names = extension.map(|extension| extension.value.general_names.as_slice()).unwrap_or_default();
-    let dns = names.iter().filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
-        _ => None,
-    });
-    Some((dns.collect(), system_time(certificate.validity().not_after)))
 }
 
 /// Maximum number of DNS names in one certificate.

@@ -11,10 +11,8 @@ use graticule_node_core::policy::{CertificateAuthorities, Digest};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
-use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::identity::Roots;
+use crate::identity::{LeafCertificate, Roots};
 
 /// The certificate chain that the client of a connection has presented.
 #[derive(Debug)]
@@ -70,23 +68,9 @@ impl ClientCertificate {
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build().ok()?;
         let time = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).ok()?);
         verifier.verify_client_cert(own, intermediates, time).ok()?;
-        let (_, parsed) = X509Certificate::from_der(own).ok()?;
-        let expires = Duration::from_secs(parsed.validity().not_after.timestamp().try_into().ok()?);
-        Some((names(&parsed).chain([""]).map(encode_subject).collect(), UNIX_EPOCH.checked_add(expires)?))
+        let leaf = LeafCertificate::parse(own)?;
+        Some((leaf.subjects().chain([""]).map(encode_subject).collect(), leaf.not_after()))
     }
-}
-
-/// Returns the alternative names of a certificate (URI, DNS and email), and then its common name.
-fn names<'c>(certificate: &'c X509Certificate<'c>) -> impl Iterator<Item = &'c str> {
-    let alternative = certificate.subject_alternative_name().ok().flatten();
-    let alternative =
-        alternative.into_iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
-            GeneralName::URI(name) | GeneralName::DNSName(name) | GeneralName::RFC822Name(name) => {
-                Some(*name)
-            }
-            _ => None,
-        });
-    alternative.chain(certificate.subject().iter_common_name().filter_map(|name| name.as_str().ok()))
 }
 
 const CHAIN_LENGTH_MAX: usize = 6;

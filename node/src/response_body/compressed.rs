@@ -6,13 +6,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use graticule_node_compression::Encoder;
 use graticule_node_core::Moment;
 use graticule_node_core::compression::DIGESTS;
 use graticule_node_core::policy::Encoding;
 use http_body::{Body, Frame};
 
 use super::ResponseBody;
-use super::encoder::Encoder;
 use crate::message::BodyError;
 
 /// Limits the number of responses that one worker compresses at once, and so the memory of its encoders.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use graticule_node_core::usage::Amounts;
+use graticule_node_storage::usage::{Batch, Origin, UsageError, UsageStore};
 use rand::RngCore;
 
-use super::store::{Batch, Origin, UsageError, UsageStore};
 use crate::node_state::UsageQueue;
 use crate::world::{Disk, World};
 

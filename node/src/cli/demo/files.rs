@@ -7,12 +7,12 @@ use std::path::Path;
 
 use graticule_gossip_core::MeshName;
 use graticule_node_core::history::{Contents, DocumentPath};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use super::backend::Backend;
 use super::plan::{REGIONS, TENANTS, Tenant};
 use crate::history::signing_key::SigningKey;
 use crate::history::{PreparedNode, prepare};
+use crate::identity::ca::HostAuthority;
 use crate::local_fleet::{Node, fleet_document};
 use crate::world::World;
 
@@ -50,22 +50,12 @@ pub(super) fn write_history(directory: &Path, nodes: &[Node]) -> io::Result<Stri
 
 /// Writes a certificate for each tenant's host to `clients`, and their authority to `clients.pem`.
 pub(super) fn write_certificates(directory: &Path) -> io::Result<()> {
-    let key = KeyPair::generate().map_err(io::Error::other)?;
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    authority.distinguished_name.push(DnType::CommonName, "graticule demo");
-    let certificate = authority.self_signed(&key).map_err(io::Error::other)?;
-    fs::write(directory.join("clients.pem"), certificate.pem())?;
-    let issuer = Issuer::new(authority, key);
+    let authority = HostAuthority::new("graticule demo")?;
+    fs::write(directory.join("clients.pem"), authority.certificate())?;
     fs::create_dir_all(directory.join("clients"))?;
-    TENANTS.iter().try_for_each(|tenant| {
-        let key = KeyPair::generate().map_err(io::Error::other)?;
-        let certificate = CertificateParams::new([tenant.host.to_owned()]);
-        let certificate = certificate.and_then(|certificate| certificate.signed_by(&key, &issuer));
-        let file = directory.join("clients").join(tenant.id);
-        fs::write(file.with_extension("pem"), certificate.map_err(io::Error::other)?.pem())?;
-        fs::write(file.with_extension("key"), key.serialize_pem())
-    })
+    TENANTS
+        .iter()
+        .try_for_each(|tenant| authority.issue(tenant.host, &directory.join("clients").join(tenant.id)))
 }
 
 fn tenant_document(tenant: &Tenant, backends: &[Backend]) -> String {

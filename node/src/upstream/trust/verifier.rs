@@ -13,9 +13,8 @@ use rustls::crypto::{self, WebPkiSupportedAlgorithms, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
-use crate::identity::Roots;
+use crate::identity::{Roots, listed};
 
-mod listed;
 #[cfg(test)]
 mod tests;
 

@@ -7,13 +7,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::UsageRecord;
 use graticule_node_core::Moment;
-use graticule_node_core::usage::UnsavedUsage;
+use graticule_node_core::usage::{UnsavedUsage, UsageKey};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
 use super::*;
-use crate::usage::store::tests::{HOUR, ONE, START_S, key, origin};
 use crate::world::{Clock, DiskFile};
 
 /// The machine's disk, or a file on it, with a number of writes and syncs after which all of them fail.
@@ -115,7 +114,13 @@ impl Machine {
 
     fn writer(&self, records_max: u64) -> Writer {
         let queue = Arc::new(UsageQueue::new(self.clock.clone(), HOUR));
-        Writer::new(&self.world, self.data.path(), queue, origin(), records_max)
+        Writer::new(
+            &self.world,
+            self.data.path(),
+            queue,
+            Origin { node: "eu-1".to_owned(), region: "eu".to_owned() },
+            records_max,
+        )
     }
 
     fn fail_after(&self, changes: i64) {
@@ -239,3 +244,14 @@ fn usage_beyond_the_limit_of_memory_is_counted_as_lost() {
     assert_eq!((writer.queue.lost().requests, writer.queue.is_writable()), (3, false));
     assert_eq!(writer.queue.take().0.entries().count(), UnsavedUsage::ENTRIES_MAX);
 }
+
+/// Parses `TENANT` or `TENANT/CONSUMER`.
+fn key(name: &str) -> UsageKey {
+    let (tenant, consumer) = name.split_once('/').map_or((name, None), |(tenant, name)| (tenant, Some(name)));
+    UsageKey { tenant: tenant.parse().unwrap(), consumer: consumer.map(|name| name.parse().unwrap()) }
+}
+
+/// 2026-12-31T22:00:00Z.
+const START_S: u64 = 1_798_754_400;
+const HOUR: Duration = Duration::from_hours(1);
+const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100 };

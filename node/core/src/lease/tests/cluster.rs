@@ -11,7 +11,7 @@ use crate::budget::{BudgetRequest, Budgets, Reading};
 use crate::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
 use crate::headers::Headers;
 use crate::history::Entry;
-use crate::history::replica::tests::{Chance, save};
+use crate::history::replica::testing::{Chance, save};
 use crate::history::replica::{Replica, SavedLog, VoterId, VoterMessage};
 use crate::lease::{Answer, Ask, Holder, Steward};
 use crate::policy::{Content, Policy, TenantIndex};
@@ -125,7 +125,7 @@ impl Cluster {
         let (id, disk) = if has_disk {
             (old.replica.id(), old.disk.clone())
         } else {
-            (VoterId(self.chance.next()), SavedLog::default())
+            (VoterId(self.chance.draw()), SavedLog::default())
         };
         self.nodes[at] = Node { load: old.load, ..Node::new(id, disk, &self.policy, self.now_ms) };
     }

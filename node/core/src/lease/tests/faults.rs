@@ -2,7 +2,7 @@
 
 use super::cluster::{A, B, Cluster, NODES, STEP_MS, STRICT};
 use crate::document::testing::policy_with_budgets;
-use crate::history::replica::tests::Chance;
+use crate::history::replica::testing::Chance;
 
 /// Checks that the budget is used after the time of an election and a freeze, and was never exceeded.
 fn assert_recovers(mut cluster: Cluster, case: &str) {
@@ -102,7 +102,7 @@ fn voter_without_its_disk_does_not_replace_the_lost_majority() {
 fn random_faults_never_exceed_the_budget() {
     for seed in 0..std::env::var("SEEDS").map_or(50, |seeds| seeds.parse().unwrap()) {
         let (mut cluster, mut chance) = (Cluster::automatic(STRICT), Chance(seed));
-        (cluster.chance, cluster.disorder) = (Chance(chance.next()), chance.below(150));
+        (cluster.chance, cluster.disorder) = (Chance(chance.draw()), chance.below(150));
         for _ in 0..40 {
             inject(&mut cluster, &mut chance);
             cluster.run((1 + chance.below(200) as u64) * STEP_MS);

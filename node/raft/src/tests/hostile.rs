@@ -39,7 +39,7 @@ fn entries(chance: &mut Chance, replica: &Replica) -> Vec<LogEntry> {
     let mut entry = || match chance.below(5) {
         0 => LogEntry::Term(number(chance, replica.term())),
         1 => LogEntry::Voters(Box::new(voters(chance))),
-        _ => LogEntry::Command(Bytes::from(chance.next().to_string())),
+        _ => LogEntry::Command(Bytes::from(chance.draw().to_string())),
     };
     let count = entry().payload_len() % 5;
     std::iter::repeat_with(entry).take(count).collect()

@@ -11,11 +11,11 @@ use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey as _};
 
 /// A signer's private key (Ed25519).
 #[derive(Debug)]
-pub(crate) struct SigningKey(KeyPair);
+pub struct SigningKey(KeyPair);
 
 impl SigningKey {
     /// Creates a key and writes it to a new file, in the PEM form of PKCS #8.
-    pub(crate) fn create(path: &Path) -> Result<Self, String> {
+    pub fn create(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let pair =
             KeyPair::generate_for(&PKCS_ED25519).map_err(|error| format!("cannot create a key: {error}"))?;
@@ -34,7 +34,7 @@ impl SigningKey {
     }
 
     /// Reads a key from a file.
-    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+    pub fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let text = fs::read_to_string(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
         let advice = "expected the private key of a signer, as `graticule signer new FILE` creates it";
@@ -46,13 +46,13 @@ impl SigningKey {
     }
 
     /// Returns the public key.
-    pub(crate) fn public(&self) -> SignerKey {
+    pub fn public(&self) -> SignerKey {
         // An Ed25519 key always has this length.
         SignerKey::new(self.0.der_bytes().try_into().unwrap_or_default())
     }
 
     /// Signs one version of a document.
-    pub(crate) fn sign(
+    pub fn sign(
         &self,
         mesh: &MeshName,
         path: DocumentPath,
@@ -81,7 +81,7 @@ mod tests {
         assert!(SigningKey::create(&file).unwrap_err().contains("exists"));
 
         let (mesh, other): (MeshName, MeshName) = ("atlas".parse().unwrap(), "other".parse().unwrap());
-        let contents = Contents(bytes::Bytes::from_static(b"version = 3\n"));
+        let contents = Contents("version = 3\n".into());
         let path: DocumentPath = "tenants/acme.toml".parse().unwrap();
         let signed = key.sign(&mesh, path, 3, Some(contents)).unwrap();
         assert!(signed.is_authentic(&mesh));

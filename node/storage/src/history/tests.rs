@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use tempfile::TempDir;
 
 use super::*;
-use crate::world::World;
+use graticule_node_runtime::world::World;
 
 /// A directory with the path of a store.
 fn place() -> (TempDir, PathBuf) {

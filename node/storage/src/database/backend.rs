@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use redb::{BackendError, StorageBackend};
 
-use crate::world::DiskFile;
+use graticule_node_runtime::world::DiskFile;
 
 /// A file whose changes stay in memory until [`Backend::apply`]: redb repairs a file while it opens it,
 /// but a file that the store refuses must not change.

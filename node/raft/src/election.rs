@@ -7,7 +7,7 @@ use std::time::Duration;
 use noraft::{ClusterConfig, NodeId, Term};
 
 use super::voters::is_majority;
-use crate::Moment;
+use graticule_node_time::Moment;
 
 /// The state of elections on one voter. It only affects how soon there is a leader, and is not saved.
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@ use noraft::{LogEntries, LogIndex, LogPosition, Message, NodeId, Term};
 
 use super::entry::positions;
 use super::{AppendCall, Position, Replica, VoterId, VoterMessage};
-use crate::Moment;
+use graticule_node_time::Moment;
 
 impl Replica {
     /// Handles a message of another voter.

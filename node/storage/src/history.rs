@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use redb::{Database, ReadableDatabase, ReadableTable, StorageError, TableDefinition, WriteTransaction};
 
 use crate::database;
-use crate::world::Disk;
+use graticule_node_runtime::world::Disk;
 
 mod error;
 

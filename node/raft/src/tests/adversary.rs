@@ -240,7 +240,7 @@ impl World {
             self.counts.crashes += 1;
             let now = self.clock(at);
             let host = &mut self.hosts[at];
-            host.replica = Replica::new(VoterId(at as u64), &host.disk, self.chance.next(), now).unwrap();
+            host.replica = Replica::new(VoterId(at as u64), &host.disk, self.chance.draw(), now).unwrap();
             host.state = host.saved_state.clone();
             host.returned = host.disk.snapshot.position.index;
             host.rounds.clear();

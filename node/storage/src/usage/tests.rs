@@ -7,20 +7,20 @@ use graticule_node_core::usage::{Period, UsageKey};
 use tempfile::TempDir;
 
 use super::*;
-use crate::world::World;
+use graticule_node_runtime::world::World;
 
 /// 2026-12-31T22:00:00Z.
-pub(crate) const START_S: u64 = 1_798_754_400;
-pub(crate) const HOUR: Duration = Duration::from_hours(1);
+const START_S: u64 = 1_798_754_400;
+const HOUR: Duration = Duration::from_hours(1);
 const HOUR_S: u64 = HOUR.as_secs();
-pub(crate) const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100 };
+const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100 };
 
-pub(crate) fn origin() -> Origin {
+fn origin() -> Origin {
     Origin { node: "eu-1".to_owned(), region: "eu".to_owned() }
 }
 
 /// Parses `TENANT` or `TENANT/CONSUMER`.
-pub(crate) fn key(name: &str) -> UsageKey {
+fn key(name: &str) -> UsageKey {
     let mut names = name.split('/');
     UsageKey {
         tenant: names.next().unwrap().parse().unwrap(),

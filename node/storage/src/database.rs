@@ -4,7 +4,7 @@ use std::path::Path;
 
 use redb::{Builder, Database, WriteTransaction};
 
-use crate::world::Disk;
+use graticule_node_runtime::world::Disk;
 
 mod backend;
 

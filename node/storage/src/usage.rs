@@ -8,14 +8,15 @@ use graticule_node_core::usage::{Amounts, UnsavedUsage};
 use rand::RngCore;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata};
 
-use super::Cursor;
 use crate::database;
-use crate::world::Disk;
+use graticule_node_runtime::world::Disk;
 
+mod cursor;
 mod error;
 mod format;
 mod tables;
 
+pub use cursor::Cursor;
 pub use error::UsageError;
 use format::{COMPLETE, FORMAT, FORMAT_KEY, STORE, StoredRecord, TOTALS};
 use tables::Tables;
@@ -42,12 +43,13 @@ pub struct Origin {
 
 /// Usage that is written in one transaction.
 #[derive(Debug)]
-pub(super) struct Batch {
+pub struct Batch {
     /// A random number, by which the store recognises a batch that is repeated after an error.
-    pub(super) id: u64,
-    pub(super) usage: UnsavedUsage,
+    pub id: u64,
+    /// The amounts that were counted since the last batch.
+    pub usage: UnsavedUsage,
     /// The time up to which all usage is in this batch or in earlier ones.
-    pub(super) now_s: u64,
+    pub now_s: u64,
 }
 
 impl UsageStore {
@@ -74,7 +76,7 @@ impl UsageStore {
 
     /// Adds a batch unless it is the last one added, and completes the records of periods that have ended.
     /// Returns the amounts for which there is no room.
-    pub(super) fn write(
+    pub fn write(
         &mut self,
         batch: &Batch,
         origin: &Origin,
@@ -170,4 +172,4 @@ const PAGE_RECORDS_MAX: usize = 1_000;
 const TOTALS_MAX: usize = 100_000;
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -6,7 +6,7 @@ use noraft::{Action, LogEntries, Message, NodeId};
 
 use super::message::{MESSAGE_ENTRIES_MAX, MESSAGE_PAYLOAD_BYTES};
 use super::{AppendCall, LogEntry, Replica, VoterMessage};
-use crate::Moment;
+use graticule_node_time::Moment;
 
 /// Large entries that are on the way to a voter: those after index `from` up to `to`.
 ///

@@ -17,7 +17,7 @@ use x509_parser::prelude::X509Certificate;
 use x509_parser::time::ASN1Time;
 
 /// Checks everything except the issuer.
-pub(super) fn check(leaf: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
+pub fn check(leaf: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
     let certificate = parse(leaf)?;
     check_dates(&certificate, now)?;
     let unreadable = |_| CertificateError::BadEncoding;
@@ -38,12 +38,12 @@ pub(super) fn check(leaf: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixT
 }
 
 /// Returns the public key of a certificate.
-pub(super) fn public_key(leaf: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, Error> {
+pub fn public_key(leaf: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, Error> {
     Ok(parse(leaf)?.tbs_certificate.subject_pki.raw.into())
 }
 
 /// Verifies a TLS 1.2 signature. Its signature scheme does not determine the curve, so the key does.
-pub(super) fn check_tls12_signature(
+pub fn check_tls12_signature(
     message: &[u8],
     leaf: &[u8],
     signed: &DigitallySignedStruct,

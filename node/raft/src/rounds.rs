@@ -6,7 +6,7 @@ use std::time::Duration;
 use noraft::{ClusterConfig, NodeId};
 
 use super::voters::is_majority;
-use crate::Moment;
+use graticule_node_time::Moment;
 
 /// A round of heartbeats, see [`Replica::begin_round`](super::Replica::begin_round).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

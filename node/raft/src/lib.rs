@@ -18,7 +18,7 @@ use self::entry::SNAPSHOT_INDEX_MAX;
 use self::payloads::Payloads;
 use self::rounds::Rounds;
 use self::sending::Flight;
-use crate::Moment;
+use graticule_node_time::Moment;
 
 mod election;
 mod entry;
@@ -30,8 +30,10 @@ mod receiving;
 mod rounds;
 mod saved;
 mod sending;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod voters;
 
 pub use entry::{LogEntry, PAYLOAD_BYTES_MAX, Position};

@@ -1,0 +1,39 @@
+//! Issues certificates for host names, so that a fleet on one machine can serve HTTPS.
+
+use std::path::Path;
+use std::{fs, io};
+
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+
+/// A temporary authority. Its key is never saved.
+#[derive(Debug)]
+pub struct HostAuthority {
+    issuer: Issuer<'static, KeyPair>,
+    certificate: String,
+}
+
+impl HostAuthority {
+    /// Creates an authority with this common name.
+    pub fn new(name: &str) -> io::Result<Self> {
+        let key = KeyPair::generate().map_err(io::Error::other)?;
+        let mut authority = CertificateParams::default();
+        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        authority.distinguished_name.push(DnType::CommonName, name);
+        let certificate = authority.self_signed(&key).map_err(io::Error::other)?.pem();
+        Ok(Self { issuer: Issuer::new(authority, key), certificate })
+    }
+
+    /// Returns the certificate that clients have to trust, in PEM.
+    pub fn certificate(&self) -> &str {
+        &self.certificate
+    }
+
+    /// Writes a certificate for `host` and its key to `file` with the extensions `pem` and `key`.
+    pub fn issue(&self, host: &str, file: &Path) -> io::Result<()> {
+        let key = KeyPair::generate().map_err(io::Error::other)?;
+        let certificate = CertificateParams::new([host.to_owned()]);
+        let certificate = certificate.and_then(|certificate| certificate.signed_by(&key, &self.issuer));
+        fs::write(file.with_extension("pem"), certificate.map_err(io::Error::other)?.pem())?;
+        fs::write(file.with_extension("key"), key.serialize_pem())
+    }
+}
