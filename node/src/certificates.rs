@@ -3,7 +3,6 @@
 //!
 //! `NAME.pem` and `NAME.key` are a pair. An invalid pair affects only its own names.
 
-use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,9 +23,11 @@ use crate::world::World;
 
 mod key_possession;
 mod pair;
+mod table;
 
 use key_possession::KeyPossession;
 use pair::Pair;
+use table::{CertificateTable, Contents, PairState};
 
 /// The certificates of one directory. Cheap to clone; all clones see a reload.
 #[derive(Clone)]
@@ -46,32 +47,6 @@ struct Inner {
     world: World,
     provider: Arc<CryptoProvider>,
     current: ArcSwap<CertificateTable>,
-}
-
-/// The certificates that handshakes use. A reload replaces them as a whole.
-#[derive(Default)]
-struct CertificateTable {
-    pairs: BTreeMap<String, PairState>,
-    by_name: HashMap<Box<str>, Arc<CertifiedKey>>,
-}
-
-/// One pair of files at the last reload.
-struct PairState {
-    contents: Contents,
-    pair: Option<Arc<Pair>>,
-    /// Why the files in their current state cannot be used.
-    fault: Option<String>,
-    /// Why one of its names is served with the certificate of another pair.
-    conflict: Option<String>,
-}
-
-/// Digests of the certificate file and the key file, or why they cannot be read.
-type Contents = [Result<[u8; 32], io::ErrorKind>; 2];
-
-impl PairState {
-    fn problem(&self) -> Option<&String> {
-        self.fault.as_ref().or(self.conflict.as_ref())
-    }
 }
 
 impl Certificates {
@@ -112,11 +87,7 @@ impl Certificates {
         if !has_changed && next.pairs.len() == old.pairs.len() {
             return None;
         }
-        let is_new = |(name, held): (&String, &PairState)| {
-            let before = old.pairs.get(name).and_then(PairState::problem);
-            held.problem().filter(|problem| Some(*problem) != before).cloned()
-        };
-        let problems = next.pairs.iter().filter_map(is_new).collect();
+        let problems = next.new_problems(&old);
         self.0.current.store(Arc::new(next));
         Some(problems)
     }
@@ -250,36 +221,6 @@ impl Certificates {
     }
 }
 
-impl CertificateTable {
-    /// Adds a pair. A name that another pair already serves stays with that pair and is reported as a
-    /// conflict.
-    fn put(&mut self, name: String, mut held: PairState) {
-        let pair = held.pair.clone();
-        let names = pair.iter().flat_map(|pair| &pair.names).map(String::as_str);
-        let unnamed = pair.iter().filter(|_| name == DEFAULT).map(|_| NO_SERVER_NAME);
-        for host in names.chain(unnamed) {
-            if self.by_name.contains_key(host) {
-                let problem = format!(
-                    "{name}.{CERTIFICATE}: `{host}` is shown with another pair already; remove one of them"
-                );
-                held.conflict.get_or_insert(problem);
-            } else if let Some(pair) = &pair {
-                self.by_name.insert(host.into(), Arc::clone(&pair.certified));
-            }
-        }
-        self.pairs.insert(name, held);
-    }
-
-    fn find(&self, host: Option<&str>) -> Option<&Arc<CertifiedKey>> {
-        let Some(host) = host else { return self.by_name.get(NO_SERVER_NAME) };
-        let host = host.trim_end_matches('.');
-        self.by_name.get(host).or_else(|| {
-            let (_, parent) = host.split_once('.')?;
-            self.by_name.get(format!("*.{parent}").as_str())
-        })
-    }
-}
-
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.0.current.load().find(hello.server_name()).map(Arc::clone)
@@ -310,8 +251,6 @@ const CERTIFICATE: &str = "pem";
 const KEY: &str = "key";
 /// The pair for clients that send no server name.
 const DEFAULT: &str = "default";
-/// The key of that pair in the table of names. No host has this name.
-const NO_SERVER_NAME: &str = "";
 /// Size limit for the digest of a file. Larger files are rejected when they are loaded, too.
 const CONTENTS_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of pairs in one directory.

@@ -40,13 +40,7 @@ pub(crate) async fn run(mesh: Rc<Mesh>, clock: Arc<dyn Clock>, generation: Gener
         driver.step(clock.now());
         tokio::select! {
             biased;
-            answer = &mut driver.exchange => {
-                driver.exchange = Box::pin(pending());
-                match answer {
-                    Some(answer) => driver.holder.handle_answer(answer, clock.now()),
-                    None => driver.holder.handle_failure(clock.now()),
-                }
-            }
+            answer = &mut driver.exchange => driver.end_exchange(answer, clock.now()),
             () = control.leaving.notified() => driver.holder.leave(clock.now()),
             () = control.budgets_replaced.notified() => driver.next_sample = Instant::now(),
             () = sleep_until(driver.next_sample), if !driver.budgets.all().is_empty() => {}
@@ -68,6 +62,14 @@ impl Driver {
             steward: self.holder.steward(now).cloned(),
             violation: self.holder.violation(),
         });
+    }
+
+    fn end_exchange(&mut self, answer: Option<Answer>, now: Moment) {
+        self.exchange = Box::pin(pending());
+        match answer {
+            Some(answer) => self.holder.handle_answer(answer, now),
+            None => self.holder.handle_failure(now),
+        }
     }
 
     fn sample(&mut self, now: Moment) {

@@ -16,12 +16,14 @@ use crate::peers::Mesh;
 use crate::task::Background;
 use crate::world::World;
 
+mod applying;
 mod attendance;
 mod fetching;
 mod founding;
 mod pending;
 mod requests;
 mod rollouts;
+mod seeds;
 mod start;
 mod stewardship;
 mod task;

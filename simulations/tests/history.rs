@@ -103,10 +103,10 @@ groups = [["eu-central-1", "us-east-1"], ["eu-central-2", "eu-west-1"]]
 
 #[test]
 fn node_without_its_disk_copies_a_large_history_over_a_slow_link() {
-    // The documents of these tenants take more than ten seconds at the speed of the link.
+    // The documents of these tenants take about ten seconds at the speed of the link.
     let tenant =
         |number| format!("[tenants.t{number}]\npools = [\"any\"]\nresidency = {{ allow = [\"any\"] }}\n");
-    let tenants: String = (0..400).map(tenant).collect();
+    let tenants: String = (0..100).map(tenant).collect();
     let faults = r#"
 [[fault]]
 kind = "crash"
@@ -120,10 +120,10 @@ kind = "link"
 at = "3s"
 from = ["set:EU"]
 to = ["us-east-1"]
-bytes_per_second = 15_000
+bytes_per_second = 5_000
 "#;
-    let events = rollout(&format!("{tenants}{faults}"));
-    assert!(nodes_with_new_version(&events).contains("us-east-1"), "{events:#?}");
+    let events = outcome(&format!("{}{tenants}{faults}", FLEET.replace("54s", "30s")), 1).trace;
+    assert!(nodes_with_new_version(&events).contains("us-east-1"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use graticule_node_core::decide::ClientTransport;
-use graticule_node_core::headers::{self, HostName, NewTrace, TraceContext};
+use graticule_node_core::headers::{self, Headers, HostName, NewTrace, TraceContext};
 use graticule_node_core::policy::Content;
 use graticule_node_core::{Reason, path};
 use http::uri::PathAndQuery;
@@ -104,7 +104,6 @@ pub(super) fn read(
     if request.method.as_str() == "PRI" {
         return Err(Reason::BadRequest);
     }
-    let Client { address: peer, secured, early } = client;
     let upgrade = upgrade(&mut request, gateway)?;
     let ClientRequest { method, target, version, headers: fields, .. } = &mut *request;
     let version = *version;
@@ -114,32 +113,14 @@ pub(super) fn read(
         return Err(Reason::NotSupported);
     }
     let target = to_origin_form(target.path_and_query.take())?;
-    if target.as_str().len() > TARGET_BYTES_MAX {
-        return Err(Reason::HeadersTooLarge);
-    }
-    let path::NormalizedPath { path, alternatives } = path::read(target.path())?;
-    let matched_path = match path {
-        Cow::Borrowed(path) if path == target.path() => None,
-        form => Some(form.into_owned()),
-    };
+    let (matched_path, alternatives) = matched_paths(&target)?;
     if headers::is_loop(fields, gateway.settings.name.as_str()) {
         return Err(Reason::BadRequest);
     }
-    let rule = &gateway.settings.client_address;
-    let address = headers::client_address(fields, *peer, rule);
-    headers::strip_hop_by_hop(fields, upgrade.is_some());
-    headers::join_cookies(fields);
-    // The client has already received status 100, or receives it when its body is read.
-    fields.remove("expect");
-    let behind_tls = headers::client_used_tls(fields, *peer, rule);
-    headers::forward_client_address(fields, rule, *peer);
-    if behind_tls.unwrap_or(secured.is_some()) && !headers::forwarded_proto_is_tls(fields) {
-        fields.insert(headers::X_FORWARDED_PROTO, "https");
-    }
-    let span = gateway.chance_bits() as u64;
-    let new = NewTrace { trace: gateway.chance_bits(), parent: span, sampled: gateway.begins_trace() };
-    let trace = headers::ensure_trace_context(fields, new);
-    headers::request_id(fields, gateway.chance_bits());
+    let address = headers::client_address(fields, client.address, &gateway.settings.client_address);
+    strip_for_next_hop(fields, upgrade.is_some());
+    let behind_tls = gateway.add_forwarded(fields, client);
+    let (trace, span) = gateway.add_ids(fields);
     fields.append_all(gateway.own_lines.via(version));
     if fields.host() != Some(authority.as_str().as_bytes()) {
         fields.insert("host", authority.as_str());
@@ -153,9 +134,9 @@ pub(super) fn read(
             headers,
             is_upgrade: upgrade.is_some(),
         }),
-        early: early.clone().map(|early| (early, version)),
+        early: client.early.clone().map(|early| (early, version)),
         upgrade,
-        secured: secured.clone(),
+        secured: client.secured.clone(),
         behind_tls,
         matched_path,
         alternatives,
@@ -165,6 +146,56 @@ pub(super) fn read(
         span,
     };
     Ok((facts, body))
+}
+
+/// Returns the form of the path that rules match, unless the path has it already, and the other paths
+/// that backends may read it as.
+#[inline]
+fn matched_paths(target: &PathAndQuery) -> Result<(Option<String>, Vec<String>), Reason> {
+    if target.as_str().len() > TARGET_BYTES_MAX {
+        return Err(Reason::HeadersTooLarge);
+    }
+    let path::NormalizedPath { path, alternatives } = path::read(target.path())?;
+    let matched_path = match path {
+        Cow::Borrowed(path) if path == target.path() => None,
+        form => Some(form.into_owned()),
+    };
+    Ok((matched_path, alternatives))
+}
+
+/// Removes what concerns only the connection to the client.
+#[inline]
+fn strip_for_next_hop(fields: &mut Headers, is_upgrade: bool) {
+    headers::strip_hop_by_hop(fields, is_upgrade);
+    headers::join_cookies(fields);
+    // The client has already received status 100, or receives it when its body is read.
+    fields.remove("expect");
+}
+
+impl Gateway {
+    /// Adds the client's address and protocol. Returns whether the client of a trusted proxy used TLS, if
+    /// the proxy reports it.
+    #[inline]
+    fn add_forwarded(&self, fields: &mut Headers, client: &Client) -> Option<bool> {
+        let rule = &self.settings.client_address;
+        let behind_tls = headers::client_used_tls(fields, client.address, rule);
+        headers::forward_client_address(fields, rule, client.address);
+        if behind_tls.unwrap_or(client.secured.is_some()) && !headers::forwarded_proto_is_tls(fields) {
+            fields.insert(headers::X_FORWARDED_PROTO, "https");
+        }
+        behind_tls
+    }
+
+    /// Adds a trace context and a request ID, unless there are any. Returns the context, and the ID of this
+    /// node's span.
+    #[inline]
+    fn add_ids(&self, fields: &mut Headers) -> (TraceContext, u64) {
+        let span = self.chance_bits() as u64;
+        let new = NewTrace { trace: self.chance_bits(), parent: span, sampled: self.begins_trace() };
+        let trace = headers::ensure_trace_context(fields, new);
+        headers::request_id(fields, self.chance_bits());
+        (trace, span)
+    }
 }
 
 /// Returns the requested upgrade, and converts the request to the form of HTTP/1.1. An upgrade is
@@ -195,3 +226,32 @@ fn to_origin_form(target: Option<PathAndQuery>) -> Result<PathAndQuery, Reason> 
 
 /// The maximum length of path and query.
 const TARGET_BYTES_MAX: usize = 16 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(text: &str) -> PathAndQuery {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn absolute_form_without_a_path_gets_the_root() {
+        assert_eq!(to_origin_form(None), Ok(target("/")));
+        let uri: http::Uri = "http://shop.example?page=2".parse().unwrap();
+        assert_eq!(to_origin_form(uri.into_parts().path_and_query).unwrap().as_str(), "/?page=2");
+    }
+
+    #[test]
+    fn path_is_copied_only_if_rules_match_another_form() {
+        assert_eq!(matched_paths(&target("/orders/7?a=%41")), Ok((None, Vec::new())));
+        assert_eq!(matched_paths(&target("/%6Frders")).unwrap().0.as_deref(), Some("/orders"));
+    }
+
+    #[test]
+    fn limit_of_the_target_includes_the_query() {
+        let of_length = |bytes: usize| target(&format!("/?{}", "a".repeat(bytes - 2)));
+        assert!(matched_paths(&of_length(16 * 1024)).is_ok());
+        assert_eq!(matched_paths(&of_length(16 * 1024 + 1)), Err(Reason::HeadersTooLarge));
+    }
+}

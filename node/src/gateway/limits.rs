@@ -1,12 +1,10 @@
-//! Admits a request once its tenant is known: to the worker's last slots, and to the tenant's budgets.
+//! Admits a request to the worker's last slots, once its tenant is known.
 
-use graticule_node_core::budget::{BudgetRequest, Exceeded, Permits};
-use graticule_node_core::policy::{ConsumerName, TenantIndex};
-use graticule_node_core::slots::{ClientKey, Crowding};
+use graticule_node_core::policy::TenantIndex;
+use graticule_node_core::slots::Crowding;
 use graticule_node_core::{Reason, Snapshot};
 
 use super::Gateway;
-use super::facts::RequestFacts;
 use super::slots::Slot;
 
 impl Gateway {
@@ -22,21 +20,5 @@ impl Gateway {
             Crowding::is_in_reserve(self.in_flight.count(), self.settings.requests_in_flight_max)
                 && snapshot.policy.tenants.len() > 1;
         if is_reserved && !slot.may_use_reserve(tenant) { Err(Reason::Overloaded) } else { Ok(()) }
-    }
-
-    /// Charges a request to all budgets of `tenant` that apply to it.
-    pub(super) fn charge<'s>(
-        &self,
-        snapshot: &'s Snapshot,
-        tenant: TenantIndex,
-        facts: &RequestFacts,
-        client: ClientKey,
-        consumer: Option<&ConsumerName>,
-    ) -> Result<Permits, Exceeded<'s>> {
-        let (content, now) = (facts.content(), self.world.clock.now());
-        snapshot.budgets.admit(
-            tenant,
-            &BudgetRequest { content, alternatives: &facts.alternatives, client, consumer, now },
-        )
     }
 }

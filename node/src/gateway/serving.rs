@@ -69,10 +69,7 @@ impl RelayHandler for Gateway {
     ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>> {
         let Admission { snapshot, tenant, pool, client, gate, mut account } = admission;
         account.set_traffic(body.traffic());
-        let RequestHead { method, target, mut headers, authority, upgrade: is_upgrade, .. } = head;
-        headers.append_all(self.own_lines.via(Version::HTTP_11));
-        headers.insert("host", authority.as_str());
-        let mut request = Rc::new(UpstreamRequest { method, target, authority, headers, is_upgrade });
+        let mut request = self.upstream_request(head);
         account.describe(|| LoggedHead {
             request: Rc::clone(&request),
             client,
@@ -103,22 +100,34 @@ impl RelayHandler for Gateway {
                 }
                 (None, None) => Err(Reason::NoCompliantRegion),
             };
-            let mut response = match sent {
-                Ok(response) => response.map(ResponseBody::backend),
-                Err(reason) => {
-                    account.refused(reason);
-                    return Err(reason);
-                }
-            };
-            answer::strip_backend_headers(&mut response);
-            response.headers_mut().append_all(self.own_lines.via(Version::HTTP_11));
-            account.answers(&mut response);
-            Ok(response)
+            let response = sent.inspect_err(|reason| account.refused(*reason))?;
+            Ok(self.response_for_edge(response, account))
         }
     }
 }
 
 impl Gateway {
+    #[inline]
+    fn upstream_request(&self, head: RequestHead) -> Rc<UpstreamRequest> {
+        let RequestHead { method, target, mut headers, authority, upgrade: is_upgrade, .. } = head;
+        headers.append_all(self.own_lines.via(Version::HTTP_11));
+        headers.insert("host", authority.as_str());
+        Rc::new(UpstreamRequest { method, target, authority, headers, is_upgrade })
+    }
+
+    #[inline]
+    fn response_for_edge(
+        &self,
+        response: Response<PooledBody>,
+        account: Box<RequestRecord>,
+    ) -> Response<ResponseBody> {
+        let mut response = response.map(ResponseBody::backend);
+        answer::strip_backend_headers(&mut response);
+        response.headers_mut().append_all(self.own_lines.via(Version::HTTP_11));
+        account.answers(&mut response);
+        response
+    }
+
     fn try_admit(self: &Rc<Self>, head: &RequestHead, edge: IpAddr) -> Result<Admission, Reason> {
         // This is the address that is forwarded to backends. If the edge does not send it, all clients
         // of the edge count as one.

@@ -4,91 +4,101 @@ use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use graticule_node_core::Reason;
-use graticule_node_core::frame_meter::Flood;
-use graticule_node_core::headers::{self, Headers};
 use graticule_node_core::http1::MessageError;
 use graticule_node_core::shared::Rejection;
-use h2::RecvStream;
-use http::{HeaderMap, Method, Request, Version as HttpVersion, header};
+use http::Version as HttpVersion;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::client_io::ClientIo;
 use super::connection_monitor::{ConnectionMonitor, Phase};
 use super::http1::End;
-use super::http2::{self, KeepAlive, PingTimes};
 use super::informational::InformationalWriter;
 use super::lingering_close::{LINGER_TIMEOUT, LingeringClose, UPLOAD_LINGER_TIMEOUT};
-use super::pending_response::{PendingResponse, RequestInfo};
-use super::responder::Responder;
 use super::server::{LAST_REQUEST_GRACE, Server};
 use super::stream::{ClientStream, Opening, Version, sniff};
-use super::upload::Upload;
 use super::{Accepted, Client, Handler};
 use super::{handshake, proxy_header};
 use crate::certificates::ServerConfigs;
-use crate::message::ClientRequest;
-use crate::task;
+use crate::task::{self, Task};
 use crate::world::{IncomingConnection, Stream, WriteTimeoutStream};
+
+mod multiplexed;
 
 impl<H: Handler> Server<H> {
     /// Serves one connection to its end. If the client resets it, its requests are cancelled at once,
     /// even if nothing is reading from it.
     pub(super) async fn serve(self: Rc<Self>, accepted: Accepted) {
-        let Accepted { arrival: IncomingConnection { stream, peer, reset }, is_announced, tls } = accepted;
-        let serving = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
-        // In a separate task: polled with the connection, it would take a lock at every step of every
-        // request.
-        let _watching = task::spawn("client reset", async move {
-            reset.await;
-            tracing::debug!(%peer, "client reset its connection");
-            task::abort_by_waker(&serving);
-        });
-        self.serve_stream(stream, peer, (is_announced, tls)).await;
-    }
-
-    async fn serve_stream(
-        self: Rc<Self>,
-        mut stream: Stream,
-        peer: SocketAddr,
-        (is_announced, tls): (bool, Option<Arc<ServerConfigs>>),
-    ) {
+        let Accepted { arrival: IncomingConnection { mut stream, peer, reset }, is_announced, tls } =
+            accepted;
+        let _watching = abort_on_reset(reset, peer).await;
         let watch = ConnectionMonitor::new(&self.ticker, self.deadlines, self.closing.clone());
         let mut client = Client { address: peer.ip(), secured: None, early: None };
-        if is_announced {
-            watch.await_proxy_header();
-            match self.in_time(&watch, proxy_header::read(&mut stream)).await {
-                Some(Ok(address)) => client.address = address.unwrap_or(client.address),
-                Some(Err(error)) => {
-                    self.reject(proxy_header::rejection(&error));
-                    return tracing::debug!(%error, "cannot read the PROXY header of a load balancer");
-                }
-                None => return self.reject_late(Rejection::ProxyTimeout),
-            }
+        if is_announced && self.read_proxy_header(&mut stream, &watch, &mut client).await.is_none() {
+            return;
         }
         if let Some(tls) = tls {
-            watch.await_handshake();
-            let wants_certificate = |name: Option<&str>| self.handler.wants_client_certificate(name);
-            let shaken = match self
-                .in_time(&watch, Box::pin(handshake::make(stream, &tls, wants_certificate)))
-                .await
-            {
-                Some(Ok(shaken)) => shaken,
-                Some(Err(error)) => return self.reject(handshake::rejection(&error)),
-                None => return self.reject_late(Rejection::TlsTimeout),
-            };
+            let Some(shaken) = self.secure(stream, &tls, &watch).await else { return };
             client.secured = Some(Rc::new(shaken.secured));
             stream = shaken.stream;
             if shaken.is_http2 {
-                let opening = Opening::default();
-                return Box::pin(self.serve_2((opening, stream), watch, client)).await;
+                return Box::pin(self.serve_2((Opening::default(), stream), watch, client)).await;
             }
         }
+        self.serve_by_first_bytes(stream, watch, client).await;
+    }
+
+    /// Replaces the client's address by the one that a load balancer announces. Returns `None` if the
+    /// connection is rejected.
+    async fn read_proxy_header(
+        &self,
+        stream: &mut Stream,
+        watch: &ConnectionMonitor,
+        client: &mut Client,
+    ) -> Option<()> {
+        watch.await_proxy_header();
+        match self.in_time(watch, proxy_header::read(stream)).await {
+            Some(Ok(address)) => {
+                client.address = address.unwrap_or(client.address);
+                return Some(());
+            }
+            Some(Err(error)) => {
+                self.reject(proxy_header::rejection(&error));
+                tracing::debug!(%error, "cannot read the PROXY header of a load balancer");
+            }
+            None => self.reject_late(Rejection::ProxyTimeout),
+        }
+        None
+    }
+
+    /// Performs the TLS handshake. Returns `None` if the connection is rejected.
+    async fn secure(
+        &self,
+        stream: Stream,
+        tls: &ServerConfigs,
+        watch: &ConnectionMonitor,
+    ) -> Option<handshake::TlsConnection> {
+        watch.await_handshake();
+        let wants_certificate = |name: Option<&str>| self.handler.wants_client_certificate(name);
+        match self.in_time(watch, Box::pin(handshake::make(stream, tls, wants_certificate))).await {
+            Some(Ok(shaken)) => return Some(shaken),
+            Some(Err(error)) => self.reject(handshake::rejection(&error)),
+            None => self.reject_late(Rejection::TlsTimeout),
+        }
+        None
+    }
+
+    /// Serves a connection that has not negotiated HTTP/2.
+    async fn serve_by_first_bytes(
+        self: Rc<Self>,
+        mut stream: Stream,
+        watch: Rc<ConnectionMonitor>,
+        client: Client,
+    ) {
         watch.sniff();
         match self.in_time(&watch, sniff(&mut stream)).await {
             // Boxed separately, so that an HTTP/1 connection is not as large as an HTTP/2 one.
@@ -152,6 +162,11 @@ impl<H: Handler> Server<H> {
                 return send_and_close(io, if is_late { REQUEST_TIMEOUT } else { b"" }).await;
             }
         };
+        self.close_1(end, io, &watch).await;
+    }
+
+    /// Ends an HTTP/1 connection, or carries the protocol that it was upgraded to.
+    async fn close_1(&self, end: End, io: ClientIo, watch: &Rc<ConnectionMonitor>) {
         let idle_max = match end {
             End::Upgrade(takeover) => {
                 let _activity = watch.upgrade();
@@ -177,108 +192,21 @@ impl<H: Handler> Server<H> {
         Box::pin(linger(io, idle_max)).await;
     }
 
-    async fn serve_2(
-        self: Rc<Self>,
-        stream: (Opening, Stream),
-        watch: Rc<ConnectionMonitor>,
-        client: Client,
-    ) {
-        watch.await_preface();
-        let frames = self.limits.http2.frames;
-        let stream = ClientStream::new(self.taking(stream), Rc::clone(&watch), Some(frames));
-        let mut connection = match self.in_time(&watch, self.http2.handshake(stream)).await {
-            Some(Ok(connection)) => connection,
-            Some(Err(error)) => return tracing::debug!(%error, "HTTP/2 handshake with a client failed"),
-            None => return self.reject_late(Rejection::FirstBytesTimeout),
-        };
-        watch.await_settings();
-        let times = PingTimes::of(&self.limits.http2);
-        let keep_alive = KeepAlive::new(&watch, times, self.ticker.alarm(), connection.ping_pong());
-        let accept = |request, responder| self.handle_http2(request, responder, &watch, &client);
-        let mut requests = http2::Requests::new(connection, keep_alive, accept);
-        let ended = tokio::select! {
-            biased;
-            ended = &mut requests => Some(ended),
-            () = self.closing.begun() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
-            phase = watch.expired() => {
-                if phase == Phase::Settings {
-                    return self.reject_late(Rejection::FirstBytesTimeout);
-                }
-                None
-            }
-        };
-        let ended = if let Some(ended) = ended {
-            ended
-        } else {
-            watch.start_goaway();
-            requests.shut_down();
-            // Requests that were sent before the client received GOAWAY still get a response. A client
-            // that ignores GOAWAY is disconnected after a timeout.
-            tokio::select! {
-                biased;
-                ended = requests => ended,
-                _ = watch.expired() => return,
-            }
-        };
-        if let Err(error) = ended {
-            let flood = watch.flood().or(is_library_flood(&error).then_some(Flood::Library));
-            if let Some(flood) = flood {
-                self.handler.flooded(flood);
-            }
-            tracing::debug!(%error, flood = flood.map(tracing::field::display), "client connection ended");
-        }
-    }
-
     /// Limits how long writes may wait for the client to read.
     fn taking(&self, (opening, stream): (Opening, Stream)) -> (Opening, WriteTimeoutStream) {
         (opening, WriteTimeoutStream::new(stream, self.limits.client.body_timeout))
     }
-
-    /// Handles one request in a separate task.
-    fn handle_http2(
-        &self,
-        request: Request<RecvStream>,
-        responder: Responder,
-        watch: &Rc<ConnectionMonitor>,
-        client: &Client,
-    ) {
-        let activity = watch.begin(false);
-        let early = InformationalWriter::Http2(responder.clone());
-        let (mut parts, stream) = request.into_parts();
-        let (method, version, fields) = (parts.method, parts.version, Headers::from(&parts.headers));
-        let continue_writer = fields.contains("expect").then(|| early.clone());
-        let ((body, upload), input) = if method == Method::CONNECT {
-            ((Upload::empty(), None), Some(stream))
-        } else {
-            (Upload::http2(stream, content_length(&parts.headers), continue_writer), None)
-        };
-        let info = RequestInfo { version, is_head: method == Method::HEAD, remainder: None };
-        // h2 does not limit the number of headers.
-        let fits = headers::has_at_most_headers(&fields, self.limits.client.headers_max as usize);
-        if !fits {
-            self.handler.refused(version, Reason::HeadersTooLarge);
-        }
-        let client = Client { early: Some(early), ..client.clone() };
-        let (target, protocol) = (parts.uri.into_parts(), parts.extensions.remove());
-        let request = Box::new(ClientRequest { method, target, version, headers: fields, protocol, body });
-        let answer = fits.then(|| Rc::clone(&self.handler).handle(request, &client));
-        let answering = PendingResponse::new(answer, activity, info);
-        let idle_max = self.limits.client.upgrade_timeout;
-        // Boxed, because the runtime moves a spawned future several times.
-        let responding = Box::pin(http2::respond(answering, responder, input, upload, idle_max));
-        task::spawn_detached("client stream", responding);
-    }
 }
 
-/// Returns the length of a request's body in bytes, as its head declares it; h2 has validated the
-/// header.
-fn content_length(headers: &HeaderMap) -> Option<u64> {
-    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
-}
-
-/// Returns whether the HTTP/2 library has closed a connection because the client made it store too much.
-fn is_library_flood(error: &h2::Error) -> bool {
-    error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM)
+/// Aborts the calling task when the client resets its connection, until the result is dropped.
+async fn abort_on_reset(reset: impl Future<Output = ()> + 'static, peer: SocketAddr) -> Task {
+    let serving = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+    // In a separate task: polled with the connection, it would take a lock at every step of every request.
+    task::spawn("client reset", async move {
+        reset.await;
+        tracing::debug!(%peer, "client reset its connection");
+        task::abort_by_waker(&serving);
+    })
 }
 
 /// Sends the last bytes of a connection, if there are any, and closes it.

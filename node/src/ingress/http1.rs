@@ -149,15 +149,9 @@ impl<H: Handler> Server<H> {
         buffers::give_back(writer.into_buffer());
         drop(body);
 
-        if let Some(takeover) = watch.take_upgrade_target() {
-            return Err(End::Upgrade(Box::new(takeover)));
-        }
-        if closes {
-            return Err(End::Close);
-        }
+        check_end(watch, closes)?;
         if let Some(remainder) = remainder.filter(|remainder| !remainder.has_ended()) {
-            let discarded = timeout(DISCARD_TIMEOUT, poll_fn(|cx| remainder.poll_discard(cx))).await;
-            discarded.map_err(|_| End::Close)?.map_err(End::Failure)?;
+            discard(&remainder).await?;
         }
         Ok(())
     }
@@ -170,6 +164,22 @@ impl From<RequestHead> for ReceivedRequest {
         let request = Box::new(ClientRequest { method, target, version, headers, protocol: None, body });
         Self { request, framing, keep_alive }
     }
+}
+
+/// Fails if no further request is read after the response that was just written.
+#[inline]
+fn check_end(watch: &ConnectionMonitor, closes: bool) -> Result<(), End> {
+    match watch.take_upgrade_target() {
+        Some(takeover) => Err(End::Upgrade(Box::new(takeover))),
+        None if closes => Err(End::Close),
+        None => Ok(()),
+    }
+}
+
+/// Reads the rest of a request that was already responded to.
+async fn discard(remainder: &Remainder) -> Result<(), End> {
+    let discarded = timeout(DISCARD_TIMEOUT, poll_fn(|cx| remainder.poll_discard(cx))).await;
+    discarded.map_err(|_| End::Close)?.map_err(End::Failure)
 }
 
 /// Returns the record of a request's body; `None` if it is empty.
@@ -246,3 +256,40 @@ fn accepts_trailers(headers: &Headers) -> bool {
 
 /// How long a client may take to send the rest of a request that was already responded to.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fields;
+
+    fn connection_option(status: StatusCode, version: Version, closes: bool) -> Option<Vec<u8>> {
+        let mut headers = Headers::new();
+        set_connection_option(status, &mut headers, version, closes);
+        headers.get("connection").map(<[u8]>::to_vec)
+    }
+
+    #[test]
+    fn close_is_announced_in_both_versions() {
+        for version in [Version::HTTP_10, Version::HTTP_11] {
+            assert_eq!(connection_option(StatusCode::OK, version, true).unwrap(), b"close");
+        }
+    }
+
+    #[test]
+    fn only_http_1_0_is_told_that_the_connection_stays_open() {
+        assert_eq!(connection_option(StatusCode::OK, Version::HTTP_10, false).unwrap(), b"keep-alive");
+        assert_eq!(connection_option(StatusCode::OK, Version::HTTP_11, false), None);
+    }
+
+    #[test]
+    fn upgrade_does_not_announce_a_close() {
+        assert_eq!(connection_option(StatusCode::SWITCHING_PROTOCOLS, Version::HTTP_11, true), None);
+    }
+
+    #[test]
+    fn trailers_are_accepted_only_if_te_lists_them() {
+        assert!(accepts_trailers(&Headers::from(&fields(&[("te", "gzip, Trailers")]))));
+        assert!(!accepts_trailers(&Headers::from(&fields(&[("te", "gzip")]))));
+        assert!(!accepts_trailers(&Headers::from(&fields(&[("trailer", "trailers")]))));
+    }
+}

@@ -99,6 +99,15 @@ fn announce_close(response: &mut Response<ResponseBody>, info: &RequestInfo, act
     }
 }
 
+/// Adds the length of a body that is not sent, for the response to `HEAD`.
+fn declare_length(response: &mut Response<ResponseBody>) {
+    let body = response.body();
+    let length = body.size_hint().exact().filter(|_| !body.is_end_stream());
+    if let Some(length) = length.filter(|_| !response.headers().contains("content-length")) {
+        response.headers_mut().append("content-length", length.to_string());
+    }
+}
+
 impl<F: Future<Output = Response<ResponseBody>>> Future for PendingResponse<F> {
     type Output = Response<TrackedBody>;
 
@@ -125,11 +134,7 @@ impl<F: Future<Output = Response<ResponseBody>>> Future for PendingResponse<F> {
             announce_close(&mut response, info, activity);
         }
         if info.is_head {
-            let body = response.body();
-            let length = body.size_hint().exact().filter(|_| !body.is_end_stream());
-            if let Some(length) = length.filter(|_| !response.headers().contains("content-length")) {
-                response.headers_mut().append("content-length", length.to_string());
-            }
+            declare_length(&mut response);
         }
         let has_content = !info.is_head;
         Poll::Ready(response.map(|body| TrackedBody {

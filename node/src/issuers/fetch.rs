@@ -1,5 +1,6 @@
 //! Fetches an issuer's discovery document and key set over HTTPS.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,14 +55,7 @@ async fn get(world: &World, tls: &TlsConnector, url: &HttpsUrl) -> Result<Bytes,
 async fn exchange(world: &World, tls: &TlsConnector, url: &HttpsUrl) -> Result<Bytes, BodyError> {
     let stream = connect(world, &world.names.resolve(&url.host_and_port()).await?).await?;
     let secured = tls.connect(ServerName::try_from(url.server_name().to_owned())?, stream).await;
-    let stream = secured.map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        Some(rustls::Error::InvalidCertificate(_)) => {
-            format!(
-                "{error}; the server needs a certificate for its name from a public authority or `issuer_ca`"
-            )
-        }
-        _ => error.to_string(),
-    })?;
+    let stream = secured.map_err(|error| handshake_problem(&error))?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let _connection = task::spawn("issuer connection", async move {
         // A connection error also fails the request below.
@@ -76,6 +70,18 @@ async fn exchange(world: &World, tls: &TlsConnector, url: &HttpsUrl) -> Result<B
         return Err(format!("the response has status {}", response.status()).into());
     }
     Ok(Limited::new(response.into_body(), KeySet::BYTES_MAX).collect().await?.to_bytes())
+}
+
+/// Describes a failed TLS handshake, with a remedy if the certificate is the cause.
+fn handshake_problem(error: &io::Error) -> String {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            format!(
+                "{error}; the server needs a certificate for its name from a public authority or `issuer_ca`"
+            )
+        }
+        _ => error.to_string(),
+    }
 }
 
 /// Connects to the first address that accepts a connection.

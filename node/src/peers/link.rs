@@ -28,7 +28,7 @@ impl Mesh {
     pub(super) async fn keep_link(self: Rc<Self>, target: PeerTarget) {
         let mut backoff = Backoff::default();
         let mut chance = self.world.chance.generator();
-        let mut said = None;
+        let mut last_error = None;
         loop {
             let mut known = self.links.newest();
             let met = Rc::clone(&self).dial_and_serve(&target).await;
@@ -37,26 +37,16 @@ impl Mesh {
                 return;
             }
             let reason = match met {
-                Ok(ClosedTunnel { reason, lifetime, shutdown_reason }) => {
-                    backoff.ended(lifetime);
-                    known = self.links.newest();
-                    if shutdown_reason == Some(ShutdownReason::Left) {
-                        tracing::info!(node = %target.node, reason, "tunnel closed by a peer that shuts down");
-                    } else {
-                        tracing::warn!(node = %target.node, reason, "tunnel down");
-                    }
-                    said = None;
-                    reason
+                Ok(closed) => {
+                    backoff.ended(closed.lifetime);
+                    (known, last_error) = (self.links.newest(), None);
+                    log_close(&target, &closed);
+                    closed.reason
                 }
                 Err(error) => {
                     let error = error.to_string();
-                    if said.as_ref() == Some(&error) {
-                        tracing::debug!(node = %target.node, error, "still cannot dial a peer");
-                    } else {
-                        tracing::warn!(node = %target.node, address = %target.base, error, "cannot dial a peer");
-                        said = Some(error.clone());
-                    }
-                    error
+                    log_dial_failure(&target, &error, last_error.as_ref() == Some(&error));
+                    last_error.insert(error).clone()
                 }
             };
             self.tracking.disconnected(target.id, reason);
@@ -98,6 +88,23 @@ impl Mesh {
         let (lifetime, shutdown_reason) =
             (self.world.clock.now().since(begun), ShutdownReason::of(&connection));
         Ok(ClosedTunnel { reason, lifetime, shutdown_reason })
+    }
+}
+
+fn log_close(target: &PeerTarget, closed: &ClosedTunnel) {
+    let (node, reason) = (&target.node, &closed.reason);
+    if closed.shutdown_reason == Some(ShutdownReason::Left) {
+        tracing::info!(%node, reason, "tunnel closed by a peer that shuts down");
+    } else {
+        tracing::warn!(%node, reason, "tunnel down");
+    }
+}
+
+fn log_dial_failure(target: &PeerTarget, error: &str, is_repeated: bool) {
+    if is_repeated {
+        tracing::debug!(node = %target.node, error, "still cannot dial a peer");
+    } else {
+        tracing::warn!(node = %target.node, address = %target.base, error, "cannot dial a peer");
     }
 }
 

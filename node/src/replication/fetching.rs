@@ -50,33 +50,18 @@ impl Fetching {
 impl Driver {
     /// Begins to copy what this node lacks, if `from` has more. Voters get entries from the leader, and copy
     /// records only if the leader says that they need to, or if other voters have replaced them.
-    pub(super) fn hear_of(&mut self, from: &NodeName, progress: Progress) {
-        let Progress { recoveries, index, is_needed, leader, history, silent_voters } = progress;
-        let own = self.parts.catalogue.index();
-        if own > 0 && history != self.parts.catalogue.history() {
-            if self.fetching.strangers.insert(from.clone()) {
-                tracing::error!(%from, "a node has another history of documents: stop one of the two fleets of voters, and \
-                     delete `history.redb` on its nodes");
-            }
+    pub(super) fn hear_of(&mut self, from: &NodeName, progress: &Progress) {
+        if self.is_stranger(from, progress) {
             return;
         }
+        let Progress { recoveries, index, is_needed, .. } = *progress;
+        let own = self.parts.catalogue.index();
         let since = match recoveries.cmp(&self.parts.catalogue.recoveries()) {
             Ordering::Less => return tracing::debug!(%from, "a node has voters that were replaced"),
             Ordering::Equal => self.parts.catalogue.complete_until(),
             Ordering::Greater => 0,
         };
-        if let Some(leader) = leader.and_then(|leader| leader.parse().ok()) {
-            self.fetching.leader = Some((leader, self.parts.world.clock.now()));
-        }
-        if let Some(silent) = silent_voters {
-            let voters = self
-                .parts
-                .catalogue
-                .voters()
-                .filter(|voter| voter.is_voter)
-                .map(|voter| voter.node.to_string());
-            self.attendance.silent = voters.filter(|voter| silent.contains(voter)).collect();
-        }
+        self.note_voters(progress);
         self.fetching.heard = self.fetching.heard.max((recoveries, index));
         let is_retry = since < own && !std::mem::replace(&mut self.fetching.has_retried, true);
         let is_behind = match is_needed {
@@ -85,9 +70,35 @@ impl Driver {
             false if self.is_voter() => self.is_left_behind(index > own),
             false => index > own || is_retry && index == own,
         };
-        if !is_behind || !self.fetching.begin(from, index.saturating_sub(since)) {
-            return;
+        if is_behind && self.fetching.begin(from, index.saturating_sub(since)) {
+            self.copy_from(from, since);
         }
+    }
+
+    /// Returns whether a node has another history, which is logged once.
+    fn is_stranger(&mut self, from: &NodeName, progress: &Progress) -> bool {
+        let is_stranger =
+            self.parts.catalogue.index() > 0 && progress.history != self.parts.catalogue.history();
+        if is_stranger && self.fetching.strangers.insert(from.clone()) {
+            tracing::error!(%from, "a node has another history of documents: stop one of the two fleets of voters, and \
+                 delete `history.redb` on its nodes");
+        }
+        is_stranger
+    }
+
+    /// Remembers the leader and the silent voters that another node has named.
+    fn note_voters(&mut self, progress: &Progress) {
+        if let Some(leader) = progress.leader.as_ref().and_then(|leader| leader.parse().ok()) {
+            self.fetching.leader = Some((leader, self.parts.world.clock.now()));
+        }
+        if let Some(silent) = &progress.silent_voters {
+            let voters = self.parts.catalogue.voters().filter(|voter| voter.is_voter);
+            let names = voters.map(|voter| voter.node.to_string());
+            self.attendance.silent = names.filter(|voter| silent.contains(voter)).collect();
+        }
+    }
+
+    fn copy_from(&self, from: &NodeName, since: u64) {
         let (mesh, calls, from) = (self.mesh.clone(), self.calls.clone(), from.clone());
         task::spawn_detached("history transfer", async move {
             let response = mesh.copy_history(&from, since).await;
@@ -140,22 +151,30 @@ impl Driver {
             None => return,
         };
         if let Some((catalogue, rejected)) = installed {
-            for RejectedDocument { path, version, problem } in &rejected {
-                tracing::error!(%from, %path, version, problem, "rejected a document of another node");
-            }
-            self.count_rejected(rejected.len());
-            self.fetching.rejected = rejected;
-            let is_recovered = catalogue.recoveries() > self.parts.catalogue.recoveries();
-            self.parts.catalogue = Arc::new(catalogue);
-            if is_recovered {
-                self.leave_replaced_voters().await;
-            }
-            self.update_catalogue(Transaction::default(), |_| ()).await;
+            self.report_rejected(from, rejected);
+            self.replace_catalogue(catalogue).await;
         }
         // Voters and those that are to become voters continue with the entries after these records.
         if let Some(snapshot) = snapshot.filter(|at| at.position.index <= self.parts.catalogue.index()) {
             self.parts.replica.install_snapshot(snapshot);
         }
+    }
+
+    fn report_rejected(&mut self, from: &NodeName, rejected: Vec<RejectedDocument>) {
+        for RejectedDocument { path, version, problem } in &rejected {
+            tracing::error!(%from, %path, version, problem, "rejected a document of another node");
+        }
+        self.count_rejected(rejected.len());
+        self.fetching.rejected = rejected;
+    }
+
+    async fn replace_catalogue(&mut self, catalogue: Catalogue) {
+        let is_recovered = catalogue.recoveries() > self.parts.catalogue.recoveries();
+        self.parts.catalogue = Arc::new(catalogue);
+        if is_recovered {
+            self.leave_replaced_voters().await;
+        }
+        self.update_catalogue(Transaction::default(), |_| ()).await;
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use graticule_node_core::history::replica::{
-    Ballot, Position, Replica, Save, SavedLog, SnapshotMeta, VoterId,
+    Ballot, Position, Replica, ReplicaError, Save, SavedLog, SnapshotMeta, VoterId,
 };
 use graticule_node_core::history::{Catalogue, Entry, Response, SignedDocument, VoterChange, check_founding};
 
@@ -20,15 +20,9 @@ impl Driver {
         if self.fetching.heard > (0, 0) {
             return rejected("another node has just begun a history, which this one is copying");
         }
-        let keys = Arc::clone(&self.parts.keys);
-        let checking = self
-            .parts
-            .background
-            .run(move || check_founding(&documents, (&keys.mesh, &keys.root)).map(|()| documents));
-        let documents = match checking.await {
-            Some(Ok(documents)) => documents,
-            Some(Err(problem)) => return rejected(&problem),
-            None => return rejected("the check of the documents has panicked"),
+        let documents = match self.check_founding(documents).await {
+            Ok(documents) => documents,
+            Err(problem) => return rejected(&problem),
         };
         let now = self.parts.world.clock.now();
         if let Err(error) = self.parts.replica.found(now) {
@@ -51,6 +45,13 @@ impl Driver {
         self.parts.replica.compact(index, usize::MAX);
         self.execute().await;
         Response::Submitted(index)
+    }
+
+    async fn check_founding(&self, documents: Vec<SignedDocument>) -> Result<Vec<SignedDocument>, String> {
+        let keys = Arc::clone(&self.parts.keys);
+        let check = move || check_founding(&documents, (&keys.mesh, &keys.root)).map(|()| documents);
+        let checked = self.parts.background.run(check).await;
+        checked.ok_or("the check of the documents has panicked")?
     }
 
     /// Continues the history with this node as its only voter. `proof` is the operator's signature, with which
@@ -76,19 +77,25 @@ impl Driver {
         // The only voter needs no other vote, so this makes it the leader.
         self.parts.replica.tick(self.parts.replica.deadline());
         self.execute().await;
+        if let Err(error) = self.propose_only_voter(id) {
+            return rejected(&error);
+        }
+        self.execute().await;
+        tracing::warn!(index, "continued the history with this node as its only voter");
+        Response::Submitted(self.parts.catalogue.index())
+    }
+
+    /// Proposes the entries that replace all voters by this node.
+    fn propose_only_voter(&mut self, id: VoterId) -> Result<(), ReplicaError> {
         let now = self.parts.world.clock.now();
         let voters = self.parts.catalogue.voters().filter(|voter| voter.is_voter);
         let lost =
             voters.map(|voter| VoterChange { id: voter.id, node: voter.node.clone(), is_voter: false });
         let own = VoterChange { id: id.0, node: self.parts.keys.node.clone(), is_voter: true };
-        for change in lost.chain([own]).collect::<Vec<_>>() {
-            if let Err(error) = self.parts.replica.propose(Entry::Voter(change).encode().into(), now) {
-                return rejected(&error);
-            }
+        for change in lost.chain([own]) {
+            self.parts.replica.propose(Entry::Voter(change).encode().into(), now)?;
         }
-        self.execute().await;
-        tracing::warn!(index, "continued the history with this node as its only voter");
-        Response::Submitted(self.parts.catalogue.index())
+        Ok(())
     }
 
     /// Forgets the log after other voters have continued the history without this one.

@@ -1,5 +1,6 @@
 //! Responds to requests about the history. Only the leader can change it, so other nodes forward requests.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use graticule_gossip_core::NodeName;
@@ -10,6 +11,7 @@ use tokio::sync::oneshot;
 
 use super::{Driver, rejected};
 use crate::history::{HistoryCall, saved};
+use crate::peers::Mesh;
 use crate::task;
 
 type Answer = oneshot::Sender<Response>;
@@ -49,33 +51,15 @@ impl Driver {
         }
         let own = &self.parts.keys.node;
         let voters = self.parts.catalogue.voters().filter(|voter| voter.is_voter && voter.node != *own);
-        let candidates: Vec<_> = leader.into_iter().chain(voters.map(|voter| voter.node.clone())).collect();
+        let candidates: VecDeque<_> =
+            leader.into_iter().chain(voters.map(|voter| voter.node.clone())).collect();
         if candidates.is_empty() {
             let _ = answer.send(rejected(NO_HISTORY));
             return;
         }
         let mesh = self.mesh.clone();
         task::spawn_detached("history request", async move {
-            let mut response = Response::Refused(SubmitError::NotLeader { leader: None });
-            let mut candidates = std::collections::VecDeque::from(candidates);
-            let mut calls_left = FORWARDED_CALLS_MAX;
-            while let Some(node) = candidates.pop_front().filter(|_| calls_left > 0) {
-                calls_left -= 1;
-                match mesh.call_history(&node, &request).await {
-                    Ok(Response::Refused(SubmitError::NotLeader { leader })) => {
-                        // The leader comes next, wherever it was in the list.
-                        let leader = leader.and_then(|leader| leader.parse().ok());
-                        candidates.extend(leader.iter().cloned());
-                        candidates.rotate_right(usize::from(leader.is_some()));
-                    }
-                    Ok(answered) => {
-                        response = answered;
-                        break;
-                    }
-                    Err(error) => tracing::debug!(%node, error, "cannot forward a request about the history"),
-                }
-            }
-            let _ = answer.send(response);
+            let _ = answer.send(call_leader(&mesh, candidates, &request).await);
         });
     }
 
@@ -140,6 +124,24 @@ impl Driver {
             }
         });
     }
+}
+
+/// Sends a request to one candidate after the other, until the leader responds.
+async fn call_leader(mesh: &Mesh, mut candidates: VecDeque<NodeName>, request: &Request) -> Response {
+    for _ in 0..FORWARDED_CALLS_MAX {
+        let Some(node) = candidates.pop_front() else { break };
+        match mesh.call_history(&node, request).await {
+            Ok(Response::Refused(SubmitError::NotLeader { leader })) => {
+                // The leader comes next, wherever it was in the list.
+                if let Some(leader) = leader.and_then(|leader| leader.parse().ok()) {
+                    candidates.push_front(leader);
+                }
+            }
+            Ok(response) => return response,
+            Err(error) => tracing::debug!(%node, error, "cannot forward a request about the history"),
+        }
+    }
+    Response::Refused(SubmitError::NotLeader { leader: None })
 }
 
 /// The response if there is nothing to change.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_gossip_core::NodeName;
+use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_core::history::{
     ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument, Request, Response,
     RolloutStep, TenantReport, rollback_permits_more, serving_regions,
@@ -26,34 +26,48 @@ impl Driver {
         if rolling.is_empty() || !self.parts.replica.role().is_leader() {
             return;
         }
-        for change in
-            rolling.iter().copied().filter(|change| !self.rollouts.is_known(*change)).collect::<Vec<_>>()
-        {
-            let catalogue = Arc::clone(&self.parts.catalogue);
-            let regions = self.parts.background.run(move || serving_regions(&catalogue, change)).await;
-            self.rollouts.begin(change, regions.unwrap_or_default(), self.parts.world.clock.now());
+        for change in &rolling {
+            self.begin_if_new(*change).await;
         }
         let (now, live) = (self.parts.world.clock.now(), self.mesh.reachable_nodes());
         let steps = self.rollouts.next(&self.parts.catalogue, &live, now);
         for change in rolling {
-            let own = self.parts.keys.node.clone();
-            self.rollouts.report(change, own, self.report(change), now);
-            for (node, _) in live.iter().filter(|(node, _)| *node != self.parts.keys.node).take(REPORTS_MAX) {
-                self.request_report(change, node.clone());
-            }
+            self.collect_reports(change, &live);
         }
         for step in steps {
-            let entry = match step {
-                RolloutStep::Stage(stage) => Entry::Stage(stage),
-                RolloutStep::Halt { change, reason } => {
-                    let halt = self.halt(change, reason).await;
-                    let Halt { reason, is_kept, .. } = &halt;
-                    tracing::error!(change, reason, is_kept, "halted the rollout of changed documents");
-                    Entry::Halt(halt)
-                }
-            };
+            let entry = self.entry_for(step).await;
             // If this node has just lost the leadership, the next leader continues.
             let _ = self.parts.replica.propose(entry.encode().into(), now);
+        }
+    }
+
+    async fn begin_if_new(&mut self, change: u64) {
+        if self.rollouts.is_known(change) {
+            return;
+        }
+        let catalogue = Arc::clone(&self.parts.catalogue);
+        let regions = self.parts.background.run(move || serving_regions(&catalogue, change)).await;
+        self.rollouts.begin(change, regions.unwrap_or_default(), self.parts.world.clock.now());
+    }
+
+    /// Adds this node's report about a change, and asks the others for theirs.
+    fn collect_reports(&mut self, change: u64, live: &[(NodeName, RegionName)]) {
+        let (own, now) = (&self.parts.keys.node, self.parts.world.clock.now());
+        self.rollouts.report(change, own.clone(), self.report(change), now);
+        for (node, _) in live.iter().filter(|(node, _)| node != own).take(REPORTS_MAX) {
+            self.request_report(change, node.clone());
+        }
+    }
+
+    async fn entry_for(&self, step: RolloutStep) -> Entry {
+        match step {
+            RolloutStep::Stage(stage) => Entry::Stage(stage),
+            RolloutStep::Halt { change, reason } => {
+                let halt = self.halt(change, reason).await;
+                let Halt { reason, is_kept, .. } = &halt;
+                tracing::error!(change, reason, is_kept, "halted the rollout of changed documents");
+                Entry::Halt(halt)
+            }
         }
     }
 

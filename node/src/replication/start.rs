@@ -5,25 +5,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::select_ok;
 use graticule_node_core::config::{HistoryConfig, NodeConfig};
 use graticule_node_core::document::{Diagnostic, Severity};
 use graticule_node_core::history::replica::{Replica, VoterId};
 use graticule_node_core::history::{
-    CatalogueUpdate, DocumentKind, DocumentPath, DocumentsInForce, RejectedDocument, Request, Response,
+    CatalogueUpdate, DocumentKind, DocumentPath, DocumentsInForce, RejectedDocument,
 };
-use quinn::Endpoint;
 use tokio::time::timeout;
 
 use super::DriverParts;
+use super::seeds::Seeds;
 use crate::history::TrustedKeys;
 use crate::history::documents_disk::DocumentsDisk;
 use crate::history::saved::{self, SavedHistory};
 use crate::history::store::{Store, Transaction};
-use crate::identity::{ExpectedPeer, Identity};
-use crate::peers;
+use crate::identity::Identity;
 use crate::task::{Background, Threads};
-use crate::tunnel::{self, Dial, TunnelPurpose};
 use crate::world::World;
 
 /// The history of a node that is about to start, and the world in which its documents are files.
@@ -97,65 +94,26 @@ async fn copy_from_seeds(
     identity: &Identity,
     has_files: bool,
 ) -> Result<(), String> {
-    let server = (identity.server_config().map_err(|error| error.to_string())?, &identity.tunnel_secret());
-    let address = std::net::SocketAddr::new(config.mesh.listen.ip(), 0);
-    let endpoint = tunnel::bind(&parts.world, address, server, TunnelPurpose::Control);
-    let endpoint = endpoint.map_err(|error| error.to_string())?;
-    let (mut is_logged, world) = (false, parts.world.clone());
+    let seeds = Seeds::new(&parts.world, config, identity)?;
     let index = parts.catalogue.complete_until();
-    loop {
-        let seeds = config.mesh.seeds.iter().map(ToString::to_string);
-        let copying: Vec<_> =
-            seeds.map(|seed| Box::pin(records_of((&world, &endpoint, identity), seed, index))).collect();
-        let copied = if copying.is_empty() {
-            Err("there is no seed".to_owned())
-        } else if has_files {
-            // The node can serve, and copies a large history while it runs.
-            let copied = timeout(SEED_TIMEOUT, select_ok(copying)).await;
-            copied
-                .unwrap_or_else(|_| Err("no seed has responded in time".to_owned()))
-                .map(|(update, _)| update)
-        } else {
-            select_ok(copying).await.map(|(update, _)| update)
-        };
-        let installed = copied.and_then(|update| parts.install(update));
-        match installed {
-            Ok(()) => return Ok(()),
-            Err(_) if has_files => return Ok(()),
-            Err(reason) if !std::mem::replace(&mut is_logged, true) => {
-                tracing::warn!(
-                    reason,
-                    "waiting for documents: this node has none, and gets them from its seeds once the fleet has a \
-                     history"
-                );
-            }
-            Err(_) => {}
+    if has_files {
+        // The node can serve, and copies a large history while it runs.
+        if let Ok(Ok(update)) = timeout(SEED_TIMEOUT, seeds.records_since(index)).await {
+            let _ = parts.install(update);
+        }
+        return Ok(());
+    }
+    let mut is_logged = false;
+    while let Err(reason) = seeds.records_since(index).await.and_then(|update| parts.install(update)) {
+        if !std::mem::replace(&mut is_logged, true) {
+            tracing::warn!(
+                reason,
+                "waiting for documents: this node has none, and gets them from its seeds once the fleet has a history"
+            );
         }
         tokio::time::sleep(SEED_PAUSE).await;
     }
-}
-
-/// Returns the records that a seed has after the entry at `index`.
-async fn records_of(
-    (world, endpoint, identity): (&World, &Endpoint, &Identity),
-    seed: String,
-    index: u64,
-) -> Result<CatalogueUpdate, String> {
-    let connecting = async {
-        let addresses = world.names.resolve(&seed).await.map_err(|error| format!("{seed}: {error}"))?;
-        let address = addresses.first().copied().ok_or_else(|| format!("{seed} has no address"))?;
-        let (expect, carries) = (ExpectedPeer::ANY, TunnelPurpose::Control);
-        let dial = Dial { address, expect, expected_rtt: Duration::from_millis(100), carries };
-        tunnel::dial(endpoint, identity, dial, |_| Ok(())).await.map_err(|error| format!("{seed}: {error}"))
-    };
-    let connected = timeout(SEED_TIMEOUT, connecting).await;
-    let (connection, _) = connected.map_err(|_| format!("{seed} has not responded in time"))??;
-    let response = peers::call_history(&connection, &Request::Since(index)).await;
-    match response.and_then(|response| Ok(Response::decode(&response)?)) {
-        Ok(Response::Update { update, .. }) if update.index > index => Ok(update),
-        Ok(_) => Err(format!("{seed} has no newer documents")),
-        Err(error) => Err(format!("{seed}: {error}")),
-    }
+    Ok(())
 }
 
 impl DriverParts {
@@ -230,6 +188,6 @@ impl DriverParts {
     }
 }
 
-/// The time to connect to a seed. For a node that has documents, it includes the transfer.
+/// How long a node that has documents waits for newer ones before it starts.
 const SEED_TIMEOUT: Duration = Duration::from_secs(3);
 const SEED_PAUSE: Duration = Duration::from_secs(1);

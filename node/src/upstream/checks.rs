@@ -6,20 +6,22 @@ use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_core::pool::{
-    CheckFailure, CheckTarget, MemberId, NameEvent, Names, PoolEvent, PoolEventCounts, PoolStates, Pools,
-    Resolved,
+    CheckFailure, MemberId, NameEvent, Names, PoolEvent, PoolEventCounts, PoolStates, Pools, Resolved,
 };
 use graticule_node_core::shared::StreakEvent;
 use graticule_node_core::{Moment, Policy};
 use tokio::sync::{mpsc, watch};
 
 use super::Trust;
-use crate::task::{self, Background};
+use crate::task::Background;
 use crate::world::World;
 
 mod check;
 mod grpc;
 mod log;
+mod tasks;
+
+use tasks::{Report, Tasks};
 
 /// A policy with the state of the region's pools. They are one value because the states are indexed by
 /// the policy's tenants: with another policy, they would send one tenant's requests to another's
@@ -121,7 +123,7 @@ struct Driver {
     rebuild_from: Moment,
     checks_in_flight: usize,
     lookups_in_flight: usize,
-    reports: mpsc::Sender<Report>,
+    tasks: Tasks,
     checked: watch::Sender<CheckedPolicy>,
 }
 
@@ -131,12 +133,6 @@ struct State {
     names: Names,
 }
 
-/// A finished check or lookup.
-enum Report {
-    Checked(Arc<CheckTarget>, Result<(), CheckFailure>),
-    LookedUp(Box<str>, std::io::Result<Resolved>),
-}
-
 impl Driver {
     fn new(
         checking: HealthCheckerConfig,
@@ -144,6 +140,7 @@ impl Driver {
         reports: mpsc::Sender<Report>,
         checked: watch::Sender<CheckedPolicy>,
     ) -> Self {
+        let tasks = Tasks { world: checking.world.clone(), trust: checking.trust.clone(), reports };
         Self {
             checking,
             policy,
@@ -152,7 +149,7 @@ impl Driver {
             rebuild_from: Moment::default(),
             checks_in_flight: 0,
             lookups_in_flight: 0,
-            reports,
+            tasks,
             checked,
         }
     }
@@ -222,28 +219,13 @@ impl Driver {
             && let Some(target) = self.state.pools.poll_check(self.now())
         {
             self.checks_in_flight += 1;
-            let (net, trust) = (Arc::clone(&self.checking.world.net), self.checking.trust.clone());
-            let failed = Report::Checked(Arc::clone(&target), Err(CheckFailure::Broken));
-            let ending = ReportOnDrop { report: Some(failed), reports: self.reports.clone() };
-            task::spawn_detached("health check", async move {
-                let mut ending = ending;
-                let result = check::check(&*net, &trust, &target).await;
-                ending.report = Some(Report::Checked(target, result));
-            });
+            self.tasks.check(target);
         }
         while self.lookups_in_flight < LOOKUPS_IN_FLIGHT_MAX
             && let Some(name) = self.state.names.poll_lookup(self.now())
         {
             self.lookups_in_flight += 1;
-            let names = Arc::clone(&self.checking.world.names);
-            let failed = Report::LookedUp(name.clone(), Err(std::io::ErrorKind::Interrupted.into()));
-            let ending = ReportOnDrop { report: Some(failed), reports: self.reports.clone() };
-            task::spawn_detached("lookup of a backend", async move {
-                let mut ending = ending;
-                let found = tokio::time::timeout(LOOKUP_TIMEOUT, names.lookup(&name)).await;
-                let found = found.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
-                ending.report = Some(Report::LookedUp(name, found));
-            });
+            self.tasks.look_up(name);
         }
     }
 
@@ -315,21 +297,6 @@ impl Driver {
     }
 }
 
-/// Reports the end of a task, even if it panicked. The channel has room for one report of each running
-/// task.
-struct ReportOnDrop {
-    report: Option<Report>,
-    reports: mpsc::Sender<Report>,
-}
-
-impl Drop for ReportOnDrop {
-    fn drop(&mut self) {
-        if let Some(report) = self.report.take() {
-            let _ = self.reports.try_send(report);
-        }
-    }
-}
-
 /// The maximum number of concurrent checks, each of which has a connection.
 const CHECKS_IN_FLIGHT_MAX: usize = 1_024;
 /// The maximum number of concurrent lookups.
@@ -339,8 +306,6 @@ const REPORTS_AT_ONCE_MAX: usize = 256;
 /// The minimum time between two rebuilds for changed addresses, per pool. It limits rebuilds to a tenth
 /// of a core if addresses change all the time.
 const REBUILD_INTERVAL_PER_POOL: Duration = Duration::from_micros(100);
-/// The timeout of a lookup.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Converts any protocol error to `CheckFailure::Broken`.
 fn broken<E>(_: E) -> CheckFailure {

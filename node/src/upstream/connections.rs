@@ -7,7 +7,6 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,7 +22,6 @@ use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;
 
 use super::Trust;
-use super::transport::{self, ConnectError};
 use crate::body::RequestBody;
 use crate::informational::InformationalSender;
 use crate::message::{Response, UpstreamRequest};
@@ -37,6 +35,7 @@ mod handle;
 mod http1;
 mod http2;
 mod in_flight;
+mod open;
 mod response_body;
 mod response_timeout;
 mod retries;
@@ -51,7 +50,6 @@ use backends::Backends;
 use connection::Connection;
 use exchange::Exchange;
 use handle::{PoolHandle, PoolHandles};
-use http1::Http1;
 use http2::RequestContent;
 use in_flight::InFlight;
 pub use response_body::PooledBody;
@@ -292,54 +290,6 @@ impl Connections {
                 self.backends.take_idle(backend, !outgoing.request.method.is_idempotent()).await
             }
             Protocol::Http2 => backend.multiplexed.permit(load).map(Connection::Http2),
-        }
-    }
-
-    /// Opens a connection to a backend.
-    async fn open(
-        &self,
-        handle: &Rc<PoolHandle>,
-        pool: &Pool,
-        backend: &backends::Backend,
-        load: RequestContent,
-    ) -> Result<Connection, Reason> {
-        // Lets the runtime poll its sockets first, so that no connection is opened for a client that has
-        // already disconnected.
-        tokio::task::yield_now().await;
-        let _waiting = handle.connecting().ok_or(Reason::Overloaded)?;
-        let (endpoint, limit) = (&backend.endpoint, pool.connect_timeout);
-        let connect = transport::connect(&*self.world.net, &self.trust, endpoint, limit);
-        let failed = |error: Option<ConnectError>| {
-            let address = endpoint.address;
-            backend.set_unreachable(error.as_ref().map_or(Fault::Unreachable, ConnectError::fault));
-            match error {
-                Some(error @ ConnectError::Untrusted(_)) => {
-                    tracing::warn!(%address, %error, "backend presented an unexpected certificate or protocol");
-                }
-                Some(error) => tracing::debug!(%address, %error, "failed to connect to backend"),
-                None => tracing::debug!(%address, "connection limit of backend reached"),
-            }
-            Reason::BackendUnreachable
-        };
-        match endpoint.protocol {
-            Protocol::Http1 => {
-                let stream = connect.await.map_err(|error| failed(Some(error)))?;
-                // A server that sends data first does not use HTTP. Yielding lets the runtime receive
-                // this data.
-                tokio::task::yield_now().await;
-                let mut connection = Http1::new(stream);
-                if connection.is_ready() {
-                    Ok(Connection::Http1(Box::new(connection)))
-                } else {
-                    Err(failed(Some(ConnectError::Unreachable(io::ErrorKind::ConnectionAborted.into()))))
-                }
-            }
-            Protocol::Http2 => {
-                // The timeout includes the wait for another request that is opening a connection.
-                let opened = tokio::time::timeout(limit, backend.multiplexed.open(load, connect)).await;
-                let opened = opened.unwrap_or(Err(Some(ConnectError::TimedOut)));
-                opened.map(Connection::Http2).map_err(failed)
-            }
         }
     }
 }

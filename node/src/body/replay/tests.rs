@@ -2,6 +2,7 @@
 
 use std::io;
 
+use http_body::Frame;
 use http_body_util::BodyExt;
 
 use super::*;

@@ -16,7 +16,7 @@ use super::duplex::{Duplex, poll_send_capacity};
 use crate::ingress::pending_response::TrackedBody;
 use crate::ingress::responder::Responder;
 use crate::ingress::upload::UploadEnd;
-use crate::message::Response;
+use crate::message::{BodyError, Response};
 
 /// Awaits `response` and sends it, unless the client resets the stream first. `input` is what the client
 /// sends after an upgrade; an upgraded stream may be idle for `idle_max`. `upload` is the end of the
@@ -80,8 +80,8 @@ impl Future for SendBody<'_> {
     type Output = Result<(), h2::Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { stream, body, pending } = &mut *self;
         loop {
+            let Self { stream, body, pending } = &mut *self;
             if let Poll::Ready(reason) = stream.poll_reset(cx)? {
                 return Poll::Ready(Err(reason.into()));
             }
@@ -97,25 +97,35 @@ impl Future for SendBody<'_> {
             let Some(frame) = ready!(Pin::new(&mut *body).poll_frame(cx)) else {
                 return Poll::Ready(stream.send_data(Bytes::new(), true));
             };
-            match frame.map(Frame::into_data) {
-                Ok(Ok(piece)) if piece.is_empty() && !body.is_end_stream() => {}
-                Ok(Ok(piece)) if piece.is_empty() => return Poll::Ready(stream.send_data(piece, true)),
-                Ok(Ok(piece)) => {
-                    // Capacity is reserved only when there is data to send, because all streams share
-                    // the connection's window. h2 reserves the rest of the piece itself.
-                    stream.reserve_capacity(1);
-                    *pending = Some((piece, body.is_end_stream()));
-                }
-                Ok(Err(frame)) => {
-                    stream.reserve_capacity(0);
-                    let trailers = frame.into_trailers().unwrap_or_default();
-                    return Poll::Ready(stream.send_trailers(trailers));
-                }
-                Err(error) => {
-                    let reason = reset_reason(&*error);
-                    stream.send_reset(reason);
-                    return Poll::Ready(Err(reason.into()));
-                }
+            if let Some(ended) = self.accept(frame) {
+                return Poll::Ready(ended);
+            }
+        }
+    }
+}
+
+impl SendBody<'_> {
+    /// Keeps a piece of the body until it can be sent, or ends the stream and returns the result.
+    #[inline]
+    fn accept(&mut self, frame: Result<Frame<Bytes>, BodyError>) -> Option<Result<(), h2::Error>> {
+        let Self { stream, body, pending } = self;
+        match frame.map(Frame::into_data) {
+            Ok(Ok(piece)) if piece.is_empty() => body.is_end_stream().then(|| stream.send_data(piece, true)),
+            Ok(Ok(piece)) => {
+                // Capacity is reserved only when there is data to send, because all streams share the
+                // connection's window. h2 reserves the rest of the piece itself.
+                stream.reserve_capacity(1);
+                *pending = Some((piece, body.is_end_stream()));
+                None
+            }
+            Ok(Err(frame)) => {
+                stream.reserve_capacity(0);
+                Some(stream.send_trailers(frame.into_trailers().unwrap_or_default()))
+            }
+            Err(error) => {
+                let reason = reset_reason(&*error);
+                stream.send_reset(reason);
+                Some(Err(reason.into()))
             }
         }
     }
@@ -135,4 +145,24 @@ fn reset_reason(error: &(dyn Error + 'static)) -> Reason {
         cause = error.source();
     }
     Reason::INTERNAL_ERROR
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("cannot read the body")]
+    struct Wrapped(#[source] h2::Error);
+
+    #[test]
+    fn reset_of_a_backend_is_passed_on_with_its_reason() {
+        assert_eq!(reset_reason(&h2::Error::from(Reason::CANCEL)), Reason::CANCEL);
+        assert_eq!(reset_reason(&Wrapped(Reason::ENHANCE_YOUR_CALM.into())), Reason::ENHANCE_YOUR_CALM);
+    }
+
+    #[test]
+    fn other_failures_are_internal_errors() {
+        assert_eq!(reset_reason(&std::io::Error::other("connection reset")), Reason::INTERNAL_ERROR);
+    }
 }

@@ -1,7 +1,10 @@
 //! Tests frames over QUIC streams, with regular ends and resets from both sides.
 
-use graticule_node_core::framing::{ResponseDecoder, ResponseFrame};
+use std::task::{Context, Poll, Waker};
+
+use graticule_node_core::framing::{ResponseDecoder, ResponseFrame, StreamKind};
 use http::StatusCode;
+use quinn::RecvStream;
 
 use super::*;
 use crate::testing::{Pair, eventually, fields, pair, run};

@@ -15,7 +15,7 @@ use graticule_node_core::{RegionIndex, RegionSet};
 use http::Response;
 
 use super::*;
-use crate::task::{Task, Threads};
+use crate::task::{self, Task, Threads};
 use crate::upstream::testing::{Backend, MemoryNet, full};
 
 const INTERVAL: Duration = Duration::from_secs(5);

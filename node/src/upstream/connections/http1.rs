@@ -11,21 +11,22 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use graticule_node_core::http1::{
-    BodyDecoder, BodyPart, Framing, HeadReader, MessageError, RequestLine, ResponseHead, read_response,
-    write_request_head,
+    BodyDecoder, BodyPart, Framing, HeadReader, MessageError, ResponseHead, read_response,
 };
 use http::{HeaderMap, Method, StatusCode};
-use http_body::{Body, Frame, SizeHint};
+use http_body::{Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf};
 
 use super::OutgoingRequest;
 use super::response_timeout::{Alarm, ResponseTimeout};
-use super::upload::{Upload, anticipates_content};
+use super::upload::Upload;
 use crate::buffers;
 use crate::http1::{MessageWriter, WriteError};
-use crate::message::{BodyError, UpstreamRequest};
+use crate::message::BodyError;
 use crate::task::{self, Task};
 use crate::world::Stream;
+
+mod request;
 
 /// An open HTTP/1.1 connection. Dropping it closes it.
 pub(super) struct Http1 {
@@ -125,7 +126,7 @@ impl Http1 {
     ) -> Result<ResponseHead, SendError> {
         let is_head = outgoing.request.method == Method::HEAD;
         let mut timeout = ResponseTimeout::new(limit, upload.progress(), self.alarm.take());
-        let mut upload = writer(outgoing, upload, is_last, buffers::take());
+        let mut upload = request::writer(outgoing, upload, is_last, buffers::take());
         let mut reader = HeadReader::default();
         let head = loop {
             let head = poll_fn(|cx| match self.poll_exchange(&mut upload, (&mut reader, is_head), cx) {
@@ -143,6 +144,13 @@ impl Http1 {
         self.alarm = Some(timeout.into_alarm());
         self.body = BodyDecoder::new(head.framing);
         self.keep_alive = head.keep_alive && !is_last && !upload.has_failed();
+        self.settle_upload(upload);
+        Ok(head)
+    }
+
+    /// Continues or abandons the rest of a request whose response has begun.
+    #[inline]
+    fn settle_upload(&mut self, upload: MessageWriter<Upload>) {
         if upload.is_pending() && self.body.has_ended() {
             // The backend has responded without the rest of the request, so the rest is not sent.
             self.keep_alive = false;
@@ -151,7 +159,6 @@ impl Http1 {
         } else {
             buffers::give_back(upload.into_buffer());
         }
-        Ok(head)
     }
 
     /// Sends as much of the request as possible, and completes with the next response head.
@@ -295,40 +302,6 @@ impl SendError {
     pub(super) fn is_ambiguous_response(&self) -> bool {
         let Self::Response(error) = self else { return false };
         matches!(error.downcast_ref(), Some(MessageError::AmbiguousLength | MessageError::UnsupportedCoding))
-    }
-}
-
-/// Returns a writer of the whole request.
-fn writer(
-    outgoing: &OutgoingRequest<'_>,
-    upload: Upload,
-    is_last: bool,
-    mut head: BytesMut,
-) -> MessageWriter<Upload> {
-    let UpstreamRequest { method, target, headers, .. } = outgoing.request;
-    let framing = if !upload.is_end_stream() {
-        Some(upload.size_hint().exact().map_or(Framing::Chunked, Framing::Length))
-    } else if anticipates_content(method) || headers.contains("content-length") {
-        // RFC 9110, section 8.6. In HTTP/2 and HTTP/3, the end of the stream declares an empty body.
-        Some(Framing::Length(0))
-    } else {
-        None
-    };
-    let line = RequestLine { method, target: target.as_str() };
-    write_request_head(&mut head, line, headers, framing, connection_options(outgoing.request, is_last));
-    MessageWriter::new(head, framing, upload)
-}
-
-/// Lists the headers that concern this connection alone in `Connection`, and adds `close` if no other
-/// request follows (RFC 9110, sections 7.6.1 and 10.1.4).
-fn connection_options(request: &UpstreamRequest, is_last: bool) -> &'static str {
-    match (request.is_upgrade, request.headers.contains("te")) {
-        (true, true) => "upgrade, te",
-        (true, false) => "upgrade",
-        (false, true) if is_last => "close, te",
-        (false, true) => "te",
-        (false, false) if is_last => "close",
-        (false, false) => "",
     }
 }
 

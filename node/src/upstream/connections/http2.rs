@@ -9,13 +9,11 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use graticule_node_core::Reason;
-use graticule_node_core::headers::{self, ConnectionAuth, Headers, UpgradeConversion, upgrade_to_connect};
-use graticule_node_core::http1::correct_content_length;
-use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, Version, uri};
+use graticule_node_core::headers::{ConnectionAuth, UpgradeConversion, upgrade_to_connect};
+use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::TrySendError;
 use hyper::client::conn::http2::{Builder, Connection, SendRequest};
-use hyper::ext::Protocol;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::Mutex;
 
@@ -27,6 +25,10 @@ use crate::message::UpstreamRequest;
 use crate::task::{self, Task};
 use crate::upstream::transport::ConnectError;
 use crate::world::Stream;
+
+mod messages;
+
+pub(super) use messages::{head, request};
 
 /// The HTTP/2 connections of one worker to one backend.
 #[derive(Debug, Default)]
@@ -164,15 +166,7 @@ impl SharedConnection {
 /// Starts HTTP/2 over `stream`, and waits for the backend's settings.
 async fn handshake(stream: Stream) -> Result<SharedConnection, ConnectError> {
     let running = Rc::<ConnectionTasks>::default();
-    let mut builder = Builder::new(running.executor());
-    builder
-        .timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(STREAM_WINDOW_BYTES * STREAMS_MAX)
-        .max_header_list_size(RESPONSE_HEAD_BYTES_MAX)
-        .max_concurrent_reset_streams(RESET_STREAMS_MAX);
+    let builder = builder(&running);
     let (stream, greeting) = SettingsDetector::listen(stream);
     let refused = |error| ConnectError::Untrusted(io::Error::other(error));
     let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(refused)?;
@@ -195,6 +189,19 @@ async fn handshake(stream: Stream) -> Result<SharedConnection, ConnectError> {
         _driver: driver,
         running,
     })
+}
+
+fn builder(running: &Rc<ConnectionTasks>) -> Builder<ConnectionExecutor> {
+    let mut builder = Builder::new(running.executor());
+    builder
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(STREAM_WINDOW_BYTES * STREAMS_MAX)
+        .max_header_list_size(RESPONSE_HEAD_BYTES_MAX)
+        .max_concurrent_reset_streams(RESET_STREAMS_MAX);
+    builder
 }
 
 impl StreamPermit {
@@ -264,48 +271,6 @@ pub(super) fn upgrade(
             Err(Reason::NotSupported)
         }
     })
-}
-
-/// Builds the request for the HTTP library. Its URI contains the host.
-pub(super) fn request(
-    outgoing: &OutgoingRequest<'_>,
-    asked: Option<&UpgradeConversion>,
-    upload: Upload,
-    tls: bool,
-) -> Request<Upload> {
-    let UpstreamRequest { method, target, authority, headers, .. } = outgoing.request;
-    let mut request = Request::new(upload);
-    *request.version_mut() = Version::HTTP_2;
-    *request.method_mut() = if asked.is_some() { Method::CONNECT } else { method.clone() };
-    let mut uri = uri::Parts::default();
-    uri.scheme = Some(if tls { uri::Scheme::HTTPS } else { uri::Scheme::HTTP });
-    (uri.authority, uri.path_and_query) = (Some(authority.clone()), Some(target.clone()));
-    *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
-    let is_sent = |name: &[u8]| name != b"host" && (asked.is_none() || UpgradeConversion::has_header(name));
-    for (name, value) in headers.iter().filter(|(name, _)| is_sent(name)) {
-        // Both are valid in all headers.
-        if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name), HeaderValue::from_bytes(value)) {
-            request.headers_mut().append(name, value);
-        }
-    }
-    if let Some(asked) = asked {
-        request.extensions_mut().insert(Protocol::from(asked.protocol()));
-    }
-    if let Some(listener) = outgoing.listener {
-        listener.listen(&mut request);
-    }
-    request
-}
-
-/// Returns the head of a response; `None` if recipients could disagree about the end of the response,
-/// whose body is passed on with a framing of its own.
-pub(super) fn head(response: &Response<Incoming>) -> Option<(StatusCode, Headers)> {
-    let mut fields = Headers::from(response.headers());
-    if headers::has_ambiguous_length(&fields) || headers::has_unsupported_coding(&fields) {
-        return None;
-    }
-    correct_content_length(response.status(), &mut fields);
-    Some((response.status(), fields))
 }
 
 /// The maximum number of streams on one connection. Servers allow 100 unless they declare another limit.

@@ -9,6 +9,7 @@ use graticule_node_core::Reason;
 use graticule_node_core::headers;
 use graticule_node_core::retry::Failure;
 use http::StatusCode;
+use hyper::body::Incoming;
 
 use super::connection::Connection;
 use super::exchange::Exchange;
@@ -69,7 +70,7 @@ impl Exchange {
             Poll::Pending => timeout.poll(cx).map(|()| None),
             Poll::Ready(sent) => Poll::Ready(Some(sent)),
         });
-        let mut response = match sent.await.ok_or(LATE)? {
+        let response = match sent.await.ok_or(LATE)? {
             Ok(response) => response,
             Err(error) => return Err(self.failed_http2(&error, outgoing)),
         };
@@ -80,32 +81,33 @@ impl Exchange {
         if headers::is_connection_authenticated(&headers) {
             self.retire_shared();
         }
-        let Some(asked) = asked else {
-            let is_expected = status != StatusCode::SWITCHING_PROTOCOLS;
-            let body = PooledBody::http2(response.into_body(), self);
-            return if is_expected { Ok(Response::from_parts(status, headers, body)) } else { Err(BROKEN) };
-        };
-        if status != StatusCode::OK {
-            // The HTTP library accepts only 200 as agreement. Passing on another success would deny that
-            // there is one.
-            let body = PooledBody::http2(response.into_body(), self);
-            return if status.is_success() {
-                Err(BROKEN)
-            } else {
-                Ok(Response::from_parts(status, headers, body))
-            };
+        // The HTTP library accepts only 200 as agreement to an upgrade. Passing on another success would
+        // deny that there is one.
+        match asked {
+            None if status == StatusCode::SWITCHING_PROTOCOLS => Err(BROKEN),
+            Some(asked) if status == StatusCode::OK => {
+                let (mut status, mut headers) = (status, headers);
+                asked.answer(&mut status, &mut headers);
+                Ok(Response::from_parts(status, headers, self.upgrade_http2(response, outgoing).await?))
+            }
+            Some(_) if status.is_success() => Err(BROKEN),
+            _ => Ok(Response::from_parts(status, headers, PooledBody::http2(response.into_body(), self))),
         }
+    }
+
+    /// Takes the stream over after the backend has agreed to an upgrade.
+    async fn upgrade_http2(
+        self,
+        mut response: http::Response<Incoming>,
+        outgoing: &OutgoingRequest<'_>,
+    ) -> Result<PooledBody, Failure> {
         let stream = hyper::upgrade::on(&mut response).await.map_err(|_| BROKEN)?;
         let input = outgoing.body.reader(ReplayRetention::Nothing).ok_or(BROKEN)?;
         let upgraded = Upgraded::http2(stream, input);
         if let Connection::Http2(permit) = &self.connection {
             permit.track_body(upgraded.progress());
         }
-        let mut response = Response::from_parts(status, headers, PooledBody::upgraded(upgraded, self));
-        let mut status = status;
-        asked.answer(&mut status, response.headers_mut());
-        *response.status_mut() = status;
-        Ok(response)
+        Ok(PooledBody::upgraded(upgraded, self))
     }
 
     fn warn_of_ambiguous_response(&self) {

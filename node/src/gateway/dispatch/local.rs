@@ -1,0 +1,63 @@
+//! Sends a request to a pool of this region.
+
+use super::{Pending, Sent, region_name};
+use crate::gateway::answer;
+use crate::gateway::last_stages::LocalRequest;
+use crate::informational::InformationalSender;
+use crate::message::Response;
+use crate::response_body::ResponseBody;
+use crate::upstream::{OutgoingRequest, PooledBody, TargetPool};
+use graticule_node_core::policy::{PoolIndex, Tenant, TenantIndex};
+use graticule_node_core::retry::Failure;
+use graticule_node_core::{Reason, Snapshot};
+
+impl Pending {
+    /// Sends the request to one of the tenant's pools in this region.
+    pub(super) async fn local(
+        &mut self,
+        snapshot: &Snapshot,
+        (tenant, index): (TenantIndex, PoolIndex),
+        listener: Option<&InformationalSender>,
+    ) -> Sent {
+        let here = snapshot.here.region;
+        let asked = self.gateway.asked(snapshot, (tenant, index), &self.facts.request.headers);
+        let (Some(owner), Some(asked)) = (snapshot.policy.tenant(tenant), asked) else {
+            return Err(Failure::not_sent(Reason::NoCompliantRegion));
+        };
+        let (slot, mut prepared) = (self.account.slot(), None);
+        if let Some(gate) = self.gate() {
+            let (local, request) = (
+                LocalRequest { snapshot, tenant, slot },
+                prepared.insert(gate.for_this_region(&self.facts.request)),
+            );
+            let rejection = self.gateway.apply_last_stages(local, gate, request).await;
+            if let Some(rejection) = rejection.map_err(Failure::not_sent)? {
+                return Ok(self.local_response(snapshot, owner, rejection));
+            }
+        }
+        if !slot.try_enter_pool(&asked) {
+            let queued = Box::pin(slot.queue_for_pool(&asked, !self.has_other_region(here)));
+            queued.await.map_err(Failure::not_sent)?;
+        }
+        let asked = TargetPool { last_attempt: Some(self.account.last_attempt()), ..asked };
+        let request = prepared.as_deref().unwrap_or(&self.facts.request);
+        let outgoing = OutgoingRequest { request, body: &self.body, listener };
+        let response = self.gateway.backends.send(&asked, self.gateway.chance(), outgoing).await?;
+        Ok(self.local_response(snapshot, owner, response))
+    }
+
+    /// Prepares the response from a pool of this region for the client.
+    #[inline]
+    fn local_response(
+        &self,
+        snapshot: &Snapshot,
+        owner: &Tenant,
+        response: Response<PooledBody>,
+    ) -> Response<ResponseBody> {
+        let mut response = response.map(ResponseBody::backend);
+        answer::strip_backend_headers(&mut response);
+        let region = region_name(&snapshot.policy, snapshot.here.region);
+        answer::add_edge_headers(&self.gateway.own_lines, &mut response, owner, region);
+        response
+    }
+}
