@@ -7,6 +7,7 @@ use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
@@ -92,6 +93,11 @@ impl ClientIo {
             }
             Poll::Ready(Ok(arrival))
         })
+    }
+
+    /// Fails if the client has closed its sending side, and nothing has been written for `limit` since.
+    pub(super) fn limit_pause(&self, limit: Duration, cx: &mut Context<'_>) -> io::Result<()> {
+        self.0.stream.borrow_mut().limit_pause(limit, cx)
     }
 
     /// Gives the buffer back if everything that was received has been parsed.

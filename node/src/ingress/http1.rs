@@ -24,7 +24,7 @@ use super::upgraded_connection::UpgradeTarget;
 use super::upload::Upload;
 use super::{Client, Handler};
 use crate::buffers;
-use crate::http1::MessageWriter;
+use crate::http1::{MessageWriter, WriteError};
 use crate::message::{BodyError, ClientRequest, Response};
 use crate::response_body::ResponseBody;
 
@@ -143,7 +143,11 @@ impl<H: Handler> Server<H> {
             if let Some(remainder) = remainder.as_ref().filter(|_| !closes) {
                 let _ = remainder.poll_discard(cx);
             }
-            writer.poll(&mut stream, cx)
+            let written = writer.poll(&mut stream, cx);
+            if written.is_pending() && watch.is_unattended() {
+                io.limit_pause(self.limits.client.body_timeout, cx).map_err(WriteError::Connection)?;
+            }
+            written
         });
         written.await.map_err(|error| End::Failure(error.into()))?;
         buffers::give_back(writer.into_buffer());

@@ -15,9 +15,10 @@ use super::stream::ClientStream;
 mod duplex;
 mod keep_alive;
 mod response;
+mod stall_timer;
 
 pub(super) use keep_alive::{KeepAlive, PingTimes};
-pub(super) use response::respond;
+pub(super) use response::{StreamTimeouts, respond};
 
 /// An HTTP/2 connection whose preface has been received.
 pub(super) type Connection = h2::server::Connection<ClientStream, Bytes>;

@@ -20,7 +20,7 @@ pub(super) struct ProbedStream {
     stream: WriteTimeoutStream,
     /// The number of bytes of the next status line that have already been sent.
     sent_ahead: usize,
-    /// Fires when the next byte is to be sent. Created by the first probe.
+    /// Fires when the next byte is to be sent, or a pause is too long. Every write removes it.
     alarm: Option<Pin<Box<Sleep>>>,
     /// Time until `alarm` fires again; doubles with each byte.
     pause: Duration,
@@ -50,6 +50,13 @@ impl ProbedStream {
             alarm.as_mut().reset(Instant::now() + *pause);
         }
         Ok(())
+    }
+
+    /// Fails once nothing has been written for `limit`. Must be polled while a half-closed client waits for more of
+    /// its response: then nothing can be sent as a probe.
+    pub(super) fn limit_pause(&mut self, limit: Duration, cx: &mut Context<'_>) -> io::Result<()> {
+        let alarm = self.alarm.get_or_insert_with(|| Box::pin(sleep(limit)));
+        if alarm.as_mut().poll(cx).is_ready() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
 
     /// Stops probing. Returns how many leading bytes of `piece` have already been sent, or `None` if

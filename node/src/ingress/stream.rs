@@ -118,6 +118,17 @@ impl ClientStream {
     /// because a half-closed client still gets its response. Probes a half-closed client after
     /// `probe_delay`.
     fn detect_disconnect(&mut self, probe_delay: Duration, cx: &mut Context<'_>) -> io::Result<()> {
+        if self.is_half_closed(cx)? { self.stream.probe(probe_delay, cx) } else { Ok(()) }
+    }
+
+    /// Fails if the client has closed its sending side, and the response has then paused for `limit`. Most likely,
+    /// the client is gone.
+    pub(super) fn limit_pause(&mut self, limit: Duration, cx: &mut Context<'_>) -> io::Result<()> {
+        if self.is_half_closed(cx)? { self.stream.limit_pause(limit, cx) } else { Ok(()) }
+    }
+
+    /// Reads a few bytes ahead, unless some are waiting, to find the end of what the client sends.
+    fn is_half_closed(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let Opening { bytes, from, to } = &mut self.opening;
         if !self.is_half_closed && from == to {
             let mut buffer = ReadBuf::new(bytes);
@@ -125,7 +136,7 @@ impl ClientStream {
             (*from, *to) = (0, buffer.filled().len());
             self.is_half_closed = read.is_ready() && *to == 0;
         }
-        if self.is_half_closed { self.stream.probe(probe_delay, cx) } else { Ok(()) }
+        Ok(self.is_half_closed)
     }
 }
 

@@ -18,6 +18,7 @@ use crate::world::World;
 
 mod gone;
 mod http2;
+mod paused;
 mod shutdown_notice;
 mod tls;
 

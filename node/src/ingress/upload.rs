@@ -41,16 +41,31 @@ struct Http2Body {
     /// Sends 100 Continue when the body is first read; `None` if the client does not expect it.
     continue_writer: Option<InformationalWriter>,
     data_ended: bool,
-    end: UploadEnd,
+    progress: UploadProgress,
 }
 
-/// Records whether the end of an HTTP/2 request's body was read.
+/// Records how far the body of an HTTP/2 request was read.
 #[derive(Debug, Clone, Default)]
-pub(super) struct UploadEnd(Rc<Cell<bool>>);
+pub(super) struct UploadProgress(Rc<Progress>);
 
-impl UploadEnd {
-    pub(super) fn is_reached(&self) -> bool {
-        self.0.get()
+#[derive(Debug, Default)]
+struct Progress {
+    bytes: Cell<u64>,
+    has_ended: Cell<bool>,
+}
+
+impl UploadProgress {
+    pub(super) fn bytes(&self) -> u64 {
+        self.0.bytes.get()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.0.has_ended.get()
+    }
+
+    fn record(&self, bytes: usize, has_ended: bool) {
+        self.0.bytes.set(self.bytes() + bytes as u64);
+        self.0.has_ended.set(has_ended);
     }
 }
 
@@ -68,19 +83,25 @@ impl Upload {
         )
     }
 
-    /// Returns the body of an HTTP/2 request, and its end if it is not empty. `length` is its length in
+    /// Returns the body of an HTTP/2 request, and its progress if it is not empty. `length` is its length in
     /// bytes, if known; `continue_writer` sends 100 Continue to a client that expects it.
     pub(super) fn http2(
         stream: RecvStream,
         length: Option<u64>,
         continue_writer: Option<InformationalWriter>,
-    ) -> (Self, Option<UploadEnd>) {
+    ) -> (Self, Option<UploadProgress>) {
         if stream.is_end_stream() {
             return (Self::empty(), None);
         }
-        let end = UploadEnd::default();
-        let body = Http2Body { stream, unread: length, continue_writer, data_ended: false, end: end.clone() };
-        (Self(Source::Http2(Box::new(body))), Some(end))
+        let progress = UploadProgress::default();
+        let body = Http2Body {
+            stream,
+            unread: length,
+            continue_writer,
+            data_ended: false,
+            progress: progress.clone(),
+        };
+        (Self(Source::Http2(Box::new(body))), Some(progress))
     }
 }
 
@@ -114,7 +135,7 @@ impl Http2Body {
                     // This fails only on a closed stream, which needs no flow-control window.
                     let _ = self.stream.flow_control().release_capacity(data.len());
                     self.unread = self.unread.map(|bytes| bytes.saturating_sub(data.len() as u64));
-                    self.end.0.set(self.stream.is_end_stream());
+                    self.progress.record(data.len(), self.stream.is_end_stream());
                     return Poll::Ready(Some(Ok(Frame::data(data))));
                 }
                 Some(Err(error)) => return Poll::Ready(end_of_failed_stream(error)),
@@ -122,7 +143,7 @@ impl Http2Body {
             }
         }
         let trailers = ready!(self.stream.poll_trailers(cx));
-        self.end.0.set(true);
+        self.progress.record(0, true);
         Poll::Ready(match trailers {
             Ok(trailers) => trailers.map(|trailers| Ok(Frame::trailers(trailers))),
             Err(error) => end_of_failed_stream(error),

@@ -107,9 +107,10 @@ impl<H: Handler> Server<H> {
         let request = Box::new(ClientRequest { method, target, version, headers: fields, protocol, body });
         let answer = fits.then(|| Rc::clone(&self.handler).handle(request, &client));
         let answering = PendingResponse::new(answer, activity, info);
-        let idle_max = self.limits.client.upgrade_timeout;
+        let limits = &self.limits.client;
+        let timeouts = http2::StreamTimeouts { body: limits.body_timeout, upgrade: limits.upgrade_timeout };
         // Boxed, because the runtime moves a spawned future several times.
-        let responding = Box::pin(http2::respond(answering, responder, input, upload, idle_max));
+        let responding = Box::pin(http2::respond(answering, responder, input, upload, timeouts));
         task::spawn_detached("client stream", responding);
     }
 }

@@ -7,29 +7,39 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_core::headers::Headers;
 use h2::{Reason, RecvStream, SendStream};
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body::{Body, Frame};
 use tokio::time::sleep;
 
 use super::duplex::{Duplex, poll_send_capacity};
+use super::stall_timer::StallTimer;
 use crate::ingress::pending_response::TrackedBody;
 use crate::ingress::responder::Responder;
-use crate::ingress::upload::UploadEnd;
+use crate::ingress::upload::UploadProgress;
 use crate::message::{BodyError, Response};
 
+/// The pauses after which a stream is ended.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::ingress) struct StreamTimeouts {
+    /// The client neither permits more of the response nor sends more of the request.
+    pub(in crate::ingress) body: Duration,
+    /// Neither side of an upgraded stream sends.
+    pub(in crate::ingress) upgrade: Duration,
+}
+
 /// Awaits `response` and sends it, unless the client resets the stream first. `input` is what the client
-/// sends after an upgrade; an upgraded stream may be idle for `idle_max`. `upload` is the end of the
-/// request's body, if it has one.
+/// sends after an upgrade. `upload` is the progress of the request's body, if it has one.
 ///
-/// When the stream is dropped before that end, the library resets it. Some clients lose a response that
+/// When the stream is dropped before the end of that body, the library resets it. Some clients lose a response that
 /// arrives together with the reset, so they get some time to send the rest.
 pub(in crate::ingress) async fn respond(
     response: impl Future<Output = Response<TrackedBody>>,
     responder: Responder,
     input: Option<RecvStream>,
-    upload: Option<UploadEnd>,
-    idle_max: Duration,
+    upload: Option<UploadProgress>,
+    timeouts: StreamTimeouts,
 ) {
     let response = tokio::select! {
         biased;
@@ -37,16 +47,12 @@ pub(in crate::ingress) async fn respond(
         () = responder.reset() => return tracing::debug!("client reset its stream before the response was ready"),
     };
     let (status, fields, mut body) = response.into_parts();
-    let mut head = http::Response::new(());
-    (*head.status_mut(), *head.headers_mut()) = (status, HeaderMap::from(&fields));
     let upgrade = body.take_upgrade().zip(input);
     let end_of_stream = upgrade.is_none() && body.is_end_stream();
-    if let Some(length) = body.size_hint().exact().filter(|_| !end_of_stream && upgrade.is_none()) {
-        head.headers_mut().entry(header::CONTENT_LENGTH).or_insert_with(|| HeaderValue::from(length));
-    }
-    let ended = match (responder.send(head, end_of_stream), upgrade) {
+    let length = body.size_hint().exact().filter(|_| !end_of_stream && upgrade.is_none());
+    let ended = match (responder.send(head(status, &fields, length), end_of_stream), upgrade) {
         (Ok(stream), Some((upgrade, input))) => {
-            upgrade.carry(Duplex::new(stream, input), Bytes::new(), idle_max).await;
+            upgrade.carry(Duplex::new(stream, input), Bytes::new(), timeouts.upgrade).await;
             Ok(())
         }
         (Ok(mut stream), None) => {
@@ -54,9 +60,10 @@ pub(in crate::ingress) async fn respond(
                 drop(body);
                 Ok(())
             } else {
-                SendBody { stream: &mut stream, body, pending: None }.await
+                let stall = StallTimer::new(timeouts.body, upload.as_ref());
+                SendBody { stream: &mut stream, body, pending: None, stall }.await
             };
-            if sent.is_ok() && upload.is_some_and(|end| !end.is_reached()) {
+            if sent.is_ok() && upload.is_some_and(|upload| !upload.has_ended()) {
                 sleep(RESET_DELAY).await;
             }
             sent
@@ -68,12 +75,24 @@ pub(in crate::ingress) async fn respond(
     }
 }
 
+/// Returns a head for the HTTP library, which declares `length` if it is known.
+#[inline]
+fn head(status: StatusCode, fields: &Headers, length: Option<u64>) -> http::Response<()> {
+    let mut head = http::Response::new(());
+    (*head.status_mut(), *head.headers_mut()) = (status, HeaderMap::from(fields));
+    if let Some(length) = length {
+        head.headers_mut().entry(header::CONTENT_LENGTH).or_insert_with(|| HeaderValue::from(length));
+    }
+    head
+}
+
 /// Sends a response body to the client.
 struct SendBody<'a> {
     stream: &'a mut SendStream<Bytes>,
     body: TrackedBody,
     /// The next piece of the body, which waits for flow-control capacity, and whether it is the last.
     pending: Option<(Bytes, bool)>,
+    stall: StallTimer<'a>,
 }
 
 impl Future for SendBody<'_> {
@@ -81,14 +100,17 @@ impl Future for SendBody<'_> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         loop {
-            let Self { stream, body, pending } = &mut *self;
+            let Self { stream, body, pending, stall } = &mut *self;
             if let Poll::Ready(reason) = stream.poll_reset(cx)? {
                 return Poll::Ready(Err(reason.into()));
             }
-            if pending.is_some() {
-                ready!(poll_send_capacity(stream, cx))?;
+            if pending.is_some() && poll_send_capacity(stream, cx)?.is_pending() {
+                ready!(stall.poll_expired(cx));
+                stream.send_reset(Reason::CANCEL);
+                return Poll::Ready(Err(Reason::CANCEL.into()));
             }
             if let Some((piece, is_last)) = pending.take() {
+                stall.stop();
                 stream.send_data(piece, is_last)?;
                 if is_last {
                     return Poll::Ready(Ok(()));
@@ -108,7 +130,7 @@ impl SendBody<'_> {
     /// Keeps a piece of the body until it can be sent, or ends the stream and returns the result.
     #[inline]
     fn accept(&mut self, frame: Result<Frame<Bytes>, BodyError>) -> Option<Result<(), h2::Error>> {
-        let Self { stream, body, pending } = self;
+        let Self { stream, body, pending, .. } = self;
         match frame.map(Frame::into_data) {
             Ok(Ok(piece)) if piece.is_empty() => body.is_end_stream().then(|| stream.send_data(piece, true)),
             Ok(Ok(piece)) => {
