@@ -56,37 +56,8 @@ pub fn certificate_faults(policy: &Policy, certificates: &[PresentedCertificate]
         return Vec::new();
     }
     let hosts = Hosts::of(policy);
-    let mut found = vec![Coverage::default(); hosts.all.len()];
-    for certificate in certificates {
-        let covered = hosts.covered(certificate);
-        for at in &covered {
-            found[*at].is_covered = true;
-            let (tenant, _) = hosts.all[*at];
-            let other = covered.iter().find(|other| hosts.all[**other].0.id != tenant.id);
-            if let Some(other) = other.filter(|_| receives_alone(tenant)) {
-                found[*at].shared.push((&certificate.file, *other));
-            }
-        }
-    }
-    let fault = |at: usize, problem| {
-        let (tenant, host) = hosts.all[at];
-        CertificateFault { tenant: tenant.id.clone(), host: host.clone(), problem }
-    };
-    let mut faults = Vec::new();
-    for (at, coverage) in found.into_iter().enumerate() {
-        let (tenant, _) = hosts.all[at];
-        faults.extend(coverage.shared.into_iter().map(|(file, other)| {
-            let (other, theirs) = hosts.all[other];
-            let (file, other, theirs) = (file.to_owned(), other.id.clone(), theirs.clone());
-            fault(at, CertificateProblem::Shared { file, other, theirs })
-        }));
-        if !coverage.is_covered && receives_alone(tenant) {
-            faults.push(fault(at, CertificateProblem::NoneAlone));
-        } else if !coverage.is_covered && tenant.redirect_http {
-            faults.push(fault(at, CertificateProblem::NoneRedirected));
-        }
-    }
-    faults
+    let coverage = hosts.coverage(certificates);
+    hosts.all.iter().zip(&coverage).flat_map(|(host, coverage)| host.faults(coverage)).collect()
 }
 
 fn receives_alone(tenant: &Tenant) -> bool {
@@ -98,15 +69,47 @@ fn receives_alone(tenant: &Tenant) -> bool {
 #[derive(Debug, Clone, Default)]
 struct Coverage<'a> {
     is_covered: bool,
-    /// The files of the certificates that it shares, with the position of the other host in
-    /// `Hosts::all`.
-    shared: Vec<(&'a str, usize)>,
+    /// The files of the certificates that it shares, with the other host.
+    shared: Vec<(&'a str, TenantHost<'a>)>,
+}
+
+/// A host with the tenant that claims it.
+#[derive(Debug, Clone, Copy)]
+struct TenantHost<'p> {
+    tenant: &'p Tenant,
+    host: &'p HostPattern,
+}
+
+impl TenantHost<'_> {
+    fn faults(self, coverage: &Coverage<'_>) -> Vec<CertificateFault> {
+        let shared = coverage.shared.iter().map(|(file, other)| other.shares(file));
+        let missing = if coverage.is_covered { None } else { self.problem_without_certificate() };
+        let fault =
+            |problem| CertificateFault { tenant: self.tenant.id.clone(), host: self.host.clone(), problem };
+        shared.chain(missing).map(fault).collect()
+    }
+
+    /// Returns the problem of another tenant whose certificate in `file` is also valid for this host.
+    fn shares(self, file: &str) -> CertificateProblem {
+        CertificateProblem::Shared {
+            file: file.to_owned(),
+            other: self.tenant.id.clone(),
+            theirs: self.host.clone(),
+        }
+    }
+
+    fn problem_without_certificate(self) -> Option<CertificateProblem> {
+        if receives_alone(self.tenant) {
+            return Some(CertificateProblem::NoneAlone);
+        }
+        self.tenant.redirect_http.then_some(CertificateProblem::NoneRedirected)
+    }
 }
 
 /// The hosts of all tenants, indexed for lookups by the names in certificates, because there can be many
 /// of both.
 struct Hosts<'p> {
-    all: Vec<(&'p Tenant, &'p HostPattern)>,
+    all: Vec<TenantHost<'p>>,
     exact: BTreeMap<&'p str, Vec<usize>>,
     /// Exact hosts by their parent domain, the part after the first label.
     by_parent: BTreeMap<&'p str, Vec<usize>>,
@@ -118,12 +121,12 @@ impl<'p> Hosts<'p> {
         let hosts = policy.tenants.iter().flat_map(|tenant| {
             let mut seen = BTreeSet::new();
             let hosts = tenant.claims.iter().filter_map(|claim| claim.host.as_ref());
-            hosts.filter(move |host| seen.insert(*host)).map(|host| (&**tenant, host))
+            hosts.filter(move |host| seen.insert(*host)).map(|host| TenantHost { tenant, host })
         });
         let all: Vec<_> = hosts.collect();
         let (mut exact, mut by_parent, mut wildcards) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let add = |map: &mut BTreeMap<&'p str, Vec<usize>>, name, at| map.entry(name).or_default().push(at);
-        for (at, (_, host)) in all.iter().enumerate() {
+        for (at, TenantHost { host, .. }) in all.iter().enumerate() {
             match host {
                 HostPattern::Exact(name) => {
                     add(&mut exact, name.as_str(), at);
@@ -133,6 +136,22 @@ impl<'p> Hosts<'p> {
             }
         }
         Self { all, exact, by_parent, wildcards }
+    }
+
+    /// Returns the certificates for each host, in the order of the hosts.
+    fn coverage(&self, certificates: &'p [PresentedCertificate]) -> Vec<Coverage<'p>> {
+        let mut found = vec![Coverage::default(); self.all.len()];
+        for certificate in certificates {
+            let covered = self.covered(certificate);
+            for at in &covered {
+                let tenant = self.all[*at].tenant;
+                let other = covered.iter().map(|at| self.all[*at]).find(|other| other.tenant.id != tenant.id);
+                let shared = other.filter(|_| receives_alone(tenant));
+                found[*at].is_covered = true;
+                found[*at].shared.extend(shared.map(|other| (certificate.file.as_str(), other)));
+            }
+        }
+        found
     }
 
     /// Returns the hosts that a client could request over a connection with this certificate, and

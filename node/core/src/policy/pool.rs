@@ -1,15 +1,19 @@
-//! The pools and backends of a tenant: load balancing, health checks, ejection, limits and retries.
+//! The pools and backends of a tenant: load balancing, TLS, ejection, limits and retries.
 
-use std::borrow::Cow;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderName;
 
 use super::ClientCertificateId;
+
+mod health_check;
+mod name;
+
+pub use health_check::{CheckKind, HealthCheck};
+pub use name::{PoolIndex, PoolName, PoolNameError};
 
 /// The backends of a tenant in one region, under one name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -184,74 +188,6 @@ pub struct BackendTls {
     pub client_certificate: Option<Arc<ClientCertificateId>>,
 }
 
-/// An active health check of a backend.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct HealthCheck {
-    /// The kind of request.
-    pub kind: CheckKind,
-    /// The expected certificate; `None` to check without TLS.
-    pub tls: Option<BackendTls>,
-    /// Interval between two checks.
-    pub interval: Duration,
-    /// Timeout for the response.
-    pub timeout: Duration,
-    /// Number of consecutive failures after which a healthy backend counts as failed.
-    pub fall: u32,
-    /// Number of consecutive successes after which a failed backend counts as healthy.
-    pub rise: u32,
-}
-
-/// The kind of a health check.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CheckKind {
-    /// An HTTP GET request; a 2xx response is a success.
-    Http {
-        /// The path of the request.
-        path: String,
-        /// The requested host; `None` for the backend's address.
-        host: Option<String>,
-        /// The protocol of the request.
-        protocol: Protocol,
-    },
-    /// A TCP connection, without a request.
-    Tcp,
-    /// A gRPC request to `grpc.health.v1.Health/Check`; `SERVING` is a success.
-    Grpc {
-        /// The service to check; empty for the whole server.
-        service: String,
-        /// The requested host; `None` for the backend's address.
-        host: Option<String>,
-    },
-}
-
-impl CheckKind {
-    /// Returns the host that a check of `address` requests; `None` for a TCP connection.
-    pub fn host(&self, address: SocketAddr) -> Option<Cow<'_, str>> {
-        match self {
-            Self::Tcp => None,
-            Self::Http { host, .. } | Self::Grpc { host, .. } => {
-                Some(host.as_deref().map_or_else(|| address.to_string().into(), Cow::from))
-            }
-        }
-    }
-}
-
-impl HealthCheck {
-    /// Creates an HTTP/1.1 check with the defaults of documents.
-    pub fn http(path: &str, host: &str) -> Self {
-        let kind =
-            CheckKind::Http { path: path.to_owned(), host: Some(host.to_owned()), protocol: Protocol::Http1 };
-        Self {
-            kind,
-            tls: None,
-            interval: Duration::from_secs(2),
-            timeout: Duration::from_secs(1),
-            fall: 3,
-            rise: 2,
-        }
-    }
-}
-
 /// The conditions under which failed requests eject a backend temporarily.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EjectionRule {
@@ -298,54 +234,5 @@ pub struct RetryRule {
 impl Default for RetryRule {
     fn default() -> Self {
         Self { retries_max: 2, backoff: Duration::from_millis(25) }
-    }
-}
-
-/// The position of a pool among a tenant's pools in one region: 0 is the unnamed one, the others are
-/// ordered by name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct PoolIndex(pub u8);
-
-impl PoolIndex {
-    /// The unnamed pool.
-    pub const UNNAMED: Self = Self(0);
-
-    /// Returns the position among the named pools; `None` for the unnamed one.
-    pub fn named(self) -> Option<usize> {
-        usize::from(self.0).checked_sub(1)
-    }
-}
-
-/// The name of a pool: 1 to 63 of `a-z`, `0-9` and `-`, beginning and ending with a letter or digit.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PoolName(Box<str>);
-
-/// The error for a text that is not the name of a pool.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct PoolNameError(String);
-
-impl PoolName {
-    /// Returns the name as text.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl FromStr for PoolName {
-    type Err = PoolNameError;
-
-    fn from_str(text: &str) -> Result<Self, PoolNameError> {
-        // Pool names have the form of region names, which are the keys of the table of unnamed pools.
-        match text.parse::<graticule_gossip_core::RegionName>() {
-            Ok(_) => Ok(Self(text.into())),
-            Err(error) => Err(PoolNameError(error.to_string())),
-        }
-    }
-}
-
-impl fmt::Display for PoolName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }

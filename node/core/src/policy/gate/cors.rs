@@ -61,19 +61,7 @@ impl FromStr for OriginPattern {
             "null" => return Err("the origin `null` cannot be permitted: any page can obtain it".to_owned()),
             _ => {}
         }
-        let is_scheme = |scheme: &str| {
-            !scheme.is_empty()
-                && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
-        };
-        let parts = text.split_once("://").filter(|(scheme, _)| is_scheme(scheme));
-        let (scheme, authority) =
-            parts.ok_or("expected an origin with its scheme, such as `https://app.example`")?;
-        if authority.contains(['/', '?', '#']) {
-            return Err(
-                "an origin has no path, not even `/`; remove everything after the host and port".to_owned()
-            );
-        }
-        let scheme = format!("{}://", scheme.to_ascii_lowercase());
+        let (scheme, authority) = scheme_and_authority(text)?;
         let (host, port) = host_and_port(&scheme, authority)?;
         Ok(match host {
             HostPattern::Exact(host) => Self::Exact(format!("{scheme}{host}{port}").into()),
@@ -92,6 +80,21 @@ impl fmt::Display for OriginPattern {
             Self::OneLabel { scheme, suffix } => write!(f, "{scheme}*{suffix}"),
         }
     }
+}
+
+/// Splits an origin into its scheme, in lower case and with `://`, and the rest.
+fn scheme_and_authority(origin: &str) -> Result<(String, &str), &'static str> {
+    let parts = origin.split_once("://").filter(|(scheme, _)| is_scheme(scheme));
+    let (scheme, authority) =
+        parts.ok_or("expected an origin with its scheme, such as `https://app.example`")?;
+    if authority.contains(['/', '?', '#']) {
+        return Err("an origin has no path, not even `/`; remove everything after the host and port");
+    }
+    Ok((format!("{}://", scheme.to_ascii_lowercase()), authority))
+}
+
+fn is_scheme(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
 }
 
 /// Returns the host, and the port with its colon unless it is the default, which browsers omit.

@@ -1,0 +1,148 @@
+//! A tenant, and the selection of its rules and pools for a request.
+
+use std::sync::Arc;
+
+use super::{
+    AddressMask, Budget, Claim, Content, ContentRule, DocumentVersion, Gate, Permission, Pool, PoolIndex,
+    PoolName, RequestLimits, Residency, Route, TenantId, TrafficSplit,
+};
+use crate::{RegionIndex, RegionSet};
+
+/// The validated document of one tenant.
+#[derive(Debug, Clone)]
+pub struct Tenant {
+    /// Its id.
+    pub id: TenantId,
+    /// The document's version.
+    pub version: DocumentVersion,
+    /// The claims that its requests are recognised by, as written.
+    pub claims: Vec<Claim>,
+    /// Where it may be served, for requests that no route matches.
+    pub residency: Residency,
+    /// Rules for some of its paths, longest path prefix first.
+    pub routes: Vec<Route>,
+    /// Its unnamed pools, at most one for each region, ordered by region: for requests that no content
+    /// rule matches.
+    pub pools: Vec<(RegionIndex, Pool)>,
+    /// The regions with an unnamed pool.
+    pub pool_regions: RegionSet,
+    /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules.
+    pub named: Vec<NamedPools>,
+    /// The rules that select pools; the first match applies.
+    pub content: Vec<ContentRule>,
+    /// Whether responses may have the header `x-graticule-region`.
+    pub expose_region: bool,
+    /// Whether HTTP requests are redirected to HTTPS.
+    pub redirect_http: bool,
+    /// Whether informational responses (1xx) of backends are forwarded.
+    pub informational: bool,
+    /// The limits for each of its requests.
+    pub limits: RequestLimits,
+    /// Its budgets, ordered by name.
+    pub budgets: Vec<Budget>,
+    /// How much of client addresses may be recorded, where requests may be recorded at all.
+    pub addresses: AddressMask,
+    /// Its request policies, if it has any.
+    pub gate: Option<Arc<Gate>>,
+}
+
+impl Tenant {
+    /// Creates a tenant without claims and pools, with the same rules for all clients and the defaults
+    /// of documents.
+    pub fn of(id: TenantId, permission: Permission) -> Self {
+        Self {
+            id,
+            version: DocumentVersion(1),
+            claims: Vec::new(),
+            residency: Residency::for_all_clients(permission),
+            routes: Vec::new(),
+            pools: Vec::new(),
+            pool_regions: RegionSet::EMPTY,
+            named: Vec::new(),
+            content: Vec::new(),
+            expose_region: false,
+            redirect_http: false,
+            informational: false,
+            limits: RequestLimits::default(),
+            budgets: Vec::new(),
+            addresses: AddressMask::Network,
+            gate: None,
+        }
+    }
+
+    /// Returns the rules for `path`: those of the longest matching route, otherwise the general ones.
+    pub(crate) fn residency_for(&self, path: &str) -> &Residency {
+        let route = self.routes.iter().find(|route| route.path_prefix.matches(path));
+        route.map_or(&self.residency, |route| &route.residency)
+    }
+
+    /// Returns whether the same rules apply to a request under its own path and under each of the
+    /// `alternatives`.
+    pub(crate) fn rules_agree(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
+        let rules = |path: &str| (self.residency_for(path), self.split_for(&Content { path, ..*content }));
+        alternatives.iter().all(|path| rules(path) == rules(content.path))
+    }
+
+    /// Maximum number of pool names of a tenant.
+    pub const NAMED_POOLS_MAX: usize = 16;
+
+    /// Returns the unnamed pool in `region`.
+    pub fn pool(&self, region: RegionIndex) -> Option<&Pool> {
+        self.pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
+    }
+
+    /// Returns the pool at `index` in `region`.
+    pub fn pool_at(&self, region: RegionIndex, index: PoolIndex) -> Option<&Pool> {
+        let Some(named) = index.named() else { return self.pool(region) };
+        let pools = &self.named.get(named)?.pools;
+        pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
+    }
+
+    /// Returns the regions that have a pool and are permitted for some request.
+    pub(crate) fn served_in(&self) -> RegionSet {
+        let pools = self.pool_indexes().map(|index| self.regions_of(index));
+        self.permitted_regions().intersection(pools.fold(RegionSet::EMPTY, RegionSet::union))
+    }
+
+    /// Returns the regions that are permitted for some request.
+    pub(crate) fn permitted_regions(&self) -> RegionSet {
+        let rules = self.routes.iter().map(|route| &route.residency).chain([&self.residency]);
+        rules.map(Residency::reach).fold(RegionSet::EMPTY, RegionSet::union)
+    }
+
+    /// Returns every pool index of this tenant, the unnamed pool first.
+    pub fn pool_indexes(&self) -> impl Iterator<Item = PoolIndex> {
+        (0..=self.named.len()).map(|at| PoolIndex(at as u8))
+    }
+
+    /// Returns the regions that have a pool at `index`.
+    pub(crate) fn regions_of(&self, index: PoolIndex) -> RegionSet {
+        match index.named() {
+            None => self.pool_regions,
+            Some(named) => self.named.get(named).map_or(RegionSet::EMPTY, |named| named.regions),
+        }
+    }
+
+    /// Returns the name of the pools at `index`; `None` for the unnamed ones.
+    pub fn pool_name(&self, index: PoolIndex) -> Option<&PoolName> {
+        self.named.get(index.named()?).map(|named| &named.name)
+    }
+
+    /// Returns the pools for a request with their shares: those of the first content rule that matches
+    /// it, otherwise the unnamed pool.
+    pub(crate) fn split_for(&self, content: &Content<'_>) -> &TrafficSplit {
+        let rule = self.content.iter().find(|rule| rule.condition.matches(content));
+        rule.map_or(TrafficSplit::UNNAMED, |rule| &rule.split)
+    }
+}
+
+/// The pools with one name.
+#[derive(Debug, Clone)]
+pub struct NamedPools {
+    /// The name.
+    pub name: PoolName,
+    /// The pools, at most one for each region, ordered by region.
+    pub pools: Vec<(RegionIndex, Pool)>,
+    /// The regions with such a pool.
+    pub regions: RegionSet,
+}
