@@ -1,65 +1,16 @@
-//! Errors and warnings about documents, with their location and help.
+//! Collects the errors and warnings about a document, with their location and help.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 
 use super::suggestions::nearest;
 
-/// An error or warning for the author of a document.
-///
-/// Displayed in the style of compilers: `fleet.toml:12:7: error: unknown key ...`, followed by a line
-/// with help.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Diagnostic {
-    /// The name of the file, as in its [`Source`](super::Source), or of the variable or flag.
-    pub file: String,
-    /// The line, from 1; 0 for the whole file.
-    pub line: u32,
-    /// The column in characters, from 1; 0 for the whole file.
-    pub column: u32,
-    /// Whether it prevents the document from being used.
-    pub severity: Severity,
-    /// The problem.
-    pub message: String,
-    /// The suggested solution.
-    pub help: Option<String>,
-}
+mod diagnostic;
+mod location;
 
-/// The severity of a diagnostic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// The document cannot be used.
-    Error,
-    /// The document is used, but probably contains a mistake.
-    Warning,
-}
-
-/// A location in a document or its overrides.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Location {
-    /// The whole document.
-    Document,
-    /// A character of the text. Lines and columns start at 1.
-    Text {
-        /// The line.
-        line: u32,
-        /// The column, in characters.
-        column: u32,
-    },
-    /// The override at this position of [`Diagnostics::overridden`].
-    Override(usize),
-}
-
-/// A value with its location.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Located<T> {
-    /// The value.
-    pub value: T,
-    /// The location.
-    pub location: Location,
-}
+pub use diagnostic::{Diagnostic, Severity};
+pub use location::{Located, Location};
 
 /// The diagnostics of one document while it is checked.
 #[derive(Debug)]
@@ -198,18 +149,10 @@ impl Diagnostics {
         if found.broken_lines.contains(&line) || found.diagnostics.len() > DIAGNOSTICS_MAX {
             return;
         }
-        let message = visible(message);
-        let diagnostic = if found.diagnostics.len() == DIAGNOSTICS_MAX {
-            found.errors += 1;
-            let message = format!("more than {DIAGNOSTICS_MAX} diagnostics; the rest is not shown");
-            // The last place with a diagnostic, so that this one comes last.
-            let places = found.diagnostics.iter().map(|diagnostic| (diagnostic.line, diagnostic.column));
-            let (line, column) = places.max().unwrap_or_default();
-            Diagnostic { file, line, column, severity: Severity::Error, message, help: None }
-        } else {
-            Diagnostic { file, line, column, severity, message, help }
-        };
-        found.diagnostics.push(diagnostic);
+        if found.diagnostics.len() == DIAGNOSTICS_MAX {
+            return found.add_limit_notice(file);
+        }
+        found.diagnostics.push(Diagnostic { file, line, column, severity, message: visible(message), help });
     }
 
     /// Returns the file, line and column of a location, as shown in diagnostics.
@@ -224,46 +167,21 @@ impl Diagnostics {
     }
 }
 
-impl Diagnostic {
-    /// Returns whether it prevents the document from being used.
-    pub fn is_error(&self) -> bool {
-        self.severity == Severity::Error
-    }
-}
-
-impl fmt::Display for Diagnostic {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.file)?;
-        if self.line > 0 {
-            write!(f, ":{}:{}", self.line, self.column)?;
-        }
-        write!(f, ": {}: {}", self.severity, self.message)?;
-        self.help.iter().try_for_each(|help| write!(f, "\n  help: {help}"))
-    }
-}
-
-impl fmt::Display for Severity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Error => "error",
-            Self::Warning => "warning",
-        })
-    }
-}
-
-impl<T> Located<T> {
-    /// Converts the value, and keeps its location.
-    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Located<U> {
-        Located { value: change(self.value), location: self.location }
-    }
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Text { line, column } => write!(f, "{line}:{column}"),
-            Self::Document | Self::Override(_) => Ok(()),
-        }
+impl Found {
+    /// Adds the error that there are too many diagnostics, at the last place that has one, so that it comes last.
+    fn add_limit_notice(&mut self, file: String) {
+        let message = format!("more than {DIAGNOSTICS_MAX} diagnostics; the rest is not shown");
+        let places = self.diagnostics.iter().map(|diagnostic| (diagnostic.line, diagnostic.column));
+        let (line, column) = places.max().unwrap_or_default();
+        self.errors += 1;
+        self.diagnostics.push(Diagnostic {
+            file,
+            line,
+            column,
+            severity: Severity::Error,
+            message,
+            help: None,
+        });
     }
 }
 

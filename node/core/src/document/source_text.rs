@@ -19,16 +19,7 @@ impl<'s> Text<'s> {
     /// Decodes the text of `source`. Reports an error and returns `None` if it is unreadable, too large
     /// or not text.
     pub fn of(source: &'s Source, diagnostics: &Diagnostics) -> Option<Self> {
-        if let Some(why) = &source.unread {
-            diagnostics.error(Location::Document, format!("cannot be read: {why}"));
-            return None;
-        }
-        if source.text.len() > Source::BYTES_MAX {
-            let message = format!(
-                "{} bytes are over the limit of {} for one document",
-                source.text.len(),
-                Source::BYTES_MAX
-            );
+        if let Some(message) = why_unusable(source) {
             diagnostics.error(Location::Document, message);
             return None;
         }
@@ -86,6 +77,15 @@ impl<'s> Text<'s> {
         let before = self.chars_before.get(block).copied().unwrap_or_default();
         before + chars(self.whole.as_bytes().get(block * BLOCK_BYTES..offset).unwrap_or_default())
     }
+}
+
+/// Returns the error for a source that is unreadable or too large.
+fn why_unusable(source: &Source) -> Option<String> {
+    if let Some(why) = &source.unread {
+        return Some(format!("cannot be read: {why}"));
+    }
+    let (bytes, limit) = (source.text.len(), Source::BYTES_MAX);
+    (bytes > limit).then(|| format!("{bytes} bytes are over the limit of {limit} for one document"))
 }
 
 fn chars(bytes: &[u8]) -> usize {

@@ -6,13 +6,17 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-use graticule_geo::Country;
 use http::HeaderValue;
 
 use super::diagnostics::{Diagnostics, Located, Location, listed, shortened};
 use super::look_alike::in_text;
 use super::suggestions::nearest;
 use super::toml_tree::{Node, Value};
+
+mod countries;
+
+pub(crate) use countries::warn_if_unassigned;
+pub use countries::{assigned_country, country, intended_country};
 
 /// Reads a string of at most 4,096 bytes.
 pub fn text(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
@@ -37,50 +41,6 @@ pub fn expecting<T: FromStr>(expected: &str) -> impl Fn(&Diagnostics, &Node) -> 
             diagnostics.error_with_optional_help(node.location, message, in_text(text));
         }
         parsed
-    }
-}
-
-/// Reads a country code. Warns if no country has it.
-pub fn country(diagnostics: &Diagnostics, node: &Node) -> Option<Country> {
-    country_code(diagnostics, node)
-        .inspect(|country| warn_if_unassigned(diagnostics, node.location, *country))
-}
-
-/// Reads a country code. Reports an error if no country has it.
-pub fn assigned_country(diagnostics: &Diagnostics, node: &Node) -> Option<Country> {
-    let country = country_code(diagnostics, node)?;
-    if country.is_assigned() {
-        return Some(country);
-    }
-    diagnostics.error_with(node.location, format!("no country has the code `{country}`"), SEE_CODES);
-    None
-}
-
-fn country_code(diagnostics: &Diagnostics, node: &Node) -> Option<Country> {
-    let text = borrowed_text(diagnostics, node)?;
-    if let Some(code) = intended_country(text) {
-        let message = format!("`{}` is no country code of ISO 3166-1", shortened(text));
-        diagnostics.error_with(node.location, message, format!("did you mean `{code}`?"));
-        return None;
-    }
-    parsed(diagnostics, node)
-}
-
-/// Warns about a code that no country has, because a rule for it matches no client.
-pub(crate) fn warn_if_unassigned(diagnostics: &Diagnostics, location: Location, country: Country) {
-    if !country.is_assigned() {
-        let message = format!("no country has the code `{country}`");
-        diagnostics.warn(location, message, SEE_CODES);
-    }
-}
-
-/// Returns the code that was probably meant: for codes that the EU uses and ISO does not, and for
-/// lower-case letters.
-pub fn intended_country(text: &str) -> Option<String> {
-    match text.to_ascii_uppercase().as_str() {
-        "UK" => Some("GB".to_owned()),
-        "EL" => Some("GR".to_owned()),
-        upper => (upper != text && upper.parse::<Country>().is_ok()).then(|| upper.to_owned()),
     }
 }
 
@@ -291,8 +251,6 @@ pub(super) fn shown_duration(duration: Duration) -> String {
 
 /// Units of durations in milliseconds, the largest first.
 const UNITS: [(&str, u64); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
-
-const SEE_CODES: &str = "see ISO 3166-1 for the codes of countries";
 
 /// The example in the help for malformed durations, unless it is out of range.
 const EXAMPLE: Duration = Duration::from_secs(90);
