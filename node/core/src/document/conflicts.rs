@@ -115,26 +115,24 @@ fn shared_host(
     location: Location,
 ) -> Option<Conflict> {
     let tenant = &tenants[at];
-    let conflict = |second: usize, message: String, help: String| Conflict {
-        first: second,
-        second: at,
-        diagnostic: tenant.error(location, message, help),
-    };
-    for claim in tenant.claims {
+    tenant.claims.iter().find_map(|claim| {
         let Some(host) = &claim.value.host else {
             let message = "`receive = \"allowed\"` for a tenant that is not known by host".to_owned();
-            return Some(conflict(at, message, format!("add `host` to the match at {}", claim.location)));
+            let help = format!("add `host` to the match at {}", claim.location);
+            return Some(Conflict {
+                first: at,
+                second: at,
+                diagnostic: tenant.error(location, message, help),
+            });
         };
-        if let Some((other, theirs)) = overlapping(hosts, host, at) {
-            let message = format!(
-                "`receive = \"allowed\"`, but tenant `{}` shares the host `{host}` of tenant `{}`",
-                tenants[other].id.value, tenant.id.value
-            );
-            let help = format!("see {}:{}: give it a host of its own", tenants[other].file, theirs.location);
-            return Some(conflict(other, message, help));
-        }
-    }
-    None
+        let (first, theirs) = overlapping(hosts, host, at)?;
+        let (other, own) = (&tenants[first].id.value, &tenant.id.value);
+        let message = format!(
+            "`receive = \"allowed\"`, but tenant `{other}` shares the host `{host}` of tenant `{own}`"
+        );
+        let help = format!("see {}:{}: give it a host of its own", tenants[first].file, theirs.location);
+        Some(Conflict { first, second: at, diagnostic: tenant.error(location, message, help) })
+    })
 }
 
 /// Returns a claim of a tenant other than `at` that matches some of the hosts that `host` matches.

@@ -53,16 +53,19 @@ pub(super) struct FleetNames {
 /// Reads a fleet document.
 pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
     let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
-    let Some(table) = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS)) else {
-        return FleetParseResult::default();
-    };
+    let table = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS));
+    table.map_or_else(FleetParseResult::default, |table| read_table(&table))
+}
+
+fn read_table(table: &Table<'_>) -> FleetParseResult {
+    let diagnostics = table.diagnostics();
     let version = table.required("version", integer(1..=i64::MAX));
     let mesh = table.required("mesh", parsed);
-    let regions = region::read(diagnostics, &table);
-    let sets = sets(diagnostics, &table);
+    let regions = region::read(table);
+    let sets = sets(table);
     let revoked = table.or("revoked", Vec::new(), list(FleetDocument::REVOKED_MAX, parsed));
     let revoked = distinct(diagnostics, revoked, NodeName::as_str);
-    let signers = signers::read(diagnostics, &table);
+    let signers = signers::read(table);
 
     let written = regions.iter().map(|region| (&region.name, &region.labels));
     let names = (!diagnostics.has_syntax_errors())
@@ -77,7 +80,8 @@ pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResu
     FleetParseResult { document, version: version_location, names }
 }
 
-fn sets(diagnostics: &Diagnostics, table: &Table<'_>) -> CountrySets {
+fn sets(table: &Table<'_>) -> CountrySets {
+    let diagnostics = table.diagnostics();
     let written = table.or("sets", &[][..], entries);
     let written = at_most(diagnostics, written, FleetDocument::SETS_MAX, "sets");
     let set = |entry: &Entry| {

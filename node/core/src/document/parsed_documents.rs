@@ -73,15 +73,10 @@ impl ParsedDocuments {
     /// Reports an error if the fleet document is older than the active one.
     pub(super) fn reject_older_fleet(&self, active: &FleetDocument) {
         let Some(new) = &self.fleet.document else { return };
-        let (old, new) = (active.fleet().version, new.fleet().version);
-        if new < old {
-            let what = "the fleet document";
-            report_lower_version(
-                &self.fleet_diagnostics,
-                self.fleet.version.unwrap_or(Location::Document),
-                what,
-                (old, new),
-            );
+        let change = VersionChange { active: active.fleet().version, new: new.fleet().version };
+        if change.is_decrease() {
+            let location = self.fleet.version.unwrap_or(Location::Document);
+            self.fleet_diagnostics.error_with(location, change.message("the fleet document"), change.help());
         }
     }
 
@@ -126,15 +121,12 @@ impl ParsedTenant {
     ) -> Self {
         let diagnostics = Diagnostics::new(&source.name);
         let reading = tenant::read(source, &diagnostics, files);
-        if let (Some(document), Some(names)) = (&reading.document, names) {
+        let document = reading.document.as_deref();
+        if let Some((document, names)) = document.zip(names) {
             check_names(document, names, &diagnostics);
         }
-        let tenant = match (&reading.document, fleet) {
-            (Some(document), Some(fleet)) if !diagnostics.has_errors() => {
-                Some(resolve(document, fleet, &diagnostics))
-            }
-            _ => None,
-        };
+        let valid = document.zip(fleet).filter(|_| !diagnostics.has_errors());
+        let tenant = valid.map(|(document, fleet)| resolve(document, fleet, &diagnostics));
         let tenant = tenant.filter(|_| !diagnostics.has_errors()).map(Arc::new);
         Self {
             file: Arc::clone(diagnostics.file()),
@@ -159,23 +151,18 @@ impl ParsedTenant {
     /// Adds an error to `found` if it is, and a warning if its contents differ under the same version.
     pub(super) fn reject_if_older(&self, active: &TenantDocument, found: &mut Vec<Diagnostic>) -> bool {
         let Some(new) = &self.reading.document else { return false };
-        let (old, newer) = (active.version(), new.version());
-        let diagnostics = Diagnostics::new(&self.file);
-        if newer < old {
-            let what = format!("tenant `{}`", new.id());
-            report_lower_version(&diagnostics, new.version.location, &what, (old, newer));
-        } else if newer == old && new.digest() != active.digest() && !new.has_text_of(active) {
-            diagnostics.warn(
-                new.version.location,
-                format!("other contents under version {} of tenant `{}`, which is in force", old.0, new.id()),
-                format!(
-                    "nodes with the one and with the other cannot be told apart by version: write `version = {}`",
-                    old.0.saturating_add(1)
-                ),
-            );
+        let change = VersionChange { active: active.version(), new: new.version() };
+        let (diagnostics, what) = (Diagnostics::new(&self.file), || format!("tenant `{}`", new.id()));
+        if change.is_decrease() {
+            diagnostics.error_with(new.version.location, change.message(&what()), change.help());
+        } else if change.new == change.active && new.digest() != active.digest() && !new.has_text_of(active) {
+            let message =
+                format!("other contents under version {} of {}, which is in force", change.active.0, what());
+            let problem = "nodes with the one and with the other cannot be told apart by version";
+            diagnostics.warn(new.version.location, message, format!("{problem}: {}", change.remedy()));
         }
         found.extend(diagnostics.into_diagnostics());
-        newer < old
+        change.is_decrease()
     }
 
     fn order(&self) -> (Option<&str>, &str) {
@@ -183,16 +170,29 @@ impl ParsedTenant {
     }
 }
 
-/// Reports that the version of `what` is `new`, which is lower than the active version `old`.
-fn report_lower_version(
-    diagnostics: &Diagnostics,
-    location: Location,
-    what: &str,
-    (old, new): (DocumentVersion, DocumentVersion),
-) {
-    diagnostics.error_with(
-        location,
-        format!("version {} of {what} is lower than version {}, which is in force", new.0, old.0),
-        format!("versions only rise: write `version = {}`", old.0.saturating_add(1)),
-    );
+/// The versions of the active document and of the one that is to replace it.
+#[derive(Clone, Copy)]
+struct VersionChange {
+    active: DocumentVersion,
+    new: DocumentVersion,
+}
+
+impl VersionChange {
+    fn is_decrease(self) -> bool {
+        self.new < self.active
+    }
+
+    /// Returns the error for a decrease of the version of `what`.
+    fn message(self, what: &str) -> String {
+        format!("version {} of {what} is lower than version {}, which is in force", self.new.0, self.active.0)
+    }
+
+    /// Returns the help for a decrease.
+    fn help(self) -> String {
+        format!("versions only rise: {}", self.remedy())
+    }
+
+    fn remedy(self) -> String {
+        format!("write `version = {}`", self.active.0.saturating_add(1))
+    }
 }

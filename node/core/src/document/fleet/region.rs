@@ -26,7 +26,8 @@ pub(super) struct PartialRegion {
 }
 
 /// Reads the regions of a fleet document, ordered by name.
-pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>) -> Vec<PartialRegion> {
+pub(super) fn read(table: &Table<'_>) -> Vec<PartialRegion> {
+    let diagnostics = table.diagnostics();
     let written = table.required("regions", entries).map_or(&[][..], |at| at.value);
     if let (Some(entry), []) = (table.entry("regions"), written) {
         diagnostics.error_with(

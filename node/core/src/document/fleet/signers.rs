@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use crate::document::canonical::Canonical;
-use crate::document::diagnostics::Diagnostics;
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use crate::document::toml_tree::Entry;
 use crate::document::value_readers::{boolean, distinct, list, parsed};
 use crate::policy::{Signer, TenantId};
 
 /// Reads the table of signers, ordered by name.
-pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>) -> Vec<Signer> {
+pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
+    let diagnostics = table.diagnostics();
     let written = table.or("signers", &[][..], entries);
     let written = at_most(diagnostics, written, SIGNERS_MAX, "signers");
     let mut keys = BTreeSet::new();

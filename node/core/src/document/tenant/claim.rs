@@ -1,5 +1,6 @@
 //! `[[match]]`: how requests for a tenant are recognised.
 
+use std::borrow::Cow;
 use std::net::Ipv6Addr;
 
 use http::HeaderName;
@@ -17,7 +18,8 @@ use crate::path;
 use crate::policy::{Claim, HeaderClaim, HostPattern, HostPatternError, PathPrefix};
 
 /// Reads every `[[match]]`, and returns a claim for each of its hosts.
-pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>) -> Vec<Located<Claim>> {
+pub(super) fn read(table: &Table<'_>) -> Vec<Located<Claim>> {
+    let diagnostics = table.diagnostics();
     let written =
         table.required("match", |diagnostics, node| tables(diagnostics, node, TenantDocument::CLAIMS_MAX));
     let Some(Located { value: nodes, location }) = written else {
@@ -46,19 +48,13 @@ fn read_match(diagnostics: &Diagnostics, node: &Node) -> Vec<Located<Claim>> {
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
     let header = table.optional("header", HeaderClaim::read).map(|at| at.value);
     let written = |key| table.entry(key).is_some();
-    if !KEYS.iter().flat_map(Key::names).any(written) {
-        diagnostics.error_with(
-            node.location,
-            "this matches every request",
-            "add `host`, `path_prefix` or `header`",
-        );
-    }
+    report_if_unconditional(&table);
     // An invalid condition must not result in a claim for all requests.
     let partly_wrong =
         (written("path_prefix") && path_prefix.is_none()) || (written("header") && header.is_none());
     let claim =
         |host: Option<HostPattern>| Claim { host, path_prefix: path_prefix.clone(), header: header.clone() };
-    match hosts(diagnostics, &table) {
+    match hosts(&table) {
         _ if partly_wrong => Vec::new(),
         Some(hosts) => hosts.into_iter().map(|at| at.map(|host| claim(Some(host)))).collect(),
         None if path_prefix.is_none() && header.is_none() => Vec::new(),
@@ -66,8 +62,16 @@ fn read_match(diagnostics: &Diagnostics, node: &Node) -> Vec<Located<Claim>> {
     }
 }
 
+fn report_if_unconditional(table: &Table<'_>) {
+    if KEYS.iter().flat_map(Key::names).all(|key| table.entry(key).is_none()) {
+        let help = "add `host`, `path_prefix` or `header`";
+        table.diagnostics().error_with(table.location, "this matches every request", help);
+    }
+}
+
 /// Reads `host` and `hosts`. Returns `None` if neither is present.
-fn hosts(diagnostics: &Diagnostics, table: &Table<'_>) -> Option<Vec<Located<HostPattern>>> {
+fn hosts(table: &Table<'_>) -> Option<Vec<Located<HostPattern>>> {
+    let diagnostics = table.diagnostics();
     if let (Some(_), Some(many)) = (table.entry("host"), table.entry("hosts")) {
         diagnostics.error_with(many.location, "`host` and `hosts` in one match", "put every host in `hosts`");
     }
@@ -101,31 +105,34 @@ fn host(diagnostics: &Diagnostics, node: &Node) -> Option<HostPattern> {
 /// normalized form.
 pub(in crate::document) fn path_prefix(diagnostics: &Diagnostics, node: &Node) -> Option<PathPrefix> {
     let written = text(diagnostics, node)?;
-    let plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}".contains(&byte);
-    let mut segments = written.split('/').skip(1).peekable();
-    let dots_or_empty =
-        std::iter::from_fn(|| segments.next().map(|segment| (segment, segments.peek().is_none())))
-            .any(|(segment, last)| matches!(segment, "." | "..") || (segment.is_empty() && !last));
-    let message = if !written.starts_with('/') {
-        "expected a path that begins with `/`"
+    let report =
+        |problem| diagnostics.error(node.location, format!("{problem}, found `{}`", shortened(&written)));
+    let normalized = normalized_prefix(&written).map_err(report).ok()?;
+    warn_about_star(diagnostics, node.location, &written);
+    PathPrefix::new(&normalized)
+}
+
+/// Returns the normalized form of a path prefix, or what is wrong with it.
+fn normalized_prefix(written: &str) -> Result<Cow<'_, str>, &'static str> {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}".contains(&byte);
+    if !written.starts_with('/') {
+        Err("expected a path that begins with `/`")
     } else if written.len() > PATH_PREFIX_BYTES_MAX {
-        "a path prefix of more than 512 bytes"
-    } else if !written.bytes().all(plain) {
-        "expected a path as it is sent: no spaces, `?`, `#` or letters outside of ASCII (percent-encode them)"
-    } else if dots_or_empty {
-        "expected a path without empty segments, `.` and `..`"
+        Err("a path prefix of more than 512 bytes")
+    } else if !written.bytes().all(is_plain) {
+        Err(
+            "expected a path as it is sent: no spaces, `?`, `#` or letters outside of ASCII (percent-encode them)",
+        )
+    } else if written.contains("//") || written.split('/').any(|segment| matches!(segment, "." | "..")) {
+        Err("expected a path without empty segments, `.` and `..`")
     } else if written.contains(';') || written.to_ascii_lowercase().contains("%3b") {
-        "expected a path without `;`: parameters of a segment are not matched"
-    } else if let Some(readings) =
-        path::read(&written).ok().filter(|readings| readings.alternatives.is_empty())
-    {
-        warn_about_star(diagnostics, node.location, &written);
-        return PathPrefix::new(&readings.path);
+        Err("expected a path without `;`: parameters of a segment are not matched")
     } else {
-        "expected a path without escapes that are malformed or stand for `.`, `..`, NUL or a backslash"
-    };
-    diagnostics.error(node.location, format!("{message}, found `{}`", shortened(&written)));
-    None
+        let unambiguous = path::read(written).ok().filter(|readings| readings.alternatives.is_empty());
+        let problem =
+            "expected a path without escapes that are malformed or stand for `.`, `..`, NUL or a backslash";
+        unambiguous.map(|readings| readings.path).ok_or(problem)
+    }
 }
 
 /// Warns about a `*`, which is a wildcard in other gateways but a literal character here.
@@ -155,27 +162,18 @@ settings! {
 
 fn header_name(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderName> {
     let written = text(diagnostics, node)?;
-    let name = HeaderName::from_bytes(written.as_bytes()).ok();
-    match name {
-        Some(name) if HOP_HEADERS.contains(&name.as_str()) => {
-            diagnostics
-                .error(node.location, format!("`{name}` belongs to one connection and cannot be matched"));
-            None
+    let (message, help) = match HeaderName::from_bytes(written.as_bytes()) {
+        Ok(name) if HOP_HEADERS.contains(&name.as_str()) => {
+            (format!("`{name}` belongs to one connection and cannot be matched"), None)
         }
-        Some(name) if name == http::header::HOST => {
-            diagnostics.error_with(
-                node.location,
-                "`host` is not matched as a header",
-                "use `host = \"..\"` of the match",
-            );
-            None
+        Ok(name) if name == http::header::HOST => {
+            ("`host` is not matched as a header".to_owned(), Some("use `host = \"..\"` of the match"))
         }
-        Some(name) => Some(name),
-        None => {
-            diagnostics.error(node.location, format!("`{}` is no header name", shortened(&written)));
-            None
-        }
-    }
+        Ok(name) => return Some(name),
+        Err(_) => (format!("`{}` is no header name", shortened(&written)), None),
+    };
+    diagnostics.error_with_optional_help(node.location, message, help.map(str::to_owned));
+    None
 }
 
 /// Returns the canonical encoding of a claim.

@@ -9,19 +9,22 @@ use crate::document::diagnostics::{Diagnostics, Located, Location, shortened};
 use crate::document::settings::{required, settings};
 use crate::document::table_reader::{Key, Table, entries, keys, name, tables};
 use crate::document::toml_tree::{Entry, Node};
-use crate::document::value_readers::{integer, list, parsed, text};
+use crate::document::value_readers::{count, parsed, text, values};
 use crate::policy::{ContentCondition, CookieClaim, HeaderClaim, PoolName, QueryClaim};
 
 /// A content rule as written in the document.
 #[derive(Debug, Clone)]
 pub(in crate::document) struct RawContentRule {
     pub(in crate::document) condition: ContentCondition,
-    /// Pools with their weights; `None` stands for the unnamed pool.
-    pub(in crate::document) shares: Vec<(Option<PoolName>, u32)>,
+    pub(in crate::document) shares: Vec<Share>,
 }
 
+/// A pool with its weight; `None` stands for the unnamed pool.
+type Share = (Option<PoolName>, u32);
+
 /// Reads every `[[content]]`. Only pools in `known` are accepted.
-pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>, known: &[&PoolName]) -> Vec<RawContentRule> {
+pub(super) fn read(table: &Table<'_>, known: &[&PoolName]) -> Vec<RawContentRule> {
+    let diagnostics = table.diagnostics();
     let nodes = table.or("content", Vec::new(), |diagnostics, node| {
         tables(diagnostics, node, TenantDocument::CONTENT_RULES_MAX)
     });
@@ -43,23 +46,14 @@ pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>, known: &[&PoolN
 
 fn rule(diagnostics: &Diagnostics, node: &Node, known: &[&PoolName]) -> Option<RawContentRule> {
     let table = Table::open(diagnostics, node, KEYS)?;
-    let (condition, shares) = (condition(&table), shares(diagnostics, &table, known));
+    let (condition, shares) = (condition(&table), ShareReader { table, known }.read());
     Some(RawContentRule { condition: condition?, shares: shares? })
 }
 
 /// Reads `path_prefix`, `methods`, `header`, `query` and `cookie`.
 pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
-    let methods = table.optional("methods", list(METHODS_MAX, method));
-    if let Some(entry) =
-        table.entry("methods").filter(|entry| entry.node.as_list().is_some_and(|items| items.is_empty()))
-    {
-        table.diagnostics().error_with(
-            entry.node.location,
-            "this rule is about no method",
-            "add methods, or leave `methods` out",
-        );
-    }
+    let methods = methods(table);
     let header = table.optional("header", HeaderClaim::read).map(|at| at.value);
     let query = table.optional("query", QueryClaim::read).map(|at| at.value);
     let cookie = table.optional("cookie", CookieClaim::read).map(|at| at.value);
@@ -69,64 +63,78 @@ pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
         || wrong("header", header.is_some())
         || wrong("query", query.is_some())
         || wrong("cookie", cookie.is_some())
-        || wrong("methods", methods.as_ref().is_some_and(|at| !at.value.is_empty()))
+        || wrong("methods", !methods.is_empty())
     {
         return None;
     }
-    let methods = methods.map_or_else(Vec::new, |at| at.value.into_iter().map(|at| at.value).collect());
     Some(ContentCondition { path_prefix, methods, header, query, cookie })
 }
 
-/// Reads `pool` or `split`, exactly one of which must be present.
-fn shares(
-    diagnostics: &Diagnostics,
-    table: &Table<'_>,
-    known: &[&PoolName],
-) -> Option<Vec<(Option<PoolName>, u32)>> {
-    let names = [UNNAMED].into_iter().chain(known.iter().map(|name| name.as_str()));
-    let known_pool = |name: PoolName, location: Location| {
-        if name.as_str() == UNNAMED {
-            return Some(None);
-        }
-        if known.contains(&&name) {
-            return Some(Some(name));
-        }
-        diagnostics.unknown(location, "pool", name.as_str(), names.clone());
-        None
-    };
-    match (table.entry("pool"), table.entry("split")) {
-        (Some(_), Some(split)) => {
-            diagnostics.error_with(
-                split.location,
-                "`pool` and `split` in one rule",
-                "put every pool in `split`",
-            );
-            None
-        }
-        (None, None) => {
-            diagnostics.error_with(
-                table.location,
+/// Reads `methods`, and reports an empty list.
+fn methods(table: &Table<'_>) -> Vec<Method> {
+    let written = table.entry("methods").map(|entry| &entry.node);
+    let methods = table.or("methods", Vec::new(), values(METHODS_MAX, method));
+    if let Some(empty) = written.filter(|node| node.as_list().is_some_and(|items| items.is_empty())) {
+        let help = "add methods, or leave `methods` out";
+        table.diagnostics().error_with(empty.location, "this rule is about no method", help);
+    }
+    methods
+}
+
+/// Reads the pools that one rule sends requests to.
+struct ShareReader<'r> {
+    table: Table<'r>,
+    /// The tenant's named pools.
+    known: &'r [&'r PoolName],
+}
+
+impl ShareReader<'_> {
+    /// Reads `pool` or `split`, exactly one of which must be present.
+    fn read(&self) -> Option<Vec<Share>> {
+        let (location, message, help) = match (self.table.entry("pool"), self.table.entry("split")) {
+            (Some(_), None) => return Some(vec![self.share(self.table.optional("pool", parsed)?, 1)?]),
+            (None, Some(_)) => return self.split(),
+            (Some(_), Some(split)) => {
+                (split.location, "`pool` and `split` in one rule", "put every pool in `split`")
+            }
+            (None, None) => (
+                self.table.location,
                 "this rule sends requests nowhere",
                 "add `pool = \"..\"` or `split = { .. }`",
-            );
-            None
+            ),
+        };
+        self.table.diagnostics().error_with(location, message, help);
+        None
+    }
+
+    fn split(&self) -> Option<Vec<Share>> {
+        let diagnostics = self.table.diagnostics();
+        let Located { value, location } = self.table.optional("split", entries)?;
+        let shares: Vec<_> = value.iter().filter_map(|entry| self.weighted_share(entry)).collect();
+        if !diagnostics.has_errors() && shares.iter().all(|(_, weight)| *weight == 0) {
+            diagnostics.error_with(location, "no pool has a share", "give one a weight above 0");
         }
-        (Some(_), None) => {
-            let Located { value, location } = table.optional("pool", parsed)?;
-            Some(vec![(known_pool(value, location)?, 1)])
+        Some(shares)
+    }
+
+    /// Reads one entry of `split`. Its name is checked even if its weight is invalid.
+    fn weighted_share(&self, entry: &Entry) -> Option<Share> {
+        let weight = count(0..=WEIGHT_MAX)(self.table.diagnostics(), &entry.node);
+        let pool = Located { value: name(self.table.diagnostics(), entry)?, location: entry.location };
+        self.share(pool, weight.unwrap_or_default()).filter(|_| weight.is_some())
+    }
+
+    /// Returns the share of a pool, and reports a pool that the tenant does not have.
+    fn share(&self, pool: Located<PoolName>, weight: u32) -> Option<Share> {
+        if pool.value.as_str() == UNNAMED {
+            return Some((None, weight));
         }
-        (None, Some(_)) => {
-            let Located { value, location } = table.optional("split", entries)?;
-            let share = |entry: &Entry| {
-                let weight = integer(0..=WEIGHT_MAX)(diagnostics, &entry.node);
-                Some((known_pool(name(diagnostics, entry)?, entry.location)?, weight?.unsigned_abs() as u32))
-            };
-            let shares: Vec<_> = value.iter().filter_map(share).collect();
-            if !diagnostics.has_errors() && shares.iter().all(|(_, weight)| *weight == 0) {
-                diagnostics.error_with(location, "no pool has a share", "give one a weight above 0");
-            }
-            Some(shares)
+        if self.known.contains(&&pool.value) {
+            return Some((Some(pool.value), weight));
         }
+        let names = [UNNAMED].into_iter().chain(self.known.iter().map(|name| name.as_str()));
+        self.table.diagnostics().unknown(pool.location, "pool", pool.value.as_str(), names);
+        None
     }
 }
 
@@ -180,9 +188,14 @@ fn cookie_part(forbidden: &'static [u8]) -> impl Fn(&Diagnostics, &Node) -> Opti
 }
 
 impl RawContentRule {
+    /// Returns whether the rule names `pool`, with any weight.
+    pub(super) fn names_pool(&self, pool: &PoolName) -> bool {
+        self.shares.iter().any(|(name, _)| name.as_ref() == Some(pool))
+    }
+
     /// Returns the canonical encoding of the rule.
     pub(super) fn canonical(&self) -> Canonical {
-        let share = |(pool, weight): &(Option<PoolName>, u32)| {
+        let share = |(pool, weight): &Share| {
             Canonical::default()
                 .text(pool.as_ref().map_or(UNNAMED, PoolName::as_str))
                 .number((*weight).into())
@@ -209,7 +222,7 @@ const KEYS: &[Key] = &[keys("path_prefix methods header query cookie pool split"
 const METHODS_MAX: usize = 16;
 const METHOD_BYTES_MAX: usize = 32;
 const PART_BYTES_MAX: usize = 128;
-const WEIGHT_MAX: i64 = 1_000_000;
+const WEIGHT_MAX: u32 = 1_000_000;
 
 #[cfg(test)]
 mod tests;

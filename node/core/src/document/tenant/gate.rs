@@ -3,19 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::route::RouteTable;
 use crate::document::canonical::Canonical;
-use crate::document::diagnostics::{Diagnostics, Located, shortened};
+use crate::document::diagnostics::shortened;
 use crate::document::table_reader::Table;
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::parsed;
-use crate::policy::{Claim, Consumers, Digest, Gate, GateRoute, HostPattern, PathPrefix};
+use crate::policy::{Consumers, Digest, Gate, GateRoute, HostPattern, PathPrefix};
 
 mod access;
 mod ask;
 mod compression;
 mod consumers;
 mod cors;
+mod grants;
 mod headers;
+mod list_file;
 mod networks;
 mod pages;
 mod reader;
@@ -23,6 +26,7 @@ mod route_checks;
 mod routes;
 
 pub(super) use reader::{GateReader, TenantParts};
+use routes::RouteReader;
 
 /// The gate of a document.
 #[derive(Debug, Clone)]
@@ -57,44 +61,37 @@ pub(super) const TENANT_KEYS: &str = "consumers redirect_host";
 pub(super) fn read(
     reader: &GateReader<'_>,
     tenant: &Table<'_>,
-    routes: &[(PathPrefix, Table<'_>)],
+    routes: &[RouteTable<'_>],
 ) -> Option<GateDocument> {
-    let nodes = nodes(tenant, routes);
-    if nodes.is_empty() && tenant.entry("consumers").is_none() {
+    let written = WrittenTables::of(tenant, routes);
+    if written.0.is_empty() && tenant.entry("consumers").is_none() {
         return None;
     }
     let consumers = tenant.or("consumers", Consumers::default(), |_, node| consumers::read(reader, node));
-    if let (Some(entry), None) = (tenant.entry("consumers"), tenant.entry("access")) {
-        let help = "write `access = \"consumers\"` or `access = \"anyone\"` before the first table";
-        reader.diagnostics.error_with(
-            entry.location,
-            "there are consumers, but the tenant has no `access`",
-            help,
-        );
-    }
-    let redirect_host = tenant.optional("redirect_host", |diagnostics, node| {
-        redirect_host(diagnostics, node, reader.tenant.claims)
-    });
-    let (route_tables, (general, routes)) = (routes, routes::read(reader, &consumers, tenant, routes));
-    let digest = |canonical: &dyn Fn(&Node) -> Canonical| {
-        let table = |(name, node): (&TableName, &&Node)| name.canonical().list([canonical(node)]);
-        Canonical::of("gate/1").list(nodes.iter().map(table)).digest()
-    };
+    check_access_is_set(tenant);
+    let redirect_host = tenant.optional("redirect_host", |_, node| redirect_host(reader, node));
+    let (general, read) = RouteReader { reader, consumers: &consumers }.read(tenant, routes);
     let gate = Gate {
-        reserved_headers: reserved_headers(std::iter::once(&general).chain(&routes)),
-        rule_claims: access::claim_names(std::iter::once(&general).chain(&routes)),
+        reserved_headers: reserved_headers(&general, &read),
+        rule_claims: access::claim_names(std::iter::once(&general).chain(&read)),
         redirect_host: redirect_host.map(|host| host.value),
-        digest: digest(&|node| reader.canonical(node)),
+        digest: written.digest(|node| reader.canonical(node)),
         consumers,
         general,
-        routes,
+        routes: read,
     };
-    route_checks::check(&gate, tenant, route_tables, reader.tenant.claims.iter().map(|claim| &claim.value));
-    Some(GateDocument {
-        gate: Arc::new(gate),
-        text_digest: digest(&reader::canonical_text),
-        tables: nodes.iter().map(|(name, node)| (name.clone(), reader.canonical(node).digest())).collect(),
-    })
+    route_checks::check(&gate, tenant, routes, reader.tenant.claims.iter().map(|claim| &claim.value));
+    let text_digest = written.digest(reader::canonical_text);
+    Some(GateDocument { gate: Arc::new(gate), text_digest, tables: written.into_digests(reader) })
+}
+
+/// Reports a tenant that has consumers, but no `access`.
+fn check_access_is_set(tenant: &Table<'_>) {
+    if let (Some(entry), None) = (tenant.entry("consumers"), tenant.entry("access")) {
+        let message = "there are consumers, but the tenant has no `access`";
+        let help = "write `access = \"consumers\"` or `access = \"anyone\"` before the first table";
+        tenant.diagnostics().error_with(entry.location, message, help);
+    }
 }
 
 /// Returns whether the table of a route has a key of the gate.
@@ -107,26 +104,35 @@ fn present<'d>(table: &Table<'d>, own: &'static str) -> impl Iterator<Item = (&'
     SHARED_KEYS.split(' ').chain(own.split(' ')).filter_map(|key| Some((key, &table.entry(key)?.node)))
 }
 
-/// Returns all tables of the gate as they are written.
-fn nodes<'d>(tenant: &Table<'d>, routes: &[(PathPrefix, Table<'d>)]) -> BTreeMap<TableName, &'d Node> {
-    let mut nodes = BTreeMap::new();
-    for (key, node) in present(tenant, TENANT_KEYS) {
-        if key == "consumers" {
-            let consumers = node.as_table().unwrap_or_default();
-            nodes.extend(consumers.iter().map(|entry| (TableName::Consumer(entry.key.clone()), &entry.node)));
-        } else {
-            nodes.insert(TableName::Tenant(key), node);
-        }
+/// All tables of the gate as they are written.
+struct WrittenTables<'d>(BTreeMap<TableName, &'d Node>);
+
+impl<'d> WrittenTables<'d> {
+    fn of(tenant: &Table<'d>, routes: &[RouteTable<'d>]) -> Self {
+        let consumers = tenant.entry("consumers").and_then(|entry| entry.node.as_table()).unwrap_or_default();
+        let consumers = consumers.iter().map(|entry| (TableName::Consumer(entry.key.clone()), &entry.node));
+        let own = present(tenant, TENANT_KEYS).filter(|(key, _)| *key != "consumers");
+        let own = own.map(|(key, node)| (TableName::Tenant(key), node));
+        let of_routes = routes.iter().flat_map(|RouteTable { prefix, table }| {
+            present(table, ROUTE_KEYS).map(|(key, node)| (TableName::Route(prefix.clone(), key), node))
+        });
+        Self(consumers.chain(own).chain(of_routes).collect())
     }
-    for (prefix, route) in routes {
-        nodes.extend(
-            present(route, ROUTE_KEYS).map(|(key, node)| (TableName::Route(prefix.clone(), key), node)),
-        );
+
+    /// Returns the digest of all tables, each encoded by `canonical`.
+    fn digest(&self, canonical: impl Fn(&Node) -> Canonical) -> Digest {
+        let tables = self.0.iter().map(|(name, node)| name.canonical().list([canonical(node)]));
+        Canonical::of("gate/1").list(tables).digest()
     }
-    nodes
+
+    /// Returns the digest of each table, including its files.
+    fn into_digests(self, reader: &GateReader<'_>) -> BTreeMap<TableName, Digest> {
+        self.0.into_iter().map(|(name, node)| (name, reader.canonical(node).digest())).collect()
+    }
 }
 
-fn redirect_host(diagnostics: &Diagnostics, node: &Node, claims: &[Located<Claim>]) -> Option<Box<str>> {
+fn redirect_host(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>> {
+    let (diagnostics, claims) = (reader.diagnostics, reader.tenant.claims);
     let host: HostPattern = parsed(diagnostics, node)?;
     let is_claimed = claims.iter().any(|claim| claim.value.host.as_ref() == Some(&host));
     if let (HostPattern::Exact(name), true) = (&host, is_claimed) {
@@ -139,21 +145,18 @@ fn redirect_host(diagnostics: &Diagnostics, node: &Node, claims: &[Located<Claim
 
 /// Returns the request headers that clients must not send: those that authorizers set, and those with which
 /// some backends let a client replace the method or path that the rules were checked for.
-fn reserved_headers<'g>(routes: impl Iterator<Item = &'g GateRoute> + Clone) -> Vec<Box<str>> {
-    let asks = routes.clone().filter_map(|route| route.ask.as_ref());
+fn reserved_headers(general: &GateRoute, routes: &[GateRoute]) -> Vec<Box<str>> {
+    let all = || std::iter::once(general).chain(routes);
+    let asks = all().filter_map(|route| route.ask.as_ref());
     let mut names: Vec<Box<str>> = asks.flat_map(|ask| ask.table.headers.iter().cloned()).collect();
     // The authorizer needs the client's credentials. It can replace them in its approval.
     names.retain(|name| !["authorization", "cookie"].contains(&&**name));
-    if routes
-        .clone()
-        .filter_map(|route| route.access.as_ref())
-        .any(|access| !access.table.by_method.is_empty())
-    {
+    if all().filter_map(|route| route.access.as_ref()).any(|access| !access.table.by_method.is_empty()) {
         names.extend(["x-http-method-override", "x-http-method", "x-method-override"].map(Into::into));
     }
     let is_guarded =
         |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
-    if routes.skip(1).any(is_guarded) {
+    if routes.iter().any(is_guarded) {
         names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
     }
     names.sort_unstable();

@@ -20,112 +20,110 @@ mod health_check;
 mod resilience;
 mod tls;
 
-pub(super) use canonical::canonical;
+pub(super) use canonical::canonical_by_region;
 
 /// The pools of one name, by region. Boxed, because the map reserves room for eleven entries.
 pub(in crate::document) type ByRegion = BTreeMap<RegionName, Located<Box<Pool>>>;
 
 /// Reads the unnamed pools.
-pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>) -> ByRegion {
-    let written = table.required("pools", entries);
-    if let Some(Located { location, value: [] }) = &written {
-        diagnostics.error_with(
-            *location,
-            "no pool to serve the tenant's requests",
-            "add `[pools.<region>]` with `backends`",
-        );
+pub(super) fn read(document: &Table<'_>) -> ByRegion {
+    let Some(Located { value, location }) = document.required("pools", entries) else {
+        return ByRegion::new();
+    };
+    if value.is_empty() {
+        let help = "add `[pools.<region>]` with `backends`";
+        document.diagnostics().error_with(location, "no pool to serve the tenant's requests", help);
     }
-    written.map_or_else(BTreeMap::new, |at| by_region(diagnostics, at.value, owner(table).as_ref()))
+    PoolReader::of(document).by_region(value)
 }
 
 /// Reads the named pools.
-pub(super) fn read_named(
-    diagnostics: &Diagnostics,
-    table: &Table<'_>,
-) -> BTreeMap<PoolName, Located<ByRegion>> {
-    let written = table.optional("named_pools", entries).map_or(&[][..], |at| at.value);
-    let written = at_most(diagnostics, written, Tenant::NAMED_POOLS_MAX, "names of pools");
-    let read = |entry: &Entry| {
-        let name: PoolName = name(diagnostics, entry)?;
+pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
+    let written = document.or("named_pools", &[][..], entries);
+    let written = at_most(document.diagnostics(), written, Tenant::NAMED_POOLS_MAX, "names of pools");
+    let reader = PoolReader::of(document);
+    written.iter().filter_map(|entry| reader.named(entry)).collect()
+}
+
+/// Reads the pools of one tenant.
+struct PoolReader<'d> {
+    diagnostics: &'d Diagnostics,
+    /// The tenant's id. If it is invalid, that is reported where the id is read.
+    owner: Option<TenantId>,
+}
+
+impl<'d> PoolReader<'d> {
+    fn of(document: &Table<'d>) -> Self {
+        let owner = document.entry("id").and_then(|id| id.node.as_text()?.parse().ok());
+        Self { diagnostics: document.diagnostics(), owner }
+    }
+
+    /// Reads the pools of one name.
+    fn named(&self, entry: &Entry) -> Option<(PoolName, Located<ByRegion>)> {
+        let name: PoolName = name(self.diagnostics, entry)?;
         if name.as_str() == UNNAMED {
-            diagnostics.error_with(
-                entry.location,
-                format!("a pool called `{UNNAMED}`"),
-                "that is what content rules call `[pools]`: choose another name",
-            );
+            let help = "that is what content rules call `[pools]`: choose another name";
+            self.diagnostics.error_with(entry.location, format!("a pool called `{UNNAMED}`"), help);
             return None;
         }
-        let pools = entries(diagnostics, &entry.node)?;
+        let pools = entries(self.diagnostics, &entry.node)?;
         if pools.is_empty() {
-            diagnostics.error_with(
-                entry.location,
-                "no pool of this name",
-                "add `[named_pools.<name>.<region>]`",
-            );
+            let help = "add `[named_pools.<name>.<region>]`";
+            self.diagnostics.error_with(entry.location, "no pool of this name", help);
         }
-        let value = by_region(diagnostics, pools, owner(table).as_ref());
-        Some((name, Located { value, location: entry.location }))
-    };
-    written.iter().filter_map(read).collect()
-}
-
-/// Returns the tenant's id. If it is invalid, that is reported where the id is read.
-fn owner(document: &Table<'_>) -> Option<TenantId> {
-    document.entry("id")?.node.as_text()?.parse().ok()
-}
-
-fn by_region(diagnostics: &Diagnostics, written: &[Entry], tenant: Option<&TenantId>) -> ByRegion {
-    let written = at_most(diagnostics, written, RegionSet::REGIONS_MAX, "pools");
-    written.iter().filter_map(|entry| pool(diagnostics, entry, tenant)).collect()
-}
-
-fn pool(
-    diagnostics: &Diagnostics,
-    entry: &Entry,
-    tenant: Option<&TenantId>,
-) -> Option<(RegionName, Located<Box<Pool>>)> {
-    let name = name(diagnostics, entry);
-    let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let backends = table.required("backends", backend::list).map(|at| at.value);
-    let protocol = table.or("protocol", Protocol::Http1, one_of(PROTOCOLS));
-    let tls =
-        table.optional("tls", |diagnostics, node| tls::read(diagnostics, node, tenant)).map(|at| at.value);
-    let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };
-    let default = Pool::of([]);
-    let balance = balance::read(diagnostics, &table, backends.as_deref().unwrap_or_default());
-    let pool = Pool {
-        check: table
-            .optional("check", |diagnostics, node| health_check::read(diagnostics, node, &transport))
-            .map(|at| at.value),
-        ejection: resilience::ejection(&table),
-        slow_start: slow_start(diagnostics, &table, &balance),
-        balance,
-        limits: table.or("limits", default.limits, PoolLimits::read),
-        retry: table.or("retry", default.retry, RetryRule::read),
-        connect_timeout: table.or("connect_timeout", default.connect_timeout, duration(MILLISECOND..=MINUTE)),
-        response_timeout: table.or(
-            "response_timeout",
-            default.response_timeout,
-            duration(MILLISECOND..=HOUR),
-        ),
-        backends: backends.unwrap_or_default().into_iter().map(|at| at.value).collect(),
-        protocol,
-        tls,
-    };
-    (!pool.backends.is_empty()).then_some(())?;
-    Some((name?, Located { value: Box::new(pool), location: entry.location }))
-}
-
-fn slow_start(diagnostics: &Diagnostics, table: &Table<'_>, balance: &Balance) -> Duration {
-    let written = table.optional("slow_start", duration(MILLISECOND..=HOUR));
-    if let Some(Located { location, .. }) = written.as_ref().filter(|_| balance.hash_key().is_some()) {
-        diagnostics.error_with(
-            *location,
-            "`slow_start` where a key chooses the backend",
-            "leave it out, or use another `balance`",
-        );
+        Some((name, Located { value: self.by_region(pools), location: entry.location }))
     }
-    written.map_or(Duration::ZERO, |at| at.value)
+
+    fn by_region(&self, written: &[Entry]) -> ByRegion {
+        let written = at_most(self.diagnostics, written, RegionSet::REGIONS_MAX, "pools");
+        written.iter().filter_map(|entry| self.in_region(entry)).collect()
+    }
+
+    fn in_region(&self, entry: &Entry) -> Option<(RegionName, Located<Box<Pool>>)> {
+        let region = name(self.diagnostics, entry);
+        let pool = self.pool(&Table::open(self.diagnostics, &entry.node, KEYS)?);
+        let has_backends = !pool.backends.is_empty();
+        has_backends.then_some((region?, Located { value: Box::new(pool), location: entry.location }))
+    }
+
+    fn pool(&self, table: &Table<'_>) -> Pool {
+        let backends = table.required("backends", backend::list).map_or_else(Vec::new, |at| at.value);
+        let protocol = table.or("protocol", Protocol::Http1, one_of(PROTOCOLS));
+        let tls = table.optional("tls", |_, node| tls::read(self.diagnostics, node, self.owner.as_ref()));
+        let (tls, default) = (tls.map(|at| at.value), Pool::of([]));
+        let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };
+        let balance = balance::read(table, &backends);
+        let check = table.optional("check", |_, node| health_check::read(self.diagnostics, node, &transport));
+        Pool {
+            check: check.map(|at| at.value),
+            ejection: resilience::ejection(table),
+            slow_start: slow_start(table, &balance),
+            balance,
+            limits: table.or("limits", default.limits, PoolLimits::read),
+            retry: table.or("retry", default.retry, RetryRule::read),
+            connect_timeout: table.or("connect_timeout", default.connect_timeout, up_to(MINUTE)),
+            response_timeout: table.or("response_timeout", default.response_timeout, up_to(HOUR)),
+            backends: backends.into_iter().map(|at| at.value).collect(),
+            protocol,
+            tls,
+        }
+    }
+}
+
+fn slow_start(table: &Table<'_>, balance: &Balance) -> Duration {
+    let Some(Located { value, location }) = table.optional("slow_start", up_to(HOUR)) else {
+        return Duration::ZERO;
+    };
+    if balance.hash_key().is_some() {
+        let help = "leave it out, or use another `balance`";
+        table.diagnostics().error_with(location, "`slow_start` where a key chooses the backend", help);
+    }
+    value
+}
+
+/// Reads a duration from a millisecond to `max`.
+fn up_to(max: Duration) -> impl Fn(&Diagnostics, &Node) -> Option<Duration> {
+    duration(MILLISECOND..=max)
 }
 
 /// Returns whether a sub-table is disabled by the value `false`.

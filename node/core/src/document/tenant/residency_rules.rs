@@ -1,14 +1,15 @@
 //! `[residency]`: where a tenant's requests may be served, as written in the document.
 
-use graticule_geo::{Place, PlaceError};
+use graticule_geo::Place;
 use graticule_gossip_core::RegionName;
 
 use super::TenantDocument;
+use super::place::{ANYWHERE, place};
 use crate::document::canonical::Canonical;
-use crate::document::diagnostics::{Diagnostics, Located, Location, shortened};
+use crate::document::diagnostics::{Diagnostics, Located, Location};
 use crate::document::table_reader::{Key, Table, key, keys, tables};
 use crate::document::toml_tree::Node;
-use crate::document::value_readers::{intended_country, list, one_of, parsed, text, warn_if_unassigned};
+use crate::document::value_readers::{list, one_of, parsed};
 use crate::policy::Receive;
 
 /// One table of rules.
@@ -78,29 +79,28 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Rules> {
     let by_client: Vec<ClientRule> =
         clients.iter().filter_map(|node| client_rule(diagnostics, node)).collect();
     let home = table.optional("home", parsed);
-    let unknown = if clients.is_empty() {
-        table.optional("unknown", one_of(UNKNOWN))
-    } else {
-        table.required("unknown", one_of(UNKNOWN))
-    };
-    if let Some(Located { location, value: UnknownClientRule::Home }) = &unknown
-        && table.entry("home").is_none()
-    {
-        diagnostics.error_with(
-            *location,
-            "`unknown = \"home\"` without `home`",
-            "add `home = \"..\"` with a region",
-        );
-    }
+    let unknown = unknown_clients(&table, !clients.is_empty());
     let receive = table.optional("receive", one_of(RECEIVE));
     Some(Rules {
         location: node.location,
         other_clients: other_clients?,
         by_client,
         home,
-        unknown: unknown.map_or(UnknownClientRule::Refuse, |at| at.value),
+        unknown,
         exclusive_hosts: receive.filter(|at| at.value == Receive::Allowed).map(|at| at.location),
     })
+}
+
+/// Reads `unknown`, which is required if there are rules by the client's country.
+fn unknown_clients(table: &Table<'_>, is_required: bool) -> UnknownClientRule {
+    let read = one_of(UNKNOWN);
+    let written = if is_required { table.required("unknown", read) } else { table.optional("unknown", read) };
+    let Some(Located { value, location }) = written else { return UnknownClientRule::Refuse };
+    if value == UnknownClientRule::Home && table.entry("home").is_none() {
+        let help = "add `home = \"..\"` with a region";
+        table.diagnostics().error_with(location, "`unknown = \"home\"` without `home`", help);
+    }
+    value
 }
 
 fn client_rule(diagnostics: &Diagnostics, node: &Node) -> Option<ClientRule> {
@@ -153,43 +153,6 @@ fn permitted_places(diagnostics: &Diagnostics, node: &Node) -> Option<PermittedP
         );
     }
     Some(PermittedPlaces::Anywhere)
-}
-
-fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Place> {
-    let written = text(diagnostics, node)?;
-    // `country:UK` has the form of a place, but is none.
-    let suggestion = intended_place(&written);
-    match (written.parse(), suggestion) {
-        (Ok(Place::Country(_)), Some(help)) => {
-            let message = format!("`{written}` is no country of ISO 3166-1");
-            diagnostics.error_with(node.location, message, help);
-            None
-        }
-        (Ok(place), _) => {
-            if let Place::Country(country) = &place {
-                warn_if_unassigned(diagnostics, node.location, *country);
-            }
-            Some(place)
-        }
-        (Err(error), help) => {
-            diagnostics.error_with_optional_help(node.location, PlaceError::to_string(&error), help);
-            None
-        }
-    }
-}
-
-/// Returns help for a text that is not a place.
-fn intended_place(written: &str) -> Option<String> {
-    if let Some(code) = written.strip_prefix("country:").and_then(intended_country) {
-        return Some(format!("did you mean `country:{code}`?"));
-    }
-    match written {
-        ANYWHERE => Some("`any` can stand alone in `allow`, or as a tier of `fallback`".to_owned()),
-        name if name.contains(':') || name.is_empty() => None,
-        name => {
-            Some(format!("say which kind of place: `country:{0}`, `set:{0}` or `label:{0}`", shortened(name)))
-        }
-    }
 }
 
 impl Rules {
@@ -264,6 +227,3 @@ const CLIENT_KEYS: &[Key] =
 const UNKNOWN: &[(&str, UnknownClientRule)] =
     &[("refuse", UnknownClientRule::Refuse), ("home", UnknownClientRule::Home)];
 const RECEIVE: &[(&str, Receive)] = &[("any", Receive::Any), ("allowed", Receive::Allowed)];
-
-/// The word for every region.
-const ANYWHERE: &str = "any";

@@ -1,10 +1,8 @@
 //! `[[route]]`: rules for some of a tenant's paths.
 
-use std::collections::BTreeSet;
-
 use super::{Rules, TenantDocument, gate, path_prefix, residency_rules};
 use crate::document::canonical::Canonical;
-use crate::document::diagnostics::{Diagnostics, Located};
+use crate::document::diagnostics::Located;
 use crate::document::table_reader::{Key, Table, key, keys, tables};
 use crate::policy::PathPrefix;
 
@@ -17,34 +15,39 @@ pub(in crate::document) struct RouteRules {
     pub(in crate::document) rules: Rules,
 }
 
+/// The table of a route, from which the gate reads its keys.
+pub(super) struct RouteTable<'d> {
+    pub(super) prefix: PathPrefix,
+    pub(super) table: Table<'d>,
+}
+
 /// Reads every `[[route]]`. Returns those with residency rules, and the tables of all, for the gate.
-pub(super) fn read<'d>(
-    diagnostics: &'d Diagnostics,
-    table: &Table<'d>,
-) -> (Vec<RouteRules>, Vec<(PathPrefix, Table<'d>)>) {
-    let nodes = table
-        .or("route", Vec::new(), |diagnostics, node| tables(diagnostics, node, TenantDocument::ROUTES_MAX));
-    let mut seen = BTreeSet::new();
-    let (mut routes, mut all) = (Vec::new(), Vec::new());
+pub(super) fn read<'d>(tenant: &Table<'d>) -> (Vec<RouteRules>, Vec<RouteTable<'d>>) {
+    let diagnostics = tenant.diagnostics();
+    let nodes =
+        tenant.or("route", Vec::new(), |_, node| tables(diagnostics, node, TenantDocument::ROUTES_MAX));
+    let (mut routes, mut all) = (Vec::new(), Vec::<RouteTable<'d>>::new());
     for table in nodes.into_iter().filter_map(|node| Table::open(diagnostics, node, KEYS)) {
-        let path_prefix = table.required("path_prefix", path_prefix);
-        let residency = if gate::is_in_route(&table) {
-            table.optional("residency", residency_rules::read)
-        } else {
-            table.required("residency", residency_rules::read)
-        };
+        let (path_prefix, rules) = (table.required("path_prefix", path_prefix), residency(&table));
         let Some(path_prefix) = path_prefix else { continue };
-        if !seen.insert(path_prefix.value.clone()) {
-            let prefix = match path_prefix.value.as_str() {
-                "" => "/",
-                prefix => prefix,
-            };
-            diagnostics.error(path_prefix.location, format!("a second route for `{prefix}`"));
+        if all.iter().any(|earlier| earlier.prefix == path_prefix.value) {
+            diagnostics
+                .error(path_prefix.location, format!("a second route for `{}`", path_prefix.value.as_path()));
         }
-        all.push((path_prefix.value.clone(), table));
-        routes.extend(residency.map(|rules| RouteRules { path_prefix, rules: rules.value }));
+        all.push(RouteTable { prefix: path_prefix.value.clone(), table });
+        routes.extend(rules.map(|rules| RouteRules { path_prefix, rules }));
     }
     (routes, all)
+}
+
+/// Reads `residency`, which is required unless the route has a request policy.
+fn residency(route: &Table<'_>) -> Option<Rules> {
+    let rules = if gate::is_in_route(route) {
+        route.optional("residency", residency_rules::read)
+    } else {
+        route.required("residency", residency_rules::read)
+    };
+    rules.map(|at| at.value)
 }
 
 impl RouteRules {

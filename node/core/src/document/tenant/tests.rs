@@ -5,7 +5,7 @@ use insta::assert_snapshot;
 
 use super::*;
 use crate::document::testing::{shown, tenant, tenant_known_by};
-use crate::document::{Documents, check_tenant};
+use crate::document::{Documents, Source, check_tenant};
 use crate::policy::{CheckKind, Protocol};
 
 fn errors(source: &Source) -> String {

@@ -2,11 +2,11 @@
 
 use http::Method;
 
-use super::consumers::{claims, scopes};
+use super::grants::{claims, scopes};
 use crate::document::diagnostics::{Diagnostics, shortened};
 use crate::document::table_reader::{Key, Table, at_most, keys};
 use crate::document::toml_tree::{Entry, Node};
-use crate::document::value_readers::{list, mismatch, non_empty, one_of, parsed};
+use crate::document::value_readers::{mismatch, non_empty, one_of, parsed, values};
 use crate::policy::{Access, AccessRule, ConsumerName, Consumers, GateRoute};
 
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<Access> {
@@ -38,35 +38,35 @@ fn method(diagnostics: &Diagnostics, entry: &Entry) -> Option<Method> {
 }
 
 fn rule(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<AccessRule> {
-    let rule = if node.as_table().is_some() {
-        let table = Table::open(diagnostics, node, KEYS)?;
-        let names = table.or(
-            "consumers",
-            Vec::new(),
-            non_empty(list(NAMES_MAX, |_, node| name(diagnostics, node, consumers))),
-        );
-        AccessRule::Consumers {
-            names: names.into_iter().map(|name| name.value).collect(),
-            scopes: table.or("scopes", Vec::new(), scopes),
-            claims: table.or("claims", Vec::new(), claims),
-        }
-    } else if node.as_text().is_none() {
-        mismatch(
-            diagnostics,
-            node,
-            "\"anyone\", \"consumers\", or a table with `consumers`, `scopes` or `claims`",
-        );
-        return None;
-    } else if one_of(&[("anyone", true), ("consumers", false)])(diagnostics, node)? {
-        return Some(AccessRule::Anyone);
-    } else {
-        AccessRule::Consumers { names: Vec::new(), scopes: Vec::new(), claims: Vec::new() }
+    let rule = match node.as_table() {
+        Some(_) => conditions(&Table::open(diagnostics, node, KEYS)?, consumers),
+        None => keyword(diagnostics, node)?,
     };
-    if consumers.all().is_empty() && !diagnostics.has_errors() {
+    if !rule.is_anyone() && consumers.all().is_empty() && !diagnostics.has_errors() {
         let help = "add `[consumers.NAME]` with `keys`, `issuer` or `ca`";
         diagnostics.error_with(node.location, "this rule needs a consumer, but the tenant has none", help);
     }
     Some(rule)
+}
+
+/// Reads a rule with `consumers`, `scopes` or `claims`.
+fn conditions(table: &Table<'_>, consumers: &Consumers) -> AccessRule {
+    let names = non_empty(values(NAMES_MAX, |diagnostics, node| name(diagnostics, node, consumers)));
+    AccessRule::Consumers {
+        names: table.or("consumers", Vec::new(), names),
+        scopes: table.or("scopes", Vec::new(), scopes),
+        claims: table.or("claims", Vec::new(), claims),
+    }
+}
+
+/// Reads `"anyone"` or `"consumers"`.
+fn keyword(diagnostics: &Diagnostics, node: &Node) -> Option<AccessRule> {
+    if node.as_text().is_none() {
+        let expected = "\"anyone\", \"consumers\", or a table with `consumers`, `scopes` or `claims`";
+        mismatch(diagnostics, node, expected);
+        return None;
+    }
+    one_of(KEYWORDS)(diagnostics, node)
 }
 
 fn name(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<ConsumerName> {
@@ -92,5 +92,9 @@ pub(super) fn claim_names<'g>(routes: impl Iterator<Item = &'g GateRoute>) -> Ve
 }
 
 const KEYS: &[Key] = &[keys("consumers scopes claims")];
+const KEYWORDS: &[(&str, AccessRule)] = &[
+    ("anyone", AccessRule::Anyone),
+    ("consumers", AccessRule::Consumers { names: Vec::new(), scopes: Vec::new(), claims: Vec::new() }),
+];
 const METHODS_MAX: usize = 32;
 const NAMES_MAX: usize = 256;

@@ -1,11 +1,15 @@
 //! `ask`: the external authorizer.
 
+use std::collections::BTreeSet;
+
+use graticule_gossip_core::RegionName;
 use http::uri::PathAndQuery;
 
 use super::headers;
-use super::reader::{GateReader, canonical_text};
+use super::reader::{GateReader, TenantParts, canonical_text};
 use crate::document::diagnostics::{Diagnostics, Located, listed, shortened};
 use crate::document::table_reader::{Key, Table, key, keys};
+use crate::document::tenant::ByRegion;
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::{parsed, text, values};
 use crate::policy::{Ask, PoolIndex, PoolName};
@@ -39,21 +43,21 @@ fn pool(reader: &GateReader<'_>, name: &Located<PoolName>) -> Option<PoolIndex> 
         reader.diagnostics.error_with(name.location, format!("unknown pool `{wanted}`"), help);
         return None;
     };
-    let others = named.values().flat_map(|pools| pools.value.keys());
-    let lacking =
-        reader.tenant.pools.keys().chain(others).filter(|region| !regions.value.contains_key(*region));
-    let lacking: std::collections::BTreeSet<_> =
-        lacking.map(graticule_gossip_core::RegionName::as_str).collect();
+    let lacking = regions_without(&reader.tenant, &regions.value);
     if !lacking.is_empty() {
         let message = format!("there is no pool `{wanted}` in {}", listed(lacking.into_iter()));
-        reader.diagnostics.error_with(
-            name.location,
-            message,
-            "each region with backends needs its own authorizer",
-        );
+        let help = "each region with backends needs its own authorizer";
+        reader.diagnostics.error_with(name.location, message, help);
     }
     // The number of names is limited, so the index fits.
     Some(PoolIndex(at as u8 + 1))
+}
+
+/// Returns the regions in which the tenant has a pool, but none of `pools`.
+fn regions_without<'t>(tenant: &TenantParts<'t>, pools: &ByRegion) -> BTreeSet<&'t str> {
+    let named = tenant.named_pools.values().flat_map(|named| named.value.keys());
+    let lacking = tenant.pools.keys().chain(named).filter(|region| !pools.contains_key(*region));
+    lacking.map(RegionName::as_str).collect()
 }
 
 fn target(diagnostics: &Diagnostics, node: &Node) -> Option<PathAndQuery> {

@@ -2,18 +2,17 @@
 
 use std::sync::{Arc, LazyLock};
 
-use serde_json::Value as Json;
-
+use super::grants::{claims, scopes};
 use super::reader::{GateReader, is_file};
 use crate::document::canonical::Canonical;
 use crate::document::diagnostics::{Diagnostics, Location, shortened};
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
-use crate::document::toml_tree::{Entry, Node, Value};
+use crate::document::toml_tree::{Entry, Node};
 use crate::document::value_readers::{mismatch, non_empty, text, values};
 use crate::gate::encode_subject;
 use crate::policy::{
-    ApiKeyDigest, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Credential, HttpsUrl,
-    KeyLocation, KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys,
+    ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, Digest, HttpsUrl, KeyLocation,
+    KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys,
 };
 
 pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
@@ -46,28 +45,39 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
         return None;
     }
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let mut digests = Vec::new();
-    let credential = match kind(&table) {
-        Some("issuer") => token_issuer(reader, &table).map(|issuer| Credential::Token(Box::new(issuer))),
-        Some("ca") => Some(Credential::Certificate(CertificateAuthorities {
-            authorities: table.or("ca", Arc::default(), |_, node| reader.authorities(node)),
-            subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
-        })),
-        _ => {
-            digests = table.or("keys", Vec::new(), |_, node| all_api_keys(reader, node));
-            None
-        }
-    };
-    let verifying = ["issuer", "jwks", "issuer_ca", "ca"].map(|key| table.entry(key));
-    let verifying =
-        verifying.map(|entry| Canonical::default().maybe(entry.map(|entry| reader.canonical(&entry.node))));
+    let (credential, digests) = credential(reader, &table);
     let consumer = Consumer {
         scopes: table.or("scopes", Vec::new(), scopes),
         name: name(diagnostics, entry)?,
-        credential: credential.unwrap_or(Credential::Key),
-        verifier: Canonical::of("verifier/1").list(verifying).digest(),
+        credential,
+        verifier: verifier(reader, &table),
     };
     Some((consumer, digests))
+}
+
+/// Reads the credential of a consumer, and the digests of its API keys. An invalid one is a key without digests.
+fn credential(reader: &GateReader<'_>, table: &Table<'_>) -> (Credential, Vec<ApiKeyDigest>) {
+    match kind(table) {
+        Some("issuer") => {
+            let issuer = token_issuer(reader, table).map(Box::new);
+            (issuer.map_or(Credential::Key, Credential::Token), Vec::new())
+        }
+        Some("ca") => (Credential::Certificate(certificate_authorities(reader, table)), Vec::new()),
+        _ => (Credential::Key, table.or("keys", Vec::new(), |_, node| all_api_keys(reader, node))),
+    }
+}
+
+fn certificate_authorities(reader: &GateReader<'_>, table: &Table<'_>) -> CertificateAuthorities {
+    CertificateAuthorities {
+        authorities: table.or("ca", Arc::default(), |_, node| reader.authorities(node)),
+        subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
+    }
+}
+
+/// Returns the digest of the keys or authorities that the credentials of a consumer are verified with.
+fn verifier(reader: &GateReader<'_>, table: &Table<'_>) -> Digest {
+    let value = |key| Canonical::default().maybe(table.entry(key).map(|entry| reader.canonical(&entry.node)));
+    Canonical::of("verifier/1").list(["issuer", "jwks", "issuer_ca", "ca"].map(value)).digest()
 }
 
 /// Returns the key that determines the kind of credential, and reports keys of other kinds.
@@ -170,52 +180,6 @@ fn https_url(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     Some(written.into())
 }
 
-/// Reads a list of scopes.
-pub(super) fn scopes(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Box<str>>> {
-    let scope = |diagnostics: &Diagnostics, node: &Node| {
-        let scope = node.as_text().filter(|scope| !scope.is_empty() && !scope.contains(char::is_whitespace));
-        if scope.is_none() {
-            mismatch(diagnostics, node, "one scope without spaces, such as \"orders:read\"");
-        }
-        scope.map(Into::into)
-    };
-    values(SCOPES_MAX, scope)(diagnostics, node)
-}
-
-/// Reads a table of claims with their accepted values. Nested tables name nested claims.
-pub(super) fn claims(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<ClaimCondition>> {
-    let mut conditions = Vec::new();
-    for entry in at_most(diagnostics, entries(diagnostics, node)?, CLAIMS_MAX, "claims") {
-        let name = entry.key.as_str().into();
-        match &entry.node.value {
-            Value::Table(inner) if !inner.is_empty() => {
-                let nested = |inner: ClaimCondition| ClaimCondition {
-                    name: format!("{name}.{}", inner.name).into(),
-                    ..inner
-                };
-                conditions.extend(claims(diagnostics, &entry.node)?.into_iter().map(nested));
-            }
-            Value::List(_) => {
-                let values = non_empty(values(CLAIMS_MAX, claim_value))(diagnostics, &entry.node);
-                conditions.extend(values.map(|values| ClaimCondition { name, values }));
-            }
-            _ => conditions.extend(
-                claim_value(diagnostics, &entry.node).map(|one| ClaimCondition { name, values: vec![one] }),
-            ),
-        }
-    }
-    Some(conditions)
-}
-
-fn claim_value(diagnostics: &Diagnostics, node: &Node) -> Option<Json> {
-    let value = node.as_text().map(Json::from).or_else(|| node.as_integer().map(Json::from));
-    let value = value.or_else(|| node.as_boolean().map(Json::from));
-    if value.is_none() {
-        mismatch(diagnostics, node, "a string, an integer, true or false, or a list of those");
-    }
-    value
-}
-
 fn subject(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     Some((*encode_subject(&boxed_text(diagnostics, node)?)).into())
 }
@@ -245,5 +209,3 @@ const CONSUMERS_MAX: usize = 10_000;
 const KEYS_MAX: usize = 256;
 const AUDIENCES_MAX: usize = 32;
 const SUBJECTS_MAX: usize = 256;
-const SCOPES_MAX: usize = 64;
-const CLAIMS_MAX: usize = 32;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use super::reader::{GateReader, is_file};
-use crate::document::diagnostics::{Location, shortened};
+use crate::document::diagnostics::{Diagnostics, Location, shortened};
 use crate::document::table_reader::{Key, Table, keys};
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::{list, text};
@@ -57,24 +57,24 @@ pub(super) fn lists(reader: &GateReader<'_>, node: &Node) -> Option<Vec<Arc<Netw
 
 fn item(reader: &GateReader<'_>, node: &Node) -> Option<Item> {
     if !is_file(node) {
-        let report = |message: String| {
-            reader.diagnostics.error_with(node.location, message, "for a file, write `file:PATH`");
-        };
-        let written = text(reader.diagnostics, node)?;
-        let network = network(&written).map_err(report).ok()?;
-        if written.parse::<IpNet>().is_ok_and(|exact| exact != exact.trunc()) {
-            let help = format!("write `{network}`, or the address alone for one client");
-            reader.diagnostics.warn(
-                node.location,
-                format!("`{written}` stands for all of `{network}`"),
-                help,
-            );
-        }
-        return Some(Item::Network(network));
+        return inline_network(reader.diagnostics, node).map(Item::Network);
     }
     let named = reader.file(node)?;
     let parse = || Some(NetworkList::new(Some(&named.path), reader.parse_list(&named, network)?));
     reader.files.network_list(&named.path, &named.file, parse).map(Item::File)
+}
+
+/// Reads a network in the document, and warns if it has bits beyond its prefix length.
+fn inline_network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
+    let report =
+        |message: String| diagnostics.error_with(node.location, message, "for a file, write `file:PATH`");
+    let written = text(diagnostics, node)?;
+    let network = network(&written).map_err(report).ok()?;
+    if written.parse::<IpNet>().is_ok_and(|exact| exact != exact.trunc()) {
+        let help = format!("write `{network}`, or the address alone for one client");
+        diagnostics.warn(node.location, format!("`{written}` stands for all of `{network}`"), help);
+    }
+    Some(network)
 }
 
 fn network(written: &str) -> Result<IpNet, String> {

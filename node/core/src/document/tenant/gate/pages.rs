@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{StatusCode, Uri};
 
 use super::networks;
-use super::reader::{GateReader, NamedFile};
+use super::reader::GateReader;
 use crate::document::diagnostics::{Diagnostics, listed, shortened};
 use crate::document::table_reader::{Key, Table, entries, key, keys};
 use crate::document::toml_tree::Node;
@@ -22,22 +22,25 @@ pub(super) fn respond(reader: &GateReader<'_>, node: &Node) -> Option<Respond> {
     let retry_after =
         table.optional("retry_after", duration(Duration::from_secs(1)..=Duration::from_hours(24 * 7)));
     let except = table.or("except", Vec::new(), |_, node| networks::lists(reader, node));
-    let (status, response) = if table.entry("redirect").is_some() {
-        let target = table.optional("redirect", |_, node| redirect(reader, node));
-        (
-            table.or("status", StatusCode::TEMPORARY_REDIRECT, redirect_status),
-            FixedResponse::Redirect(target?.value),
-        )
-    } else {
-        let inline = table
-            .optional("body", text)
-            .map(|body| Page { content_type: PLAIN_TEXT, body: body.value.into() });
-        let page = table.optional("file", |_, node| page(reader, node)).map(|page| page.value).or(inline);
-        let status =
-            table.required("status", |diagnostics, node| page_status(diagnostics, node, page.is_some()));
-        (status?.value, page.map_or(FixedResponse::Empty, FixedResponse::Page))
-    };
+    let is_redirect = table.entry("redirect").is_some();
+    let (status, response) =
+        if is_redirect { redirect_response(reader, &table)? } else { page_response(reader, &table)? };
     Some(Respond { status, response, retry_after: retry_after.map(|wait| wait.value), except })
+}
+
+fn redirect_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
+    let target = table.optional("redirect", |_, node| redirect(reader, node));
+    let status = table.or("status", StatusCode::TEMPORARY_REDIRECT, redirect_status);
+    Some((status, FixedResponse::Redirect(target?.value)))
+}
+
+/// Reads a response with `file`, with `body`, or without a body.
+fn page_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
+    let inline =
+        table.optional("body", text).map(|body| Page { content_type: PLAIN_TEXT, body: body.value.into() });
+    let page = table.optional("file", |_, node| page(reader, node)).map(|page| page.value).or(inline);
+    let status = table.required("status", |diagnostics, node| page_status(diagnostics, node, page.is_some()));
+    Some((status?.value, page.map_or(FixedResponse::Empty, FixedResponse::Page)))
 }
 
 fn redirect_status(diagnostics: &Diagnostics, node: &Node) -> Option<StatusCode> {
@@ -90,34 +93,32 @@ pub(super) fn error_pages(reader: &GateReader<'_>, node: &Node) -> Option<ErrorP
     Some(pages)
 }
 
-/// Reads the file of a page. Only known extensions are accepted, so that no private key next to the documents
-/// can be published.
+/// Reads the file of a page.
 fn page(reader: &GateReader<'_>, node: &Node) -> Option<Page> {
-    let written = text(reader.diagnostics, node)?;
-    let extension = written.rsplit_once('.').map_or("", |(_, extension)| extension);
-    let Some((_, content_type)) = TYPES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(extension))
-    else {
-        let extensions = listed(TYPES.into_iter().map(|(extension, _)| extension));
-        mismatch(
-            reader.diagnostics,
-            node,
-            &format!("the path of a file with one of the extensions {extensions}"),
-        );
-        return None;
-    };
+    let content_type = content_type(reader.diagnostics, node)?;
     let named = reader.file(node)?;
-    let NamedFile { path, file, .. } = &named;
-    if file.contents.len() > Page::BYTES_MAX {
-        let message = format!(
-            "`{path}` has {} bytes; the limit for a page is {}",
-            file.contents.len(),
-            Page::BYTES_MAX
-        );
+    let bytes = named.file.contents.len();
+    if bytes > Page::BYTES_MAX {
+        let message =
+            format!("`{}` has {bytes} bytes; the limit for a page is {}", named.path, Page::BYTES_MAX);
         reader.diagnostics.error_with(node.location, message, "load images and styles from another host");
         return None;
     }
     let body = reader.parse_text(&named, |text, _| Some(Bytes::copy_from_slice(text.as_bytes())))?;
     Some(Page { content_type, body })
+}
+
+/// Returns the content type of the file that `node` names. Only known extensions are accepted, so that no private
+/// key next to the documents can be published.
+fn content_type(diagnostics: &Diagnostics, node: &Node) -> Option<&'static str> {
+    let written = text(diagnostics, node)?;
+    let extension = written.rsplit_once('.').map_or("", |(_, extension)| extension);
+    let found = TYPES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(extension));
+    if found.is_none() {
+        let extensions = listed(TYPES.into_iter().map(|(extension, _)| extension));
+        mismatch(diagnostics, node, &format!("the path of a file with one of the extensions {extensions}"));
+    }
+    found.map(|(_, content_type)| content_type)
 }
 
 const KEYS: &[Key] = &[key("status", "503"), keys("redirect file body retry_after except")];

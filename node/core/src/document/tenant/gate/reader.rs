@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::list_file;
 use crate::document::canonical::Canonical;
 use crate::document::diagnostics::{Diagnostics, Located, Location};
 use crate::document::encoding::decode;
@@ -108,32 +109,7 @@ impl<'r> GateReader<'r> {
         named: &NamedFile,
         entry: impl Fn(&str) -> Result<T, String>,
     ) -> Option<Vec<(T, u32)>> {
-        self.parse_text(named, |text, diagnostics| {
-            let (mut entries, mut errors) = (Vec::new(), 0);
-            for (line, whole) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
-                let content = without_comment(whole);
-                let parsed = match content.trim() {
-                    "" => continue,
-                    _ if entries.len() == LIST_ENTRIES_MAX => {
-                        Err(format!("more than {LIST_ENTRIES_MAX} entries"))
-                    }
-                    written => entry(written),
-                };
-                match parsed {
-                    Ok(parsed) => entries.push((parsed, line)),
-                    Err(message) => {
-                        let column =
-                            content.chars().take_while(|letter| letter.is_whitespace()).count() as u32 + 1;
-                        diagnostics.error(Location::Text { line, column }, message);
-                        errors += 1;
-                    }
-                }
-                if errors == LIST_ERRORS_MAX || errors > 0 && entries.len() == LIST_ENTRIES_MAX {
-                    break;
-                }
-            }
-            Some(entries)
-        })
+        self.parse_text(named, |text, diagnostics| Some(list_file::parse(text, diagnostics, entry)))
     }
 
     /// Returns the canonical encoding of a value that has been read, with the digests of the files it names.
@@ -144,15 +120,6 @@ impl<'r> GateReader<'r> {
             _ => Canonical::of("text").text(written),
         })
     }
-}
-
-/// Returns the part of a line before its comment. `;` begins one only as a word, because it may be meant to separate
-/// entries.
-fn without_comment(line: &str) -> &str {
-    let line = line.split('#').next().unwrap_or_default();
-    let is_comment =
-        |(at, _): &(usize, &str)| line[..*at].chars().next_back().is_none_or(char::is_whitespace);
-    line.match_indices(';').find(is_comment).map_or(line, |(at, _)| &line[..at])
 }
 
 /// Returns whether a value refers to a file.
@@ -187,6 +154,3 @@ fn encode(node: &Node, text: &dyn Fn(&str) -> Canonical) -> Canonical {
 }
 
 const FILE_PREFIX: &str = "file:";
-const LIST_ENTRIES_MAX: usize = 1_000_000;
-/// The number of invalid lines after which the rest of a list is not read.
-const LIST_ERRORS_MAX: usize = 10;

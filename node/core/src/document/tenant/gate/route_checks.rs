@@ -1,6 +1,7 @@
 //! Finds mistakes between routes: rewrites that bypass another route's rules, and redirects that never end.
 
 use crate::document::table_reader::Table;
+use crate::document::tenant::route::RouteTable;
 use crate::document::toml_tree::Node;
 use crate::path;
 use crate::policy::{Claim, FixedResponse, Gate, PathPrefix};
@@ -9,72 +10,105 @@ use crate::policy::{Claim, FixedResponse, Gate, PathPrefix};
 pub(super) fn check<'c>(
     gate: &Gate,
     tenant: &Table<'_>,
-    routes: &[(PathPrefix, Table<'_>)],
+    routes: &[RouteTable<'_>],
     claims: impl Iterator<Item = &'c Claim>,
 ) {
-    let hosts: Vec<_> = claims.filter_map(|claim| Some(claim.host.as_ref()?.to_string())).collect();
-    check_redirect(gate, tenant, &hosts);
-    for (prefix, table) in routes {
-        check_redirect(gate, table, &hosts);
-        check_rewrite(prefix, table, routes);
+    let hosts = claims.filter_map(|claim| Some(claim.host.as_ref()?.to_string())).collect();
+    let redirects = Redirects { gate, hosts };
+    redirects.check(tenant);
+    for route in routes {
+        redirects.check(&route.table);
+        route.check_rewrite(routes);
     }
 }
 
-/// Follows a redirect within the tenant's `hosts`, and reports it if that does not end.
-fn check_redirect(gate: &Gate, table: &Table<'_>, hosts: &[String]) {
-    let Some(node) = table.entry("respond").and_then(|respond| respond.node.get("redirect")) else { return };
-    let own_path = |target: &str| {
-        let uri = target.parse::<http::Uri>().ok().filter(|uri| uri.port().is_none())?;
-        uri.host().is_none_or(|host| hosts.iter().any(|own| own.eq_ignore_ascii_case(host))).then_some(())?;
-        Some(path::read(uri.path()).ok()?.path.into_owned())
-    };
-    let next = |path: &String| {
-        let respond = gate.route(gate.match_routes(path).exact).respond.as_ref()?;
+/// Follows redirects within the hosts of a tenant.
+struct Redirects<'g> {
+    gate: &'g Gate,
+    hosts: Vec<String>,
+}
+
+impl Redirects<'_> {
+    /// Reports the redirect of a table if it does not end.
+    fn check(&self, table: &Table<'_>) {
+        let Some(node) = table.entry("respond").and_then(|respond| respond.node.get("redirect")) else {
+            return;
+        };
+        let first = node.as_text().and_then(|target| self.own_path(target));
+        if std::iter::successors(first, |path| self.follow(path)).nth(REDIRECTS_MAX).is_some() {
+            let help =
+                "redirect to a path outside this prefix, or give the target a route with `respond = false`";
+            table.diagnostics().error_with(
+                node.location,
+                "this target is redirected again, without end",
+                help,
+            );
+        }
+    }
+
+    /// Returns the path of the tenant that a request for `path` is redirected to, if any.
+    fn follow(&self, path: &str) -> Option<String> {
+        let respond = self.gate.route(self.gate.match_routes(path).exact).respond.as_ref()?;
         let FixedResponse::Redirect(target) = &respond.table.response else { return None };
         let rest = path.strip_prefix(respond.path_prefix.as_str()).filter(|_| !target.contains(['?', '#']));
         match rest.unwrap_or_default() {
-            "" => own_path(target),
-            rest => own_path(&format!("{}{rest}", target.trim_end_matches('/'))),
+            "" => self.own_path(target),
+            rest => self.own_path(&format!("{}{rest}", target.trim_end_matches('/'))),
         }
-    };
-    if std::iter::successors(node.as_text().and_then(own_path), next).nth(REDIRECTS_MAX).is_some() {
-        let help =
-            "redirect to a path outside this prefix, or give the target a route with `respond = false`";
-        table.diagnostics().error_with(node.location, "this target is redirected again, without end", help);
+    }
+
+    /// Returns the normalized path of a target, unless it has a port or another tenant's host.
+    fn own_path(&self, target: &str) -> Option<String> {
+        let is_own = |host: &str| self.hosts.iter().any(|own| own.eq_ignore_ascii_case(host));
+        let uri = target.parse::<http::Uri>().ok();
+        let uri = uri.filter(|uri| uri.port().is_none() && uri.host().is_none_or(is_own))?;
+        Some(path::read(uri.path()).ok()?.path.into_owned())
     }
 }
 
-/// Reports a rewrite that has no effect, or that leads to paths for which another route has restrictions.
-fn check_rewrite(prefix: &PathPrefix, table: &Table<'_>, all: &[(PathPrefix, Table<'_>)]) {
-    let Some(entry) = table.entry("rewrite").filter(|entry| entry.node.as_text().is_some()) else { return };
-    if table
-        .entry("respond")
-        .is_some_and(|respond| respond.node.as_table().is_some() && respond.node.get("except").is_none())
-    {
-        let help = "requests that get `respond` reach no backend; remove one of the two";
-        table.diagnostics().error_with(entry.location, "`respond` and `rewrite` in one route", help);
+impl RouteTable<'_> {
+    /// Reports a rewrite that has no effect, or that leads to paths for which another route has restrictions.
+    fn check_rewrite(&self, all: &[RouteTable<'_>]) {
+        let diagnostics = self.table.diagnostics();
+        let Some(entry) = self.table.entry("rewrite").filter(|entry| entry.node.as_text().is_some()) else {
+            return;
+        };
+        if self.responds_to_all_clients() {
+            let help = "requests that get `respond` reach no backend; remove one of the two";
+            diagnostics.error_with(entry.location, "`respond` and `rewrite` in one route", help);
+        }
+        if let Some(RouteTable { prefix, .. }) = all.iter().find(|other| self.bypasses(other)) {
+            let message =
+                format!("this rewrite leads to `{}` without the rules of that route", prefix.as_str());
+            let help =
+                "rules match the path that the client sends; repeat them for the paths under this route";
+            diagnostics.warn(entry.node.location, message, help);
+        }
     }
-    let target = backend_prefix(prefix, table);
-    let is_bypassed = |(other, rules): &&(PathPrefix, Table<'_>)| {
-        let (reached, is_inherited) = (backend_prefix(other, rules), other.matches(prefix.as_str()));
+
+    fn responds_to_all_clients(&self) -> bool {
+        let respond = self.table.entry("respond").map(|entry| &entry.node);
+        respond.is_some_and(|respond| respond.as_table().is_some() && respond.get("except").is_none())
+    }
+
+    /// Returns whether its requests can reach the backend paths of `other` without a restriction of that route.
+    fn bypasses(&self, other: &RouteTable<'_>) -> bool {
+        let (target, reached) = (self.backend_prefix(), other.backend_prefix());
+        let is_inherited = other.prefix.matches(self.prefix.as_str());
         let overlaps = target.matches(reached.as_str()) || !is_inherited && reached.matches(target.as_str());
         // A route keeps the networks above it, and the other restrictions unless it replaces them.
-        let is_lost = |key| !is_inherited || key != "networks" && table.entry(key).is_some();
-        let restricts = |key| rules.entry(key).is_some_and(|entry| is_restriction(key, &entry.node));
-        other != prefix && overlaps && RESTRICTIONS.into_iter().any(|key| restricts(key) && is_lost(key))
-    };
-    if let Some((bypassed, _)) = all.iter().find(is_bypassed) {
-        let message =
-            format!("this rewrite leads to `{}` without the rules of that route", bypassed.as_str());
-        let help = "rules match the path that the client sends; repeat them for the paths under this route";
-        table.diagnostics().warn(entry.node.location, message, help);
+        let is_lost = |key| !is_inherited || key != "networks" && self.table.entry(key).is_some();
+        let restricts = |key| other.table.entry(key).is_some_and(|entry| is_restriction(key, &entry.node));
+        other.prefix != self.prefix
+            && overlaps
+            && RESTRICTIONS.into_iter().any(|key| restricts(key) && is_lost(key))
     }
-}
 
-/// Returns the prefix under which backends receive the requests of a route, in lower case.
-fn backend_prefix(prefix: &PathPrefix, table: &Table<'_>) -> PathPrefix {
-    let rewritten = table.entry("rewrite").and_then(|entry| entry.node.as_text());
-    PathPrefix::new(&rewritten.unwrap_or(prefix.as_str()).to_ascii_lowercase()).unwrap_or_default()
+    /// Returns the prefix under which backends receive its requests, in lower case.
+    fn backend_prefix(&self) -> PathPrefix {
+        let rewritten = self.table.entry("rewrite").and_then(|entry| entry.node.as_text());
+        PathPrefix::new(&rewritten.unwrap_or(self.prefix.as_str()).to_ascii_lowercase()).unwrap_or_default()
+    }
 }
 
 fn is_restriction(key: &str, node: &Node) -> bool {

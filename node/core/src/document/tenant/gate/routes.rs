@@ -6,96 +6,107 @@ use super::reader::GateReader;
 use super::{access, ask, compression, cors, headers, is_in_route, networks, pages};
 use crate::document::diagnostics::{Diagnostics, shortened};
 use crate::document::table_reader::Table;
+use crate::document::tenant::route::RouteTable;
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::text;
 use crate::path;
 use crate::policy::{Consumers, Depths, GateRoute, Inherited, PathPrefix, RequestLimits, Written};
 
-/// Returns the tenant's own tables, and the routes with tables of the gate, longest prefix first.
-pub(super) fn read(
-    reader: &GateReader<'_>,
-    consumers: &Consumers,
-    tenant: &Table<'_>,
-    written: &[(PathPrefix, Table<'_>)],
-) -> (GateRoute, Vec<GateRoute>) {
-    let general = shared_tables(reader, consumers, tenant, GateRoute::default());
-    let mut sorted: Vec<_> = written.iter().filter(|(_, table)| is_in_route(table)).collect();
-    sorted.sort_by_key(|(prefix, _)| (prefix.as_str().len(), prefix));
-    let mut routes: Vec<GateRoute> = Vec::new();
-    for (prefix, table) in sorted {
-        let parent =
-            routes.iter().rfind(|route| route.path_prefix.matches(prefix.as_str())).unwrap_or(&general);
-        let mut route = shared_tables(
-            reader,
-            consumers,
-            table,
-            GateRoute { path_prefix: prefix.clone(), ..parent.clone() },
-        );
-        replace(&mut route.limits, prefix, table, "limits", |node| {
-            RequestLimits::read(reader.diagnostics, node)
-        });
-        replace(&mut route.rewrite, prefix, table, "rewrite", |node| rewrite(reader.diagnostics, node));
-        routes.push(route);
-    }
-    routes.reverse();
-    (general, routes)
+/// Reads the tables of a tenant whose consumers are known.
+pub(super) struct RouteReader<'r> {
+    pub(super) reader: &'r GateReader<'r>,
+    pub(super) consumers: &'r Consumers,
 }
 
-/// Replaces the inherited tables of `route` by those that are written in `table`.
-fn shared_tables(
-    reader: &GateReader<'_>,
-    consumers: &Consumers,
-    table: &Table<'_>,
-    mut route: GateRoute,
-) -> GateRoute {
-    let (diagnostics, prefix) = (reader.diagnostics, &route.path_prefix);
-    if let Some(access) = table.optional("access", |_, node| access::read(diagnostics, node, consumers)) {
-        route.access = Some(written(prefix, access.value));
+impl RouteReader<'_> {
+    /// Returns the tenant's own tables, and the routes with tables of the gate, longest prefix first.
+    pub(super) fn read(&self, tenant: &Table<'_>, written: &[RouteTable<'_>]) -> (GateRoute, Vec<GateRoute>) {
+        let mut general = GateRoute::default();
+        self.read_shared(Section { prefix: &PathPrefix::default(), table: tenant }, &mut general);
+        let mut sorted: Vec<_> = written.iter().filter(|route| is_in_route(&route.table)).collect();
+        sorted.sort_by_key(|route| (route.prefix.as_str().len(), &route.prefix));
+        let mut routes: Vec<GateRoute> = Vec::new();
+        for RouteTable { prefix, table } in sorted {
+            let parent = routes.iter().rfind(|route| route.path_prefix.matches(prefix.as_str()));
+            routes.push(self.route(Section { prefix, table }, parent.unwrap_or(&general)));
+        }
+        routes.reverse();
+        (general, routes)
     }
-    let networks = table.optional("networks", |_, node| networks::read(reader, node));
-    route.networks.extend(networks.map(|networks| written(prefix, networks.value)));
-    if table.entry("headers").is_some_and(|entry| entry.node.as_boolean() == Some(false)) {
-        (route.request_headers, route.response_headers) = (None, None);
-    } else if let Some(both) = table.optional("headers", headers::open) {
-        replace(&mut route.request_headers, prefix, &both.value, "request", |node| {
-            headers::read(diagnostics, node)
-        });
-        replace(&mut route.response_headers, prefix, &both.value, "response", |node| {
-            headers::read(diagnostics, node)
-        });
+
+    fn route(&self, section: Section<'_>, parent: &GateRoute) -> GateRoute {
+        let diagnostics = self.reader.diagnostics;
+        let mut route = GateRoute { path_prefix: section.prefix.clone(), ..parent.clone() };
+        self.read_shared(section, &mut route);
+        section.replace(&mut route.limits, "limits", |node| RequestLimits::read(diagnostics, node));
+        section.replace(&mut route.rewrite, "rewrite", |node| rewrite(diagnostics, node));
+        route
     }
-    replace(&mut route.cors, prefix, table, "cors", |node| cors::read(diagnostics, node));
-    replace(&mut route.respond, prefix, table, "respond", |node| pages::respond(reader, node));
-    replace(&mut route.ask, prefix, table, "ask", |node| ask::read(reader, node));
-    replace(&mut route.error_pages, prefix, table, "error_pages", |node| pages::error_pages(reader, node));
-    replace(&mut route.compression, prefix, table, "compression", |node| {
-        compression::read(diagnostics, node)
-    });
-    let Depths { access, ask, respond } = &mut route.depths;
-    for (key, depth) in [("access", access), ("ask", ask), ("respond", respond)] {
-        if table.entry(key).is_some() {
-            *depth = prefix.as_str().len();
+
+    /// Replaces the inherited tables of `route` by those of `section` that both tenants and routes can have.
+    fn read_shared(&self, section: Section<'_>, route: &mut GateRoute) {
+        let (reader, diagnostics) = (self.reader, self.reader.diagnostics);
+        let access =
+            section.table.optional("access", |_, node| access::read(diagnostics, node, self.consumers));
+        route.access = access.map(|access| section.written(access.value)).or(route.access.take());
+        let networks = section.table.optional("networks", |_, node| networks::read(reader, node));
+        route.networks.extend(networks.map(|networks| section.written(networks.value)));
+        section.replace_headers(route);
+        section.replace(&mut route.cors, "cors", |node| cors::read(diagnostics, node));
+        section.replace(&mut route.respond, "respond", |node| pages::respond(reader, node));
+        section.replace(&mut route.ask, "ask", |node| ask::read(reader, node));
+        section.replace(&mut route.error_pages, "error_pages", |node| pages::error_pages(reader, node));
+        section.replace(&mut route.compression, "compression", |node| compression::read(diagnostics, node));
+        section.update_depths(&mut route.depths);
+    }
+}
+
+/// A table of the document, with the paths that its keys apply to.
+#[derive(Clone, Copy)]
+struct Section<'s> {
+    prefix: &'s PathPrefix,
+    table: &'s Table<'s>,
+}
+
+impl Section<'_> {
+    /// Replaces an inherited table by the value of `key`, if there is one. `false` removes it.
+    fn replace<T>(
+        self,
+        inherited: &mut Option<Inherited<T>>,
+        key: &str,
+        read: impl FnOnce(&Node) -> Option<T>,
+    ) {
+        if let Some(entry) = self.table.entry(key) {
+            let node = Some(&entry.node).filter(|node| node.as_boolean() != Some(false));
+            *inherited = node.and_then(read).map(|table| self.written(table));
         }
     }
-    route
-}
 
-/// Replaces an inherited table by the value of `key`, if there is one. `false` removes it.
-fn replace<T>(
-    inherited: &mut Option<Inherited<T>>,
-    prefix: &PathPrefix,
-    table: &Table<'_>,
-    key: &str,
-    read: impl FnOnce(&Node) -> Option<T>,
-) {
-    if let Some(entry) = table.entry(key) {
-        let node = Some(&entry.node).filter(|node| node.as_boolean() != Some(false));
-        *inherited = node.and_then(read).map(|table| written(prefix, table));
+    /// Replaces the header rules of each direction separately. `headers = false` removes both.
+    fn replace_headers(self, route: &mut GateRoute) {
+        if self.table.entry("headers").is_some_and(|entry| entry.node.as_boolean() == Some(false)) {
+            (route.request_headers, route.response_headers) = (None, None);
+        } else if let Some(both) = self.table.optional("headers", headers::open) {
+            let both = Section { prefix: self.prefix, table: &both.value };
+            let read = |node: &Node| headers::read(self.table.diagnostics(), node);
+            both.replace(&mut route.request_headers, "request", read);
+            both.replace(&mut route.response_headers, "response", read);
+        }
     }
-}
 
-fn written<T>(prefix: &PathPrefix, table: T) -> Inherited<T> {
-    Arc::new(Written { path_prefix: prefix.clone(), table })
+    /// Records the restrictions that the table sets or turns off.
+    fn update_depths(self, depths: &mut Depths) {
+        let Depths { access, ask, respond } = depths;
+        for (key, depth) in [("access", access), ("ask", ask), ("respond", respond)] {
+            if self.table.entry(key).is_some() {
+                *depth = self.prefix.as_str().len();
+            }
+        }
+    }
+
+    fn written<T>(self, table: T) -> Inherited<T> {
+        Arc::new(Written { path_prefix: self.prefix.clone(), table })
+    }
 }
 
 fn rewrite(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {

@@ -9,37 +9,43 @@ use crate::document::value_readers::{one_of, text};
 use crate::policy::{Backend, Balance, HashKey};
 
 /// Reads both settings.
-pub(super) fn read(diagnostics: &Diagnostics, table: &Table<'_>, backends: &[Located<Backend>]) -> Balance {
+pub(super) fn read(table: &Table<'_>, backends: &[Located<Backend>]) -> Balance {
     let written = table.optional("balance", one_of(Balance::METHODS));
     let key = table.optional("hash", hash);
     // An invalid `balance` does not show which algorithm was meant.
-    let known = written.is_some() || table.entry("balance").is_none();
-    let location = written.as_ref().map_or(table.location, |at| at.location);
-    let balance = written.map_or(Balance::PeakEwma, |at| at.value);
-    match (balance.hash_key(), table.entry("hash").filter(|_| known)) {
-        (Some(_), None) => diagnostics.error_with(
-            location,
-            "`maglev` without a key",
-            "add `hash = \"address\"`, `\"header:NAME\"` or `\"cookie:NAME\"`",
-        ),
-        (None, Some(entry)) => diagnostics.error_with(
-            entry.location,
-            "`hash` without `balance = \"maglev\"`",
-            "add it, or leave `hash` out",
-        ),
-        _ => {}
+    let is_known = written.is_some() || table.entry("balance").is_none();
+    let balance = written.unwrap_or(Located { value: Balance::PeakEwma, location: table.location });
+    if is_known {
+        check_key(table, &balance);
     }
-    let weighted = backends.iter().find(|backend| backend.value.weight != 1);
-    if let Some(Located { location, .. }) = weighted.filter(|_| balance == Balance::RoundRobin) {
-        diagnostics.error_with(
-            *location,
-            "a weight in a round robin",
-            "use `balance = \"weighted\"`, or leave the weight out",
-        );
+    if balance.value == Balance::RoundRobin {
+        check_unweighted(table.diagnostics(), backends);
     }
-    match (balance, key) {
+    match (balance.value, key) {
         (Balance::Maglev(_), Some(key)) => Balance::Maglev(key.value),
         (balance, _) => balance,
+    }
+}
+
+/// Reports `hash` if the algorithm has no key, and its absence if the algorithm has one.
+fn check_key(table: &Table<'_>, balance: &Located<Balance>) {
+    match (balance.value.hash_key(), table.entry("hash")) {
+        (Some(_), None) => {
+            let help = "add `hash = \"address\"`, `\"header:NAME\"` or `\"cookie:NAME\"`";
+            table.diagnostics().error_with(balance.location, "`maglev` without a key", help);
+        }
+        (None, Some(entry)) => {
+            let help = "add it, or leave `hash` out";
+            table.diagnostics().error_with(entry.location, "`hash` without `balance = \"maglev\"`", help);
+        }
+        _ => {}
+    }
+}
+
+fn check_unweighted(diagnostics: &Diagnostics, backends: &[Located<Backend>]) {
+    if let Some(weighted) = backends.iter().find(|backend| backend.value.weight != 1) {
+        let help = "use `balance = \"weighted\"`, or leave the weight out";
+        diagnostics.error_with(weighted.location, "a weight in a round robin", help);
     }
 }
 

@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
+use super::ByRegion;
 use crate::document::canonical::Canonical;
 use crate::policy::{Backend, BackendTls, Balance, CheckKind, HashKey, HealthCheck, Pool, Protocol};
 
-/// Returns the canonical encoding of `pool`.
-pub(in crate::document::tenant) fn canonical(pool: &Pool) -> Canonical {
+/// Returns the canonical encoding of each pool, with its region.
+pub(in crate::document::tenant) fn canonical_by_region(pools: &ByRegion) -> impl Iterator<Item = Canonical> {
+    pools.iter().map(|(region, at)| Canonical::default().text(region.as_str()).list([canonical(&at.value)]))
+}
+
+fn canonical(pool: &Pool) -> Canonical {
     let ejection = pool.ejection.map(|rule| {
         let numbers = Canonical::default().number(rule.failures.into()).number(rule.panic_percent.into());
         numbers.number(micros(rule.base)).number(micros(rule.max))

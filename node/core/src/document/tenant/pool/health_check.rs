@@ -22,7 +22,7 @@ pub(super) fn read(
     transport: &PoolTransport<'_>,
 ) -> Option<HealthCheck> {
     let table = Table::open(diagnostics, node, KEYS)?;
-    let kind = kind(diagnostics, &table, transport);
+    let kind = kind(&table, transport);
     let interval = table.or("interval", Duration::from_secs(2), duration(INTERVAL_MIN..=HOUR));
     let timeout = table.or("timeout", Duration::from_secs(1), duration(TIMEOUT_MIN..=MINUTE));
     let times = |key, default| table.or(key, default, count(1..=100));
@@ -45,7 +45,22 @@ enum Kind {
     Grpc,
 }
 
-fn kind(diagnostics: &Diagnostics, table: &Table<'_>, transport: &PoolTransport<'_>) -> CheckKind {
+impl Kind {
+    /// Reports the keys that only checks of other kinds have.
+    fn report_foreign_keys(self, table: &Table<'_>) {
+        let (foreign, name) = match self {
+            Self::Http => (&["service"][..], "http"),
+            Self::Tcp => (&["path", "host", "service"][..], "tcp"),
+            Self::Grpc => (&["path"][..], "grpc"),
+        };
+        for entry in foreign.iter().filter_map(|key| table.entry(key)) {
+            let message = format!("`{}` in a check of kind `{name}`", entry.key);
+            table.diagnostics().error_with(entry.location, message, "leave it out");
+        }
+    }
+}
+
+fn kind(table: &Table<'_>, transport: &PoolTransport<'_>) -> CheckKind {
     let written = table.optional("kind", one_of(KINDS)).map(|at| at.value);
     let kind = written.unwrap_or(Kind::Http);
     let path = table.or("path", "/".to_owned(), path);
@@ -55,19 +70,9 @@ fn kind(diagnostics: &Diagnostics, table: &Table<'_>, transport: &PoolTransport<
     let certified = transport.tls.map(|tls| tls.name.to_string());
     let host = named.map(|at| at.value.name().to_owned()).or(certified);
     let service = table.or("service", String::new(), service);
-    let (wrong, name) = match kind {
-        Kind::Http => (&["service"][..], "http"),
-        Kind::Tcp => (&["path", "host", "service"][..], "tcp"),
-        Kind::Grpc => (&["path"][..], "grpc"),
-    };
     // An invalid `kind` does not show which kind was meant.
-    let known = written.is_some() || table.entry("kind").is_none();
-    for entry in wrong.iter().filter(|_| known).filter_map(|key| table.entry(key)) {
-        diagnostics.error_with(
-            entry.location,
-            format!("`{}` in a check of kind `{name}`", entry.key),
-            "leave it out",
-        );
+    if written.is_some() || table.entry("kind").is_none() {
+        kind.report_foreign_keys(table);
     }
     match kind {
         Kind::Http => CheckKind::Http { path, host, protocol: transport.protocol },
