@@ -69,19 +69,7 @@ pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change>
     let regions: Vec<RegionVersions<'_>> =
         paired(indexed(&before.policy.fleet), indexed(&after.policy.fleet)).collect();
     let mut changes = changes_of(&Changed::Fleet, fleet::differences(fleets));
-    let is_same_fleet = fleets[0].digest() == fleets[1].digest();
-    let has_changed = |versions: &Versions<TenantVersion<'_>>| match versions {
-        Versions::Both(old, new) => !is_same_fleet || old.document.digest() != new.document.digest(),
-        Versions::Added(_) | Versions::Removed(_) => true,
-    };
-    for (id, versions) in paired(tenants(before), tenants(after)).filter(|(_, all)| has_changed(all)) {
-        let differences = match versions {
-            Versions::Both(old, new) => tenant::differences(old, new, &regions),
-            Versions::Added(_) => vec![Difference::new(Effect::Widens, "added")],
-            Versions::Removed(_) => vec![Difference::new(Effect::Narrows, "removed")],
-        };
-        changes.extend(changes_of(&Changed::Tenant(id.clone()), differences));
-    }
+    changes.extend(tenant_changes(before, after, &regions));
     for (subject, difference) in takeover::differences(before, after, &regions) {
         changes.extend(changes_of(&subject, [difference]));
     }
@@ -93,6 +81,28 @@ pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change>
 /// `true`.
 pub fn widens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
     changes(before, after).iter().any(|change| change.effect == Effect::Widens)
+}
+
+/// Returns the changes within each tenant.
+fn tenant_changes(
+    before: &LoadedDocuments,
+    after: &LoadedDocuments,
+    regions: &[RegionVersions<'_>],
+) -> Vec<Change> {
+    let is_same_fleet = before.documents.fleet.digest() == after.documents.fleet.digest();
+    let mut changes = Vec::new();
+    for (id, versions) in paired(tenants(before), tenants(after)) {
+        let differences = match versions {
+            Versions::Both(old, new) if is_same_fleet && old.document.digest() == new.document.digest() => {
+                continue;
+            }
+            Versions::Both(old, new) => tenant::differences(old, new, regions),
+            Versions::Added(_) => vec![Difference::new(Effect::Widens, "added")],
+            Versions::Removed(_) => vec![Difference::new(Effect::Narrows, "removed")],
+        };
+        changes.extend(changes_of(&Changed::Tenant(id.clone()), differences));
+    }
+    changes
 }
 
 /// A tenant in one version of the documents.

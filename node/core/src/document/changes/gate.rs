@@ -11,7 +11,8 @@ use crate::policy::{Access, AccessRule, Consumer, Credential, Gate, GateRoute, N
 pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Vec<Difference> {
     let documents = [before, after].map(|document| document.gate.as_ref());
     let [old, new] = documents.map(|document| document.into_iter().flat_map(|document| &document.tables));
-    let gates = documents.map(|document| document.map(|document| &*document.gate));
+    let [before, after] = documents.map(|document| document.map(|document| &*document.gate));
+    let gates = Gates { before, after };
     let difference = |(name, versions): (&TableName, _)| {
         let change = match versions {
             Versions::Both(old, new) if old == new => return None,
@@ -19,69 +20,93 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
             Versions::Added(_) => "added",
             Versions::Removed(_) => "removed",
         };
-        let (effect, table) = match name {
-            TableName::Consumer(name) => (consumer_effect(gates, name), format!("consumer {name}")),
-            TableName::Tenant(key) => (table_effect(gates, None, key), (*key).to_owned()),
-            TableName::Route(prefix, key) => {
-                let path = if prefix.as_str().is_empty() { "/" } else { prefix.as_str() };
-                (table_effect(gates, Some(prefix), key), format!("path {path}: {key}"))
-            }
-        };
-        Some(Difference::new(effect, format!("{table} {change}")))
+        Some(Difference::new(gates.effect(name), format!("{} {change}", title(name))))
     };
     paired(old, new).filter_map(difference).collect()
 }
 
-fn consumer_effect([before, after]: [Option<&Gate>; 2], name: &str) -> Effect {
-    let find = |gate: Option<&Gate>| Some(gate?.consumers.named(name)?.clone());
-    let keys = |gate: Option<&Gate>| {
-        let all = gate.into_iter().flat_map(|gate| gate.consumers.keys());
-        all.filter(|(_, consumer)| consumer.name.as_str() == name)
-            .map(|(digest, _)| *digest)
-            .collect::<Vec<_>>()
-    };
-    let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
-    match (find(before), find(after)) {
-        (_, None) => Effect::Narrows,
-        (Some(old), Some(new)) if has_keys(&old) && has_keys(&new) => {
-            let old_keys = keys(before);
-            let is_within = keys(after).iter().all(|key| old_keys.binary_search(key).is_ok())
-                && new.scopes.iter().all(|scope| old.scopes.contains(scope));
-            narrows_if(is_within)
-        }
-        _ => Effect::Widens,
+fn title(name: &TableName) -> String {
+    match name {
+        TableName::Consumer(name) => format!("consumer {name}"),
+        TableName::Tenant(key) => (*key).to_owned(),
+        TableName::Route(prefix, key) => format!("path {}: {key}", prefix.as_path()),
     }
 }
 
-/// Compares the tables that apply under a prefix, whether they are written there or inherited.
-fn table_effect(gates: [Option<&Gate>; 2], prefix: Option<&PathPrefix>, key: &str) -> Effect {
-    let none = GateRoute::default();
-    let [old, new] = gates.map(|gate| match (gate, prefix) {
-        (Some(gate), Some(prefix)) => gate.route(gate.match_routes(prefix.as_str()).exact),
-        (Some(gate), None) => &gate.general,
-        (None, _) => &none,
-    });
-    let restricts =
-        |route: &GateRoute| route.respond.as_ref().is_some_and(|respond| respond.table.is_restriction());
-    match key {
-        "access" => {
-            let open = Access { by_method: Vec::new(), otherwise: AccessRule::Anyone };
-            let [old, new] =
-                [old, new].map(|route| route.access.as_ref().map_or(&open, |access| &access.table));
-            narrows_if(new.is_within(old))
+/// The gates of two versions of a tenant; `None` for a version without request policies.
+#[derive(Clone, Copy)]
+struct Gates<'g> {
+    before: Option<&'g Gate>,
+    after: Option<&'g Gate>,
+}
+
+impl Gates<'_> {
+    /// Returns the effect of a change of one table.
+    fn effect(self, name: &TableName) -> Effect {
+        match name {
+            TableName::Consumer(name) => self.consumer_effect(name),
+            TableName::Tenant(key) => self.table_effect(None, key),
+            TableName::Route(prefix, key) => self.table_effect(Some(prefix), key),
         }
-        "networks" => {
-            let is_kept = |old: &Networks| new.networks.iter().any(|new| new.table.is_within(old));
-            narrows_if(old.networks.iter().all(|old| is_kept(&old.table)))
-        }
-        "ask" => narrows_if(old.ask.is_none()),
-        "cors" => narrows_if(new.cors.is_none()),
-        // The new paths may be those that another route protects.
-        "rewrite" if gates[1].is_some_and(Gate::has_restrictions) => Effect::Widens,
-        "respond" if restricts(old) => Effect::Widens,
-        "respond" if restricts(new) => Effect::Narrows,
-        _ => Effect::Neutral,
     }
+
+    fn consumer_effect(self, name: &str) -> Effect {
+        let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
+        match [self.before, self.after].map(|gate| gate?.consumers.named(name)) {
+            [_, None] => Effect::Narrows,
+            [Some(old), Some(new)] if has_keys(old) && has_keys(new) => {
+                narrows_if(!self.adds_key(name) && new.scopes.iter().all(|scope| old.scopes.contains(scope)))
+            }
+            _ => Effect::Widens,
+        }
+    }
+
+    /// Returns whether the consumer `name` has an API key that it did not have before.
+    fn adds_key(self, name: &str) -> bool {
+        let [old, mut new] = [self.before, self.after].map(|gate| {
+            let all = gate.into_iter().flat_map(|gate| gate.consumers.keys());
+            all.filter(|(_, consumer)| consumer.name.as_str() == name).map(|(digest, _)| digest)
+        });
+        let old: Vec<_> = old.collect();
+        new.any(|key| old.binary_search(&key).is_err())
+    }
+
+    /// Compares the tables that apply under a prefix, whether they are written there or inherited.
+    fn table_effect(self, prefix: Option<&PathPrefix>, key: &str) -> Effect {
+        let none = GateRoute::default();
+        let [old, new] =
+            [self.before, self.after].map(|gate| gate.map_or(&none, |gate| route_at(gate, prefix)));
+        match key {
+            "access" => narrows_if(access(new).is_within(access(old))),
+            "networks" => narrows_if(old.networks.iter().all(|old| keeps_networks(new, &old.table))),
+            "ask" => narrows_if(old.ask.is_none()),
+            "cors" => narrows_if(new.cors.is_none()),
+            // The new paths may be those that another route protects.
+            "rewrite" if self.after.is_some_and(Gate::has_restrictions) => Effect::Widens,
+            "respond" if responds_with_error(old) => Effect::Widens,
+            "respond" if responds_with_error(new) => Effect::Narrows,
+            _ => Effect::Neutral,
+        }
+    }
+}
+
+/// Returns the tables that apply under a prefix, or the tenant's own.
+fn route_at<'g>(gate: &'g Gate, prefix: Option<&PathPrefix>) -> &'g GateRoute {
+    prefix.map_or(&gate.general, |prefix| gate.route(gate.match_routes(prefix.as_str()).exact))
+}
+
+fn access(route: &GateRoute) -> &Access {
+    static OPEN: Access = Access { by_method: Vec::new(), otherwise: AccessRule::Anyone };
+    route.access.as_ref().map_or(&OPEN, |access| &access.table)
+}
+
+/// Returns whether a route refuses all clients that `networks` refuse.
+fn keeps_networks(route: &GateRoute, networks: &Networks) -> bool {
+    route.networks.iter().any(|own| own.table.is_within(networks))
+}
+
+fn responds_with_error(route: &GateRoute) -> bool {
+    route.respond.as_ref().is_some_and(|respond| respond.table.is_restriction())
 }
 
 fn narrows_if(is_within: bool) -> Effect {

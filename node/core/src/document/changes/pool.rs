@@ -23,12 +23,6 @@ pub(super) fn description(pool: &Pool) -> Part {
         connect_timeout,
         response_timeout,
     } = pool;
-    let PoolLimits { requests_max, connecting_max } = limits;
-    let RetryRule { retries_max, backoff } = retry;
-    let limits = Part::default()
-        .with("requests_max", value(requests_max))
-        .with("connecting_max", value(connecting_max));
-    let retry = Part::default().with("retries_max", value(retries_max)).with("backoff", duration(*backoff));
     Part::default()
         .with_all(backends.iter().map(backend))
         .with("balance", value(method(balance)))
@@ -40,8 +34,8 @@ pub(super) fn description(pool: &Pool) -> Part {
         .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))
         .with("ejection", ejection.map(self::ejection))
         .with("slow_start", (!slow_start.is_zero()).then(|| duration(*slow_start)))
-        .with("limits", limits)
-        .with("retry", retry)
+        .with("limits", self::limits(*limits))
+        .with("retry", self::retry(*retry))
 }
 
 fn backend(backend: &Backend) -> (String, Part) {
@@ -98,4 +92,14 @@ fn ejection(rule: EjectionRule) -> Part {
         .with("base", duration(base))
         .with("max", duration(max))
         .with("panic_percent", value(&panic_percent))
+}
+
+fn limits(limits: PoolLimits) -> Part {
+    let PoolLimits { requests_max, connecting_max } = limits;
+    Part::default().with("requests_max", value(&requests_max)).with("connecting_max", value(&connecting_max))
+}
+
+fn retry(rule: RetryRule) -> Part {
+    let RetryRule { retries_max, backoff } = rule;
+    Part::default().with("retries_max", value(&retries_max)).with("backoff", duration(backoff))
 }

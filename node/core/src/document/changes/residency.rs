@@ -20,37 +20,54 @@ pub(super) fn differences(
     after: TenantVersion<'_>,
     regions: &[RegionVersions<'_>],
 ) -> Vec<Difference> {
-    let is_edited = before.document.digest() != after.document.digest();
-    let compare = |resolved: [&Residency; 2], written: Versions<&Rules>| {
-        let mut found = compare_resolved(resolved, regions);
+    let comparison = Comparison { before, after, regions };
+    let written = Versions::Both(&before.document.residency, &after.document.residency);
+    let resolved = [&before.resolved.residency, &after.resolved.residency];
+    let mut found: Vec<Difference> = comparison.table(resolved, written).sentences().collect();
+    found.extend(comparison.routes(&found).sentences());
+    found
+}
+
+/// Two versions of a tenant, and the regions of their fleets.
+struct Comparison<'c> {
+    before: TenantVersion<'c>,
+    after: TenantVersion<'c>,
+    regions: &'c [RegionVersions<'c>],
+}
+
+impl Comparison<'_> {
+    /// Compares one table of rules.
+    fn table(&self, resolved: [&Residency; 2], written: Versions<&Rules>) -> Differences {
+        let mut found = compare_resolved(resolved, self.regions);
+        let is_edited = self.before.document.digest() != self.after.document.digest();
         let is_rewritten = || matches!(written, Versions::Both(a, b) if a.canonical() != b.canonical());
         if is_edited && found.is_empty() && is_rewritten() {
             found.add(Effect::Neutral, "residency", "written differently, with the same effect");
         }
-        found.sentences()
-    };
-    let written = Versions::Both(&before.document.residency, &after.document.residency);
-    let general: Vec<Difference> =
-        compare([&before.resolved.residency, &after.resolved.residency], written).collect();
-
-    let mut routes = Differences::default();
-    for (prefix, written) in paired(rules_by_path(before.document), rules_by_path(after.document)) {
-        let path = if prefix.is_empty() { "/" } else { prefix };
-        let presence = match written {
-            Versions::Added(_) => Some("added"),
-            Versions::Removed(_) => Some("removed"),
-            Versions::Both(..) => None,
-        };
-        if let Some(said) = presence {
-            routes.add(Effect::Neutral, &format!("route {path}"), said);
-        }
-        // In each version, the longest route for this prefix is also the longest one for all paths under
-        // it that have no longer prefix in either version.
-        let resolved = [before, after].map(|version| version.resolved.residency_for(prefix));
-        let found = compare(resolved, written).filter(|difference| !general.contains(difference));
-        routes.add_part(&format!("path {path}"), found);
+        found
     }
-    general.into_iter().chain(routes.sentences()).collect()
+
+    /// Compares the routes, and omits the differences that the `general` rules have too.
+    fn routes(&self, general: &[Difference]) -> Differences {
+        let mut routes = Differences::default();
+        for (prefix, written) in
+            paired(rules_by_path(self.before.document), rules_by_path(self.after.document))
+        {
+            let path = if prefix.is_empty() { "/" } else { prefix };
+            match written {
+                Versions::Added(_) => routes.add(Effect::Neutral, &format!("route {path}"), "added"),
+                Versions::Removed(_) => routes.add(Effect::Neutral, &format!("route {path}"), "removed"),
+                Versions::Both(..) => {}
+            }
+            // In each version, the longest route for this prefix is also the longest one for all paths under
+            // it that have no longer prefix in either version.
+            let resolved = [self.before, self.after].map(|version| version.resolved.residency_for(prefix));
+            let found = self.table(resolved, written).sentences();
+            routes
+                .add_part(&format!("path {path}"), found.filter(|difference| !general.contains(difference)));
+        }
+        routes
+    }
 }
 
 fn rules_by_path(document: &TenantDocument) -> BTreeMap<&str, &Rules> {

@@ -42,8 +42,7 @@ type Takeovers<'d> = BTreeMap<&'d TenantId, BTreeMap<&'d TenantId, [TenantVersio
 fn takeovers<'d>(before: &'d LoadedDocuments, after: &'d LoadedDocuments) -> Option<Takeovers<'d>> {
     let all = paired(tenants(before), tenants(after)).map(|(_, versions)| versions);
     let changed: Vec<Versions<TenantVersion<'d>>> = all.filter(has_other_claims).collect();
-    let versions = changed.iter().flat_map(|versions| versions.before().into_iter().chain(versions.after()));
-    let hosts = versions.flat_map(claims).flat_map(|claim| Host::of(claim).and_wildcards()).collect();
+    let hosts = claimed_hosts(&changed);
     let [mut old_owners, mut new_owners] = [before, after].map(|loaded| Owners::new(loaded, &hosts));
 
     let mut found = Takeovers::new();
@@ -63,6 +62,12 @@ fn takeovers<'d>(before: &'d LoadedDocuments, after: &'d LoadedDocuments) -> Opt
         }
     }
     Some(found)
+}
+
+/// Returns the hosts that any version of these tenants claims, and the wildcards that include them.
+fn claimed_hosts<'d>(tenants: &[Versions<TenantVersion<'d>>]) -> HashSet<Host<'d>> {
+    let versions = tenants.iter().flat_map(|versions| versions.before().into_iter().chain(versions.after()));
+    versions.flat_map(claims).flat_map(|claim| Host::of(claim).and_wildcards()).collect()
 }
 
 /// Returns whether the versions of a tenant do not claim the same requests.

@@ -1,6 +1,6 @@
 //! Compares two versions of a tenant.
 
-use super::differences::Difference;
+use super::differences::{Difference, Differences};
 use super::part::{Part, duration, value};
 use super::{Effect, RegionVersions, TenantVersion, budgets, gate, pool, requests, residency};
 use crate::document::TenantDocument;
@@ -18,21 +18,26 @@ pub(super) fn differences(
     if old.digest() == new.digest() {
         return found;
     }
-    let mut written = description(old).differences(&description(new));
-    if requests::is_reordered(&old.content, &new.content) {
-        written.add(Effect::Neutral, "order", "of content rules changed");
-    }
-    if old.addresses != new.addresses {
-        let effect = if records_more(old, new) { Effect::Widens } else { Effect::Narrows };
-        let said = format!("{} instead of {}", recorded(new.addresses), recorded(old.addresses));
-        written.add(effect, "record.address", &said);
-    }
-    found.extend(written.sentences());
+    found.extend(written_differences(old, new).sentences());
     found.extend(budgets::differences(&before.resolved.budgets, &after.resolved.budgets));
     found.extend(gate::differences(old, new));
     if found.is_empty() && !new.has_contents_of(old) {
         // It is not known what these settings permit.
         found.push(Difference::new(Effect::Widens, "other settings changed"));
+    }
+    found
+}
+
+/// Compares the settings that are compared as written, apart from budgets and request policies.
+fn written_differences(old: &TenantDocument, new: &TenantDocument) -> Differences {
+    let mut found = description(old).differences(&description(new));
+    if requests::is_reordered(&old.content, &new.content) {
+        found.add(Effect::Neutral, "order", "of content rules changed");
+    }
+    if old.addresses != new.addresses {
+        let effect = if records_more(old, new) { Effect::Widens } else { Effect::Narrows };
+        let said = format!("{} instead of {}", recorded(new.addresses), recorded(old.addresses));
+        found.add(effect, "record.address", &said);
     }
     found
 }
