@@ -52,19 +52,21 @@ impl<T: Clone> CredentialCache<T> {
             set.remove(at);
         }
         let verified = verify()?;
-        self.sets.resize_with(SETS, Vec::new);
-        let set = &mut self.sets[set_of(credential)];
-        set.truncate(WAYS - 1);
-        set.insert(
-            0,
-            Entry {
-                credential: credential.into(),
-                gate: gate.digest,
-                keys_version,
-                verified: verified.clone(),
-            },
-        );
+        self.insert(Entry {
+            credential: credential.into(),
+            gate: gate.digest,
+            keys_version,
+            verified: verified.clone(),
+        });
         Ok(verified)
+    }
+
+    /// Adds an entry, and evicts the least recently used one if its set is full.
+    fn insert(&mut self, entry: Entry<T>) {
+        self.sets.resize_with(SETS, Vec::new);
+        let set = &mut self.sets[set_of(&entry.credential)];
+        set.truncate(WAYS - 1);
+        set.insert(0, entry);
     }
 }
 

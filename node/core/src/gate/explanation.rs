@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::forwarding::rewritten_target;
 use crate::Reason;
 use crate::policy::{
-    AccessRule, Consumer, FixedResponse, Gate, GateRoute, Grant, HeaderRules, MatchedRoutes, NetworkDenial,
-    PathPrefix, Respond,
+    AccessRule, Ask, Compression, Consumer, Cors, ErrorPages, FixedResponse, Gate, Grant, HeaderRules,
+    Inherited, MatchedRoutes, NetworkDenial, PathPrefix, Respond,
 };
 
 /// A request that is not sent. It has no credentials; they are assumed to be valid.
@@ -52,49 +52,11 @@ pub fn explain_access(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<
 
 /// Returns all stages that concern the request, in their order, also those after one that ends it.
 pub fn explain_stages(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<'_>) -> Vec<Stage> {
-    let exact = gate.route(routes.exact);
-    let networks = gate.restricting(routes).flat_map(|route| &route.networks).map(|networks| {
-        let checked = networks.table.check(request.client);
-        stage("network", &networks.path_prefix, verdict(checked.is_ok()), network(checked, request.client))
-    });
-    let host = gate.redirect_host.iter().map(|host| {
-        stage(
-            "redirect_host",
-            &PathPrefix::default(),
-            APPLIES,
-            format!("other hosts are redirected to {host}"),
-        )
-    });
-    let responds = gate.applying(routes, |depths| depths.respond).filter_map(|(index, route)| {
-        let respond = route
-            .respond
-            .as_ref()
-            .filter(|respond| index == routes.exact || respond.table.is_restriction())?;
-        let (result, detail) = fixed_response(&respond.table, request.client);
-        Some(stage("respond", &respond.path_prefix, result, detail))
-    });
-    let access = gate
-        .applying(routes, |depths| depths.access)
-        .filter_map(|(_, route)| route.access.as_ref())
-        .flat_map(|access| {
-            access.table.rules(request.method).map(|rule| {
-                stage(
-                    "access",
-                    &access.path_prefix,
-                    verdict(request.passes(rule)),
-                    format!("{} is for {rule}", request.method),
-                )
-            })
-        });
-    let asks =
-        gate.applying(routes, |depths| depths.ask).filter_map(|(_, route)| route.ask.as_ref()).map(|ask| {
-            let detail =
-                format!("pool {} of the serving region decides at {}", ask.table.pool_name, ask.table.target);
-            stage("ask", &ask.path_prefix, APPLIES, detail)
-        });
+    let explainer = Explainer { gate, routes, request };
+    let screening = explainer.networks().chain(explainer.host_redirect()).chain(explainer.responses());
+    let all = screening.chain(explainer.access()).chain(explainer.authorizers()).chain(explainer.changes());
     let mut stages = Vec::new();
-    for stage in networks.chain(host).chain(responds).chain(access).chain(asks).chain(changes(exact, request))
-    {
+    for stage in all {
         // Routes share the tables that they inherit.
         if !stages.contains(&stage) {
             stages.push(stage);
@@ -103,38 +65,97 @@ pub fn explain_stages(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<
     stages
 }
 
-/// Returns the stages that change a request or its response.
-fn changes(route: &GateRoute, request: &Hypothesis<'_>) -> impl Iterator<Item = Stage> {
-    let rewritten = route.rewrite.as_ref().zip(rewritten_target(route, request.target));
-    let stages = [
-        route
-            .request_headers
-            .as_ref()
-            .map(|rules| ("headers.request", &rules.path_prefix, headers(&rules.table))),
-        rewritten.map(|(rewrite, target)| {
-            ("rewrite", &rewrite.path_prefix, format!("the backend receives {target}"))
-        }),
-        route.error_pages.as_ref().map(|pages| {
-            let statuses = pages.table.by_status.iter().map(|(status, _)| status.to_string());
-            let all: Vec<_> =
-                statuses.chain(pages.table.by_class.iter().map(|(class, _)| format!("{class}xx"))).collect();
-            ("error_pages", &pages.path_prefix, format!("browsers get a page for {}", all.join(", ")))
-        }),
-        route
-            .response_headers
-            .as_ref()
-            .map(|rules| ("headers.response", &rules.path_prefix, headers(&rules.table))),
-        route.cors.as_ref().map(|cors| {
-            let origins: Vec<_> = cors.table.origins.iter().map(ToString::to_string).collect();
-            let credentials = if cors.table.credentials { ", with credentials" } else { "" };
-            ("cors", &cors.path_prefix, format!("pages of {}{credentials}", origins.join(", ")))
-        }),
-        route.compression.as_ref().map(|compression| {
-            let names: Vec<_> = compression.table.encodings.iter().map(|encoding| encoding.name()).collect();
-            ("compression", &compression.path_prefix, names.join(", "))
-        }),
-    ];
-    stages.into_iter().flatten().map(|(name, prefix, detail)| stage(name, prefix, APPLIES, detail))
+/// Explains the stages of a gate for one request.
+#[derive(Clone, Copy)]
+struct Explainer<'a> {
+    gate: &'a Gate,
+    routes: &'a MatchedRoutes,
+    request: &'a Hypothesis<'a>,
+}
+
+impl Explainer<'_> {
+    fn networks(self) -> impl Iterator<Item = Stage> {
+        let client = self.request.client;
+        self.gate.restricting(self.routes).flat_map(|route| &route.networks).map(move |networks| {
+            let checked = networks.table.check(client);
+            stage("network", &networks.path_prefix, verdict(checked.is_ok()), network(checked, client))
+        })
+    }
+
+    fn host_redirect(self) -> Option<Stage> {
+        let detail = format!("other hosts are redirected to {}", self.gate.redirect_host.as_ref()?);
+        Some(stage("redirect_host", &PathPrefix::default(), APPLIES, detail))
+    }
+
+    fn responses(self) -> impl Iterator<Item = Stage> {
+        self.gate.applying(self.routes, |depths| depths.respond).filter_map(move |(index, route)| {
+            let respond = route.respond.as_ref()?;
+            let (result, detail) = fixed_response(&respond.table, self.request.client);
+            let applies = index == self.routes.exact || respond.table.is_restriction();
+            applies.then(|| stage("respond", &respond.path_prefix, result, detail))
+        })
+    }
+
+    fn access(self) -> impl Iterator<Item = Stage> {
+        let method = self.request.method;
+        let routes = self.gate.applying(self.routes, |depths| depths.access);
+        routes.filter_map(|(_, route)| route.access.as_ref()).flat_map(move |access| {
+            access.table.rules(method).map(move |rule| {
+                let result = verdict(self.request.passes(rule));
+                stage("access", &access.path_prefix, result, format!("{method} is for {rule}"))
+            })
+        })
+    }
+
+    fn authorizers(self) -> impl Iterator<Item = Stage> {
+        let routes = self.gate.applying(self.routes, |depths| depths.ask);
+        routes.filter_map(|(_, route)| applied("ask", route.ask.as_ref(), authorizer))
+    }
+
+    /// Returns the stages that change a request or its response.
+    fn changes(self) -> impl Iterator<Item = Stage> {
+        let route = self.gate.route(self.routes.exact);
+        let rewrite =
+            |target| applied("rewrite", route.rewrite.as_ref(), |_| format!("the backend receives {target}"));
+        let stages = [
+            applied("headers.request", route.request_headers.as_ref(), headers),
+            rewritten_target(route, self.request.target).and_then(rewrite),
+            applied("error_pages", route.error_pages.as_ref(), error_pages),
+            applied("headers.response", route.response_headers.as_ref(), headers),
+            applied("cors", route.cors.as_ref(), cors),
+            applied("compression", route.compression.as_ref(), encodings),
+        ];
+        stages.into_iter().flatten()
+    }
+}
+
+/// Returns the stage of a table that gives no verdict, if the route has the table.
+fn applied<T>(
+    name: &'static str,
+    written: Option<&Inherited<T>>,
+    detail: impl FnOnce(&T) -> String,
+) -> Option<Stage> {
+    written.map(|written| stage(name, &written.path_prefix, APPLIES, detail(&written.table)))
+}
+
+fn authorizer(ask: &Ask) -> String {
+    format!("pool {} of the serving region decides at {}", ask.pool_name, ask.target)
+}
+
+fn error_pages(pages: &ErrorPages) -> String {
+    let statuses = pages.by_status.iter().map(|(status, _)| status.to_string());
+    let classes = pages.by_class.iter().map(|(class, _)| format!("{class}xx"));
+    format!("browsers get a page for {}", statuses.chain(classes).collect::<Vec<_>>().join(", "))
+}
+
+fn cors(cors: &Cors) -> String {
+    let origins: Vec<_> = cors.origins.iter().map(ToString::to_string).collect();
+    let credentials = if cors.credentials { ", with credentials" } else { "" };
+    format!("pages of {}{credentials}", origins.join(", "))
+}
+
+fn encodings(compression: &Compression) -> String {
+    compression.encodings.iter().map(|encoding| encoding.name()).collect::<Vec<_>>().join(", ")
 }
 
 fn network(checked: Result<(), NetworkDenial<'_>>, client: Option<IpAddr>) -> String {

@@ -7,7 +7,7 @@ use http::uri::{Authority, PathAndQuery};
 use super::forwarding::replace_prefix;
 use super::screening::Answer;
 use crate::headers::Headers;
-use crate::policy::{Cors, FixedResponse, Gate, Respond, Written};
+use crate::policy::{Cors, FixedResponse, Gate, PathPrefix, Respond, Written};
 
 /// A complete response.
 #[derive(Debug, Default)]
@@ -73,17 +73,7 @@ fn fixed(written: &Written<Respond>, url: RequestUrl<'_>) -> OwnResponse {
     let mut response = OwnResponse { status: respond.status, ..OwnResponse::default() };
     match &respond.response {
         FixedResponse::Redirect(to) => {
-            // A target with a query or fragment is complete.
-            let is_complete = to.contains(['?', '#']);
-            let mut location = if is_complete {
-                to.to_string()
-            } else {
-                replace_prefix(url.target, &written.path_prefix, to)
-            };
-            if location.starts_with('/') {
-                location = format!("{}://{}{location}", url.scheme(), url.authority);
-            }
-            response.headers.append("location", location);
+            response.headers.append("location", url.redirected(&written.path_prefix, to))
         }
         FixedResponse::Page(page) => {
             response.headers.append("content-type", page.content_type);
@@ -101,6 +91,18 @@ fn fixed(written: &Written<Respond>, url: RequestUrl<'_>) -> OwnResponse {
 }
 
 impl RequestUrl<'_> {
+    /// Returns the absolute URL in which `to` replaces `prefix`.
+    fn redirected(self, prefix: &PathPrefix, to: &str) -> String {
+        // A target with a query or fragment is complete.
+        let location =
+            if to.contains(['?', '#']) { to.to_owned() } else { replace_prefix(self.target, prefix, to) };
+        if location.starts_with('/') {
+            format!("{}://{}{location}", self.scheme(), self.authority)
+        } else {
+            location
+        }
+    }
+
     fn scheme(self) -> &'static str {
         if self.is_secure { "https" } else { "http" }
     }

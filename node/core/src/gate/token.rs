@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -18,7 +19,7 @@ use crate::policy::{Consumer, Gate, KeyId, KeySet, KeySource, SignatureFault, To
 #[derive(Debug, PartialEq, Eq)]
 pub struct VerifiedToken {
     /// The positions of the consumers that it belongs to, with its scopes for each; at least one.
-    pub consumers: Vec<(usize, Vec<Box<str>>)>,
+    pub consumers: Vec<ScopedConsumer>,
     /// The claims that access rules depend on.
     pub claims: Vec<(Box<str>, Value)>,
     /// Its subject, as a header value.
@@ -26,6 +27,9 @@ pub struct VerifiedToken {
     /// The seconds since 1970 in which it is accepted, including the allowance for clock skew.
     pub valid: Range<u64>,
 }
+
+/// The position of a consumer, with the scopes that a token has for it.
+type ScopedConsumer = (usize, Vec<Box<str>>);
 
 /// Why a token is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,39 +72,58 @@ pub fn verify_token(
     gate: &Gate,
     token: &[u8],
     attested: Option<Fingerprint>,
-    mut keys: impl FnMut(&Arc<KeySource>) -> Option<Arc<KeySet>>,
+    keys: impl FnMut(&Arc<KeySource>) -> Option<Arc<KeySet>>,
 ) -> Result<VerifiedToken, TokenError> {
     let token = Unverified::parse(token).ok_or(MALFORMED)?;
     let valid = token.validity().ok_or(MALFORMED)?;
-    let mut error = TokenError::Invalid("issuer");
-    // Consumers often share their keys, and a signature is checked only once with them.
-    let mut signatures: Vec<_> = attested.map(|fingerprint| (fingerprint, Ok(()))).into_iter().collect();
-    let mut check_signature = |consumer: &Consumer, issuer: &TokenIssuer| {
-        let fingerprint = Fingerprint::of(consumer.verifier);
-        let known =
-            signatures.iter().find(|(known, _)| *known == fingerprint).map(|(_, result)| result.clone());
-        known.unwrap_or_else(|| {
-            let result = token.check_signature(&issuer.keys, &mut keys);
-            signatures.push((fingerprint, result.clone()));
-            result
-        })
-    };
-    let mut consumers = Vec::new();
-    for (at, issuer) in
-        gate.consumers.with_tokens().filter(|(_, issuer)| token.text("iss") == Some(&issuer.issuer))
-    {
-        match token.check_claims(issuer).and_then(|()| check_signature(&gate.consumers.all()[at], issuer)) {
-            Ok(()) => consumers.push((at, token.scopes(issuer))),
-            Err(_) if matches!(error, TokenError::MissingKey(_)) => {}
-            Err(other) => error = other,
-        }
-    }
-    if consumers.is_empty() {
-        return Err(error);
-    }
+    let results = attested.map(|fingerprint| (fingerprint, Ok(()))).into_iter().collect();
+    let consumers = Verification { token: &token, keys, results }.consumers(gate)?;
     let claims =
         gate.rule_claims.iter().filter_map(|name| Some((name.clone(), token.claim(name)?.clone()))).collect();
     Ok(VerifiedToken { consumers, claims, subject: token.text("sub").map(encode_subject), valid })
+}
+
+/// Verifies one token for several consumers.
+struct Verification<'t, K> {
+    token: &'t Unverified<'t>,
+    /// Returns the fetched keys of a source.
+    keys: K,
+    /// Consumers often share their keys, and the signature is checked only once with them.
+    results: Vec<(Fingerprint, Result<(), TokenError>)>,
+}
+
+impl<K: FnMut(&Arc<KeySource>) -> Option<Arc<KeySet>>> Verification<'_, K> {
+    /// Returns the consumers that accept the token. If there is none, a missing key takes precedence over other
+    /// errors, because the token may be valid.
+    fn consumers(mut self, gate: &Gate) -> Result<Vec<ScopedConsumer>, TokenError> {
+        let (token, mut consumers) = (self.token, Vec::new());
+        let mut error = TokenError::Invalid("issuer");
+        for (at, issuer) in gate.consumers.with_tokens().filter(|(_, issuer)| token.is_from(issuer)) {
+            match token.check_claims(issuer).and_then(|()| self.signature(&gate.consumers.all()[at], issuer))
+            {
+                Ok(()) => consumers.push((at, token.scopes(issuer))),
+                Err(_) if matches!(error, TokenError::MissingKey(_)) => {}
+                Err(other) => error = other,
+            }
+        }
+        if consumers.is_empty() { Err(error) } else { Ok(consumers) }
+    }
+
+    fn signature(&mut self, consumer: &Consumer, issuer: &TokenIssuer) -> Result<(), TokenError> {
+        let fingerprint = Fingerprint::of(consumer.verifier);
+        if let Some((_, result)) = self.results.iter().find(|(known, _)| *known == fingerprint) {
+            return result.clone();
+        }
+        let result = self.token.check_signature(&issuer.keys, &mut self.keys);
+        self.results.push((fingerprint, result.clone()));
+        result
+    }
+}
+
+impl TokenError {
+    fn missing_key(source: &Arc<KeySource>, id: Option<KeyId>) -> Self {
+        Self::MissingKey(MissingKey { source: Arc::clone(source), id })
+    }
 }
 
 impl<'t> Unverified<'t> {
@@ -124,9 +147,11 @@ impl<'t> Unverified<'t> {
         self.claims.get(name)?.as_str()
     }
 
-    #[expect(clippy::cast_sign_loss, reason = "the conversion saturates, so times before 1970 become 0")]
+    fn is_from(&self, issuer: &TokenIssuer) -> bool {
+        self.text("iss") == Some(&issuer.issuer)
+    }
+
     fn validity(&self) -> Option<Range<u64>> {
-        let seconds = |value: &Value| value.as_f64().map(|seconds| seconds as u64);
         let not_before = self.claims.get("nbf").map_or(Some(0), seconds)?;
         let expires = seconds(self.claims.get("exp")?)?;
         Some(not_before.saturating_sub(CLOCK_SKEW_S)..expires.saturating_add(CLOCK_SKEW_S))
@@ -158,22 +183,25 @@ impl<'t> Unverified<'t> {
         if !KeySet::accepts_algorithm(alg) {
             return Err(TokenError::Invalid("signature"));
         }
-        let missing = |source: &Arc<KeySource>, id| {
-            TokenError::MissingKey(MissingKey { source: Arc::clone(source), id })
-        };
         let set = match keys {
             TokenKeys::Fixed(set) => Arc::clone(set),
-            TokenKeys::Fetched(source) => fetched(source).ok_or_else(|| missing(source, None))?,
-        };
-        set.verify(alg, kid.as_deref(), self.signed.as_bytes(), self.signature).map_err(|fault| {
-            match (fault, keys) {
-                (SignatureFault::Invalid, _) => TokenError::Invalid("signature"),
-                (SignatureFault::UnknownKey, TokenKeys::Fixed(_)) => TokenError::Invalid("unknown-key"),
-                (SignatureFault::UnknownKey, TokenKeys::Fetched(source)) => {
-                    missing(source, kid.as_deref().map(KeyId::of))
-                }
+            TokenKeys::Fetched(source) => {
+                fetched(source).ok_or_else(|| TokenError::missing_key(source, None))?
             }
-        })
+        };
+        let verified = set.verify(alg, kid.as_deref(), self.signed.as_bytes(), self.signature);
+        verified.map_err(|fault| self.signature_error(fault, keys))
+    }
+
+    /// Returns the error for a rejected signature. An unknown key is final only if the keys are not fetched.
+    fn signature_error(&self, fault: SignatureFault, keys: &TokenKeys) -> TokenError {
+        match (fault, keys) {
+            (SignatureFault::Invalid, _) => TokenError::Invalid("signature"),
+            (SignatureFault::UnknownKey, TokenKeys::Fixed(_)) => TokenError::Invalid("unknown-key"),
+            (SignatureFault::UnknownKey, TokenKeys::Fetched(source)) => {
+                TokenError::missing_key(source, self.header.kid.as_deref().map(KeyId::of))
+            }
+        }
     }
 
     /// Returns the scopes: the items of a list, or the words of a string.
@@ -189,6 +217,12 @@ impl<'t> Unverified<'t> {
             other => other.into_iter().flat_map(texts).map(Into::into).collect(),
         }
     }
+}
+
+/// Returns the whole seconds of a time. Times before 1970 become 0, and those that do not fit the maximum.
+fn seconds(time: &Value) -> Option<u64> {
+    let since_1970 = Duration::try_from_secs_f64(time.as_f64()?.max(0.0).floor());
+    Some(since_1970.map_or(u64::MAX, |time| time.as_secs()))
 }
 
 /// Returns a string, or the strings of a list.
