@@ -86,6 +86,18 @@ impl Entry<'_> {
         object.word(key!("protocol"), self.protocol.label());
         object.optional(key!("tenant"), self.tenant);
         object.words(key!("regions"), self.regions.into_iter().flatten());
+        self.write_result(&mut object);
+        self.write_transfer(&mut object);
+        if let Some(personal) = &self.personal {
+            personal.write(&mut object);
+        }
+        object.end();
+        out.push(b'\n');
+    }
+
+    /// Writes where the request was sent, and with which result.
+    #[inline]
+    fn write_result(&self, object: &mut Object<'_>) {
         object.word(key!("decision"), self.decision);
         object.optional(key!("reason"), self.outcome.reason.map(|reason| reason.row().label));
         match self.outcome.status {
@@ -98,17 +110,17 @@ impl Entry<'_> {
             object.address(key!("backend"), address);
             object.number(key!("backend_attempts"), attempts.into());
         }
+    }
+
+    /// Writes the sizes and durations.
+    #[inline]
+    fn write_transfer(&self, object: &mut Object<'_>) {
         object.number(key!("bytes_up"), self.outcome.bytes_up);
         object.number(key!("bytes_down"), self.outcome.bytes_down);
         object.boolean(key!("complete"), self.outcome.complete);
         object.milliseconds(key!("duration_ms"), Some(self.outcome.total));
         object.milliseconds(key!("accepted_ms"), self.accepted);
         object.milliseconds(key!("first_byte_ms"), self.first_byte);
-        if let Some(personal) = &self.personal {
-            personal.write(&mut object);
-        }
-        object.end();
-        out.push(b'\n');
     }
 }
 

@@ -53,7 +53,7 @@ pub struct Span {
 
 /// Returns the content of a request to `/v1/traces`.
 pub fn traces(resource: &Resource, spans: &[Span]) -> Value {
-    let spans: Vec<_> = spans.iter().map(span).collect();
+    let spans: Vec<_> = spans.iter().map(Span::encode).collect();
     json!({ "resourceSpans": [{ "resource": describe(resource), "scopeSpans": [{ "scope": scope(), "spans": spans }] }] })
 }
 
@@ -79,49 +79,72 @@ fn scope() -> Value {
     json!({ "name": "graticule", "version": env!("CARGO_PKG_VERSION") })
 }
 
-fn span(span: &Span) -> Value {
-    let outcome = &span.outcome;
-    let status = outcome.status;
-    let known = known_method(&span.method);
-    let mut attributes = vec![
-        ("graticule.tenant", text(span.tenant.as_str())),
-        ("graticule.role", text(outcome.role.label())),
-        ("graticule.attempts", integer(outcome.attempts.into())),
-        ("http.request.method", text(known.unwrap_or("_OTHER"))),
-        ("server.address", text(&span.host)),
-        ("url.path", text(&span.path)),
-        ("http.request.body.size", integer(outcome.bytes_up)),
-        ("http.response.body.size", integer(outcome.bytes_down)),
-    ];
-    attributes.extend(known.is_none().then(|| ("http.request.method_original", text(&span.method))));
-    let version = span.protocol.version();
-    attributes.extend(version.map(|version| ("network.protocol.version", text(version))));
-    attributes.extend(status.map(|status| ("http.response.status_code", integer(status.into()))));
-    attributes.extend(outcome.reason.map(|reason| ("error.type", text(reason.row().label))));
-    attributes.extend(span.region.as_ref().map(|region| ("graticule.region", text(region.as_str()))));
-    attributes.extend(span.accepted.map(|time| ("graticule.accepted_us", integer(time.as_micros() as u64))));
-    if let Some((address, mask)) = span.client {
-        let mut written = Vec::new();
+impl Span {
+    fn encode(&self) -> Value {
+        let attributes = self.required_attributes().into_iter().chain(self.optional_attributes());
+        let mut encoded = json!({
+            "traceId": format!("{:032x}", self.trace),
+            "spanId": format!("{:016x}", self.id),
+            "name": self.name(),
+            "kind": SERVER,
+            "startTimeUnixNano": nanos(self.ended.saturating_sub(self.outcome.total)),
+            "endTimeUnixNano": nanos(self.ended),
+            "attributes": attributes.map(attribute).collect::<Vec<_>>(),
+            "status": { "code": if self.has_failed() { ERROR } else { UNSET } },
+        });
+        if let Some(parent) = self.parent {
+            encoded["parentSpanId"] = format!("{parent:016x}").into();
+        }
+        encoded
+    }
+
+    fn name(&self) -> String {
+        let role = match self.outcome.role {
+            Role::Edge => "edge",
+            Role::Serving => "serve",
+        };
+        format!("{} {role}", known_method(&self.method).unwrap_or("HTTP"))
+    }
+
+    fn has_failed(&self) -> bool {
+        self.outcome.status.is_none_or(|status| status >= 500) || !self.outcome.complete
+    }
+
+    fn required_attributes(&self) -> [(&'static str, Value); 8] {
+        [
+            ("graticule.tenant", text(self.tenant.as_str())),
+            ("graticule.role", text(self.outcome.role.label())),
+            ("graticule.attempts", integer(self.outcome.attempts.into())),
+            ("http.request.method", text(known_method(&self.method).unwrap_or("_OTHER"))),
+            ("server.address", text(&self.host)),
+            ("url.path", text(&self.path)),
+            ("http.request.body.size", integer(self.outcome.bytes_up)),
+            ("http.response.body.size", integer(self.outcome.bytes_down)),
+        ]
+    }
+
+    fn optional_attributes(&self) -> impl Iterator<Item = (&'static str, Value)> {
+        let all = [
+            (
+                "http.request.method_original",
+                known_method(&self.method).is_none().then(|| text(&self.method)),
+            ),
+            ("network.protocol.version", self.protocol.version().map(text)),
+            ("http.response.status_code", self.outcome.status.map(|status| integer(status.into()))),
+            ("error.type", self.outcome.reason.map(|reason| text(reason.row().label))),
+            ("graticule.region", self.region.as_ref().map(|region| text(region.as_str()))),
+            ("graticule.accepted_us", self.accepted.map(|time| integer(time.as_micros() as u64))),
+            ("client.address", self.client_address()),
+        ];
+        all.into_iter().filter_map(|(key, value)| Some((key, value?)))
+    }
+
+    /// Returns the part of the client's address that may be exported, if any.
+    fn client_address(&self) -> Option<Value> {
+        let ((address, mask), mut written) = (self.client?, Vec::new());
         mask.write(address, &mut written);
-        let written = String::from_utf8_lossy(&written);
-        attributes.extend((!written.is_empty()).then(|| ("client.address", text(&written))));
+        (!written.is_empty()).then(|| text(&String::from_utf8_lossy(&written)))
     }
-    let attributes: Vec<_> = attributes.into_iter().map(attribute).collect();
-    let failed = status.is_none_or(|status| status >= 500) || !outcome.complete;
-    let mut encoded = json!({
-        "traceId": format!("{:032x}", span.trace),
-        "spanId": format!("{:016x}", span.id),
-        "name": format!("{} {}", known.unwrap_or("HTTP"), match outcome.role { Role::Edge => "edge", Role::Serving => "serve" }),
-        "kind": SERVER,
-        "startTimeUnixNano": nanos(span.ended.saturating_sub(outcome.total)),
-        "endTimeUnixNano": nanos(span.ended),
-        "attributes": attributes,
-        "status": { "code": if failed { ERROR } else { UNSET } },
-    });
-    if let Some(parent) = span.parent {
-        encoded["parentSpanId"] = format!("{parent:016x}").into();
-    }
-    encoded
 }
 
 /// Returns the method if the semantic conventions know it. Clients can send any word, which would result

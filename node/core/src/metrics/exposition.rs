@@ -127,46 +127,55 @@ impl Family {
         };
         // Writing to a string never fails, here and below.
         let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for Sample { labels, value } in &self.samples {
-            match value {
-                Value::Number(value) => line(name, "", (labels, None), *value, out),
-                Value::Histogram { bounds_ms, counts, sum_us } => {
-                    let bounds = bounds_ms.iter().map(|bound| (*bound as f64 / 1_000.0).to_string());
-                    let mut below = 0;
-                    for (bound, count) in bounds.chain(["+Inf".to_owned()]).zip(counts) {
-                        below += count;
-                        line(name, "_bucket", (labels, Some(&bound)), below as f64, out);
-                    }
-                    line(name, "_sum", (labels, None), *sum_us as f64 / 1e6, out);
-                    line(name, "_count", (labels, None), below as f64, out);
+        self.samples.iter().for_each(|sample| sample.write(name, out));
+    }
+}
+
+impl Sample {
+    /// Writes the lines of a sample of the family `name`.
+    fn write(&self, name: &str, out: &mut String) {
+        let line = |suffix| Line { name, suffix, labels: &self.labels, bound: None };
+        match &self.value {
+            Value::Number(value) => line("").write(*value, out),
+            Value::Histogram { bounds_ms, counts, sum_us } => {
+                let bounds = bounds_ms.iter().map(|bound| (*bound as f64 / 1_000.0).to_string());
+                let mut below = 0;
+                for (bound, count) in bounds.chain(["+Inf".to_owned()]).zip(counts) {
+                    below += count;
+                    Line { bound: Some(&bound), ..line("_bucket") }.write(below as f64, out);
                 }
+                line("_sum").write(*sum_us as f64 / 1e6, out);
+                line("_count").write(below as f64, out);
             }
         }
     }
 }
 
-/// Writes the line of one sample. `bound` is the upper bound of a bucket.
-fn line(
-    name: &str,
-    suffix: &str,
-    (labels, bound): (&[(&'static str, String)], Option<&String>),
-    value: f64,
-    out: &mut String,
-) {
-    let labels = labels.iter().map(|(name, value)| (*name, value)).chain(bound.map(|bound| ("le", bound)));
-    let _ = write!(out, "{name}{suffix}");
-    let mut before = '{';
-    for (label, value) in labels {
-        out.push(before);
-        before = ',';
-        let _ = write!(out, "{label}=\"");
-        escape(value, out);
-        out.push('"');
+/// The part of a line that identifies its series.
+struct Line<'l> {
+    name: &'l str,
+    suffix: &'static str,
+    labels: &'l [(&'static str, String)],
+    /// The upper bound of a bucket.
+    bound: Option<&'l String>,
+}
+
+impl Line<'_> {
+    fn write(&self, value: f64, out: &mut String) {
+        let labels = self.labels.iter().map(|(name, value)| (*name, value));
+        let _ = write!(out, "{}{}", self.name, self.suffix);
+        let mut before = '{';
+        for (label, value) in labels.chain(self.bound.map(|bound| ("le", bound))) {
+            let _ = write!(out, "{before}{label}=\"");
+            escape(value, out);
+            out.push('"');
+            before = ',';
+        }
+        if before == ',' {
+            out.push('}');
+        }
+        let _ = writeln!(out, " {value}");
     }
-    if before == ',' {
-        out.push('}');
-    }
-    let _ = writeln!(out, " {value}");
 }
 
 fn escape(value: &str, out: &mut String) {

@@ -42,12 +42,21 @@ pub fn write_pools(
     let (pools, saved) = sums(snapshot, tenants);
     counters.collect(snapshot, tenants);
     backends(&pools, page);
+    gauges(&pools, page);
+    refusals(&pools, tenants, counters, page);
+    retries(&saved, counters, page);
+}
+
+fn gauges(pools: &PoolSums<'_>, page: &mut Exposition) {
     for (name, help, value) in GAUGES {
         page.family(name, Kind::Gauge, help);
-        for ((tenant, pool), sum) in &pools {
+        for ((tenant, pool), sum) in pools {
             page.sample(&[("tenant", tenant), ("pool", pool)], value(sum) as f64);
         }
     }
+}
+
+fn refusals(pools: &PoolSums<'_>, tenants: &TenantSeries, counters: &PoolCounters, page: &mut Exposition) {
     page.family("graticule_pool_limit_refusals_total", Kind::Counter, "Refusals by the limits of a pool.");
     let counted: BTreeSet<_> = tenants.series().map(|(label, _)| label).collect();
     let counted = pools.keys().filter(|(tenant, _)| counted.contains(tenant));
@@ -57,7 +66,6 @@ pub fn write_pools(
     for ((tenant, pool), count) in refusals {
         page.sample(&[("tenant", tenant), ("pool", pool)], count as f64);
     }
-    retries(&saved, counters, page);
 }
 
 fn retries(saved: &BTreeMap<&str, u64>, counters: &PoolCounters, page: &mut Exposition) {
@@ -75,7 +83,7 @@ fn retries(saved: &BTreeMap<&str, u64>, counters: &PoolCounters, page: &mut Expo
     }
 }
 
-fn backends(pools: &BTreeMap<(&str, String), Sum>, page: &mut Exposition) {
+fn backends(pools: &PoolSums<'_>, page: &mut Exposition) {
     page.family("graticule_pool_backends", Kind::Gauge, "Backends of a pool, by condition.");
     for ((tenant, pool), sum) in pools {
         let Sum { usable, failed, unchecked, ejected, .. } = *sum;
@@ -89,7 +97,9 @@ fn backends(pools: &BTreeMap<(&str, String), Sum>, page: &mut Exposition) {
 
 /// A gauge of pools: its name, its help text, and the function that reads it.
 type Row = (&'static str, &'static str, fn(&Sum) -> u64);
-type Sums<'s> = (BTreeMap<(&'s str, String), Sum>, BTreeMap<&'s str, u64>);
+/// The gauges by the labels of tenant and pool.
+type PoolSums<'s> = BTreeMap<(&'s str, String), Sum>;
+type Sums<'s> = (PoolSums<'s>, BTreeMap<&'s str, u64>);
 
 /// Returns the gauges of all pools, and the number of retries that the budgets currently permit, by
 /// label.

@@ -10,57 +10,55 @@ type Row = (&'static str, &'static str, fn(&Totals) -> u64);
 
 /// Adds the metric families of requests. `unknown_tenant` counts those without a known tenant.
 pub fn write_requests(tenants: &TenantSeries, unknown_tenant: &ByRole, page: &mut Exposition) {
-    let series: Vec<_> = tenants.series().chain([(TenantSeries::UNKNOWN, unknown_tenant)]).collect();
-    let each = |page: &mut Exposition, write: &dyn Fn(&mut Exposition, &str, Role, &Totals)| {
-        for (tenant, totals) in &series {
-            for (role, totals) in Role::ALL.into_iter().zip(totals.iter()) {
-                // A role that a tenant never had has no series.
-                if totals.requests() > 0 {
-                    write(page, tenant, role, totals);
-                }
-            }
-        }
-    };
-    page.family(
-        "graticule_requests_total",
-        Kind::Counter,
-        "Completed requests, by role of this node and class of status.",
-    );
-    each(page, &|page, tenant, role, totals| {
-        for (class, count) in Class::ALL.into_iter().zip(totals.classes).filter(|(_, count)| *count > 0) {
-            page.sample(
-                &[("tenant", tenant), ("role", role.label()), ("class", class.label())],
-                count as f64,
-            );
-        }
-    });
-    page.family(
-        "graticule_refusals_total",
-        Kind::Counter,
-        "Requests that this node did not forward, or got no response to, by reason.",
-    );
-    each(page, &|page, tenant, role, totals| {
-        for (reason, count) in Reason::ALL.into_iter().zip(totals.reasons).filter(|(_, count)| *count > 0) {
-            page.sample(
-                &[("tenant", tenant), ("role", role.label()), ("reason", reason.row().label)],
-                count as f64,
-            );
-        }
-    });
-    page.family(
-        "graticule_request_duration_seconds",
-        Kind::Histogram,
-        "Time from a request's head to the end of its response.",
-    );
-    each(page, &|page, tenant, role, totals| {
-        let labels = [("tenant", tenant), ("role", role.label())];
-        page.histogram(&labels, &DURATION_BOUNDS_MS, (&totals.durations, totals.duration_us));
-    });
+    let all = tenants.series().chain([(TenantSeries::UNKNOWN, unknown_tenant)]);
+    let series: Vec<_> = all.flat_map(|(tenant, totals)| Series::by_role(tenant, totals)).collect();
+    let help = "Completed requests, by role of this node and class of status.";
+    page.family("graticule_requests_total", Kind::Counter, help);
+    series.iter().for_each(|series| series.write_classes(page));
+    let help = "Requests that this node did not forward, or got no response to, by reason.";
+    page.family("graticule_refusals_total", Kind::Counter, help);
+    series.iter().for_each(|series| series.write_reasons(page));
+    let help = "Time from a request's head to the end of its response.";
+    page.family("graticule_request_duration_seconds", Kind::Histogram, help);
+    series.iter().for_each(|series| series.write_durations(page));
     for (name, help, value) in COUNTERS {
         page.family(name, Kind::Counter, help);
-        each(page, &|page, tenant, role, totals| {
-            page.sample(&[("tenant", tenant), ("role", role.label())], value(totals) as f64);
-        });
+        series.iter().for_each(|series| page.sample(&series.labels, value(series.totals) as f64));
+    }
+}
+
+/// The requests of one tenant in one role.
+struct Series<'s> {
+    labels: [(&'static str, &'s str); 2],
+    totals: &'s Totals,
+}
+
+impl<'s> Series<'s> {
+    /// Returns the series of a tenant. A role that it never had has none.
+    fn by_role(tenant: &'s str, totals: &'s ByRole) -> impl Iterator<Item = Self> {
+        let roles = Role::ALL.into_iter().zip(totals.iter()).filter(|(_, totals)| totals.requests() > 0);
+        roles.map(move |(role, totals)| Self { labels: [("tenant", tenant), ("role", role.label())], totals })
+    }
+
+    fn write_classes(&self, page: &mut Exposition) {
+        let [tenant, role] = self.labels;
+        for (class, count) in Class::ALL.into_iter().zip(self.totals.classes).filter(|(_, count)| *count > 0)
+        {
+            page.sample(&[tenant, role, ("class", class.label())], count as f64);
+        }
+    }
+
+    fn write_reasons(&self, page: &mut Exposition) {
+        let [tenant, role] = self.labels;
+        for (reason, count) in
+            Reason::ALL.into_iter().zip(self.totals.reasons).filter(|(_, count)| *count > 0)
+        {
+            page.sample(&[tenant, role, ("reason", reason.row().label)], count as f64);
+        }
+    }
+
+    fn write_durations(&self, page: &mut Exposition) {
+        page.histogram(&self.labels, &DURATION_BOUNDS_MS, (&self.totals.durations, self.totals.duration_us));
     }
 }
 
