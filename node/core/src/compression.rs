@@ -75,10 +75,7 @@ fn is_negotiable(
     response: &Headers,
     body_bytes: Option<u64>,
 ) -> bool {
-    let is_encoded =
-        response.elements("content-encoding").any(|name| !name.eq_ignore_ascii_case(b"identity"));
-    // A signature (RFC 9421) may cover the headers that compression changes.
-    if is_encoded || forbids_transformation(response) || response.contains("signature-input") {
+    if must_stay_unchanged(response) {
         return false;
     }
     let media_type = response.get("content-type").and_then(|value| value.split(|byte| *byte == b';').next());
@@ -90,12 +87,22 @@ fn is_negotiable(
         100..200 | 204 | 205 => false,
         206 | 304 => media_type.is_none_or(|name| is_included(name) || name.eq_ignore_ascii_case(RANGES)),
         _ => {
-            let declared =
-                response.get("content-length").and_then(|value| str::from_utf8(value).ok()?.parse().ok());
+            let is_long_enough = |bytes: u64| bytes >= u64::from(settings.body_bytes_min);
             media_type.is_some_and(is_included)
-                && declared.or(body_bytes).is_none_or(|bytes| bytes >= settings.body_bytes_min.into())
+                && declared_length(response).or(body_bytes).is_none_or(is_long_enough)
         }
     }
+}
+
+fn must_stay_unchanged(response: &Headers) -> bool {
+    let is_encoded =
+        response.elements("content-encoding").any(|name| !name.eq_ignore_ascii_case(b"identity"));
+    // A signature (RFC 9421) may cover the headers that compression changes.
+    is_encoded || forbids_transformation(response) || response.contains("signature-input")
+}
+
+fn declared_length(response: &Headers) -> Option<u64> {
+    str::from_utf8(response.get("content-length")?).ok()?.parse().ok()
 }
 
 /// Returns whether a media type is that of an event stream or of gRPC, which are never compressed.
