@@ -8,22 +8,24 @@ use crate::shared::{DURATION_BOUNDS_MS, Totals};
 /// A counter: its name, its help text, and the function that reads it.
 type Row = (&'static str, &'static str, fn(&Totals) -> u64);
 
+/// A family with several samples for each series: its name, kind and help text, and the function that writes them.
+type FamilyRow = (&'static str, Kind, &'static str, fn(&Series<'_>, &mut Exposition));
+
 /// Adds the metric families of requests. `unknown_tenant` counts those without a known tenant.
 pub fn write_requests(tenants: &TenantSeries, unknown_tenant: &ByRole, page: &mut Exposition) {
     let all = tenants.series().chain([(TenantSeries::UNKNOWN, unknown_tenant)]);
     let series: Vec<_> = all.flat_map(|(tenant, totals)| Series::by_role(tenant, totals)).collect();
-    let help = "Completed requests, by role of this node and class of status.";
-    page.family("graticule_requests_total", Kind::Counter, help);
-    series.iter().for_each(|series| series.write_classes(page));
-    let help = "Requests that this node did not forward, or got no response to, by reason.";
-    page.family("graticule_refusals_total", Kind::Counter, help);
-    series.iter().for_each(|series| series.write_reasons(page));
-    let help = "Time from a request's head to the end of its response.";
-    page.family("graticule_request_duration_seconds", Kind::Histogram, help);
-    series.iter().for_each(|series| series.write_durations(page));
+    for (name, kind, help, write) in FAMILIES {
+        page.family(name, kind, help);
+        for one in &series {
+            write(one, page);
+        }
+    }
     for (name, help, value) in COUNTERS {
         page.family(name, Kind::Counter, help);
-        series.iter().for_each(|series| page.sample(&series.labels, value(series.totals) as f64));
+        for one in &series {
+            page.sample(&one.labels, value(one.totals) as f64);
+        }
     }
 }
 
@@ -39,28 +41,51 @@ impl<'s> Series<'s> {
         let roles = Role::ALL.into_iter().zip(totals.iter()).filter(|(_, totals)| totals.requests() > 0);
         roles.map(move |(role, totals)| Self { labels: [("tenant", tenant), ("role", role.label())], totals })
     }
+}
 
-    fn write_classes(&self, page: &mut Exposition) {
-        let [tenant, role] = self.labels;
-        for (class, count) in Class::ALL.into_iter().zip(self.totals.classes).filter(|(_, count)| *count > 0)
-        {
-            page.sample(&[tenant, role, ("class", class.label())], count as f64);
-        }
-    }
-
-    fn write_reasons(&self, page: &mut Exposition) {
-        let [tenant, role] = self.labels;
-        for (reason, count) in
-            Reason::ALL.into_iter().zip(self.totals.reasons).filter(|(_, count)| *count > 0)
-        {
-            page.sample(&[tenant, role, ("reason", reason.row().label)], count as f64);
-        }
-    }
-
-    fn write_durations(&self, page: &mut Exposition) {
-        page.histogram(&self.labels, &DURATION_BOUNDS_MS, (&self.totals.durations, self.totals.duration_us));
+fn write_classes(series: &Series<'_>, page: &mut Exposition) {
+    let [tenant, role] = series.labels;
+    for (class, count) in Class::ALL.into_iter().zip(series.totals.classes).filter(|(_, count)| *count > 0) {
+        page.sample(&[tenant, role, ("class", class.label())], count as f64);
     }
 }
+
+fn write_reasons(series: &Series<'_>, page: &mut Exposition) {
+    let [tenant, role] = series.labels;
+    for (reason, count) in Reason::ALL.into_iter().zip(series.totals.reasons).filter(|(_, count)| *count > 0)
+    {
+        page.sample(&[tenant, role, ("reason", reason.row().label)], count as f64);
+    }
+}
+
+fn write_durations(series: &Series<'_>, page: &mut Exposition) {
+    page.histogram(
+        &series.labels,
+        &DURATION_BOUNDS_MS,
+        (&series.totals.durations, series.totals.duration_us),
+    );
+}
+
+const FAMILIES: [FamilyRow; 3] = [
+    (
+        "graticule_requests_total",
+        Kind::Counter,
+        "Completed requests, by role of this node and class of status.",
+        write_classes,
+    ),
+    (
+        "graticule_refusals_total",
+        Kind::Counter,
+        "Requests that this node did not forward, or got no response to, by reason.",
+        write_reasons,
+    ),
+    (
+        "graticule_request_duration_seconds",
+        Kind::Histogram,
+        "Time from a request's head to the end of its response.",
+        write_durations,
+    ),
+];
 
 const COUNTERS: [Row; 4] = [
     ("graticule_request_body_bytes_total", "Bytes of request bodies that were read.", |t| t.bytes_up),
