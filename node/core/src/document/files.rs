@@ -107,3 +107,85 @@ impl Files {
         std::mem::take(self.read.get_mut()).into_keys().collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU8, Ordering};
+
+    use super::*;
+
+    /// A directory in which every read finds other contents, and in which `missing` does not exist.
+    #[derive(Debug, Default)]
+    struct Changing(AtomicU8);
+
+    impl FileReader for Changing {
+        fn read(&self, path: &str, _: usize) -> Result<Bytes, String> {
+            let contents = vec![self.0.fetch_add(1, Ordering::Relaxed)];
+            if path == "missing" { Err("not found".to_owned()) } else { Ok(contents.into()) }
+        }
+    }
+
+    fn files() -> Files {
+        let mut files = Files::default();
+        files.set_reader(Arc::new(Changing::default()));
+        files
+    }
+
+    fn read(files: &Files, path: &str) -> File {
+        files.get(path).unwrap().unwrap()
+    }
+
+    fn empty_list() -> NetworkList {
+        NetworkList::new(None, Vec::new())
+    }
+
+    #[test]
+    fn all_documents_of_one_load_see_the_same_contents() {
+        let mut files = files();
+        let first = read(&files, "a").contents;
+        assert_eq!(read(&files, "a").contents, first);
+        files.finish();
+        assert_ne!(read(&files, "a").contents, first);
+    }
+
+    #[test]
+    fn unreadable_files_are_watched_too() {
+        let mut files = files();
+        assert!(files.get("missing").unwrap().is_err());
+        read(&files, "a");
+        assert_eq!(files.finish(), ["a", "missing"].map(Box::from));
+        assert!(files.finish().is_empty());
+    }
+
+    #[test]
+    fn file_that_appears_disappears_or_differs_is_a_change() {
+        let files = files();
+        let [own, other] = ["a", "b"].map(|path| Some(read(&files, path).digest));
+        let is_unchanged =
+            |path: &str, digest| files.are_unchanged(&UsedFiles::from([(path.into(), digest)]));
+        assert!(is_unchanged("a", own) && is_unchanged("missing", None));
+        assert!(!is_unchanged("a", other));
+        assert!(!is_unchanged("a", None));
+        assert!(!is_unchanged("missing", own));
+    }
+
+    #[test]
+    fn list_is_reused_across_loads_only_while_a_policy_has_it() {
+        let mut files = files();
+        let file = read(&files, "a");
+        let list = files.network_list("a", &file, || Some(empty_list())).unwrap();
+        files.finish();
+        assert!(Arc::ptr_eq(&list, &files.network_list("a", &file, || None).unwrap()));
+        drop(list);
+        assert!(files.network_list("a", &file, || None).is_none());
+    }
+
+    #[test]
+    fn list_is_parsed_again_for_other_contents_or_another_path() {
+        let files = files();
+        let (file, changed) = (read(&files, "a"), read(&files, "b"));
+        let _list = files.network_list("a", &file, || Some(empty_list()));
+        assert!(files.network_list("a", &changed, || None).is_none());
+        assert!(files.network_list("b", &file, || None).is_none(), "denials name the path");
+    }
+}

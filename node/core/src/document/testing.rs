@@ -1,8 +1,14 @@
 //! A small fleet and tenants in it, for tests.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Diagnostic, FleetDocument, LoadedDocuments, Source, check_fleet, load};
+use bytes::Bytes;
+use proptest::test_runner::{Config, RngSeed};
+
+use super::{Diagnostic, FleetDocument, LoadedDocuments, Source, check_fleet, load, load_with_files};
+use crate::headers::Headers;
+use crate::policy::{ApiKeyDigest, Digest, Gate};
 
 /// Regions of five countries; two of them in `set:EU`, one labelled.
 pub(crate) const FLEET: &str = r#"
@@ -73,4 +79,101 @@ pub(crate) fn tenant_with_budgets(id: &str, budgets: &str) -> Source {
 /// Returns a policy whose only tenant has these budgets.
 pub(crate) fn policy_with_budgets(budgets: &str) -> crate::Policy {
     loaded(&[tenant_with_budgets("a", budgets)]).policy
+}
+
+/// The consumers `app`, with the API key `app-key`, and `staff`, with tokens.
+pub(crate) const CONSUMERS: &str = "consumers.app.keys = ['$app-key']
+consumers.staff = { issuer = 'https://login.example', audience = ['api'] }\n";
+
+/// The pools `auth` for an external authorizer, in all regions of the test fleet.
+pub(crate) const AUTHORIZER: &str = "named_pools.auth.ch.backends = ['10.0.0.2:80']
+named_pools.auth.de.backends = ['10.0.0.2:80']
+named_pools.auth.fr.backends = ['10.0.0.2:80']
+named_pools.auth.gb.backends = ['10.0.0.2:80']
+named_pools.auth.us.backends = ['10.0.0.2:80']\n";
+
+/// The document of tenant `a` with further keys, and the files that it names.
+pub(crate) struct Example {
+    source: Source,
+    files: BTreeMap<String, Bytes>,
+}
+
+impl Example {
+    /// Creates a document that begins with `keys`, in which `$app-key` stands for the digest of that key.
+    pub(crate) fn new(keys: &str) -> Self {
+        let mut source = tenant("a", "allow = [\"any\"]");
+        let keys = keys.replace("$app-key", &key_digest("app-key"));
+        source.text = format!("{keys}\n{}", String::from_utf8_lossy(&source.text)).into();
+        Self { source, files: BTreeMap::new() }
+    }
+
+    /// Adds a file.
+    pub(crate) fn file(mut self, path: &str, contents: impl Into<Vec<u8>>) -> Self {
+        self.files.insert(path.to_owned(), contents.into().into());
+        self
+    }
+
+    /// Loads the document, which must be valid.
+    pub(crate) fn loaded(self) -> LoadedDocuments {
+        self.load().unwrap_or_else(|found| panic!("{}", shown(&found)))
+    }
+
+    /// Returns the request policies of the document, which must be valid.
+    pub(crate) fn gate(self) -> Arc<Gate> {
+        self.loaded().policy.tenants[0].gate.clone().unwrap()
+    }
+
+    /// Returns the messages of all errors and warnings, one on each line.
+    pub(crate) fn messages(self) -> String {
+        let found = self.load().map_or_else(|errors| errors, |loaded| loaded.warnings);
+        found.into_iter().map(|diagnostic| diagnostic.message).collect::<Vec<_>>().join("\n")
+    }
+
+    fn load(self) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+        load_with_files(&fleet_source(), &[self.source], Arc::new(self.files))
+    }
+}
+
+/// Returns the request policies of a valid document with these keys.
+pub(crate) fn gate(keys: &str) -> Arc<Gate> {
+    Example::new(keys).gate()
+}
+
+/// Asserts that a document with these keys has neither errors nor warnings.
+#[track_caller]
+pub(crate) fn assert_accepted(keys: &str) {
+    assert_eq!(Example::new(keys).messages(), "", "{keys}");
+}
+
+/// Asserts that a document with these keys is invalid, and that a message contains `expected`.
+#[track_caller]
+pub(crate) fn assert_rejected(keys: &str, expected: &str) {
+    let found = Example::new(keys).load().err().unwrap_or_default();
+    assert!(found.iter().any(|error| error.message.contains(expected)), "{keys}\n{}", shown(&found));
+}
+
+/// Asserts that `keys` may have `max` items in place of `..`, but not more. In `item`, `#` stands for a number.
+#[track_caller]
+pub(crate) fn assert_limit(keys: &str, item: &str, max: usize) {
+    let with = |count| {
+        let items: Vec<_> = (0..count).map(|at: usize| item.replace('#', &at.to_string())).collect();
+        keys.replace("..", &items.join(", "))
+    };
+    assert_accepted(&with(max));
+    assert_rejected(&with(max + 1), &format!("more than {max} "));
+}
+
+/// Returns the digest of an API key as documents have it.
+pub(crate) fn key_digest(key: &str) -> String {
+    Digest(ApiKeyDigest::of(key.as_bytes()).0).to_string()
+}
+
+/// Returns headers with these lines.
+pub(crate) fn lines(headers: &[(&str, &str)]) -> Headers {
+    headers.iter().copied().collect()
+}
+
+/// Returns the configuration for property tests that try the same cases in every run.
+pub(crate) fn seeded() -> Config {
+    Config { rng_seed: RngSeed::Fixed(7), failure_persistence: None, ..Config::default() }
 }

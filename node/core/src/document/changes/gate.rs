@@ -112,3 +112,93 @@ fn responds_with_error(route: &GateRoute) -> bool {
 fn narrows_if(is_within: bool) -> Effect {
     if is_within { Effect::Narrows } else { Effect::Widens }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{AUTHORIZER, CONSUMERS, Example};
+    use Effect::{Narrows, Neutral, Widens};
+
+    /// Returns the effects of the only difference between two documents, and of its reversal.
+    fn effects(before: &str, after: &str) -> [Effect; 2] {
+        let [before, after] =
+            [before, after].map(|keys| Example::new(keys).loaded().documents.tenants.remove(0));
+        [differences(&before, &after), differences(&after, &before)].map(|found| {
+            assert_eq!(found.len(), 1, "{found:?}");
+            found[0].effect
+        })
+    }
+
+    fn app(table: &str) -> String {
+        format!("access = 'anyone'\nconsumers.app = {{ {table} }}")
+    }
+
+    #[test]
+    fn new_consumer_widens_and_its_removal_narrows() {
+        assert_eq!(effects("access = 'anyone'", &app("keys = ['$app-key']")), [Widens, Narrows]);
+    }
+
+    #[test]
+    fn further_scope_of_a_consumer_widens() {
+        assert_eq!(
+            effects(&app("keys = [], scopes = ['a']"), &app("keys = [], scopes = ['a', 'b']")),
+            [Widens, Narrows]
+        );
+    }
+
+    #[test]
+    fn replaced_key_widens_in_both_directions() {
+        let other = format!("keys = ['{}']", "1".repeat(64));
+        assert_eq!(effects(&app("keys = ['$app-key']"), &app(&other)), [Widens, Widens]);
+    }
+
+    #[test]
+    fn any_change_of_tokens_is_assumed_to_widen() {
+        let token = |audience: &str| app(&format!("issuer = 'https://a.example', audience = {audience}"));
+        assert_eq!(effects(&token("['a']"), &token("['a', 'b']")), [Widens, Widens]);
+        assert_eq!(effects(&token("['a']"), &app("keys = []")), [Widens, Widens]);
+    }
+
+    #[test]
+    fn first_authorizer_narrows_and_another_one_may_widen() {
+        let ask = |path: &str| format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '{path}' }}");
+        assert_eq!(effects(AUTHORIZER, &ask("/a")), [Narrows, Widens]);
+        assert_eq!(effects(&ask("/a"), &ask("/b")), [Widens, Widens]);
+    }
+
+    #[test]
+    fn route_is_compared_with_the_rule_that_it_inherited() {
+        let closed = format!("{CONSUMERS}access = 'consumers'");
+        let route = |access: &str| format!("{closed}\nroute = [{{ path_prefix = '/a', access = {access} }}]");
+        assert_eq!(effects(&closed, &route("'anyone'")), [Widens, Narrows]);
+        assert_eq!(effects(&closed, &route("{ consumers = ['app'] }")), [Narrows, Widens]);
+    }
+
+    #[test]
+    fn rewrite_widens_only_if_a_route_has_restrictions() {
+        let effect = |table: &str| {
+            let other = format!("{{ path_prefix = '/admin', {table} }}");
+            effects(
+                &format!("route = [{other}]"),
+                &format!("route = [{other}, {{ path_prefix = '/a', rewrite = '/b' }}]"),
+            )
+        };
+        assert_eq!(effect("compression = true"), [Neutral, Neutral]);
+        assert_eq!(effect("networks.allow = ['10.0.0.0/8']"), [Widens, Widens]);
+    }
+
+    #[test]
+    fn exception_from_maintenance_widens() {
+        assert_eq!(
+            effects("respond.status = 503", "respond = { status = 503, except = ['::1'] }")[0],
+            Widens
+        );
+    }
+
+    #[test]
+    fn tables_that_refuse_no_request_are_neutral() {
+        for table in ["compression = true", "headers.response.server = false", "respond.status = 200"] {
+            assert_eq!(effects("", table), [Neutral, Neutral], "{table}");
+        }
+    }
+}

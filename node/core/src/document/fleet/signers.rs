@@ -43,3 +43,58 @@ pub(super) fn canonical(signer: &Signer) -> Canonical {
 const KEYS: &[Key] = &[key("key", "\"ed25519:..\""), keys("tenants retired")];
 const SIGNERS_MAX: usize = 1_000;
 const TENANTS_MAX: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use crate::document::testing::{FLEET, shown};
+    use crate::document::{FleetDocument, Source, check_fleet};
+
+    /// Reads a fleet document with these signers. `$1` and `$2` stand for two public keys.
+    fn fleet(signers: &str) -> Result<FleetDocument, String> {
+        let key = |digit: &str| format!("'ed25519:{}'", digit.repeat(64));
+        let signers = signers.replace("$1", &key("1")).replace("$2", &key("2"));
+        let (document, found) =
+            check_fleet(&Source::new("fleet.toml", format!("{FLEET}[signers]\n{signers}")));
+        document.map(|document| FleetDocument::clone(&document)).ok_or_else(|| shown(&found))
+    }
+
+    #[test]
+    fn signer_is_active_for_all_tenants_by_default() {
+        let document = fleet("bob = { key = $2, tenants = [], retired = true }\nalice.key = $1").unwrap();
+        let [alice, bob] = &document.fleet().signers[..] else { panic!("expected two signers") };
+        assert_eq!((alice.name.as_str(), alice.tenants.is_none(), alice.retired), ("alice", true, false));
+        assert!(bob.retired);
+        assert!(bob.tenants.as_ref().unwrap().is_empty(), "an empty list does not stand for all tenants");
+    }
+
+    #[test]
+    fn mistakes_in_signers_are_errors() {
+        for (signers, expected) in [
+            ("a.key = $1\nb = { key = $1, retired = true }", "another signer has the same key"),
+            ("a.retired = true", "missing key `key`"),
+            ("a.key = 'ed25519:11'", "expected a public key"),
+            ("a = { key = $1, tenants = ['x', 'x'] }", "`x` is written twice"),
+            ("Alice.key = $1", "`Alice` is no name"),
+        ] {
+            let errors = fleet(signers).unwrap_err();
+            assert!(errors.contains(expected), "{errors}");
+        }
+    }
+
+    #[test]
+    fn every_property_of_a_signer_is_part_of_the_digest() {
+        let variants = [
+            "",
+            "a.key = $1",
+            "b.key = $1",
+            "a.key = $2",
+            "a = { key = $1, retired = true }",
+            "a = { key = $1, tenants = [] }",
+            "a = { key = $1, tenants = ['x'] }",
+        ];
+        let digests = BTreeSet::from(variants.map(|signers| fleet(signers).unwrap().digest()));
+        assert_eq!(digests.len(), variants.len());
+    }
+}

@@ -79,3 +79,65 @@ fn contents(source: &Source) -> Digest {
     let unread = source.unread.as_deref().map(Canonical::of);
     Canonical::of("source").bytes(&source.text).maybe(unread).digest()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::document::testing::{FLEET, fleet_source, tenant};
+    use crate::document::{LoadedDocuments, load_cached};
+
+    /// Loads the tenants `a`, which names the file `list.txt`, and `b`.
+    fn load(
+        cache: &mut DocumentCache,
+        fleet: &Source,
+        list: Option<&'static str>,
+    ) -> Option<LoadedDocuments> {
+        let files: BTreeMap<_, _> =
+            list.iter().map(|list| ("list.txt".to_owned(), Bytes::from(*list))).collect();
+        cache.set_file_reader(Arc::new(files));
+        let naming = tenant("a", "allow = ['any']\n[networks]\ndeny = ['file:list.txt']");
+        load_cached(fleet, &[naming, tenant("b", "allow = ['any']")], cache).ok()
+    }
+
+    fn reused(before: &LoadedDocuments, after: &LoadedDocuments) -> [bool; 2] {
+        [0, 1].map(|at| Arc::ptr_eq(&before.policy.tenants[at], &after.policy.tenants[at]))
+    }
+
+    #[test]
+    fn changed_file_invalidates_only_the_documents_that_name_it() {
+        let mut cache = DocumentCache::default();
+        let [first, same, changed] =
+            ["::1", "::1", "::2"].map(|list| load(&mut cache, &fleet_source(), Some(list)).unwrap());
+        assert_eq!(reused(&first, &same), [true, true]);
+        assert_eq!(reused(&same, &changed), [false, true]);
+    }
+
+    #[test]
+    fn changed_fleet_invalidates_all_documents() {
+        let mut cache = DocumentCache::default();
+        let fleets = [fleet_source(), Source::new("fleet.toml", FLEET.replace("\"DE\", \"FR\"", "\"DE\""))];
+        let [before, after] = fleets.map(|fleet| load(&mut cache, &fleet, Some("::1")).unwrap());
+        assert_eq!(reused(&before, &after), [false, false]);
+    }
+
+    #[test]
+    fn document_becomes_valid_when_its_missing_file_appears() {
+        let mut cache = DocumentCache::default();
+        assert!(load(&mut cache, &fleet_source(), None).is_none());
+        assert_eq!(cache.named_files(), [Box::from("list.txt")]);
+        assert!(load(&mut cache, &fleet_source(), Some("::1")).is_some());
+    }
+
+    #[test]
+    fn files_of_cached_documents_stay_named() {
+        let mut cache = DocumentCache::default();
+        for _ in 0..2 {
+            load(&mut cache, &fleet_source(), Some("::1"));
+            assert_eq!(cache.named_files(), [Box::from("list.txt")]);
+        }
+    }
+}

@@ -173,3 +173,66 @@ impl TableName {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{AUTHORIZER, CONSUMERS, Example, assert_rejected, gate};
+
+    #[test]
+    fn method_overrides_are_reserved_only_if_a_rule_depends_on_the_method() {
+        let reserved =
+            |access: &str| gate(&format!("{CONSUMERS}access = {access}")).reserved_headers.join(" ");
+        assert_eq!(reserved("'consumers'"), "");
+        assert_eq!(
+            reserved("{ GET = 'anyone', '*' = 'consumers' }"),
+            "x-http-method x-http-method-override x-method-override"
+        );
+    }
+
+    #[test]
+    fn path_overrides_are_reserved_only_if_a_route_is_guarded() {
+        let reserved = |keys: &str| gate(keys).reserved_headers.join(" ");
+        assert_eq!(reserved("networks.deny = ['::1']"), "");
+        assert_eq!(reserved("route = [{ path_prefix = '/a', compression = true }]"), "");
+        assert_eq!(
+            reserved("route = [{ path_prefix = '/a', networks.deny = ['::1'] }]"),
+            "x-original-url x-rewrite-url"
+        );
+    }
+
+    #[test]
+    fn headers_of_the_authorizer_of_one_route_are_reserved_on_all() {
+        let ask = "ask = { pool = 'auth', path = '/', headers = ['X-User', 'Cookie'] }";
+        let gate = gate(&format!("{AUTHORIZER}route = [{{ path_prefix = '/a', {ask} }}]"));
+        assert_eq!(gate.reserved_headers.join(" "), "x-original-url x-rewrite-url x-user");
+    }
+
+    #[test]
+    fn main_host_is_normalized_and_no_wildcard() {
+        assert_eq!(gate("redirect_host = 'A.Example.'").redirect_host.as_deref(), Some("a.example"));
+        assert_rejected("redirect_host = '*.example'", "no `[[match]]` claims exactly");
+    }
+
+    #[test]
+    fn digest_depends_on_the_place_of_a_table_but_not_on_the_order_of_routes() {
+        let routes =
+            |first: &str, second: &str| gate(&format!("route = [{{ {first} }}, {{ {second} }}]")).digest;
+        let [a, b] = ["path_prefix = '/a', compression = true", "path_prefix = '/b', cors = false"];
+        assert_eq!(routes(a, b), routes(b, a));
+        assert_ne!(routes(a, b), routes(&a.replace("/a", "/b"), &b.replace("/b", "/a")));
+        assert_ne!(gate("cors = false").digest, gate("ask = false").digest);
+    }
+
+    #[test]
+    fn digest_is_the_same_for_integers_that_helm_writes_as_floats() {
+        assert_eq!(gate("respond.status = 503").digest, gate("respond.status = 5.03e+02").digest);
+    }
+
+    #[test]
+    fn document_lists_each_of_its_files_once() {
+        let keys = "error_pages = { 404 = 'b.html', 5xx = 'file:b.html' }\nnetworks.deny = ['file:a.txt']";
+        let loaded =
+            Example::new(keys).file("a.txt", "::1").file("b.html", "b").file("unused.txt", "").loaded();
+        assert_eq!(loaded.documents.tenants[0].gate_files(), ["a.txt", "b.html"].map(Box::from));
+    }
+}

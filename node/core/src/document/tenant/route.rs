@@ -63,3 +63,34 @@ const KEYS: &[Key] = &[
     keys(gate::SHARED_KEYS),
     keys(gate::ROUTE_KEYS),
 ];
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{Example, assert_rejected};
+
+    #[test]
+    fn route_without_a_request_policy_needs_residency() {
+        assert_rejected("route = [{ path_prefix = '/a' }]", "missing key `residency`");
+        assert_rejected("route = [{ compression = true }]", "missing key `path_prefix`");
+    }
+
+    #[test]
+    fn route_with_only_a_request_policy_keeps_the_residency_above_it() {
+        let routes = "route = [{ path_prefix = '/eu', residency.allow = ['set:EU'] }, { path_prefix = '/eu/a', cors = false }]";
+        let loaded = Example::new(routes).loaded();
+        let tenant = &loaded.policy.tenants[0];
+        assert_eq!(tenant.residency_for("/eu/a"), tenant.residency_for("/eu"));
+        assert_ne!(tenant.residency_for("/eu/a"), &tenant.residency);
+    }
+
+    #[test]
+    fn prefix_is_unique_among_routes_of_both_kinds_after_normalization() {
+        let routes = |first: &str, second: &str| {
+            format!(
+                "route = [{{ path_prefix = '{first}', cors = false }}, {{ path_prefix = '{second}', residency.allow = ['any'] }}]"
+            )
+        };
+        assert_rejected(&routes("/a", "/%61"), "a second route for `/a`");
+        assert_rejected(&routes("/", "/"), "a second route for `/`");
+    }
+}

@@ -98,3 +98,59 @@ const KEYWORDS: &[(&str, AccessRule)] = &[
 ];
 const METHODS_MAX: usize = 32;
 const NAMES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{CONSUMERS, assert_accepted, assert_rejected, gate};
+
+    #[test]
+    fn empty_table_permits_every_consumer_but_not_anyone() {
+        let rule = |access: &str| {
+            let gate = gate(&format!("{CONSUMERS}access = {access}"));
+            gate.general.access.as_ref().unwrap().table.clone()
+        };
+        assert_eq!(rule("{}"), rule("'consumers'"));
+        assert_eq!(rule("{ '*' = 'consumers' }"), rule("'consumers'"));
+        assert!(!rule("{}").otherwise.is_anyone());
+    }
+
+    #[test]
+    fn extension_methods_can_have_rules() {
+        let gate = gate(&format!("{CONSUMERS}access = {{ M-SEARCH = 'anyone', '*' = 'consumers' }}"));
+        let access = &gate.general.access.as_ref().unwrap().table;
+        assert_eq!(access.by_method, [(Method::from_bytes(b"M-SEARCH").unwrap(), AccessRule::Anyone)]);
+    }
+
+    #[test]
+    fn key_names_exactly_one_method() {
+        for key in ["'GET,POST'", "'GET POST'", "Get", "'GET|PUT'"] {
+            let keys = format!("{CONSUMERS}access = {{ {key} = 'anyone', '*' = 'consumers' }}");
+            assert_rejected(&keys, "expected one method in capitals");
+        }
+    }
+
+    #[test]
+    fn rules_for_methods_cannot_be_mixed_with_conditions_or_nested() {
+        let mixed = format!("{CONSUMERS}access = {{ scopes = ['a'], '*' = 'consumers' }}");
+        assert_rejected(&mixed, "found `scopes`");
+        let nested = format!("{CONSUMERS}access = {{ '*' = {{ GET = 'anyone' }} }}");
+        assert_rejected(&nested, "unknown key `GET`");
+    }
+
+    #[test]
+    fn only_anyone_is_a_rule_for_a_tenant_without_consumers() {
+        assert_accepted("access = { GET = 'anyone', '*' = 'anyone' }");
+        assert_rejected("access = { GET = 'anyone', '*' = { scopes = ['a'] } }", "needs a consumer");
+        assert_rejected("route = [{ path_prefix = '/a', access = 'consumers' }]", "needs a consumer");
+    }
+
+    #[test]
+    fn claims_of_all_rules_are_collected_once() {
+        let gate = gate(&format!(
+            "{CONSUMERS}access = {{ PUT.claims.plan = 'gold', '*' = {{ claims.org = 'a' }} }}
+            route = [{{ path_prefix = '/a', access.claims = {{ plan = 'free', realm.roles = 'admin' }} }}]"
+        ));
+        assert_eq!(gate.rule_claims, ["org", "plan", "realm.roles"].map(Box::from));
+    }
+}

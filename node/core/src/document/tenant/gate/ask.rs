@@ -76,3 +76,66 @@ fn target(diagnostics: &Diagnostics, node: &Node) -> Option<PathAndQuery> {
 
 const KEYS: &[Key] = &[key("pool", "\"auth\""), key("path", "\"/verify\""), keys("headers")];
 const HEADERS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{AUTHORIZER, Example, assert_limit, assert_rejected, gate};
+
+    #[test]
+    fn path_keeps_its_query_and_headers_are_in_lower_case() {
+        let gate = gate(&format!(
+            "{AUTHORIZER}ask = {{ pool = 'auth', path = '/auth?group=a', headers = ['X-User'] }}"
+        ));
+        let ask = &gate.general.ask.as_ref().unwrap().table;
+        assert_eq!(ask.target, "/auth?group=a");
+        assert_eq!(ask.headers, [Box::from("x-user")]);
+    }
+
+    #[test]
+    fn path_is_absolute_and_has_no_fragment_or_space() {
+        for path in ["", "verify", "*", "/a#b", "/a b", "/\u{e4}", "http://auth.example/"] {
+            assert_rejected(
+                &format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '{path}' }}"),
+                "expected a path",
+            );
+        }
+    }
+
+    #[test]
+    fn authorizer_cannot_set_headers_that_nodes_manage() {
+        for name in ["host", "x-graticule-consumer", "content-length", "x_forwarded_for"] {
+            let ask = format!("ask = {{ pool = 'auth', path = '/', headers = ['{name}'] }}");
+            assert_rejected(&format!("{AUTHORIZER}{ask}"), "cannot be changed");
+        }
+    }
+
+    #[test]
+    fn at_most_32_headers_are_copied() {
+        assert_limit(
+            &format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/', headers = [..] }}"),
+            "'x-#'",
+            32,
+        );
+    }
+
+    #[test]
+    fn index_refers_to_the_named_pool_among_others() {
+        let others =
+            "named_pools.app.de.backends = ['10.0.0.3:80']\nnamed_pools.web.de.backends = ['10.0.0.4:80']";
+        let keys = format!("{AUTHORIZER}{others}\nask = {{ pool = 'auth', path = '/' }}");
+        let loaded = Example::new(&keys).loaded();
+        let tenant = &loaded.policy.tenants[0];
+        let ask = &tenant.gate.as_ref().unwrap().general.ask.as_ref().unwrap().table;
+        assert_eq!(tenant.pool_name(ask.pool).unwrap().as_str(), "auth");
+    }
+
+    #[test]
+    fn digest_tells_authorizers_apart_but_not_layouts() {
+        let digest =
+            |ask: &str| gate(&format!("{AUTHORIZER}{ask}")).general.ask.as_ref().unwrap().table.digest;
+        let written = digest("ask = { pool = 'auth', path = '/', headers = ['a', 'b'] }");
+        assert_eq!(written, digest("ask.headers = ['b', 'a']\nask.path = \"/\"\nask.pool = 'auth'"));
+        assert_ne!(written, digest("ask = { pool = 'auth', path = '/v2', headers = ['a', 'b'] }"));
+        assert_ne!(written, digest("ask = { pool = 'auth', path = '/', headers = ['a'] }"));
+    }
+}

@@ -209,3 +209,136 @@ const CONSUMERS_MAX: usize = 10_000;
 const KEYS_MAX: usize = 256;
 const AUDIENCES_MAX: usize = 32;
 const SUBJECTS_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{
+        Example, assert_accepted, assert_limit, assert_rejected, gate, key_digest,
+    };
+
+    const OPEN: &str = "access = 'anyone'\n";
+
+    fn verifier(table: &str, pem: &str) -> Digest {
+        let gate = Example::new(&format!("{OPEN}consumers.a = {{ {table} }}")).file("ca.pem", pem).gate();
+        gate.consumers.all()[0].verifier
+    }
+
+    #[test]
+    fn list_of_keys_accepts_the_output_of_sha256sum() {
+        let [text, binary, upper] = ["one", "two", "three"].map(key_digest);
+        let list = format!("{text}  -\n{binary} *-\n{} # old\n", upper.to_uppercase());
+        let gate = Example::new(&format!("{OPEN}consumers.a.keys = ['file:keys.txt']"))
+            .file("keys.txt", list)
+            .gate();
+        for key in ["one", "two", "three"] {
+            assert_eq!(gate.consumers.with_key(key.as_bytes()), Some(0), "{key}");
+        }
+    }
+
+    #[test]
+    fn key_may_be_repeated_for_one_consumer_but_not_shared_through_a_file() {
+        let with = |consumers: &str| {
+            Example::new(&format!("{OPEN}{consumers}")).file("k.txt", key_digest("app-key"))
+        };
+        assert_eq!(with("consumers.a.keys = ['$app-key', 'file:k.txt']").gate().consumers.keys().count(), 1);
+        let shared = with("consumers.a.keys = ['$app-key']\nconsumers.b.keys = ['file:k.txt']");
+        assert_eq!(shared.messages(), "`a` and `b` have the same key");
+    }
+
+    #[test]
+    fn consumer_needs_a_name() {
+        assert_rejected(
+            &format!("{OPEN}consumers.keys = ['$app-key']"),
+            "expected a table for each consumer",
+        );
+    }
+
+    #[test]
+    fn invalid_consumer_causes_no_error_in_rules_that_name_it() {
+        let example = Example::new("access.consumers = ['a']\nconsumers.a.issuer = 'https://login.example'");
+        assert_eq!(example.messages(), "missing key `audience`");
+    }
+
+    #[test]
+    fn keys_of_other_kinds_of_credentials_are_rejected() {
+        let token = "issuer = 'https://login.example', audience = ['api']";
+        for (table, expected) in [
+            ("keys = [], subjects = ['a']".to_owned(), "`subjects` does not apply to a consumer with `keys`"),
+            ("keys = [], claims.org = 'a'".to_owned(), "`claims` does not apply to a consumer with `keys`"),
+            (format!("{token}, ca = 'ca.pem'"), "`ca` does not apply to a consumer with `issuer`"),
+            (
+                "ca = 'ca.pem', audience = ['api']".to_owned(),
+                "`audience` does not apply to a consumer with `ca`",
+            ),
+        ] {
+            assert_rejected(&format!("{OPEN}consumers.a = {{ {table} }}"), expected);
+        }
+    }
+
+    #[test]
+    fn keys_of_an_issuer_are_discovered_unless_jwks_is_set() {
+        let location = |table: &str| {
+            let gate = gate(&format!("{OPEN}consumers.a = {{ audience = ['api'], {table} }}"));
+            let sources: Vec<_> =
+                gate.consumers.key_sources().map(|source| source.location.clone()).collect();
+            sources
+        };
+        assert_eq!(
+            location("issuer = 'https://a.example/'"),
+            [KeyLocation::Discovery("https://a.example/".into())]
+        );
+        let direct = location("issuer = 'any name', jwks = 'https://keys.example/k'");
+        assert_eq!(direct, [KeyLocation::KeySet("https://keys.example/k".into())]);
+    }
+
+    #[test]
+    fn audiences_and_subjects_are_not_empty() {
+        let audience = "consumers.a = { issuer = 'https://a.example', audience = [''] }";
+        assert_rejected(&format!("{OPEN}{audience}"), "a string that is not empty");
+        assert_rejected(
+            &format!("{OPEN}consumers.a = {{ ca = 'ca.pem', subjects = [] }}"),
+            "at least one item",
+        );
+    }
+
+    #[test]
+    fn number_of_audiences_and_keys_is_limited() {
+        assert_limit(
+            &format!("{OPEN}consumers.a = {{ issuer = 'https://a.example', audience = [..] }}"),
+            "'a#'",
+            32,
+        );
+        let keys = |count: usize| {
+            let digests: Vec<_> = (0..count).map(|key| key_digest(&key.to_string())).collect();
+            format!("{OPEN}consumers.a.keys = {digests:?}")
+        };
+        assert_accepted(&keys(256));
+        assert_rejected(&keys(257), "more than 256 items");
+    }
+
+    #[test]
+    fn subjects_are_compared_as_header_values() {
+        let keys = format!("{OPEN}consumers.a = {{ ca = 'ca.pem', subjects = ['Jos\u{e9} M'] }}");
+        let gate = Example::new(&keys).file("ca.pem", "authority").gate();
+        let (_, authorities) = gate.consumers.with_certificates().next().unwrap();
+        assert!(authorities.accepts("Jos%C3%A9%20M"));
+        assert!(!authorities.accepts("jos%C3%A9%20M"));
+    }
+
+    #[test]
+    fn verifier_of_tokens_depends_on_the_source_of_keys_only() {
+        let token = |more: &str| verifier(&format!("issuer = 'https://a.example', {more}"), "authority");
+        let plain = token("audience = ['api']");
+        assert_eq!(plain, token("audience = ['other'], scopes = ['a'], claims.org = 'a'"));
+        assert_ne!(plain, token("audience = ['api'], jwks = 'https://a.example/keys'"));
+        assert_ne!(plain, token("audience = ['api'], issuer_ca = 'ca.pem'"));
+    }
+
+    #[test]
+    fn verifier_of_certificates_depends_on_the_contents_of_the_file() {
+        let old = verifier("ca = 'ca.pem'", "old authority");
+        assert_eq!(old, verifier("ca = 'ca.pem', subjects = ['a']", "old authority"));
+        assert_ne!(old, verifier("ca = 'ca.pem'", "new authority"));
+    }
+}

@@ -36,3 +36,51 @@ const KEYS: &[Key] = &[key("origins", "[\"https://app.example\"]"), keys("creden
 const ORIGINS_MAX: usize = 256;
 const EXPOSED_MAX: usize = 64;
 const MAX_AGE_DEFAULT: Duration = Duration::from_mins(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{assert_accepted, assert_limit, assert_rejected, gate};
+
+    fn cors(table: &str) -> Cors {
+        gate(&format!("cors = {{ {table} }}")).general.cors.as_ref().unwrap().table.clone()
+    }
+
+    #[test]
+    fn only_origins_are_required() {
+        let origins = vec![OriginPattern::Any];
+        let defaults = Cors { origins, credentials: false, expose: None, max_age: Duration::from_mins(10) };
+        assert_eq!(cors("origins = ['*']"), defaults);
+        assert_eq!(cors("origins = ['*'], expose = []"), defaults);
+        assert_rejected("cors.credentials = true", "missing key `origins`");
+    }
+
+    #[test]
+    fn exposed_headers_form_one_list() {
+        let read = cors("origins = ['*'], expose = ['ETag', 'X-Total']");
+        assert_eq!(read.expose.as_deref(), Some("etag, x-total"));
+        assert_rejected("cors = { origins = ['*'], expose = ['a, b'] }", "expected the name of a header");
+    }
+
+    #[test]
+    fn preflight_is_cached_for_at_most_a_day() {
+        assert_eq!(cors("origins = ['*'], max_age = '0s'").max_age, Duration::ZERO);
+        assert_accepted("cors = { origins = ['*'], max_age = '24h' }");
+        assert_rejected("cors = { origins = ['*'], max_age = '86401s' }", "expected a duration");
+    }
+
+    #[test]
+    fn credentials_are_permitted_with_subdomains_but_not_with_all_origins() {
+        assert_accepted("cors = { origins = ['https://*.a.example'], credentials = true }");
+        assert_rejected(
+            "cors = { origins = ['https://a.example', '*'], credentials = true }",
+            "`*` with `credentials`",
+        );
+    }
+
+    #[test]
+    fn number_of_origins_and_exposed_headers_is_limited() {
+        assert_limit("cors.origins = [..]", "'https://a#.example'", 256);
+        assert_limit("cors = { origins = ['*'], expose = [..] }", "'x-#'", 64);
+    }
+}

@@ -56,3 +56,45 @@ fn claim_value(diagnostics: &Diagnostics, node: &Node) -> Option<Json> {
 
 const SCOPES_MAX: usize = 64;
 const CLAIMS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::document::testing::{assert_limit, assert_rejected, gate};
+
+    fn consumer(table: &str) -> String {
+        format!(
+            "access = 'anyone'\nconsumers.a = {{ issuer = 'https://a.example', audience = ['api'], {table} }}"
+        )
+    }
+
+    #[test]
+    fn claims_keep_their_types_and_nested_tables_become_paths() {
+        let gate = gate(&consumer("claims = { a = 7, b = ['7', true], c.d.e = 'x' }"));
+        let (_, issuer) = gate.consumers.with_tokens().next().unwrap();
+        let claims: Vec<_> = issuer.claims.iter().map(|claim| (&*claim.name, json!(claim.values))).collect();
+        assert_eq!(claims, [("a", json!([7])), ("b", json!(["7", true])), ("c.d.e", json!(["x"]))]);
+    }
+
+    #[test]
+    fn claim_without_a_comparable_value_is_rejected() {
+        for value in ["1.5", "{}", "[['a']]", "[{ b = 1 }]", "2026-01-01"] {
+            assert_rejected(&consumer(&format!("claims.a = {value}")), "expected a string, an integer");
+        }
+        assert_rejected(&consumer("claims.a = []"), "expected at least one item");
+    }
+
+    #[test]
+    fn scope_is_one_word() {
+        for scope in ["''", "' a'", "\"a\\tb\"", "1"] {
+            assert_rejected(&consumer(&format!("scopes = [{scope}]")), "one scope without spaces");
+        }
+    }
+
+    #[test]
+    fn number_of_scopes_and_claims_is_limited() {
+        assert_limit(&consumer("scopes = [..]"), "'s#'", 64);
+        assert_limit(&consumer("claims = { .. }"), "c# = 1", 32);
+    }
+}

@@ -73,3 +73,59 @@ const MANAGED: [&str; 7] =
     ["content-length", "content-encoding", "content-range", "expect", "host", "trailer", "via"];
 const RULES_MAX: usize = 32;
 const NAME_BYTES_MAX: usize = 128;
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{assert_accepted, assert_limit, assert_rejected, gate, lines};
+
+    #[test]
+    fn false_removes_a_header_and_an_empty_string_sets_it() {
+        let gate = gate("headers.response = { Server = false, x-empty = '', x-padded = ' a  b ' }");
+        let mut headers = lines(&[("server", "nginx"), ("x-empty", "1"), ("x-empty", "2")]);
+        gate.general.response_headers.as_ref().unwrap().table.apply_to_response(&mut headers);
+        assert_eq!(headers, lines(&[("x-empty", ""), ("x-padded", "a  b")]));
+    }
+
+    #[test]
+    fn managed_headers_cannot_be_changed_in_any_direction_or_spelling() {
+        let managed = "connection keep-alive transfer-encoding upgrade content-length content-encoding \
+                       content-range expect host trailer via forwarded x-forwarded-host x-graticule-region";
+        for name in managed.split(' ') {
+            assert_rejected(&format!("headers.request.{} = 'a'", name.to_uppercase()), "cannot be changed");
+            assert_rejected(
+                &format!("headers.response.{} = false", name.replace('-', "_")),
+                "cannot be changed",
+            );
+        }
+    }
+
+    #[test]
+    fn names_that_only_resemble_managed_headers_can_be_changed() {
+        for name in ["content-type", "x-host", "hostname", "x-graticule", "authorization", "cookie"] {
+            assert_accepted(&format!("headers.request.{name} = 'a'"));
+        }
+    }
+
+    #[test]
+    fn name_is_a_token() {
+        for name in ["", "a b", "a:", ":path", "\u{e4}"] {
+            assert_rejected(&format!("headers.request.'{name}' = 'a'"), "expected the name of a header");
+        }
+    }
+
+    #[test]
+    fn value_is_a_string_of_visible_ascii() {
+        for value in ["true", "['a']", "{ a = 'b' }"] {
+            assert_rejected(&format!("headers.request.a = {value}"), "a string, or `false`");
+        }
+        for value in ["\\u0000", "a\\tb", "\\u007f", "\u{e4}"] {
+            assert_rejected(&format!("headers.request.a = \"{value}\""), "visible ASCII");
+        }
+    }
+
+    #[test]
+    fn each_direction_has_at_most_32_headers() {
+        assert_limit("headers = { response.a = 'b', request = { .. } }", "x-# = 'a'", 32);
+        assert_limit("headers.response = { .. }", "x-# = false", 32);
+    }
+}

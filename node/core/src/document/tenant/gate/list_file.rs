@@ -63,3 +63,55 @@ fn without_comment(line: &str) -> &str {
 const ENTRIES_MAX: usize = 1_000_000;
 /// The number of invalid lines after which the rest of a list is not read.
 const ERRORS_MAX: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::seeded;
+
+    /// Parses a list of numbers, and returns its entries, and the lines and columns of its errors.
+    fn numbers(text: &str) -> (Vec<(u8, u32)>, Vec<[u32; 2]>) {
+        let diagnostics = Diagnostics::new("list.txt");
+        let entries =
+            parse(text, &diagnostics, |line| line.parse().map_err(|_| "expected a number".to_owned()));
+        (entries, diagnostics.into_diagnostics().iter().map(|error| [error.line, error.column]).collect())
+    }
+
+    #[test]
+    fn semicolon_begins_a_comment_only_after_a_space() {
+        assert_eq!(numbers("; heading\n1 ;a\n2\t; b\n3#c;d"), (vec![(1, 2), (2, 3), (3, 4)], vec![]));
+        assert_eq!(numbers("1;2\n3; a"), (vec![], vec![[1, 1], [2, 1]]));
+    }
+
+    #[test]
+    fn column_of_an_error_counts_characters() {
+        assert_eq!(numbers("\u{a0}\u{a0}x\n\t y").1, [[1, 3], [2, 3]]);
+    }
+
+    #[test]
+    fn reading_continues_after_an_error_but_ends_with_the_tenth() {
+        let (entries, errors) = numbers(&"1\nx\n".repeat(50));
+        assert_eq!(entries.len(), 10);
+        assert_eq!(errors.last(), Some(&[20, 1]));
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn padding_and_comments_change_no_entry_or_line(
+            rows in prop::collection::vec((any::<Option<u8>>(), "[ \t]{0,2}", "(#[ -~]{0,9}| ;[ -~]{0,9})?"), 0..12),
+            end in "\n|\r\n|\r",
+        ) {
+            let (mut text, mut expected) = (String::new(), Vec::new());
+            for (line, (entry, padding, comment)) in (1..).zip(rows) {
+                let written = entry.map_or_else(String::new, |entry| entry.to_string());
+                text.extend([&*padding, &written, &padding, &comment, &end]);
+                expected.extend(entry.map(|entry| (entry, line)));
+            }
+            prop_assert_eq!(numbers(&text), (expected, vec![]));
+        }
+    }
+}

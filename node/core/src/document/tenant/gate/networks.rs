@@ -87,3 +87,65 @@ const KEYS: &[Key] = &[keys("allow deny")];
 const ITEMS_MAX: usize = 4_096;
 /// Each file costs one search for every request.
 const FILES_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crate::document::testing::{Example, assert_accepted, assert_limit, assert_rejected, gate};
+    use crate::policy::NetworkDenial;
+
+    #[test]
+    fn inline_items_and_files_form_one_list() {
+        let gate = Example::new("networks.allow = ['file:a.txt', '192.0.2.1']")
+            .file("a.txt", "2001:db8::/32")
+            .gate();
+        let check = |client: &str| gate.general.networks[0].table.check(client.parse().ok());
+        assert_eq!([check("192.0.2.1"), check("2001:db8::7")], [Ok(()), Ok(())]);
+        assert_eq!(check("192.0.2.2"), Err(NetworkDenial::NotAllowed));
+    }
+
+    #[test]
+    fn inline_denial_names_the_line_of_its_item() {
+        let gate = gate("networks.deny = [\n'192.0.2.0/24',\n'198.51.100.0/24',\n]");
+        let checked = gate.general.networks[0].table.check("198.51.100.9".parse().ok());
+        assert_eq!(checked, Err(NetworkDenial::Denied { file: None, line: 3 }));
+    }
+
+    #[test]
+    fn one_address_family_may_be_denied_completely() {
+        assert_accepted("networks.deny = ['0.0.0.0/0']");
+        assert_accepted("networks = { allow = ['10.0.0.0/8'], deny = ['10.0.0.0/9'] }");
+    }
+
+    #[test]
+    fn ranges_names_and_ports_are_no_networks() {
+        for item in ["192.0.2.1-192.0.2.9", "192.0.2.*", "a.example", "192.0.2.1:80", "::/129", ""] {
+            assert_rejected(&format!("networks.deny = ['{item}']"), "expected an address or a network");
+        }
+    }
+
+    #[test]
+    fn list_has_at_most_4096_items() {
+        assert_limit("networks.deny = [..]", "'2001:db8::#'", 4_096);
+    }
+
+    #[test]
+    fn list_has_at_most_16_files() {
+        let messages = |count: usize| {
+            let items: Vec<_> = (0..count).map(|at| format!("file:{at}.txt")).collect();
+            let example = Example::new(&format!("networks.deny = {items:?}"));
+            (0..count).fold(example, |example, at| example.file(&format!("{at}.txt"), "::1")).messages()
+        };
+        assert_eq!(messages(16), "");
+        assert_eq!(messages(17), "more than 16 files in one list");
+    }
+
+    #[test]
+    fn file_that_is_named_twice_is_in_memory_once() {
+        let keys = "networks.deny = ['file:a.txt']\nrespond = { status = 503, except = ['file:a.txt'] }";
+        let gate = Example::new(keys).file("a.txt", "192.0.2.1").gate();
+        let except = &gate.general.respond.as_ref().unwrap().table.except[0];
+        assert!(Arc::ptr_eq(&gate.general.networks[0].table.deny[0], except));
+    }
+}

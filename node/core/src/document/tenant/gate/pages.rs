@@ -131,3 +131,118 @@ const TYPES: [(&str, &str); 5] = [
     ("json", "application/json"),
     ("xml", "application/xml"),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{Example, assert_accepted, assert_rejected};
+
+    fn with_page(path: &str, contents: impl Into<Vec<u8>>) -> Example {
+        Example::new(&format!("error_pages.404 = '{path}'")).file(path, contents)
+    }
+
+    fn not_found(example: Example) -> Page {
+        example
+            .gate()
+            .general
+            .error_pages
+            .as_ref()
+            .unwrap()
+            .table
+            .page(StatusCode::NOT_FOUND)
+            .unwrap()
+            .clone()
+    }
+
+    #[test]
+    fn redirect_has_one_of_five_statuses() {
+        let redirect = |status| format!("respond = {{ redirect = 'https://b.example', status = {status} }}");
+        for status in [301, 302, 303, 307, 308] {
+            assert_accepted(&redirect(status));
+        }
+        for status in [200, 300, 304, 305, 306, 309, 404] {
+            assert_rejected(&redirect(status), "the status of a redirect");
+        }
+    }
+
+    #[test]
+    fn other_responses_are_final_and_no_redirects() {
+        for status in [200, 299, 400, 599] {
+            assert_accepted(&format!("respond.status = {status}"));
+        }
+        for (status, expected) in
+            [(199, "from 200"), (600, "to 599"), (300, "needs a target"), (399, "needs a target")]
+        {
+            assert_rejected(&format!("respond.status = {status}"), expected);
+        }
+    }
+
+    /// RFC 9110, sections 15.3.5 and 15.3.6.
+    #[test]
+    fn statuses_without_content_have_no_body() {
+        for status in [204, 205] {
+            assert_accepted(&format!("respond.status = {status}"));
+            assert_rejected(&format!("respond = {{ status = {status}, body = 'a' }}"), "has no body");
+        }
+    }
+
+    #[test]
+    fn response_has_one_kind_of_contents() {
+        for keys in
+            ["redirect = '/a', body = 'a'", "redirect = '/a', file = 'a.txt'", "file = 'a.txt', body = 'a'"]
+        {
+            assert_rejected(&format!("respond = {{ {keys} }}"), "expected only one of");
+        }
+    }
+
+    #[test]
+    fn target_of_a_redirect_is_an_absolute_path_or_a_web_url() {
+        for target in ["", "new", "b.example/new", "ftp://b.example/", "javascript:a", "/\\b.example", "/a b"]
+        {
+            let route = format!("route = [{{ path_prefix = '/old', respond.redirect = '{target}' }}]");
+            assert_rejected(&route, "expected a path such as");
+        }
+    }
+
+    #[test]
+    fn content_type_follows_the_last_extension_in_any_case() {
+        for (path, expected) in [
+            ("a.HTML", "text/html; charset=utf-8"),
+            ("a.html.txt", "text/plain; charset=utf-8"),
+            ("pages/a.json", "application/json"),
+            ("a.xml", "application/xml"),
+        ] {
+            assert_eq!(not_found(with_page(path, "a")).content_type, expected);
+        }
+        for path in ["html", "a.html.key", "a.html/key"] {
+            assert!(with_page(path, "a").messages().contains("one of the extensions"), "{path}");
+        }
+    }
+
+    #[test]
+    fn page_has_at_most_64_kib() {
+        assert_eq!(not_found(with_page("a.txt", vec![b'a'; 65_536])).body.len(), 65_536);
+        assert!(with_page("a.txt", vec![b'a'; 65_537]).messages().contains("has 65537 bytes"));
+    }
+
+    #[test]
+    fn page_is_sent_as_utf_8_without_a_byte_order_mark() {
+        let utf16: Vec<u8> = "\u{feff}Gr\u{fc}n".encode_utf16().flat_map(u16::to_be_bytes).collect();
+        assert_eq!(not_found(with_page("a.txt", utf16)).body, "Gr\u{fc}n");
+        assert_eq!(not_found(with_page("a.txt", "\u{feff}Gr\u{fc}n")).body, "Gr\u{fc}n");
+        assert!(with_page("a.txt", *b"Gr\xfcn").messages().contains("`a.txt` has errors"));
+    }
+
+    #[test]
+    fn error_pages_are_for_client_and_server_errors() {
+        let messages = |key: &str| {
+            Example::new(&format!("error_pages.'{key}' = 'a.html'")).file("a.html", "a").messages()
+        };
+        for key in ["400", "599", "4xx", "5xx"] {
+            assert_eq!(messages(key), "");
+        }
+        for key in ["399", "600", "3xx", "40x", "4XX", "0404", "+404"] {
+            assert!(messages(key).starts_with("expected a status from 400 to 599"), "{key}");
+        }
+    }
+}

@@ -121,3 +121,71 @@ fn is_restriction(key: &str, node: &Node) -> bool {
 const RESTRICTIONS: [&str; 5] = ["access", "networks", "ask", "respond", "residency"];
 /// Browsers give up after this many redirects.
 const REDIRECTS_MAX: usize = 20;
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{CONSUMERS, Example, assert_accepted, assert_rejected};
+
+    const ENDLESS: &str = "redirected again, without end";
+
+    fn redirect(prefix: &str, target: &str) -> String {
+        format!("{{ path_prefix = '{prefix}', respond.redirect = '{target}' }}")
+    }
+
+    #[test]
+    fn redirect_to_another_host_or_port_ends() {
+        for target in ["https://b.example/a", "https://a.example:8443/a", "/ab"] {
+            assert_accepted(&format!("route = [{}]", redirect("/a", target)));
+        }
+    }
+
+    #[test]
+    fn loop_is_found_in_other_spellings_of_host_and_path() {
+        for target in ["https://A.Example/a", "/%61", "/a?again", "/a/"] {
+            assert_rejected(&format!("route = [{}]", redirect("/a", target)), ENDLESS);
+        }
+    }
+
+    #[test]
+    fn loop_is_found_through_the_rest_of_a_path() {
+        let routes = [redirect("/a", "/b/x"), redirect("/b", "/c"), redirect("/c/x", "/a")];
+        assert_rejected(&format!("route = [{}]", routes.join(",")), ENDLESS);
+        // Nothing is appended to a target with a query.
+        let routes = [redirect("/a", "/b/x"), redirect("/b", "/c?b"), redirect("/c/x", "/a")];
+        assert_accepted(&format!("route = [{}]", routes.join(",")));
+    }
+
+    #[test]
+    fn chain_has_at_most_as_many_redirects_as_browsers_follow() {
+        let chain = |length: usize| {
+            let routes: Vec<_> =
+                (0..length).map(|at| redirect(&format!("/{at}"), &format!("/{}", at + 1))).collect();
+            format!("route = [{}]", routes.join(","))
+        };
+        assert_accepted(&chain(20));
+        assert_rejected(&chain(21), ENDLESS);
+    }
+
+    #[test]
+    fn rewrite_is_permitted_if_some_clients_pass_the_response() {
+        assert_accepted(
+            "route = [{ path_prefix = '/a', rewrite = '/b', respond = { status = 503, except = ['::1'] } }]",
+        );
+        assert_accepted("route = [{ path_prefix = '/a', rewrite = '/b', respond = false }]");
+    }
+
+    #[test]
+    fn rewrite_around_networks_or_residency_is_a_warning() {
+        let messages = |table: &str| {
+            let routes =
+                format!("{{ path_prefix = '/in', {table} }}, {{ path_prefix = '/out', rewrite = '/in/x' }}");
+            Example::new(&format!("{CONSUMERS}access = 'anyone'\nroute = [{routes}]")).messages()
+        };
+        for table in ["networks.allow = ['10.0.0.0/8']", "residency.allow = ['set:EU']"] {
+            assert_eq!(messages(table), "this rewrite leads to `/in` without the rules of that route");
+        }
+        for table in ["access = 'anyone'", "respond.status = 200", "cors.origins = ['*']"] {
+            assert_eq!(messages(table), "");
+        }
+    }
+}

@@ -123,3 +123,93 @@ fn rewrite(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     );
     None
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use crate::document::testing::{assert_rejected, gate, seeded};
+    use crate::policy::{Gate, GateRoute};
+
+    fn at<'g>(gate: &'g Gate, path: &str) -> &'g GateRoute {
+        gate.route(gate.match_routes(path).exact)
+    }
+
+    #[test]
+    fn directions_of_headers_are_inherited_separately() {
+        let gate = gate(
+            "headers = { request.a = '1', response.b = '1' }
+            route = [{ path_prefix = '/own', headers.request.c = '2' },
+                     { path_prefix = '/half', headers.response = false },
+                     { path_prefix = '/none', headers = false }]",
+        );
+        let names = |path| {
+            let route = at(&gate, path);
+            [&route.request_headers, &route.response_headers]
+                .map(|rules| Some(rules.as_ref()?.table.names.join(" ")))
+        };
+        assert_eq!(names("/own"), [Some("c".into()), Some("b".into())]);
+        assert_eq!(names("/half"), [Some("a".into()), None]);
+        assert_eq!(names("/none"), [None, None]);
+    }
+
+    #[test]
+    fn table_of_a_route_replaces_the_inherited_one_completely() {
+        let gate = gate(
+            "cors = { origins = ['https://a.example'], credentials = true, expose = ['etag'] }
+            route = [{ path_prefix = '/a', cors.origins = ['https://b.example'] }]",
+        );
+        let cors = &at(&gate, "/a").cors.as_ref().unwrap().table;
+        assert_eq!((cors.origins.len(), cors.credentials, cors.expose.as_deref()), (1, false, None));
+    }
+
+    #[test]
+    fn networks_cannot_be_turned_off() {
+        assert_rejected("route = [{ path_prefix = '/a', networks = false }]", "expected a table");
+    }
+
+    #[test]
+    fn route_with_only_residency_is_not_part_of_the_gate() {
+        let gate = gate(
+            "route = [{ path_prefix = '/a', limits.body_bytes_max = 7 },
+                      { path_prefix = '/a/eu', residency.allow = ['set:EU'] }]",
+        );
+        assert_eq!(gate.routes.len(), 1);
+        assert_eq!(at(&gate, "/a/eu").limits.as_ref().unwrap().table.body_bytes_max, Some(7));
+    }
+
+    #[test]
+    fn rewrite_is_a_plain_absolute_path() {
+        for target in ["v2", "/a//b", "/a?b", "/a#b", "/a/*", "/a b", "/%zz", "https://b.example/"] {
+            assert_rejected(
+                &format!("route = [{{ path_prefix = '/a', rewrite = '{target}' }}]"),
+                "expected a path",
+            );
+        }
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        /// A route sets `cors` (`Some(true)`), turns it off (`Some(false)`), or has only another table.
+        #[test]
+        fn longest_route_with_a_table_decides_in_any_order(
+            routes in prop::collection::btree_map("(/[ab]){1,3}", any::<Option<bool>>(), 0..7)
+                .prop_flat_map(|routes| Just(Vec::from_iter(routes)).prop_shuffle()),
+            path in "(/[ab]){1,4}",
+        ) {
+            let written = routes.iter().map(|(prefix, cors)| match cors {
+                Some(true) => format!("{{ path_prefix = '{prefix}', cors.origins = ['*'] }}"),
+                Some(false) => format!("{{ path_prefix = '{prefix}', cors = false }}"),
+                None => format!("{{ path_prefix = '{prefix}', compression = true }}"),
+            });
+            let gate = gate(&format!("cors.origins = ['*']\nroute = [{}]", written.collect::<Vec<_>>().join(",")));
+            let deciding = routes.iter().filter(|(prefix, cors)| cors.is_some() && path.starts_with(prefix));
+            let expected = match deciding.max_by_key(|(prefix, _)| prefix.len()) {
+                Some((prefix, cors)) => (*cors == Some(true)).then_some(prefix.as_str()),
+                None => Some(""),
+            };
+            prop_assert_eq!(at(&gate, &path).cors.as_ref().map(|cors| cors.path_prefix.as_str()), expected);
+        }
+    }
+}

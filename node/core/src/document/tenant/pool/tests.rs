@@ -194,3 +194,73 @@ retry = { retries_max = 6, backoff = "0ms" }"#;
     14:38: error: expected a duration from "1ms" to "1m", found "0ms"
     "#);
 }
+
+fn is_valid(setting: &str) -> bool {
+    check_tenant(&source(&format!("backends = ['10.0.0.1:80']\n{setting}")), None).0.is_some()
+}
+
+#[test]
+fn settings_are_accepted_exactly_within_their_documented_ranges() {
+    for (setting, [below, least, most, above]) in [
+        ("connect_timeout = '#'", ["0ms", "1ms", "1m", "60001ms"]),
+        ("response_timeout = '#'", ["0ms", "1ms", "1h", "3600001ms"]),
+        ("slow_start = '#'", ["0ms", "1ms", "1h", "3600001ms"]),
+        ("check = { timeout = '10ms', interval = '#' }", ["99ms", "100ms", "1h", "3600001ms"]),
+        ("check = { interval = '1h', timeout = '#' }", ["9ms", "10ms", "1m", "60001ms"]),
+        ("check.fall = #", ["0", "1", "100", "101"]),
+        ("check.rise = #", ["0", "1", "100", "101"]),
+        ("ejection.failures = #", ["0", "1", "1000", "1001"]),
+        ("ejection = { max = '1h', base = '#' }", ["999ms", "1s", "1h", "3601s"]),
+        ("ejection = { base = '1s', max = '#' }", ["999ms", "1s", "1h", "3601s"]),
+        ("ejection.panic_percent = #", ["-1", "0", "100", "101"]),
+        ("limits.requests_max = #", ["0", "1", "1000000", "1000001"]),
+        ("limits.connecting_max = #", ["0", "1", "1000000", "1000001"]),
+        ("retry.retries_max = #", ["-1", "0", "5", "6"]),
+        ("retry.backoff = '#'", ["0ms", "1ms", "1m", "60001ms"]),
+    ] {
+        let valid = [below, least, most, above].map(|value| is_valid(&setting.replace('#', value)));
+        assert_eq!(valid, [false, true, true, false], "{setting}");
+    }
+}
+
+#[test]
+fn check_may_take_exactly_its_interval() {
+    assert!(is_valid("check = { interval = '5s', timeout = '5s' }"));
+    assert!(!is_valid("check = { interval = '5s', timeout = '5001ms' }"));
+    assert!(!is_valid("check.interval = '999ms'"), "the default timeout is a second");
+}
+
+#[test]
+fn each_kind_of_check_has_its_own_keys() {
+    for (kind, expected) in
+        [("http", [true, true, false]), ("tcp", [false; 3]), ("grpc", [false, true, true])]
+    {
+        let keys = ["path = '/up'", "host = 'a.example'", "service = 'acme.Shop'"];
+        assert_eq!(
+            keys.map(|key| is_valid(&format!("check = {{ kind = '{kind}', {key} }}"))),
+            expected,
+            "{kind}"
+        );
+    }
+}
+
+#[test]
+fn path_and_service_of_a_check_have_a_limited_length() {
+    let path = |bytes: usize| is_valid(&format!("check.path = '/{}'", "a".repeat(bytes - 1)));
+    assert_eq!([512, 513].map(path), [true, false]);
+    let service =
+        |bytes| is_valid(&format!("check = {{ kind = 'grpc', service = '{}' }}", "a".repeat(bytes)));
+    assert_eq!([0, 255, 256].map(service), [false, true, false]);
+}
+
+/// RFC 6265, section 4.1.1.
+#[test]
+fn hash_key_names_a_header_or_cookie_by_a_token() {
+    let is_key = |key: &str| is_valid(&format!("balance = 'maglev'\nhash = '{key}'"));
+    assert!(is_key("cookie:__Host-id.v2"));
+    for key in
+        ["cookie:", "cookie:a=b", "cookie:a;b", "cookie:a b", "header:", "header:a:b", "address:a", "Address"]
+    {
+        assert!(!is_key(key), "{key}");
+    }
+}
