@@ -50,3 +50,60 @@ const OMITTED: [&str; 10] = [
     "x-original-uri",
     "x-original-url",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{AUTHORIZER, gate, lines};
+
+    fn question_about(request: &[(&str, &str)]) -> Headers {
+        let (authority, target) = (Authority::from_static("a.example:8443"), PathAndQuery::from_static("/a"));
+        question(&Method::POST, &authority, &target, &lines(request))
+    }
+
+    #[test]
+    fn question_describes_no_body_range_or_upgrade() {
+        for name in
+            ["content-type", "content_length", "content-encoding", "range", "if-range", "upgrade", "te"]
+        {
+            assert_eq!(question_about(&[(name, "1")]), question_about(&[]), "{name}");
+        }
+    }
+
+    #[test]
+    fn client_cannot_describe_another_request() {
+        for name in [
+            "x-original-url",
+            "x_original_uri",
+            "x-original-method",
+            "x-forwarded-method",
+            "x_forwarded-host",
+        ] {
+            assert_eq!(question_about(&[(name, "other")]), question_about(&[]), "{name}");
+        }
+    }
+
+    #[test]
+    fn question_keeps_credentials_consumer_and_tls() {
+        let sent = [
+            ("authorization", "Bearer a.b.c"),
+            ("x-graticule-consumer", "app"),
+            ("x-forwarded-proto", "https"),
+        ];
+        let question = question_about(&sent);
+        for (name, value) in sent.into_iter().chain([("x-forwarded-host", "a.example:8443")]) {
+            assert_eq!(question.get_only(name), Some(value.as_bytes()), "{name}");
+        }
+    }
+
+    #[test]
+    fn approval_replaces_only_the_named_headers_that_it_has() {
+        let named = "headers = ['authorization', 'cookie', 'x-group']";
+        let gate = gate(&format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/', {named} }}"));
+        let approval =
+            [("authorization", "Bearer inner"), ("x-group", "a"), ("x-group", "b"), ("set-cookie", "c=2")];
+        let mut request = lines(&[("authorization", "Basic outer"), ("cookie", "c=1")]);
+        copy_headers(&gate.general.ask.as_ref().unwrap().table, &lines(&approval), &mut request);
+        assert_eq!(request, lines(&[&[("cookie", "c=1")], &approval[..3]].concat()));
+    }
+}

@@ -99,3 +99,78 @@ impl Attestation {
 
 const HEADER: KnownName = KnownName::new("proxy-authorization: ");
 const SCHEME: &str = "Graticule";
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::{AUTHORIZER, CONSUMERS, gate, lines, seeded};
+
+    fn read(value: &str) -> Option<Attestation> {
+        Attestation::read(&lines(&[("proxy-authorization", value)]))
+    }
+
+    /// Returns the headers that remain at the serving node of an anonymous request that an edge has attested.
+    fn relayed(policies: &str, sent: &[(&str, &str)]) -> Headers {
+        let (gate, mut headers) = (gate(policies), lines(sent));
+        Attestation::of(&gate, &gate.match_routes("/"), None, &headers).write(&mut headers);
+        Attestation::read(&headers).unwrap().remove_with_keys(&mut headers);
+        headers
+    }
+
+    #[test]
+    fn words_of_later_releases_are_ignored() {
+        assert!(read("Graticule 1f - header").is_some());
+        assert_eq!(read("Graticule 1f - header more words"), read("Graticule 1f - header"));
+    }
+
+    #[test]
+    fn other_schemes_and_incomplete_values_attest_nothing() {
+        let too_long = format!("Graticule 1{} - -", "0".repeat(32));
+        for value in ["", "Basic - - -", "Graticule", "Graticule - -", "Graticule xyz - -", &too_long] {
+            assert_eq!(read(value), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn serving_node_removes_the_keys_that_the_edge_knows() {
+        let policies = format!("{CONSUMERS}access = 'anyone'");
+        let own = [("authorization", "Bearer session")];
+        assert_eq!(
+            relayed(&policies, &[("x_api_key", "a"), ("authorization", "Bearer app-key")]),
+            Headers::new()
+        );
+        assert_eq!(relayed(&policies, &[("x-api-key", "a"), own[0]]), lines(&own));
+    }
+
+    #[test]
+    fn key_for_the_backend_stays_if_the_tenant_has_no_keys() {
+        let sent = [("x-api-key", "app-key"), ("authorization", "Bearer app-key")];
+        assert_eq!(relayed("compression = true", &sent), lines(&sent));
+    }
+
+    #[test]
+    fn other_authorizer_is_a_skew_unless_the_own_document_is_newer() {
+        let [edge, own] = ["/old", "/new"]
+            .map(|path| gate(&format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '{path}' }}")));
+        let routes = edge.match_routes("/");
+        let attestation = Some(Attestation::of(&edge, &routes, None, &Headers::new()));
+        let versions = [Ordering::Less, Ordering::Equal, Ordering::Greater];
+        let results = versions.map(|version| must_authorize_again(attestation, version, own.ask(&routes)));
+        assert_eq!(results, [Err(Reason::PolicySkew), Err(Reason::PolicySkew), Ok(true)]);
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3) {
+            let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
+            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1 };
+            let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
+            attestation.write(&mut headers);
+            prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));
+        }
+    }
+}

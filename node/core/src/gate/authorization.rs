@@ -194,3 +194,104 @@ pub(super) const API_KEY: &str = "x-api-key";
 const BEARER: &[u8] = b"bearer ";
 const MISSING: &str = "missing";
 const MALFORMED: &str = "malformed";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{CONSUMERS, Example, lines};
+
+    /// A client whose certificate, if it has one, is valid for all authorities, and whose tokens have expired.
+    struct Client(Option<&'static str>);
+
+    impl Credentials for Client {
+        fn certificate(&mut self, _: &Consumer, authorities: &CertificateAuthorities) -> Option<Rc<str>> {
+            self.0.filter(|subject| authorities.accepts(subject)).map(Rc::from)
+        }
+
+        fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
+            gate.consumers.with_key(key)
+        }
+
+        fn token(&mut self, gate: &Gate, _: &[u8]) -> Result<Rc<VerifiedToken>, TokenError> {
+            let consumers = vec![(gate.consumers.position("staff").unwrap(), Vec::new())];
+            Ok(Rc::new(VerifiedToken { consumers, claims: Vec::new(), subject: None, valid: 0..100 }))
+        }
+
+        fn unix_time(&self) -> u64 {
+            100
+        }
+    }
+
+    const KEY: (&str, &str) = ("x-api-key", "app-key");
+    const EXPIRED: (&str, &str) = ("authorization", "Bearer a.b.c");
+
+    /// Returns the consumer of a request, or the reason of its refusal with the consumer or fault.
+    fn outcome(access: &str, subject: Option<&'static str>, headers: &[(&str, &str)]) -> String {
+        let certificates =
+            "consumers.device.ca = 'ca.pem'\nconsumers.printer = { ca = 'ca.pem', subjects = ['p1'] }";
+        let gate =
+            Example::new(&format!("{CONSUMERS}{certificates}\naccess = {access}")).file("ca.pem", "a").gate();
+        let name = |at: usize| gate.consumers.all()[at].name.as_str();
+        match authorize(&gate, &gate.match_routes("/"), &Method::GET, &lines(headers), &mut Client(subject)) {
+            Ok(caller) => caller.map_or("anonymous", |caller| name(caller.consumer)).to_owned(),
+            Err(denial) => {
+                format!("{}: {}", denial.reason(), denial.consumer().map(name).or(denial.fault()).unwrap())
+            }
+        }
+    }
+
+    #[test]
+    fn certificate_belongs_to_the_most_specific_consumer_that_is_permitted() {
+        assert_eq!(outcome("'consumers'", Some("p1"), &[]), "printer");
+        assert_eq!(outcome("'consumers'", Some("p2"), &[]), "device");
+        assert_eq!(outcome("{ consumers = ['device'] }", Some("p1"), &[]), "device");
+    }
+
+    #[test]
+    fn permitted_certificate_takes_precedence_over_headers() {
+        for header in [KEY, EXPIRED, ("x-api-key", "wrong")] {
+            assert_eq!(outcome("'consumers'", Some("p2"), &[header]), "device", "{header:?}");
+        }
+    }
+
+    #[test]
+    fn headers_decide_if_the_certificate_is_not_permitted() {
+        let only_app = |headers| outcome("{ consumers = ['app'] }", Some("p2"), headers);
+        assert_eq!(only_app(&[KEY]), "app");
+        assert_eq!(only_app(&[("x-api-key", "wrong")]), "consumer-unknown: api-key");
+        assert_eq!(only_app(&[]), "consumer-not-permitted: device");
+    }
+
+    #[test]
+    fn certificate_identifies_its_consumer_where_anyone_has_access() {
+        assert_eq!(outcome("'anyone'", Some("p1"), &[]), "printer");
+    }
+
+    #[test]
+    fn expired_token_names_its_consumer_unless_anyone_has_access() {
+        assert_eq!(outcome("'consumers'", None, &[EXPIRED]), "consumer-expired: staff");
+        assert_eq!(outcome("'anyone'", None, &[EXPIRED]), "anonymous");
+    }
+
+    #[test]
+    fn api_key_header_counts_even_if_the_bearer_key_is_better() {
+        let bearer = ("authorization", "Bearer app-key");
+        assert_eq!(
+            outcome("'consumers'", None, &[bearer, ("x-api-key", "wrong")]),
+            "consumer-unknown: api-key"
+        );
+        assert_eq!(outcome("'consumers'", None, &[EXPIRED, KEY]), "app");
+    }
+
+    /// RFC 6750, section 2.1.
+    #[test]
+    fn bearer_scheme_is_followed_by_a_space() {
+        for value in ["Bearer", "Bearerapp-key", "Bearer:app-key", "app-key"] {
+            assert_eq!(
+                outcome("'consumers'", None, &[("authorization", value)]),
+                "consumer-unknown: missing",
+                "{value}"
+            );
+        }
+    }
+}

@@ -87,3 +87,68 @@ const SETS: usize = 1_024;
 const WAYS: usize = 4;
 /// A client that knows this much of the end of a credential has nothing left to guess.
 const SECRET_BYTES: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::{gate, seeded};
+
+    /// Returns a credential that differs from the others only at its beginning, so that all are in one set.
+    fn colliding(number: u8) -> Vec<u8> {
+        [&[number][..], &[b'x'; 100]].concat()
+    }
+
+    #[test]
+    fn invalid_credentials_take_no_memory() {
+        let (gate, mut cache) = (gate("compression = true"), CredentialCache::<()>::default());
+        assert_eq!(cache.get_or_verify(&gate, 0, b"guess", || Err("invalid")), Err("invalid"));
+        assert_eq!(cache.sets.capacity(), 0);
+    }
+
+    #[test]
+    fn credential_that_new_keys_reject_is_forgotten() {
+        let (gate, mut cache) = (gate("compression = true"), CredentialCache::default());
+        assert_eq!(cache.get_or_verify(&gate, 1, b"token", || Ok::<_, &str>(7)), Ok(7));
+        for keys_version in [2, 1] {
+            assert_eq!(
+                cache.get_or_verify(&gate, keys_version, b"token", || Err("withdrawn")),
+                Err("withdrawn")
+            );
+        }
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn set_behaves_like_a_list_of_the_most_recently_used(
+            requests in prop::collection::vec((0..7_u8, any::<bool>()), 0..60),
+        ) {
+            let (gate, mut cache, mut recent) = (gate("compression = true"), CredentialCache::default(), Vec::new());
+            for (number, is_valid) in requests {
+                let result = cache.get_or_verify(&gate, 0, &colliding(number), || is_valid.then_some(number).ok_or(()));
+                prop_assert_eq!(result.ok(), (is_valid || recent.contains(&number)).then_some(number));
+                if result.is_ok() {
+                    recent.retain(|other| *other != number);
+                    recent.insert(0, number);
+                    recent.truncate(WAYS);
+                }
+            }
+        }
+
+        #[test]
+        fn comparison_notices_every_changed_bit_and_length(
+            credential in prop::collection::vec(any::<u8>(), 1..200),
+            at: prop::sample::Index,
+            bit in 0..8_u8,
+        ) {
+            let (at, mut other) = (at.index(credential.len()), credential.clone());
+            prop_assert!(is_equal(&credential, &other));
+            prop_assert!(!is_equal(&credential, &other[..at]) && !is_equal(&other[..at], &credential));
+            other[at] ^= 1 << bit;
+            prop_assert!(!is_equal(&credential, &other));
+        }
+    }
+}

@@ -210,3 +210,6 @@ impl Hypothesis<'_> {
 }
 
 const APPLIES: &str = "applies";
+
+#[cfg(test)]
+mod tests;

@@ -114,3 +114,71 @@ fn separator_bytes(path: &[u8]) -> usize {
 }
 
 const FORWARDED_PREFIX: &str = "x-forwarded-prefix";
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::{gate, lines, seeded};
+
+    fn prepared(route: &str, target: &'static str) -> (PathAndQuery, Headers) {
+        let gate = gate(&format!("route = [{{ {route} }}]"));
+        let (mut target, mut headers) = (PathAndQuery::from_static(target), Headers::new());
+        prepare_for_backend(&gate.routes[0], &mut target, &mut headers);
+        (target, headers)
+    }
+
+    #[test]
+    fn rewrite_of_the_root_adds_a_prefix() {
+        let (target, headers) = prepared("path_prefix = '/', rewrite = '/app'", "/a?b");
+        assert_eq!((target.as_str(), headers), ("/app/a?b", lines(&[("x-forwarded-prefix", "/")])));
+    }
+
+    /// RFC 9112, section 3.2.4.
+    #[test]
+    fn request_for_the_whole_server_is_not_rewritten() {
+        let (target, headers) = prepared("path_prefix = '/', rewrite = '/app'", "*");
+        assert_eq!((target.as_str(), headers), ("*", Headers::new()));
+    }
+
+    #[test]
+    fn empty_query_is_kept() {
+        assert_eq!(prepared("path_prefix = '/a', rewrite = '/b'", "/a?").0.as_str(), "/b?");
+    }
+
+    #[test]
+    fn api_key_header_is_kept_if_no_consumer_has_keys() {
+        let gate =
+            gate("access = 'anyone'\nconsumers.a = { issuer = 'https://a.example', audience = ['api'] }");
+        let mut headers = lines(&[("x-api-key", "for the backend")]);
+        remove_api_keys(&gate, None, &mut headers);
+        assert!(headers.contains("x-api-key"));
+    }
+
+    #[test]
+    fn api_key_header_is_removed_even_if_all_keys_are_revoked() {
+        let mut headers = lines(&[("x-api-key", "revoked")]);
+        remove_api_keys(&gate("access = 'anyone'\nconsumers.a.keys = []"), None, &mut headers);
+        assert!(headers.is_empty());
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn rewritten_path_is_the_replacement_and_the_rest_in_any_spelling(
+            prefix in "/(/|%2[fF])?(a|%61)(/|%2[fF]){1,2}(b|%62)",
+            rest in "((/|%2[fF]){1,3}[a-c]{0,2}){0,3}",
+            query in "(\\?[a/]{0,4})?",
+            replacement in "(/v2){0,2}",
+        ) {
+            let target: PathAndQuery = format!("{prefix}{rest}{query}").parse().unwrap();
+            let replaced = replace_prefix(&target, &PathPrefix::new("/a/b").unwrap(), &replacement);
+            let path = replaced.strip_suffix(&query).unwrap();
+            let normalized = |path: &str| crate::path::read(&format!("/{path}")).unwrap().path.into_owned();
+            prop_assert!(path.starts_with('/') && !path.starts_with("//"), "{}", path);
+            prop_assert_eq!(normalized(path), normalized(&format!("{replacement}{rest}")));
+        }
+    }
+}

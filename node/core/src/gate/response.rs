@@ -85,3 +85,83 @@ const BODY_HEADERS: [&str; 13] = [
     "repr-digest",
     "trailer",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{Example, gate, lines};
+
+    fn finished(policies: &str, request: &[(&str, &str)], response: &[(&str, &str)]) -> Headers {
+        let mut response = lines(response);
+        finish_response(&gate(policies).general, &lines(request), false, &mut response);
+        response
+    }
+
+    /// RFC 9110, sections 12.4.2 and 12.5.1.
+    #[test]
+    fn html_is_accepted_unless_its_own_weight_is_zero() {
+        for accept in
+            ["text/html;q=0.001", "text/html;level=0", "image/png;q=0,text/html", " text/html ; q=1 "]
+        {
+            assert!(accepts_html(accept.as_bytes()), "{accept}");
+        }
+        for accept in
+            ["", "text/*", "text/html;Q=0", "text/html;level=1;q=0.000, */*", "text/html5", "a/b;c=text/html"]
+        {
+            assert!(!accepts_html(accept.as_bytes()), "{accept}");
+        }
+    }
+
+    #[test]
+    fn response_varies_by_accept_exactly_if_its_status_has_a_page() {
+        let gate = Example::new("error_pages.404 = 'a.html'").file("a.html", "a").gate();
+        let headers = |status| {
+            let mut response = lines(&[("etag", "\"1\"")]);
+            assert_eq!(error_page(&gate.general, &Headers::new(), status, &mut response), None);
+            response
+        };
+        assert_eq!(headers(StatusCode::NOT_FOUND), lines(&[("etag", "\"1\""), ("vary", "Accept")]));
+        assert_eq!(headers(StatusCode::GONE), lines(&[("etag", "\"1\"")]));
+    }
+
+    #[test]
+    fn page_keeps_the_challenge_but_no_description_of_the_old_body() {
+        let gate = Example::new("error_pages.4xx = 'a.txt'").file("a.txt", "a").gate();
+        let request = lines(&[("accept", "image/png"), ("accept", "text/html")]);
+        let old = ["content-length", "content-type", "content-disposition", "repr-digest", "last-modified"];
+        let mut response: Headers =
+            old.into_iter().chain(["www-authenticate"]).map(|name| (name, "1")).collect();
+        assert!(error_page(&gate.general, &request, StatusCode::UNAUTHORIZED, &mut response).is_some());
+        let kept =
+            [("www-authenticate", "1"), ("vary", "Accept"), ("content-type", "text/plain; charset=utf-8")];
+        assert_eq!(response, lines(&kept));
+    }
+
+    #[test]
+    fn any_origin_is_answered_with_a_star_instead_of_being_reflected() {
+        let headers = finished("cors.origins = ['*']", &[("origin", "null")], &[]);
+        assert_eq!(headers, lines(&[("vary", "Origin"), ("access-control-allow-origin", "*")]));
+    }
+
+    #[test]
+    fn repeated_origin_is_not_permitted() {
+        let origin = ("origin", "https://app.example");
+        assert_eq!(
+            finished("cors.origins = ['https://app.example']", &[origin, origin], &[]),
+            lines(&[("vary", "Origin")])
+        );
+    }
+
+    #[test]
+    fn header_rules_cannot_override_cors() {
+        let rules = "headers.response = { access-control-allow-origin = '*', vary = false }";
+        let headers = finished(&format!("{rules}\ncors.origins = ['https://app.example']"), &[], &[]);
+        assert_eq!(headers, lines(&[("vary", "Origin")]));
+    }
+
+    #[test]
+    fn cors_headers_of_the_backend_stay_without_a_cors_table() {
+        let backend = [("access-control-allow-origin", "*"), ("x_a", "1")];
+        assert_eq!(finished("headers.response.x-a = false", &[], &backend), lines(&backend));
+    }
+}

@@ -144,6 +144,92 @@ fn cache_keeps_a_busy_token_and_a_bounded_number_of_others() {
     );
 }
 
+fn verified(gate: &Gate, changes: &Value) -> Result<VerifiedToken, TokenError> {
+    verify_token(gate, Signer(1).token(changes).as_bytes(), None, |_| Some(Arc::new(Signer(1).key_set())))
+}
+
+/// RFC 7519, section 2: a `NumericDate` may have a fraction.
+#[test]
+fn times_are_whole_seconds_and_saturate() {
+    let gate = gate("access = 'consumers'");
+    for (times, expected) in [
+        (json!({ "nbf": 1_000.999_999_999_9, "exp": 2000.5 }), 940..2060),
+        (json!({ "nbf": -1e300, "exp": 1e300 }), 0..u64::MAX),
+        (json!({ "nbf": 59, "exp": u64::MAX }), 0..u64::MAX),
+    ] {
+        assert_eq!(verified(&gate, &times).unwrap().valid, expected, "{times}");
+    }
+}
+
+#[test]
+fn scope_takes_precedence_over_scp_and_items_of_a_list_are_not_split() {
+    let gate = gate("access = 'consumers'");
+    for (claims, expected) in [
+        (json!({ "scope": " a  b ", "scp": "c" }), "a|b"),
+        (json!({ "scp": "c d" }), "c|d"),
+        (json!({ "scope": ["a b", 7, "c"] }), "a b|c"),
+        (json!({ "scope": 7, "scp": "c" }), ""),
+    ] {
+        assert_eq!(verified(&gate, &claims).unwrap().consumers[0].1.join("|"), expected, "{claims}");
+    }
+}
+
+#[test]
+fn claim_with_a_dot_in_its_name_takes_precedence_and_others_are_not_kept() {
+    let gate = gate("access.claims.realm.role = 'admin'");
+    let claims = json!({ "realm.role": "guest", "realm": { "role": "admin" }, "email": "a@a.example" });
+    assert_eq!(verified(&gate, &claims).unwrap().claims, [("realm.role".into(), json!("guest"))]);
+}
+
+#[test]
+fn consumers_with_the_same_keys_share_one_check_of_the_signature() {
+    let gate = gate(
+        "access = 'consumers'\nconsumers.more = { issuer = 'https://login.example', audience = ['api'] }",
+    );
+    let mut lookups = 0;
+    let token = verify_token(&gate, Signer(1).token(&json!({})).as_bytes(), None, |_| {
+        lookups += 1;
+        Some(Arc::new(Signer(1).key_set()))
+    });
+    assert_eq!((token.unwrap().consumers.len(), lookups), (2, 1));
+}
+
+#[test]
+fn missing_key_takes_precedence_over_the_errors_of_other_consumers() {
+    for name in ["before", "tail"] {
+        let other =
+            format!("consumers.{name} = {{ issuer = 'https://login.example', audience = ['other'] }}");
+        let gate = gate(&format!("access = 'consumers'\n{other}"));
+        assert_eq!(
+            outcome_with_token(&gate, "GET /", &Signer(2).token(&json!({}))),
+            "issuer-unavailable: unknown-key"
+        );
+    }
+}
+
+#[test]
+fn token_that_no_key_could_make_valid_causes_no_fetch() {
+    let gate = gate("access = 'consumers'");
+    let unsigned = Signer(2).sign(&json!({ "alg": "none" }), &claims(&json!({})));
+    for token in
+        [unsigned, Signer(2).token(&json!({ "iss": "other" })), Signer(2).token(&json!({ "aud": "other" }))]
+    {
+        let result = verify_token(&gate, token.as_bytes(), None, |_| None);
+        assert!(matches!(result, Err(TokenError::Invalid(_))), "{result:?}");
+    }
+}
+
+/// RFC 7519, section 7.2.
+#[test]
+fn token_has_three_parts_and_its_claims_are_an_object() {
+    let valid = Signer(1).token(&json!({}));
+    let list = Signer(1).sign(&json!({ "alg": "EdDSA" }), &json!([claims(&json!({}))]));
+    let without_algorithm = Signer(1).sign(&json!({ "kid": "1" }), &claims(&json!({})));
+    for token in [valid.rsplit_once('.').unwrap().0, &format!("{valid}.a"), "..", &list, &without_algorithm] {
+        assert_eq!(result(token), "consumer-unknown: malformed", "{token}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
