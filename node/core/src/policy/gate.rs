@@ -234,3 +234,54 @@ impl Gate {
         std::iter::once(&self.general).chain(&self.routes)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{AUTHORIZER, CONSUMERS, gate};
+
+    #[test]
+    fn authorizer_of_a_route_is_asked_about_similar_paths() {
+        let gate = gate(&format!(
+            "{AUTHORIZER}route = [{{ path_prefix = '/admin', ask = {{ pool = 'auth', path = '/' }} }}]"
+        ));
+        let is_asked = |path| gate.ask(&gate.match_routes(path)).is_some();
+        assert_eq!(
+            ["/admin", "/Admin/a", "/admin.json", "/administrator"].map(is_asked),
+            [true, true, true, false]
+        );
+    }
+
+    #[test]
+    fn authorizer_is_turned_off_for_exact_paths_only() {
+        let ask = "ask = { pool = 'auth', path = '/' }";
+        let gate = gate(&format!("{AUTHORIZER}{ask}\nroute = [{{ path_prefix = '/health', ask = false }}]"));
+        let is_asked = |path| gate.ask(&gate.match_routes(path)).is_some();
+        assert_eq!(["/health/db", "/Health", "/health.json"].map(is_asked), [false, true, true]);
+    }
+
+    #[test]
+    fn compression_of_a_route_does_not_extend_to_similar_paths() {
+        let gate = gate("route = [{ path_prefix = '/a', compression = true }]");
+        assert_eq!(
+            ["/a", "/A"].map(|path| gate.compression(&gate.match_routes(path)).is_some()),
+            [true, false]
+        );
+    }
+
+    /// Trailers are removed from the requests whose headers the gate controls.
+    #[test]
+    fn consumers_copied_headers_and_request_rules_control_request_headers() {
+        let ask =
+            |headers: &str| format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/', headers = {headers} }}");
+        for (policies, expected) in [
+            (format!("{CONSUMERS}access = 'anyone'"), true),
+            (ask("['x-user']"), true),
+            (ask("[]"), false),
+            ("headers.request.a = '1'".to_owned(), true),
+            ("headers.response.a = '1'".to_owned(), false),
+        ] {
+            let gate = gate(&policies);
+            assert_eq!(gate.controls_request_headers(&gate.match_routes("/")), expected, "{policies}");
+        }
+    }
+}

@@ -27,3 +27,23 @@ impl PathPrefix {
         if self.0.is_empty() { "/" } else { &self.0 }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::seeded;
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn prefix_matches_the_paths_that_begin_with_its_segments(prefix in "(/[aA]{1,2}){0,2}", path in "(/[aA]{1,2}){1,3}/?") {
+            let [wanted, found] = [&prefix, &path].map(|text| text.split('/').collect::<Vec<_>>());
+            let prefix = PathPrefix::new(&format!("{prefix}/")).unwrap();
+            prop_assert_eq!(prefix.matches(&path), found.starts_with(&wanted));
+            prop_assert_eq!(PathPrefix::new(prefix.as_path()), Some(prefix));
+        }
+    }
+}

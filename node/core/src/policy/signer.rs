@@ -93,3 +93,44 @@ impl fmt::Debug for SignerKey {
 
 const PREFIX: &str = "ed25519:";
 const KEY_BYTES: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::seeded;
+
+    #[test]
+    fn key_needs_its_prefix_and_exactly_64_digits() {
+        let digits = "ab".repeat(32);
+        let short = &digits[2..];
+        for text in [
+            format!("rsa:{digits}"),
+            format!("ed25519:{short}"),
+            format!("ed25519:{digits}ab"),
+            format!("ed25519:{short}xy"),
+            digits,
+        ] {
+            assert_eq!(text.parse::<SignerKey>(), Err(SignerKeyError), "{text}");
+        }
+    }
+
+    /// RFC 8949, section 3.1: major type 2, with a length of one byte.
+    #[test]
+    fn key_is_stored_as_a_cbor_byte_string() {
+        let encoded = [&[0x58, 32][..], &[7; 32]].concat();
+        assert_eq!(minicbor::to_vec(SignerKey::new([7; 32])).unwrap(), encoded);
+        assert!(minicbor::decode::<SignerKey>(&[&[0x58, 31][..], &[7; 31]].concat()).is_err());
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn displayed_key_is_parsed_to_the_same_bytes(bytes: [u8; 32]) {
+            let parsed: SignerKey = SignerKey::new(bytes).to_string().parse().unwrap();
+            prop_assert_eq!(parsed.as_bytes(), bytes);
+        }
+    }
+}

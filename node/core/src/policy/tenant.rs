@@ -146,3 +146,61 @@ pub struct NamedPools {
     /// The regions with such a pool.
     pub regions: RegionSet,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Policy;
+    use crate::document::Source;
+    use crate::document::testing::loaded;
+
+    /// Returns a policy whose tenant has unnamed pools in `de` and `gb`, and pools called `canary` in `fr` and `us`.
+    fn policy(rules: &str) -> Policy {
+        let text = format!(
+            "version = 1\nid = 'a'\nmatch = [{{ host = 'a.example' }}]\n{rules}
+            pools = {{ de.backends = ['10.0.0.1:1'], gb.backends = ['10.0.0.1:2'] }}
+            named_pools.canary = {{ fr.backends = ['10.0.0.1:3'], us.backends = ['10.0.0.1:4'] }}"
+        );
+        loaded(&[Source::new("a.toml", text)]).policy
+    }
+
+    fn region(policy: &Policy, name: &str) -> RegionIndex {
+        policy.fleet.region_by_name(&name.parse().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn pool_is_found_only_in_its_region_and_at_its_index() {
+        let policy = policy("residency.allow = ['any']");
+        let port = |name, index| {
+            Some(policy.tenants[0].pool_at(region(&policy, name), PoolIndex(index))?.backends[0].port)
+        };
+        assert_eq!([0, 1, 2].map(|index| port("gb", index)), [Some(2), None, None]);
+        assert_eq!([0, 1, 2].map(|index| port("us", index)), [None, Some(4), None]);
+        assert_eq!(policy.all_pools().count(), 4);
+    }
+
+    #[test]
+    fn tenant_is_served_where_any_rule_permits_any_of_its_pools() {
+        let us = "allow = ['country:US']";
+        for (rules, expected) in [
+            ("residency.allow = ['set:EU', 'country:CH']".to_owned(), ["de", "fr"]),
+            (
+                format!(
+                    "residency.allow = ['set:NEAR']\nroute = [{{ path_prefix = '/us', residency.{us} }}]"
+                ),
+                ["gb", "us"],
+            ),
+            (format!("residency = {{ {us}, fallback = [['country:DE']] }}"), ["de", "us"]),
+            (
+                format!(
+                    "residency = {{ {us}, unknown = 'refuse', client = [{{ when = ['set:EU'], allow = ['country:FR'] }}] }}"
+                ),
+                ["fr", "us"],
+            ),
+        ] {
+            let policy = policy(&rules);
+            let expected: RegionSet = expected.into_iter().map(|name| region(&policy, name)).collect();
+            assert_eq!(policy.tenants[0].served_in(), expected, "{rules}");
+        }
+    }
+}

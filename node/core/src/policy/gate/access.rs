@@ -113,3 +113,111 @@ impl fmt::Display for AccessRule {
         if needed.is_empty() { Ok(()) } else { write!(f, " with {}", needed.join(" and ")) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::subsequence;
+    use serde_json::json;
+
+    use super::*;
+    use crate::document::testing::seeded;
+    use crate::policy::{Credential, Digest};
+
+    fn boxed(words: &[&str]) -> Vec<Box<str>> {
+        words.iter().copied().map(Box::from).collect()
+    }
+
+    fn consumer(name: &str, scopes: &[&str]) -> Consumer {
+        Consumer {
+            name: name.parse().unwrap(),
+            credential: Credential::Key,
+            scopes: boxed(scopes),
+            verifier: Digest([0; 32]),
+        }
+    }
+
+    /// Returns a rule that requires one of `plans` as the claim `plan`, if there are any.
+    fn rule(names: &[&str], scopes: &[&str], plans: &[&str]) -> AccessRule {
+        let claim =
+            ClaimCondition { name: "plan".into(), values: plans.iter().map(|plan| json!(plan)).collect() };
+        AccessRule::Consumers {
+            names: names.iter().map(|name| name.parse().unwrap()).collect(),
+            scopes: boxed(scopes),
+            claims: if plans.is_empty() { Vec::new() } else { vec![claim] },
+        }
+    }
+
+    fn any_rule() -> impl Strategy<Value = AccessRule> {
+        let some = || subsequence(vec!["a", "b"], 0..=2);
+        let consumers =
+            (some(), some(), some()).prop_map(|(names, scopes, plans)| rule(&names, &scopes, &plans));
+        prop_oneof![Just(AccessRule::Anyone), consumers]
+    }
+
+    fn any_access() -> impl Strategy<Value = Access> {
+        let methods = subsequence(vec![Method::GET, Method::HEAD, Method::PUT], 0..=2);
+        (methods, any_rule(), any_rule(), any_rule()).prop_map(|(methods, first, second, otherwise)| Access {
+            by_method: methods.into_iter().zip([first, second]).collect(),
+            otherwise,
+        })
+    }
+
+    /// Returns for each of many clients, the anonymous one first, whether it may use `method`.
+    fn admitted(access: &Access, method: &Method) -> Vec<bool> {
+        let mut admitted = vec![access.rules(method).all(AccessRule::is_anyone)];
+        for name in ["a", "b", "c"] {
+            for scopes in [&[][..], &["a"], &["b"], &["a", "b"]] {
+                admitted.extend(["a", "b", "c"].map(|plan| {
+                    let (consumer, claims) = (&consumer(name, scopes), &[("plan".into(), json!(plan))]);
+                    access.rules(method).all(|rule| rule.permits(&Grant { consumer, scopes: &[], claims }))
+                }));
+            }
+        }
+        admitted
+    }
+
+    #[test]
+    fn scopes_of_the_consumer_and_of_its_token_add_up() {
+        let (consumer, both) = (&consumer("app", &["read"]), rule(&[], &["read", "write"], &[]));
+        assert!(both.permits(&Grant { consumer, scopes: &boxed(&["write"]), claims: &[] }));
+        assert!(!both.permits(&Grant { consumer, scopes: &boxed(&["read", "Write"]), claims: &[] }));
+    }
+
+    #[test]
+    fn value_of_another_claim_does_not_count() {
+        let grant =
+            Grant { consumer: &consumer("app", &[]), scopes: &[], claims: &[("tier".into(), json!("gold"))] };
+        assert!(!rule(&[], &[], &["gold"]).permits(&grant));
+    }
+
+    #[test]
+    fn own_rule_for_head_replaces_that_for_get_and_does_not_cover_get() {
+        let [get, head, other] = ["get", "head", "other"].map(|name| rule(&[name], &[], &[]));
+        let mut access = Access { by_method: vec![(Method::HEAD, head.clone())], otherwise: other.clone() };
+        assert!(access.rules(&Method::GET).eq([&other]));
+        access.by_method.insert(0, (Method::GET, get));
+        assert!(access.rules(&Method::HEAD).eq([&head]));
+    }
+
+    #[test]
+    fn rule_is_described_with_its_alternatives_and_requirements() {
+        assert_eq!(rule(&[], &[], &[]).to_string(), "any consumer");
+        let described = rule(&["a", "b"], &["read"], &["x", "y"]).to_string();
+        assert_eq!(described, r#"consumer a or b with scope read and claim plan = "x" or "y""#);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 1_024, ..seeded() })]
+
+        /// `apply --now` relies on this to accept only changes that tighten rules.
+        #[test]
+        fn access_within_another_admits_no_further_request(new in any_access(), old in any_access()) {
+            prop_assert!(new.is_within(&new));
+            for method in ["GET", "HEAD", "PUT", "POST", "get", "head"].into_iter().filter(|_| new.is_within(&old)) {
+                let [now, before] = [&new, &old].map(|access| admitted(access, &method.parse().unwrap()));
+                prop_assert!(now.into_iter().zip(before).all(|(now, before)| before || !now), "{}", method);
+            }
+        }
+    }
+}

@@ -231,3 +231,91 @@ impl ApiKeyDigest {
         Some(Self(bytes))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+    use crate::document::testing::{gate, key_digest, seeded};
+
+    /// FIPS 180-2, appendix B.1.
+    const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+    #[test]
+    fn digest_of_a_key_is_its_sha_256() {
+        assert_eq!(ApiKeyDigest::from_hex(ABC), Some(ApiKeyDigest::of(b"abc")));
+    }
+
+    #[test]
+    fn digest_has_exactly_64_hexadecimal_digits() {
+        let rest = &ABC[2..];
+        for text in [
+            "",
+            rest,
+            &ABC[1..],
+            &format!("{ABC}00"),
+            &format!("0x{rest}"),
+            &format!("+1{rest}"),
+            &format!("\u{e4}{rest}"),
+        ] {
+            assert_eq!(ApiKeyDigest::from_hex(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn claim_is_met_by_an_equal_value_of_the_same_type_or_a_list_with_one() {
+        let condition =
+            ClaimCondition { name: "a".into(), values: vec![json!("gold"), json!(7), json!(true)] };
+        for claim in [json!("gold"), json!(7), json!(true), json!([null, 7])] {
+            assert!(condition.is_met_by(&claim), "{claim}");
+        }
+        for claim in [
+            json!("Gold"),
+            json!("gold plus"),
+            json!("7"),
+            json!("true"),
+            json!([]),
+            json!([[7]]),
+            json!({ "gold": 7 }),
+        ] {
+            assert!(!condition.is_met_by(&claim), "{claim}");
+        }
+    }
+
+    #[test]
+    fn consumers_with_tokens_are_ordered_by_number_of_claims_and_then_by_name() {
+        let consumer = |(name, claims)| {
+            format!(
+                "consumers.{name} = {{ issuer = 'https://a.example', audience = ['api'], claims = {{ {claims} }} }}\n"
+            )
+        };
+        let written =
+            [("d", "x = 1"), ("a", ""), ("c", "x = 1, y = 1"), ("b", "y = 1")].map(consumer).concat();
+        let consumers = &gate(&format!("{written}access = 'anyone'")).consumers;
+        let names: Vec<_> =
+            consumers.with_tokens().map(|(at, _)| consumers.all()[at].name.as_str()).collect();
+        assert_eq!(names, ["c", "b", "d", "a"]);
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn every_key_identifies_its_own_consumer_and_its_digest_none(
+            owners in prop::collection::btree_map("[a-z]{1,8}", "[a-d]", 1..12),
+        ) {
+            let consumer = |name: &str| {
+                let keys: Vec<_> = owners.iter().filter(|(_, owner)| *owner == name).map(|(key, _)| key_digest(key)).collect();
+                format!("consumers.{name}.keys = {keys:?}\n")
+            };
+            let gate = gate(&format!("{}access = 'anyone'", ["c", "a", "d", "b"].map(consumer).concat()));
+            for (key, owner) in &owners {
+                let found = gate.consumers.with_key(key.as_bytes()).unwrap();
+                prop_assert_eq!(gate.consumers.all()[found].name.as_str(), owner);
+                prop_assert_eq!(gate.consumers.with_key(key_digest(key).as_bytes()), None);
+            }
+        }
+    }
+}

@@ -152,4 +152,35 @@ mod tests {
         assert!(permits("capacitor://localhost", "capacitor://localhost"));
         assert!(!permits("http://localhost:3000", "http://localhost"));
     }
+
+    /// RFC 6454, section 6.2.
+    #[test]
+    fn only_the_default_port_of_the_scheme_is_omitted() {
+        for (written, serialized) in [
+            ("http://a.example:80", "http://a.example"),
+            ("http://a.example:443", "http://a.example:443"),
+            ("https://*.A.example:80", "https://*.a.example:80"),
+            ("https://[2001:DB8:0::1]:443", "https://[2001:db8::1]"),
+        ] {
+            assert_eq!(written.parse::<OriginPattern>().unwrap().to_string(), serialized);
+        }
+    }
+
+    #[test]
+    fn pattern_is_a_scheme_a_host_and_a_port_only() {
+        for authority in [
+            "",
+            "*",
+            "a.*.example",
+            "*a.example",
+            "a.example:*",
+            "a.example:65536",
+            "u@a.example",
+            "a.example?",
+        ] {
+            assert!(format!("https://{authority}").parse::<OriginPattern>().is_err(), "{authority}");
+        }
+        assert!("*://a.example".parse::<OriginPattern>().is_err());
+        assert!("://a.example".parse::<OriginPattern>().is_err());
+    }
 }

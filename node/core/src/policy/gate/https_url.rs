@@ -38,3 +38,40 @@ impl HttpsUrl {
         self.authority.host().trim_matches(['[', ']'])
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_gives_the_address_the_server_name_and_the_target() {
+        for (text, expected) in [
+            ("https://a.example", ["a.example:443", "a.example", "/"]),
+            ("https://a.example:8443/k?v=2", ["a.example:8443", "a.example", "/k?v=2"]),
+            ("https://a.example?v=2", ["a.example:443", "a.example", "/?v=2"]),
+            ("https://192.0.2.1/a@b", ["192.0.2.1:443", "192.0.2.1", "/a@b"]),
+            ("https://[2001:db8::1]", ["[2001:db8::1]:443", "2001:db8::1", "/"]),
+            ("https://[2001:db8::1]:65535/", ["[2001:db8::1]:65535", "2001:db8::1", "/"]),
+        ] {
+            let url = HttpsUrl::parse(text).unwrap();
+            assert_eq!([&url.host_and_port(), url.server_name(), url.target.as_str()], expected);
+        }
+    }
+
+    #[test]
+    fn url_needs_a_host_and_has_no_fragment_or_invalid_port() {
+        for rest in [
+            "",
+            "/keys",
+            ":443/",
+            "a.example/#a",
+            "a.example:65536",
+            "a.example:https",
+            "a b/",
+            "a:b@a.example",
+        ] {
+            assert_eq!(HttpsUrl::parse(&format!("https://{rest}")), None, "{rest}");
+        }
+        assert_eq!(HttpsUrl::parse("a.example:443"), None);
+    }
+}

@@ -186,3 +186,108 @@ const RSA: [Algorithm; 6] = [
 const RSA_MODULUS_DIGITS_MIN: usize = 342;
 /// The maximum number of keys that one signature is checked with, if key ids are missing or ambiguous.
 const KEYS_TRIED_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+    use base64::Engine;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn pair(seed: u8) -> Ed25519KeyPair {
+        Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap()
+    }
+
+    fn jwk(seed: u8, id: Option<&str>) -> Value {
+        json!({ "kty": "OKP", "crv": "Ed25519", "kid": id, "x": URL_SAFE_NO_PAD.encode(pair(seed).public_key()) })
+    }
+
+    fn set(keys: &[Value]) -> Result<KeySet, KeySetError> {
+        KeySet::parse(json!({ "keys": keys }).to_string().as_bytes())
+    }
+
+    /// Verifies a signature of the key `seed` that names the key `id`.
+    fn verify(keys: &[Value], seed: u8, id: Option<&str>) -> Result<(), SignatureFault> {
+        set(keys).unwrap().verify(
+            "EdDSA",
+            id,
+            b"message",
+            &URL_SAFE_NO_PAD.encode(pair(seed).sign(b"message")),
+        )
+    }
+
+    #[test]
+    fn key_id_selects_the_only_key_that_is_tried() {
+        let keys = [jwk(1, Some("a")), jwk(2, Some("b"))];
+        assert_eq!(verify(&keys, 2, Some("b")), Ok(()));
+        assert_eq!(verify(&keys, 2, Some("a")), Err(SignatureFault::Invalid));
+        assert_eq!(verify(&keys, 2, Some("B")), Err(SignatureFault::UnknownKey), "RFC 7517, section 4.5");
+    }
+
+    #[test]
+    fn key_without_an_id_is_tried_for_every_id() {
+        let keys = [jwk(1, None)];
+        assert_eq!(verify(&keys, 1, Some("a")), Ok(()));
+        assert_eq!(verify(&keys, 2, Some("a")), Err(SignatureFault::UnknownKey));
+    }
+
+    #[test]
+    fn signature_without_an_id_is_tried_with_a_limited_number_of_keys() {
+        let last = KEYS_TRIED_MAX as u8;
+        let keys: Vec<_> = (0..=last).map(|seed| jwk(seed, Some(&seed.to_string()))).collect();
+        assert_eq!(verify(&keys, last - 1, None), Ok(()));
+        assert_eq!(verify(&keys, last, None), Err(SignatureFault::Invalid));
+        assert_eq!(verify(&keys, last, Some(&last.to_string())), Ok(()));
+    }
+
+    #[test]
+    fn padded_key_with_further_members_is_usable() {
+        let mut key = jwk(1, None);
+        key["x"] = format!("{}=", key["x"].as_str().unwrap()).into();
+        (key["use"], key["key_ops"], key["alg"]) =
+            (json!("sig"), json!(["sign", "verify"]), json!("Ed25519"));
+        key["x5c"] = json!(["ignored"]);
+        assert_eq!(verify(&[key], 1, None), Ok(()));
+    }
+
+    #[test]
+    fn set_without_a_key_for_a_documented_algorithm_is_unusable() {
+        assert_eq!(set(&[]).err(), Some(KeySetError::NoUsableKey));
+        for (member, value) in
+            [("crv", "X25519"), ("crv", "Ed448"), ("kty", "oct"), ("alg", "ES256"), ("x", "!")]
+        {
+            let mut key = jwk(1, None);
+            key[member] = value.into();
+            assert_eq!(set(&[key]).err(), Some(KeySetError::NoUsableKey), "{member}: {value}");
+        }
+    }
+
+    #[test]
+    fn only_the_documented_algorithms_are_accepted() {
+        for name in ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"] {
+            assert!(KeySet::accepts_algorithm(name), "{name}");
+            assert!(!KeySet::accepts_algorithm(&name.to_lowercase()), "RFC 7515, section 4.1.1");
+        }
+        for name in ["HS384", "HS512", "ES512", "ES256K", "RSA-OAEP"] {
+            assert!(!KeySet::accepts_algorithm(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn set_has_at_most_256_kib() {
+        let mut text = json!({ "keys": [jwk(1, None)] }).to_string().into_bytes();
+        text.resize(256 * 1024, b' ');
+        assert!(KeySet::parse(&text).is_ok());
+        text.push(b' ');
+        assert_eq!(KeySet::parse(&text).err(), Some(KeySetError::TooLarge));
+    }
+
+    #[test]
+    fn malformed_set_is_reported_by_its_line_without_its_text() {
+        let error = KeySet::parse(b"{\n\n\"keys\": \"secret\"}").unwrap_err();
+        assert!(matches!(error, KeySetError::Malformed { line: 3, .. }), "{error:?}");
+        assert!(!error.to_string().contains("secret"));
+    }
+}
