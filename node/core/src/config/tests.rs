@@ -11,6 +11,7 @@ use crate::document::starter;
 use crate::headers::ClientAddressHeader;
 
 mod documentation;
+mod ranges;
 
 /// The smallest valid configuration.
 const MINIMAL: &str = r#"name = "n1"
