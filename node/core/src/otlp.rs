@@ -287,4 +287,76 @@ mod tests {
             assert_eq!(value("http.request.method_original"), original);
         }
     }
+
+    fn attribute_of(span: &Span, key: &str) -> Option<Value> {
+        let encoded = span.encode();
+        let found =
+            encoded["attributes"].as_array().unwrap().iter().find(|attribute| attribute["key"] == key);
+        found.map(|attribute| attribute["value"].clone())
+    }
+
+    /// The semantic conventions for HTTP leave the status of a server's span unset for 4xx.
+    #[test]
+    fn span_is_an_error_for_5xx_and_for_missing_or_broken_responses() {
+        for (status, complete, code) in
+            [(Some(499), true, 0), (Some(500), true, 2), (Some(200), false, 2), (None, true, 2)]
+        {
+            let mut span = span(None);
+            (span.outcome.status, span.outcome.complete) = (status, complete);
+            assert_eq!(span.encode()["status"]["code"], code, "{status:?} {complete}");
+        }
+    }
+
+    #[test]
+    fn client_address_is_exported_only_as_far_as_the_tenant_permits() {
+        let exported = |mask| {
+            let client = Some(("2001:db8:1:2::3".parse().unwrap(), mask));
+            attribute_of(&Span { client, ..span(None) }, "client.address")
+        };
+        assert_eq!(exported(AddressMask::Full), Some(json!({ "stringValue": "2001:db8:1:2::3" })));
+        assert_eq!(exported(AddressMask::Network), Some(json!({ "stringValue": "2001:db8:1::/48" })));
+        assert_eq!(exported(AddressMask::Nothing), None);
+    }
+
+    #[test]
+    fn refusal_has_an_error_type_and_no_region() {
+        let outcome = Outcome::refused(Role::Serving, crate::Reason::Draining);
+        let refused = Span { outcome, region: None, ..span(None) };
+        assert_eq!(attribute_of(&refused, "error.type"), Some(json!({ "stringValue": "draining" })));
+        assert_eq!(attribute_of(&refused, "graticule.region"), None);
+        assert_eq!(attribute_of(&span(None), "error.type"), None);
+    }
+
+    fn exported(page: &metrics::Exposition) -> Value {
+        let times = (Duration::from_secs(1), Duration::from_secs(2));
+        metrics(&resource(), page.families(), times)["resourceMetrics"][0]["scopeMetrics"][0]["metrics"][0]
+            .take()
+    }
+
+    #[test]
+    fn counter_is_a_cumulative_monotonic_sum() {
+        let mut page = metrics::Exposition::default();
+        page.family("a_total", Kind::Counter, "Help.");
+        page.sample(&[("tenant", "acme")], 3.0);
+        let point = json!({
+            "asDouble": 3.0,
+            "attributes": [{ "key": "tenant", "value": { "stringValue": "acme" } }],
+            "startTimeUnixNano": "1000000000",
+            "timeUnixNano": "2000000000",
+        });
+        let sum = json!({ "dataPoints": [point], "isMonotonic": true, "aggregationTemporality": 2 });
+        assert_eq!(exported(&page), json!({ "name": "a_total", "description": "Help.", "sum": sum }));
+    }
+
+    /// Unlike those of Prometheus, the buckets of OTLP do not include the lower ones.
+    #[test]
+    fn histogram_has_separate_buckets_in_seconds() {
+        let mut page = metrics::Exposition::default();
+        page.family("a_seconds", Kind::Histogram, "Help.");
+        page.histogram(&[], &[5, 250], (&[1, 2, 4], 1_500_000));
+        let point = &exported(&page)["histogram"]["dataPoints"][0];
+        assert_eq!(point["explicitBounds"], json!([0.005, 0.25]));
+        assert_eq!(point["bucketCounts"], json!(["1", "2", "4"]));
+        assert_eq!([&point["count"], &point["sum"]], [&json!("7"), &json!(1.5)]);
+    }
 }

@@ -180,3 +180,42 @@ pub(super) fn three_digits(value: u64) -> [u8; 3] {
 }
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::seeded;
+
+    /// Returns the text of the value that `write` adds with the given key.
+    fn written(write: impl FnOnce(&mut Object<'_>, Key)) -> String {
+        let mut out = Vec::new();
+        write(&mut Object::new(&mut out), key!("a"));
+        String::from_utf8(out).unwrap().strip_prefix(",\"a\":").unwrap().to_owned()
+    }
+
+    /// The search for escapes reads eight bytes at a time, so the position and the length matter.
+    #[test]
+    fn every_ascii_character_survives_at_every_position() {
+        for (length, at) in (1..=17).flat_map(|length| (0..length).map(move |at| (length, at))) {
+            for byte in 0..=127 {
+                let mut text = vec![b'a'; length];
+                text[at] = byte;
+                let parsed: String =
+                    serde_json::from_str(&written(|object, key| object.text(key, &text))).unwrap();
+                assert_eq!(parsed.as_bytes(), text);
+            }
+        }
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn duration_has_three_decimal_places_and_is_rounded_down(nanos in prop_oneof![0..20_000_000_u64, any::<u64>()]) {
+            let text = written(|object, key| object.milliseconds(key, Some(Duration::from_nanos(nanos))));
+            prop_assert_eq!(text, format!("{}.{:03}", nanos / 1_000_000, nanos / 1_000 % 1_000));
+        }
+    }
+}
