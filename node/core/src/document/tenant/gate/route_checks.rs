@@ -79,7 +79,7 @@ impl RouteTable<'_> {
         }
         if let Some(RouteTable { prefix, .. }) = all.iter().find(|other| self.bypasses(other)) {
             let message =
-                format!("this rewrite leads to `{}` without the rules of that route", prefix.as_str());
+                format!("this rewrite leads to `{}` without the rules of that route", prefix.as_path());
             let help =
                 "rules match the path that the client sends; repeat them for the paths under this route";
             diagnostics.warn(entry.node.location, message, help);
@@ -187,5 +187,12 @@ mod tests {
         for table in ["access = 'anyone'", "respond.status = 200", "cors.origins = ['*']"] {
             assert_eq!(messages(table), "");
         }
+    }
+
+    #[test]
+    fn bypassed_route_for_all_paths_is_shown_as_a_slash() {
+        let routes = "{ path_prefix = '/', access = 'consumers' }, { path_prefix = '/a', access = 'anyone', rewrite = '/' }";
+        let messages = Example::new(&format!("{CONSUMERS}access = 'anyone'\nroute = [{routes}]")).messages();
+        assert_eq!(messages, "this rewrite leads to `/` without the rules of that route");
     }
 }
