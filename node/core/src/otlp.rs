@@ -53,7 +53,7 @@ pub struct Span {
 
 /// Returns the content of a request to `/v1/traces`.
 pub fn traces(resource: &Resource, spans: &[Span]) -> Value {
-    let spans: Vec<_> = spans.iter().map(span).collect();
+    let spans: Vec<_> = spans.iter().map(Span::encode).collect();
     json!({ "resourceSpans": [{ "resource": describe(resource), "scopeSpans": [{ "scope": scope(), "spans": spans }] }] })
 }
 
@@ -79,49 +79,72 @@ fn scope() -> Value {
     json!({ "name": "graticule", "version": env!("CARGO_PKG_VERSION") })
 }
 
-fn span(span: &Span) -> Value {
-    let outcome = &span.outcome;
-    let status = outcome.status;
-    let known = known_method(&span.method);
-    let mut attributes = vec![
-        ("graticule.tenant", text(span.tenant.as_str())),
-        ("graticule.role", text(outcome.role.label())),
-        ("graticule.attempts", integer(outcome.attempts.into())),
-        ("http.request.method", text(known.unwrap_or("_OTHER"))),
-        ("server.address", text(&span.host)),
-        ("url.path", text(&span.path)),
-        ("http.request.body.size", integer(outcome.bytes_up)),
-        ("http.response.body.size", integer(outcome.bytes_down)),
-    ];
-    attributes.extend(known.is_none().then(|| ("http.request.method_original", text(&span.method))));
-    let version = span.protocol.version();
-    attributes.extend(version.map(|version| ("network.protocol.version", text(version))));
-    attributes.extend(status.map(|status| ("http.response.status_code", integer(status.into()))));
-    attributes.extend(outcome.reason.map(|reason| ("error.type", text(reason.row().label))));
-    attributes.extend(span.region.as_ref().map(|region| ("graticule.region", text(region.as_str()))));
-    attributes.extend(span.accepted.map(|time| ("graticule.accepted_us", integer(time.as_micros() as u64))));
-    if let Some((address, mask)) = span.client {
-        let mut written = Vec::new();
+impl Span {
+    fn encode(&self) -> Value {
+        let attributes = self.required_attributes().into_iter().chain(self.optional_attributes());
+        let mut encoded = json!({
+            "traceId": format!("{:032x}", self.trace),
+            "spanId": format!("{:016x}", self.id),
+            "name": self.name(),
+            "kind": SERVER,
+            "startTimeUnixNano": nanos(self.ended.saturating_sub(self.outcome.total)),
+            "endTimeUnixNano": nanos(self.ended),
+            "attributes": attributes.map(attribute).collect::<Vec<_>>(),
+            "status": { "code": if self.has_failed() { ERROR } else { UNSET } },
+        });
+        if let Some(parent) = self.parent {
+            encoded["parentSpanId"] = format!("{parent:016x}").into();
+        }
+        encoded
+    }
+
+    fn name(&self) -> String {
+        let role = match self.outcome.role {
+            Role::Edge => "edge",
+            Role::Serving => "serve",
+        };
+        format!("{} {role}", known_method(&self.method).unwrap_or("HTTP"))
+    }
+
+    fn has_failed(&self) -> bool {
+        self.outcome.status.is_none_or(|status| status >= 500) || !self.outcome.complete
+    }
+
+    fn required_attributes(&self) -> [(&'static str, Value); 8] {
+        [
+            ("graticule.tenant", text(self.tenant.as_str())),
+            ("graticule.role", text(self.outcome.role.label())),
+            ("graticule.attempts", integer(self.outcome.attempts.into())),
+            ("http.request.method", text(known_method(&self.method).unwrap_or("_OTHER"))),
+            ("server.address", text(&self.host)),
+            ("url.path", text(&self.path)),
+            ("http.request.body.size", integer(self.outcome.bytes_up)),
+            ("http.response.body.size", integer(self.outcome.bytes_down)),
+        ]
+    }
+
+    fn optional_attributes(&self) -> impl Iterator<Item = (&'static str, Value)> {
+        let all = [
+            (
+                "http.request.method_original",
+                known_method(&self.method).is_none().then(|| text(&self.method)),
+            ),
+            ("network.protocol.version", self.protocol.version().map(text)),
+            ("http.response.status_code", self.outcome.status.map(|status| integer(status.into()))),
+            ("error.type", self.outcome.reason.map(|reason| text(reason.row().label))),
+            ("graticule.region", self.region.as_ref().map(|region| text(region.as_str()))),
+            ("graticule.accepted_us", self.accepted.map(|time| integer(time.as_micros() as u64))),
+            ("client.address", self.client_address()),
+        ];
+        all.into_iter().filter_map(|(key, value)| Some((key, value?)))
+    }
+
+    /// Returns the part of the client's address that may be exported, if any.
+    fn client_address(&self) -> Option<Value> {
+        let ((address, mask), mut written) = (self.client?, Vec::new());
         mask.write(address, &mut written);
-        let written = String::from_utf8_lossy(&written);
-        attributes.extend((!written.is_empty()).then(|| ("client.address", text(&written))));
+        (!written.is_empty()).then(|| text(&String::from_utf8_lossy(&written)))
     }
-    let attributes: Vec<_> = attributes.into_iter().map(attribute).collect();
-    let failed = status.is_none_or(|status| status >= 500) || !outcome.complete;
-    let mut encoded = json!({
-        "traceId": format!("{:032x}", span.trace),
-        "spanId": format!("{:016x}", span.id),
-        "name": format!("{} {}", known.unwrap_or("HTTP"), match outcome.role { Role::Edge => "edge", Role::Serving => "serve" }),
-        "kind": SERVER,
-        "startTimeUnixNano": nanos(span.ended.saturating_sub(outcome.total)),
-        "endTimeUnixNano": nanos(span.ended),
-        "attributes": attributes,
-        "status": { "code": if failed { ERROR } else { UNSET } },
-    });
-    if let Some(parent) = span.parent {
-        encoded["parentSpanId"] = format!("{parent:016x}").into();
-    }
-    encoded
 }
 
 /// Returns the method if the semantic conventions know it. Clients can send any word, which would result
@@ -263,5 +286,77 @@ mod tests {
             assert_eq!(value("http.request.method"), Some(told));
             assert_eq!(value("http.request.method_original"), original);
         }
+    }
+
+    fn attribute_of(span: &Span, key: &str) -> Option<Value> {
+        let encoded = span.encode();
+        let found =
+            encoded["attributes"].as_array().unwrap().iter().find(|attribute| attribute["key"] == key);
+        found.map(|attribute| attribute["value"].clone())
+    }
+
+    /// The semantic conventions for HTTP leave the status of a server's span unset for 4xx.
+    #[test]
+    fn span_is_an_error_for_5xx_and_for_missing_or_broken_responses() {
+        for (status, complete, code) in
+            [(Some(499), true, 0), (Some(500), true, 2), (Some(200), false, 2), (None, true, 2)]
+        {
+            let mut span = span(None);
+            (span.outcome.status, span.outcome.complete) = (status, complete);
+            assert_eq!(span.encode()["status"]["code"], code, "{status:?} {complete}");
+        }
+    }
+
+    #[test]
+    fn client_address_is_exported_only_as_far_as_the_tenant_permits() {
+        let exported = |mask| {
+            let client = Some(("2001:db8:1:2::3".parse().unwrap(), mask));
+            attribute_of(&Span { client, ..span(None) }, "client.address")
+        };
+        assert_eq!(exported(AddressMask::Full), Some(json!({ "stringValue": "2001:db8:1:2::3" })));
+        assert_eq!(exported(AddressMask::Network), Some(json!({ "stringValue": "2001:db8:1::/48" })));
+        assert_eq!(exported(AddressMask::Nothing), None);
+    }
+
+    #[test]
+    fn refusal_has_an_error_type_and_no_region() {
+        let outcome = Outcome::refused(Role::Serving, crate::Reason::Draining);
+        let refused = Span { outcome, region: None, ..span(None) };
+        assert_eq!(attribute_of(&refused, "error.type"), Some(json!({ "stringValue": "draining" })));
+        assert_eq!(attribute_of(&refused, "graticule.region"), None);
+        assert_eq!(attribute_of(&span(None), "error.type"), None);
+    }
+
+    fn exported(page: &metrics::Exposition) -> Value {
+        let times = (Duration::from_secs(1), Duration::from_secs(2));
+        metrics(&resource(), page.families(), times)["resourceMetrics"][0]["scopeMetrics"][0]["metrics"][0]
+            .take()
+    }
+
+    #[test]
+    fn counter_is_a_cumulative_monotonic_sum() {
+        let mut page = metrics::Exposition::default();
+        page.family("a_total", Kind::Counter, "Help.");
+        page.sample(&[("tenant", "acme")], 3.0);
+        let point = json!({
+            "asDouble": 3.0,
+            "attributes": [{ "key": "tenant", "value": { "stringValue": "acme" } }],
+            "startTimeUnixNano": "1000000000",
+            "timeUnixNano": "2000000000",
+        });
+        let sum = json!({ "dataPoints": [point], "isMonotonic": true, "aggregationTemporality": 2 });
+        assert_eq!(exported(&page), json!({ "name": "a_total", "description": "Help.", "sum": sum }));
+    }
+
+    /// Unlike those of Prometheus, the buckets of OTLP do not include the lower ones.
+    #[test]
+    fn histogram_has_separate_buckets_in_seconds() {
+        let mut page = metrics::Exposition::default();
+        page.family("a_seconds", Kind::Histogram, "Help.");
+        page.histogram(&[], &[5, 250], (&[1, 2, 4], 1_500_000));
+        let point = &exported(&page)["histogram"]["dataPoints"][0];
+        assert_eq!(point["explicitBounds"], json!([0.005, 0.25]));
+        assert_eq!(point["bucketCounts"], json!(["1", "2", "4"]));
+        assert_eq!([&point["count"], &point["sum"]], [&json!("7"), &json!(1.5)]);
     }
 }

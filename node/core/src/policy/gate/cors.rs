@@ -61,19 +61,7 @@ impl FromStr for OriginPattern {
             "null" => return Err("the origin `null` cannot be permitted: any page can obtain it".to_owned()),
             _ => {}
         }
-        let is_scheme = |scheme: &str| {
-            !scheme.is_empty()
-                && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
-        };
-        let parts = text.split_once("://").filter(|(scheme, _)| is_scheme(scheme));
-        let (scheme, authority) =
-            parts.ok_or("expected an origin with its scheme, such as `https://app.example`")?;
-        if authority.contains(['/', '?', '#']) {
-            return Err(
-                "an origin has no path, not even `/`; remove everything after the host and port".to_owned()
-            );
-        }
-        let scheme = format!("{}://", scheme.to_ascii_lowercase());
+        let (scheme, authority) = scheme_and_authority(text)?;
         let (host, port) = host_and_port(&scheme, authority)?;
         Ok(match host {
             HostPattern::Exact(host) => Self::Exact(format!("{scheme}{host}{port}").into()),
@@ -92,6 +80,21 @@ impl fmt::Display for OriginPattern {
             Self::OneLabel { scheme, suffix } => write!(f, "{scheme}*{suffix}"),
         }
     }
+}
+
+/// Splits an origin into its scheme, in lower case and with `://`, and the rest.
+fn scheme_and_authority(origin: &str) -> Result<(String, &str), &'static str> {
+    let parts = origin.split_once("://").filter(|(scheme, _)| is_scheme(scheme));
+    let (scheme, authority) =
+        parts.ok_or("expected an origin with its scheme, such as `https://app.example`")?;
+    if authority.contains(['/', '?', '#']) {
+        return Err("an origin has no path, not even `/`; remove everything after the host and port");
+    }
+    Ok((format!("{}://", scheme.to_ascii_lowercase()), authority))
+}
+
+fn is_scheme(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
 }
 
 /// Returns the host, and the port with its colon unless it is the default, which browsers omit.
@@ -148,5 +151,36 @@ mod tests {
         assert!(permits("http://[::1]:3000", "http://[::1]:3000"));
         assert!(permits("capacitor://localhost", "capacitor://localhost"));
         assert!(!permits("http://localhost:3000", "http://localhost"));
+    }
+
+    /// RFC 6454, section 6.2.
+    #[test]
+    fn only_the_default_port_of_the_scheme_is_omitted() {
+        for (written, serialized) in [
+            ("http://a.example:80", "http://a.example"),
+            ("http://a.example:443", "http://a.example:443"),
+            ("https://*.A.example:80", "https://*.a.example:80"),
+            ("https://[2001:DB8:0::1]:443", "https://[2001:db8::1]"),
+        ] {
+            assert_eq!(written.parse::<OriginPattern>().unwrap().to_string(), serialized);
+        }
+    }
+
+    #[test]
+    fn pattern_is_a_scheme_a_host_and_a_port_only() {
+        for authority in [
+            "",
+            "*",
+            "a.*.example",
+            "*a.example",
+            "a.example:*",
+            "a.example:65536",
+            "u@a.example",
+            "a.example?",
+        ] {
+            assert!(format!("https://{authority}").parse::<OriginPattern>().is_err(), "{authority}");
+        }
+        assert!("*://a.example".parse::<OriginPattern>().is_err());
+        assert!("://a.example".parse::<OriginPattern>().is_err());
     }
 }

@@ -2,11 +2,11 @@
 
 use http::Method;
 
-use super::consumers::{claims, scopes};
+use super::grants::{claims, scopes};
 use crate::document::diagnostics::{Diagnostics, shortened};
 use crate::document::table_reader::{Key, Table, at_most, keys};
 use crate::document::toml_tree::{Entry, Node};
-use crate::document::value_readers::{list, mismatch, non_empty, one_of, parsed};
+use crate::document::value_readers::{mismatch, non_empty, one_of, parsed, values};
 use crate::policy::{Access, AccessRule, ConsumerName, Consumers, GateRoute};
 
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<Access> {
@@ -38,35 +38,35 @@ fn method(diagnostics: &Diagnostics, entry: &Entry) -> Option<Method> {
 }
 
 fn rule(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<AccessRule> {
-    let rule = if node.as_table().is_some() {
-        let table = Table::open(diagnostics, node, KEYS)?;
-        let names = table.or(
-            "consumers",
-            Vec::new(),
-            non_empty(list(NAMES_MAX, |_, node| name(diagnostics, node, consumers))),
-        );
-        AccessRule::Consumers {
-            names: names.into_iter().map(|name| name.value).collect(),
-            scopes: table.or("scopes", Vec::new(), scopes),
-            claims: table.or("claims", Vec::new(), claims),
-        }
-    } else if node.as_text().is_none() {
-        mismatch(
-            diagnostics,
-            node,
-            "\"anyone\", \"consumers\", or a table with `consumers`, `scopes` or `claims`",
-        );
-        return None;
-    } else if one_of(&[("anyone", true), ("consumers", false)])(diagnostics, node)? {
-        return Some(AccessRule::Anyone);
-    } else {
-        AccessRule::Consumers { names: Vec::new(), scopes: Vec::new(), claims: Vec::new() }
+    let rule = match node.as_table() {
+        Some(_) => conditions(&Table::open(diagnostics, node, KEYS)?, consumers),
+        None => keyword(diagnostics, node)?,
     };
-    if consumers.all().is_empty() && !diagnostics.has_errors() {
+    if !rule.is_anyone() && consumers.all().is_empty() && !diagnostics.has_errors() {
         let help = "add `[consumers.NAME]` with `keys`, `issuer` or `ca`";
         diagnostics.error_with(node.location, "this rule needs a consumer, but the tenant has none", help);
     }
     Some(rule)
+}
+
+/// Reads a rule with `consumers`, `scopes` or `claims`.
+fn conditions(table: &Table<'_>, consumers: &Consumers) -> AccessRule {
+    let names = non_empty(values(NAMES_MAX, |diagnostics, node| name(diagnostics, node, consumers)));
+    AccessRule::Consumers {
+        names: table.or("consumers", Vec::new(), names),
+        scopes: table.or("scopes", Vec::new(), scopes),
+        claims: table.or("claims", Vec::new(), claims),
+    }
+}
+
+/// Reads `"anyone"` or `"consumers"`.
+fn keyword(diagnostics: &Diagnostics, node: &Node) -> Option<AccessRule> {
+    if node.as_text().is_none() {
+        let expected = "\"anyone\", \"consumers\", or a table with `consumers`, `scopes` or `claims`";
+        mismatch(diagnostics, node, expected);
+        return None;
+    }
+    one_of(KEYWORDS)(diagnostics, node)
 }
 
 fn name(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<ConsumerName> {
@@ -92,5 +92,65 @@ pub(super) fn claim_names<'g>(routes: impl Iterator<Item = &'g GateRoute>) -> Ve
 }
 
 const KEYS: &[Key] = &[keys("consumers scopes claims")];
+const KEYWORDS: &[(&str, AccessRule)] = &[
+    ("anyone", AccessRule::Anyone),
+    ("consumers", AccessRule::Consumers { names: Vec::new(), scopes: Vec::new(), claims: Vec::new() }),
+];
 const METHODS_MAX: usize = 32;
 const NAMES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{CONSUMERS, assert_accepted, assert_rejected, gate};
+
+    #[test]
+    fn empty_table_permits_every_consumer_but_not_anyone() {
+        let rule = |access: &str| {
+            let gate = gate(&format!("{CONSUMERS}access = {access}"));
+            gate.general.access.as_ref().unwrap().table.clone()
+        };
+        assert_eq!(rule("{}"), rule("'consumers'"));
+        assert_eq!(rule("{ '*' = 'consumers' }"), rule("'consumers'"));
+        assert!(!rule("{}").otherwise.is_anyone());
+    }
+
+    #[test]
+    fn extension_methods_can_have_rules() {
+        let gate = gate(&format!("{CONSUMERS}access = {{ M-SEARCH = 'anyone', '*' = 'consumers' }}"));
+        let access = &gate.general.access.as_ref().unwrap().table;
+        assert_eq!(access.by_method, [(Method::from_bytes(b"M-SEARCH").unwrap(), AccessRule::Anyone)]);
+    }
+
+    #[test]
+    fn key_names_exactly_one_method() {
+        for key in ["'GET,POST'", "'GET POST'", "Get", "'GET|PUT'"] {
+            let keys = format!("{CONSUMERS}access = {{ {key} = 'anyone', '*' = 'consumers' }}");
+            assert_rejected(&keys, "expected one method in capitals");
+        }
+    }
+
+    #[test]
+    fn rules_for_methods_cannot_be_mixed_with_conditions_or_nested() {
+        let mixed = format!("{CONSUMERS}access = {{ scopes = ['a'], '*' = 'consumers' }}");
+        assert_rejected(&mixed, "found `scopes`");
+        let nested = format!("{CONSUMERS}access = {{ '*' = {{ GET = 'anyone' }} }}");
+        assert_rejected(&nested, "unknown key `GET`");
+    }
+
+    #[test]
+    fn only_anyone_is_a_rule_for_a_tenant_without_consumers() {
+        assert_accepted("access = { GET = 'anyone', '*' = 'anyone' }");
+        assert_rejected("access = { GET = 'anyone', '*' = { scopes = ['a'] } }", "needs a consumer");
+        assert_rejected("route = [{ path_prefix = '/a', access = 'consumers' }]", "needs a consumer");
+    }
+
+    #[test]
+    fn claims_of_all_rules_are_collected_once() {
+        let gate = gate(&format!(
+            "{CONSUMERS}access = {{ PUT.claims.plan = 'gold', '*' = {{ claims.org = 'a' }} }}
+            route = [{{ path_prefix = '/a', access.claims = {{ plan = 'free', realm.roles = 'admin' }} }}]"
+        ));
+        assert_eq!(gate.rule_claims, ["org", "plan", "realm.roles"].map(Box::from));
+    }
+}

@@ -2,18 +2,17 @@
 
 use std::sync::{Arc, LazyLock};
 
-use serde_json::Value as Json;
-
+use super::grants::{claims, scopes};
 use super::reader::{GateReader, is_file};
 use crate::document::canonical::Canonical;
 use crate::document::diagnostics::{Diagnostics, Location, shortened};
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
-use crate::document::toml_tree::{Entry, Node, Value};
+use crate::document::toml_tree::{Entry, Node};
 use crate::document::value_readers::{mismatch, non_empty, text, values};
 use crate::gate::encode_subject;
 use crate::policy::{
-    ApiKeyDigest, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Credential, HttpsUrl,
-    KeyLocation, KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys,
+    ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, Digest, HttpsUrl, KeyLocation,
+    KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys,
 };
 
 pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
@@ -46,28 +45,39 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
         return None;
     }
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let mut digests = Vec::new();
-    let credential = match kind(&table) {
-        Some("issuer") => token_issuer(reader, &table).map(|issuer| Credential::Token(Box::new(issuer))),
-        Some("ca") => Some(Credential::Certificate(CertificateAuthorities {
-            authorities: table.or("ca", Arc::default(), |_, node| reader.authorities(node)),
-            subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
-        })),
-        _ => {
-            digests = table.or("keys", Vec::new(), |_, node| all_api_keys(reader, node));
-            None
-        }
-    };
-    let verifying = ["issuer", "jwks", "issuer_ca", "ca"].map(|key| table.entry(key));
-    let verifying =
-        verifying.map(|entry| Canonical::default().maybe(entry.map(|entry| reader.canonical(&entry.node))));
+    let (credential, digests) = credential(reader, &table);
     let consumer = Consumer {
         scopes: table.or("scopes", Vec::new(), scopes),
         name: name(diagnostics, entry)?,
-        credential: credential.unwrap_or(Credential::Key),
-        verifier: Canonical::of("verifier/1").list(verifying).digest(),
+        credential,
+        verifier: verifier(reader, &table),
     };
     Some((consumer, digests))
+}
+
+/// Reads the credential of a consumer, and the digests of its API keys. An invalid one is a key without digests.
+fn credential(reader: &GateReader<'_>, table: &Table<'_>) -> (Credential, Vec<ApiKeyDigest>) {
+    match kind(table) {
+        Some("issuer") => {
+            let issuer = token_issuer(reader, table).map(Box::new);
+            (issuer.map_or(Credential::Key, Credential::Token), Vec::new())
+        }
+        Some("ca") => (Credential::Certificate(certificate_authorities(reader, table)), Vec::new()),
+        _ => (Credential::Key, table.or("keys", Vec::new(), |_, node| all_api_keys(reader, node))),
+    }
+}
+
+fn certificate_authorities(reader: &GateReader<'_>, table: &Table<'_>) -> CertificateAuthorities {
+    CertificateAuthorities {
+        authorities: table.or("ca", Arc::default(), |_, node| reader.authorities(node)),
+        subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
+    }
+}
+
+/// Returns the digest of the keys or authorities that the credentials of a consumer are verified with.
+fn verifier(reader: &GateReader<'_>, table: &Table<'_>) -> Digest {
+    let value = |key| Canonical::default().maybe(table.entry(key).map(|entry| reader.canonical(&entry.node)));
+    Canonical::of("verifier/1").list(["issuer", "jwks", "issuer_ca", "ca"].map(value)).digest()
 }
 
 /// Returns the key that determines the kind of credential, and reports keys of other kinds.
@@ -170,52 +180,6 @@ fn https_url(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     Some(written.into())
 }
 
-/// Reads a list of scopes.
-pub(super) fn scopes(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Box<str>>> {
-    let scope = |diagnostics: &Diagnostics, node: &Node| {
-        let scope = node.as_text().filter(|scope| !scope.is_empty() && !scope.contains(char::is_whitespace));
-        if scope.is_none() {
-            mismatch(diagnostics, node, "one scope without spaces, such as \"orders:read\"");
-        }
-        scope.map(Into::into)
-    };
-    values(SCOPES_MAX, scope)(diagnostics, node)
-}
-
-/// Reads a table of claims with their accepted values. Nested tables name nested claims.
-pub(super) fn claims(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<ClaimCondition>> {
-    let mut conditions = Vec::new();
-    for entry in at_most(diagnostics, entries(diagnostics, node)?, CLAIMS_MAX, "claims") {
-        let name = entry.key.as_str().into();
-        match &entry.node.value {
-            Value::Table(inner) if !inner.is_empty() => {
-                let nested = |inner: ClaimCondition| ClaimCondition {
-                    name: format!("{name}.{}", inner.name).into(),
-                    ..inner
-                };
-                conditions.extend(claims(diagnostics, &entry.node)?.into_iter().map(nested));
-            }
-            Value::List(_) => {
-                let values = non_empty(values(CLAIMS_MAX, claim_value))(diagnostics, &entry.node);
-                conditions.extend(values.map(|values| ClaimCondition { name, values }));
-            }
-            _ => conditions.extend(
-                claim_value(diagnostics, &entry.node).map(|one| ClaimCondition { name, values: vec![one] }),
-            ),
-        }
-    }
-    Some(conditions)
-}
-
-fn claim_value(diagnostics: &Diagnostics, node: &Node) -> Option<Json> {
-    let value = node.as_text().map(Json::from).or_else(|| node.as_integer().map(Json::from));
-    let value = value.or_else(|| node.as_boolean().map(Json::from));
-    if value.is_none() {
-        mismatch(diagnostics, node, "a string, an integer, true or false, or a list of those");
-    }
-    value
-}
-
 fn subject(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     Some((*encode_subject(&boxed_text(diagnostics, node)?)).into())
 }
@@ -245,5 +209,136 @@ const CONSUMERS_MAX: usize = 10_000;
 const KEYS_MAX: usize = 256;
 const AUDIENCES_MAX: usize = 32;
 const SUBJECTS_MAX: usize = 256;
-const SCOPES_MAX: usize = 64;
-const CLAIMS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{
+        Example, assert_accepted, assert_limit, assert_rejected, gate, key_digest,
+    };
+
+    const OPEN: &str = "access = 'anyone'\n";
+
+    fn verifier(table: &str, pem: &str) -> Digest {
+        let gate = Example::new(&format!("{OPEN}consumers.a = {{ {table} }}")).file("ca.pem", pem).gate();
+        gate.consumers.all()[0].verifier
+    }
+
+    #[test]
+    fn list_of_keys_accepts_the_output_of_sha256sum() {
+        let [text, binary, upper] = ["one", "two", "three"].map(key_digest);
+        let list = format!("{text}  -\n{binary} *-\n{} # old\n", upper.to_uppercase());
+        let gate = Example::new(&format!("{OPEN}consumers.a.keys = ['file:keys.txt']"))
+            .file("keys.txt", list)
+            .gate();
+        for key in ["one", "two", "three"] {
+            assert_eq!(gate.consumers.with_key(key.as_bytes()), Some(0), "{key}");
+        }
+    }
+
+    #[test]
+    fn key_may_be_repeated_for_one_consumer_but_not_shared_through_a_file() {
+        let with = |consumers: &str| {
+            Example::new(&format!("{OPEN}{consumers}")).file("k.txt", key_digest("app-key"))
+        };
+        assert_eq!(with("consumers.a.keys = ['$app-key', 'file:k.txt']").gate().consumers.keys().count(), 1);
+        let shared = with("consumers.a.keys = ['$app-key']\nconsumers.b.keys = ['file:k.txt']");
+        assert_eq!(shared.messages(), "`a` and `b` have the same key");
+    }
+
+    #[test]
+    fn consumer_needs_a_name() {
+        assert_rejected(
+            &format!("{OPEN}consumers.keys = ['$app-key']"),
+            "expected a table for each consumer",
+        );
+    }
+
+    #[test]
+    fn invalid_consumer_causes_no_error_in_rules_that_name_it() {
+        let example = Example::new("access.consumers = ['a']\nconsumers.a.issuer = 'https://login.example'");
+        assert_eq!(example.messages(), "missing key `audience`");
+    }
+
+    #[test]
+    fn keys_of_other_kinds_of_credentials_are_rejected() {
+        let token = "issuer = 'https://login.example', audience = ['api']";
+        for (table, expected) in [
+            ("keys = [], subjects = ['a']".to_owned(), "`subjects` does not apply to a consumer with `keys`"),
+            ("keys = [], claims.org = 'a'".to_owned(), "`claims` does not apply to a consumer with `keys`"),
+            (format!("{token}, ca = 'ca.pem'"), "`ca` does not apply to a consumer with `issuer`"),
+            (
+                "ca = 'ca.pem', audience = ['api']".to_owned(),
+                "`audience` does not apply to a consumer with `ca`",
+            ),
+        ] {
+            assert_rejected(&format!("{OPEN}consumers.a = {{ {table} }}"), expected);
+        }
+    }
+
+    #[test]
+    fn keys_of_an_issuer_are_discovered_unless_jwks_is_set() {
+        let location = |table: &str| {
+            let gate = gate(&format!("{OPEN}consumers.a = {{ audience = ['api'], {table} }}"));
+            let sources: Vec<_> =
+                gate.consumers.key_sources().map(|source| source.location.clone()).collect();
+            sources
+        };
+        assert_eq!(
+            location("issuer = 'https://a.example/'"),
+            [KeyLocation::Discovery("https://a.example/".into())]
+        );
+        let direct = location("issuer = 'any name', jwks = 'https://keys.example/k'");
+        assert_eq!(direct, [KeyLocation::KeySet("https://keys.example/k".into())]);
+    }
+
+    #[test]
+    fn audiences_and_subjects_are_not_empty() {
+        let audience = "consumers.a = { issuer = 'https://a.example', audience = [''] }";
+        assert_rejected(&format!("{OPEN}{audience}"), "a string that is not empty");
+        assert_rejected(
+            &format!("{OPEN}consumers.a = {{ ca = 'ca.pem', subjects = [] }}"),
+            "at least one item",
+        );
+    }
+
+    #[test]
+    fn number_of_audiences_and_keys_is_limited() {
+        assert_limit(
+            &format!("{OPEN}consumers.a = {{ issuer = 'https://a.example', audience = [..] }}"),
+            "'a#'",
+            32,
+        );
+        let keys = |count: usize| {
+            let digests: Vec<_> = (0..count).map(|key| key_digest(&key.to_string())).collect();
+            format!("{OPEN}consumers.a.keys = {digests:?}")
+        };
+        assert_accepted(&keys(256));
+        assert_rejected(&keys(257), "more than 256 items");
+    }
+
+    #[test]
+    fn subjects_are_compared_as_header_values() {
+        let keys = format!("{OPEN}consumers.a = {{ ca = 'ca.pem', subjects = ['Jos\u{e9} M'] }}");
+        let gate = Example::new(&keys).file("ca.pem", "authority").gate();
+        let (_, authorities) = gate.consumers.with_certificates().next().unwrap();
+        assert!(authorities.accepts("Jos%C3%A9%20M"));
+        assert!(!authorities.accepts("jos%C3%A9%20M"));
+    }
+
+    #[test]
+    fn verifier_of_tokens_depends_on_the_source_of_keys_only() {
+        let token = |more: &str| verifier(&format!("issuer = 'https://a.example', {more}"), "authority");
+        let plain = token("audience = ['api']");
+        assert_eq!(plain, token("audience = ['other'], scopes = ['a'], claims.org = 'a'"));
+        assert_ne!(plain, token("audience = ['api'], jwks = 'https://a.example/keys'"));
+        assert_ne!(plain, token("audience = ['api'], issuer_ca = 'ca.pem'"));
+    }
+
+    #[test]
+    fn verifier_of_certificates_depends_on_the_contents_of_the_file() {
+        let old = verifier("ca = 'ca.pem'", "old authority");
+        assert_eq!(old, verifier("ca = 'ca.pem', subjects = ['a']", "old authority"));
+        assert_ne!(old, verifier("ca = 'ca.pem'", "new authority"));
+    }
+}

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{StatusCode, Uri};
 
 use super::networks;
-use super::reader::{GateReader, NamedFile};
+use super::reader::GateReader;
 use crate::document::diagnostics::{Diagnostics, listed, shortened};
 use crate::document::table_reader::{Key, Table, entries, key, keys};
 use crate::document::toml_tree::Node;
@@ -22,22 +22,25 @@ pub(super) fn respond(reader: &GateReader<'_>, node: &Node) -> Option<Respond> {
     let retry_after =
         table.optional("retry_after", duration(Duration::from_secs(1)..=Duration::from_hours(24 * 7)));
     let except = table.or("except", Vec::new(), |_, node| networks::lists(reader, node));
-    let (status, response) = if table.entry("redirect").is_some() {
-        let target = table.optional("redirect", |_, node| redirect(reader, node));
-        (
-            table.or("status", StatusCode::TEMPORARY_REDIRECT, redirect_status),
-            FixedResponse::Redirect(target?.value),
-        )
-    } else {
-        let inline = table
-            .optional("body", text)
-            .map(|body| Page { content_type: PLAIN_TEXT, body: body.value.into() });
-        let page = table.optional("file", |_, node| page(reader, node)).map(|page| page.value).or(inline);
-        let status =
-            table.required("status", |diagnostics, node| page_status(diagnostics, node, page.is_some()));
-        (status?.value, page.map_or(FixedResponse::Empty, FixedResponse::Page))
-    };
+    let is_redirect = table.entry("redirect").is_some();
+    let (status, response) =
+        if is_redirect { redirect_response(reader, &table)? } else { page_response(reader, &table)? };
     Some(Respond { status, response, retry_after: retry_after.map(|wait| wait.value), except })
+}
+
+fn redirect_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
+    let target = table.optional("redirect", |_, node| redirect(reader, node));
+    let status = table.or("status", StatusCode::TEMPORARY_REDIRECT, redirect_status);
+    Some((status, FixedResponse::Redirect(target?.value)))
+}
+
+/// Reads a response with `file`, with `body`, or without a body.
+fn page_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
+    let inline =
+        table.optional("body", text).map(|body| Page { content_type: PLAIN_TEXT, body: body.value.into() });
+    let page = table.optional("file", |_, node| page(reader, node)).map(|page| page.value).or(inline);
+    let status = table.required("status", |diagnostics, node| page_status(diagnostics, node, page.is_some()));
+    Some((status?.value, page.map_or(FixedResponse::Empty, FixedResponse::Page)))
 }
 
 fn redirect_status(diagnostics: &Diagnostics, node: &Node) -> Option<StatusCode> {
@@ -90,34 +93,32 @@ pub(super) fn error_pages(reader: &GateReader<'_>, node: &Node) -> Option<ErrorP
     Some(pages)
 }
 
-/// Reads the file of a page. Only known extensions are accepted, so that no private key next to the documents
-/// can be published.
+/// Reads the file of a page.
 fn page(reader: &GateReader<'_>, node: &Node) -> Option<Page> {
-    let written = text(reader.diagnostics, node)?;
-    let extension = written.rsplit_once('.').map_or("", |(_, extension)| extension);
-    let Some((_, content_type)) = TYPES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(extension))
-    else {
-        let extensions = listed(TYPES.into_iter().map(|(extension, _)| extension));
-        mismatch(
-            reader.diagnostics,
-            node,
-            &format!("the path of a file with one of the extensions {extensions}"),
-        );
-        return None;
-    };
+    let content_type = content_type(reader.diagnostics, node)?;
     let named = reader.file(node)?;
-    let NamedFile { path, file, .. } = &named;
-    if file.contents.len() > Page::BYTES_MAX {
-        let message = format!(
-            "`{path}` has {} bytes; the limit for a page is {}",
-            file.contents.len(),
-            Page::BYTES_MAX
-        );
+    let bytes = named.file.contents.len();
+    if bytes > Page::BYTES_MAX {
+        let message =
+            format!("`{}` has {bytes} bytes; the limit for a page is {}", named.path, Page::BYTES_MAX);
         reader.diagnostics.error_with(node.location, message, "load images and styles from another host");
         return None;
     }
     let body = reader.parse_text(&named, |text, _| Some(Bytes::copy_from_slice(text.as_bytes())))?;
     Some(Page { content_type, body })
+}
+
+/// Returns the content type of the file that `node` names. Only known extensions are accepted, so that no private
+/// key next to the documents can be published.
+fn content_type(diagnostics: &Diagnostics, node: &Node) -> Option<&'static str> {
+    let written = text(diagnostics, node)?;
+    let extension = written.rsplit_once('.').map_or("", |(_, extension)| extension);
+    let found = TYPES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(extension));
+    if found.is_none() {
+        let extensions = listed(TYPES.into_iter().map(|(extension, _)| extension));
+        mismatch(diagnostics, node, &format!("the path of a file with one of the extensions {extensions}"));
+    }
+    found.map(|(_, content_type)| content_type)
 }
 
 const KEYS: &[Key] = &[key("status", "503"), keys("redirect file body retry_after except")];
@@ -130,3 +131,118 @@ const TYPES: [(&str, &str); 5] = [
     ("json", "application/json"),
     ("xml", "application/xml"),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{Example, assert_accepted, assert_rejected};
+
+    fn with_page(path: &str, contents: impl Into<Vec<u8>>) -> Example {
+        Example::new(&format!("error_pages.404 = '{path}'")).file(path, contents)
+    }
+
+    fn not_found(example: Example) -> Page {
+        example
+            .gate()
+            .general
+            .error_pages
+            .as_ref()
+            .unwrap()
+            .table
+            .page(StatusCode::NOT_FOUND)
+            .unwrap()
+            .clone()
+    }
+
+    #[test]
+    fn redirect_has_one_of_five_statuses() {
+        let redirect = |status| format!("respond = {{ redirect = 'https://b.example', status = {status} }}");
+        for status in [301, 302, 303, 307, 308] {
+            assert_accepted(&redirect(status));
+        }
+        for status in [200, 300, 304, 305, 306, 309, 404] {
+            assert_rejected(&redirect(status), "the status of a redirect");
+        }
+    }
+
+    #[test]
+    fn other_responses_are_final_and_no_redirects() {
+        for status in [200, 299, 400, 599] {
+            assert_accepted(&format!("respond.status = {status}"));
+        }
+        for (status, expected) in
+            [(199, "from 200"), (600, "to 599"), (300, "needs a target"), (399, "needs a target")]
+        {
+            assert_rejected(&format!("respond.status = {status}"), expected);
+        }
+    }
+
+    /// RFC 9110, sections 15.3.5 and 15.3.6.
+    #[test]
+    fn statuses_without_content_have_no_body() {
+        for status in [204, 205] {
+            assert_accepted(&format!("respond.status = {status}"));
+            assert_rejected(&format!("respond = {{ status = {status}, body = 'a' }}"), "has no body");
+        }
+    }
+
+    #[test]
+    fn response_has_one_kind_of_contents() {
+        for keys in
+            ["redirect = '/a', body = 'a'", "redirect = '/a', file = 'a.txt'", "file = 'a.txt', body = 'a'"]
+        {
+            assert_rejected(&format!("respond = {{ {keys} }}"), "expected only one of");
+        }
+    }
+
+    #[test]
+    fn target_of_a_redirect_is_an_absolute_path_or_a_web_url() {
+        for target in ["", "new", "b.example/new", "ftp://b.example/", "javascript:a", "/\\b.example", "/a b"]
+        {
+            let route = format!("route = [{{ path_prefix = '/old', respond.redirect = '{target}' }}]");
+            assert_rejected(&route, "expected a path such as");
+        }
+    }
+
+    #[test]
+    fn content_type_follows_the_last_extension_in_any_case() {
+        for (path, expected) in [
+            ("a.HTML", "text/html; charset=utf-8"),
+            ("a.html.txt", "text/plain; charset=utf-8"),
+            ("pages/a.json", "application/json"),
+            ("a.xml", "application/xml"),
+        ] {
+            assert_eq!(not_found(with_page(path, "a")).content_type, expected);
+        }
+        for path in ["html", "a.html.key", "a.html/key"] {
+            assert!(with_page(path, "a").messages().contains("one of the extensions"), "{path}");
+        }
+    }
+
+    #[test]
+    fn page_has_at_most_64_kib() {
+        assert_eq!(not_found(with_page("a.txt", vec![b'a'; 65_536])).body.len(), 65_536);
+        assert!(with_page("a.txt", vec![b'a'; 65_537]).messages().contains("has 65537 bytes"));
+    }
+
+    #[test]
+    fn page_is_sent_as_utf_8_without_a_byte_order_mark() {
+        let utf16: Vec<u8> = "\u{feff}Gr\u{fc}n".encode_utf16().flat_map(u16::to_be_bytes).collect();
+        assert_eq!(not_found(with_page("a.txt", utf16)).body, "Gr\u{fc}n");
+        assert_eq!(not_found(with_page("a.txt", "\u{feff}Gr\u{fc}n")).body, "Gr\u{fc}n");
+        assert!(with_page("a.txt", *b"Gr\xfcn").messages().contains("`a.txt` has errors"));
+    }
+
+    #[test]
+    fn error_pages_are_for_client_and_server_errors() {
+        let messages = |key: &str| {
+            Example::new(&format!("error_pages.'{key}' = 'a.html'")).file("a.html", "a").messages()
+        };
+        for key in ["400", "599", "4xx", "5xx"] {
+            assert_eq!(messages(key), "");
+        }
+        for key in ["399", "600", "3xx", "40x", "4XX", "0404", "+404"] {
+            assert!(messages(key).starts_with("expected a status from 400 to 599"), "{key}");
+        }
+    }
+}
