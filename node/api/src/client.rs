@@ -6,17 +6,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::budgets::{Budget, BudgetQuery};
-use crate::fleet::{Reported, Session, WatchQuery};
+use crate::drain::{DrainQuery, Drained};
+use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
     Committed, HaltQuery, History, HistoryDocument, NewChange, NewHistory, SignedDocument, VoterQuery,
 };
-use crate::types::{
-    DrainQuery, Drained, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel, Why, WhyQuery,
-};
+use crate::reports::Reported;
+use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
 };
+use crate::why::{Why, WhyQuery};
 
 /// A call: a method, a path, a body, and the type of the response.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -78,16 +78,8 @@ impl fmt::Display for Forecast {
             writeln!(f, "{region} exceeds its soft limit: load {load_after:.2}, now {load:.2}")?;
         }
         if self.refused_count > 0 {
-            let named: Vec<&str> = self.refused.iter().take(TENANTS_NAMED_MAX).map(String::as_str).collect();
-            let more = match self.refused_count - named.len() {
-                0 => String::new(),
-                more => format!(" and {more} more"),
-            };
-            let tenants = named.join(", ");
-            writeln!(
-                f,
-                "requests of {tenants}{more} will be refused: no other region may and can serve them"
-            )?;
+            let tenants = self.refused_tenants();
+            writeln!(f, "requests of {tenants} will be refused: no other region may and can serve them")?;
         }
         for region in &self.emptied {
             writeln!(f, "no node of {region} is left: its backends get no requests until one is back")?;
@@ -97,6 +89,17 @@ impl fmt::Display for Forecast {
             writeln!(f, "the requests of {} are not known", nodes.join(", "))?;
         }
         Ok(())
+    }
+}
+
+impl Forecast {
+    /// Returns the first tenants whose requests will be refused, and the number of the others.
+    fn refused_tenants(&self) -> String {
+        let named: Vec<&str> = self.refused.iter().take(TENANTS_NAMED_MAX).map(String::as_str).collect();
+        match self.refused_count - named.len() {
+            0 => named.join(", "),
+            more => format!("{} and {more} more", named.join(", ")),
+        }
     }
 }
 

@@ -181,3 +181,47 @@ pub struct HaltQuery {
 }
 
 const DOCUMENTS_SHOWN: usize = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn document(path: &str, signer: &str) -> ChangedDocument {
+        ChangedDocument { path: path.to_owned(), version: 2, removed: false, signer: signer.to_owned() }
+    }
+
+    fn change(documents: Vec<ChangedDocument>) -> HistoryChange {
+        let (note, state) = (String::new(), "active".to_owned());
+        HistoryChange {
+            index: 1,
+            accepted_ms: 0,
+            note,
+            state,
+            reason: None,
+            requests: 0,
+            nodes: Vec::new(),
+            documents,
+        }
+    }
+
+    #[test]
+    fn each_signer_is_named_once() {
+        let change = change(vec![document("a", "bob"), document("b", "alice"), document("c", "bob")]);
+        assert_eq!(change.signers(), "alice, bob");
+    }
+
+    #[test]
+    fn documents_after_the_third_are_only_counted() {
+        let shown = |paths: &[&str]| {
+            change(paths.iter().map(|path| document(path, "bob")).collect()).documents_shown()
+        };
+        assert_eq!(shown(&["a", "b", "c"]), "a v2, b v2, c v2");
+        assert_eq!(shown(&["a", "b", "c", "d"]), "a v2, b v2, c v2, and 1 more");
+    }
+
+    #[test]
+    fn removed_document_is_marked() {
+        let removed = ChangedDocument { removed: true, ..document("a", "bob") };
+        assert_eq!(change(vec![removed]).documents_shown(), "a v2 removed");
+    }
+}

@@ -5,29 +5,30 @@
 
 mod budgets;
 pub mod client;
+mod drain;
 mod fleet;
 mod forecast;
 pub mod history;
 mod openapi;
+mod reports;
 mod routes;
 mod tls;
 mod types;
 mod usage;
+mod why;
 
 pub use budgets::{Budget, BudgetQuery};
 pub use client::{Call, ClientError, Method};
-pub use fleet::{
-    Event, List, ListUpdate, LoggedRequest, Reported, Session, Status, Traffic, Update, WatchEnd, WatchQuery,
-};
+pub use drain::{DrainQuery, Drained};
+pub use fleet::{List, ListUpdate, Session, Update, WatchEnd, WatchQuery};
 pub use forecast::{Forecast, ForecastMove, ForecastQuery, ForecastRegion};
 pub use openapi::openapi;
+pub use reports::{Event, LoggedRequest, Reported, Status, Traffic};
 pub use routes::Route;
 pub use tls::{client_tls, connection_advice};
-pub use types::{
-    Candidate, Change, DrainQuery, Drained, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload,
-    Tenant, Tunnel, Why, WhyQuery, WhyStage,
-};
+pub use types::{Change, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload, Tenant, Tunnel};
 pub use usage::{
     Usage, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageRecord,
     UsageTotals,
 };
+pub use why::{Candidate, Why, WhyQuery, WhyStage};

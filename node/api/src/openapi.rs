@@ -6,19 +6,19 @@ use serde_json::{Map, Value, json};
 
 use crate::Route;
 use crate::budgets::{Budget, BudgetQuery};
-use crate::fleet::{Event, LoggedRequest, Reported, Session, Status, Traffic, Update, WatchEnd, WatchQuery};
+use crate::drain::{DrainQuery, Drained};
+use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
     Committed, HaltQuery, History, HistoryChange, HistoryDocument, NewChange, NewHistory, SignedDocument,
     VoterQuery,
 };
-use crate::types::{
-    Change, DrainQuery, Drained, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel, Why,
-    WhyQuery,
-};
+use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
+use crate::types::{Change, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
 };
+use crate::why::{Why, WhyQuery};
 
 /// Returns the description of the API. `version` is the version of the software.
 pub fn openapi(version: &str) -> Value {
@@ -45,15 +45,7 @@ pub fn openapi(version: &str) -> Value {
 }
 
 fn operation(route: Route, schemas: &mut SchemaGenerator) -> Value {
-    let (kind, answer) = answer(route, schemas);
-    let content = json!({ kind: { "schema": answer } });
-    let mut responses = Map::new();
-    responses.insert("200".to_owned(), json!({ "description": route.summary(), "content": content }));
-    if route == Route::Ready {
-        responses.insert("503".to_owned(), json!({ "description": "Not ready", "content": content }));
-    }
-    let problem = json!({ "application/problem+json": { "schema": schemas.subschema_for::<Problem>() } });
-    responses.insert("default".to_owned(), json!({ "description": "An error", "content": problem }));
+    let responses = responses(route, schemas);
     let security = if route.is_open() { json!([]) } else { json!([{ "token": [] }]) };
     let mut operation = json!({
         "operationId": route.path().trim_start_matches("/v1").trim_matches('/').replace(['/', '.'], "-"),
@@ -67,6 +59,19 @@ fn operation(route: Route, schemas: &mut SchemaGenerator) -> Value {
         operation["requestBody"] = json!({ "required": true, "content": content });
     }
     operation
+}
+
+fn responses(route: Route, schemas: &mut SchemaGenerator) -> Map<String, Value> {
+    let (kind, answer) = answer(route, schemas);
+    let content = json!({ kind: { "schema": answer } });
+    let mut responses = Map::new();
+    responses.insert("200".to_owned(), json!({ "description": route.summary(), "content": content }));
+    if route == Route::Ready {
+        responses.insert("503".to_owned(), json!({ "description": "Not ready", "content": content }));
+    }
+    let problem = json!({ "application/problem+json": { "schema": schemas.subschema_for::<Problem>() } });
+    responses.insert("default".to_owned(), json!({ "description": "An error", "content": problem }));
+    responses
 }
 
 fn body(route: Route, schemas: &mut SchemaGenerator) -> Option<Schema> {

@@ -1,0 +1,209 @@
+//! The items that each node reports about itself in the lists of the fleet.
+
+use std::collections::BTreeMap;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::types::Change;
+
+/// An item, with the node that reports it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Reported{T}")]
+pub struct Reported<T> {
+    /// The name of the reporting node.
+    #[schemars(with = "String")]
+    pub reporter: NodeName,
+    /// The region of the reporting node.
+    #[schemars(with = "String")]
+    pub reporter_region: RegionName,
+    /// The item.
+    pub item: T,
+}
+
+/// The status of a node, as reported by itself.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Status {
+    /// Why the node does not respond. If it is set, all other fields are empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// `serving`, `draining`, `closing` or `ended`; `unknown` if the node's release does not report its
+    /// status.
+    #[serde(default)]
+    pub stage: String,
+    /// The reasons why load balancers should not send requests to the node; empty if they should.
+    #[serde(default)]
+    pub unready: Vec<String>,
+    /// The load of the node: 0 is idle, 1 is at the limit.
+    #[serde(default)]
+    pub load: f32,
+    /// The number of requests in progress.
+    #[serde(default)]
+    pub in_flight: u64,
+    /// The number of client connections.
+    #[serde(default)]
+    pub connections: u64,
+    /// Requests per second that clients send to the node, over about the last second. None if it is not
+    /// known yet.
+    #[serde(default)]
+    pub received_per_s: Option<f64>,
+    /// Requests per second that backends in the node's region serve.
+    #[serde(default)]
+    pub served_per_s: Option<f64>,
+    /// Received requests per second that failed with status 5xx.
+    #[serde(default)]
+    pub errors_per_s: Option<f64>,
+    /// The median duration of received requests in milliseconds. None if there were no requests.
+    #[serde(default)]
+    pub p50_ms: Option<f64>,
+    /// The 99th percentile of the durations of received requests in milliseconds.
+    #[serde(default)]
+    pub p99_ms: Option<f64>,
+    /// The number of nodes that the node considers alive, including itself.
+    #[serde(default)]
+    pub alive: usize,
+    /// Other nodes that the node considers `draining`, `left` or `dead`, at most 100.
+    #[serde(default)]
+    #[schemars(with = "BTreeMap<String, String>")]
+    pub others: BTreeMap<NodeName, String>,
+}
+
+/// The requests of one tenant at one node, over about the last second. Each node lists only its busiest
+/// 200 tenants.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Traffic {
+    /// The tenant's id.
+    pub tenant: String,
+    /// Requests per second that clients send to the node.
+    pub received_per_s: f64,
+    /// Received requests per second that failed with status 5xx.
+    pub errors_per_s: f64,
+    /// Requests per second that backends in the node's region serve.
+    pub served_per_s: f64,
+}
+
+/// A change that a node has detected.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Event {
+    /// The time in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The change.
+    #[serde(flatten)]
+    pub change: Change,
+}
+
+/// A finished request, as in the access log. Only the node that logs it shows all fields; other nodes do
+/// not get the fields described as personal.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct LoggedRequest {
+    /// When the request ended.
+    pub time: String,
+    /// The name of the node.
+    pub node: String,
+    /// The role of the node: `edge` or `serving`.
+    pub role: String,
+    /// The protocol of the request.
+    pub protocol: String,
+    /// The tenant's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// The region of the edge node, and the region that served the request.
+    #[serde(default)]
+    pub regions: Vec<String>,
+    /// The routing decision.
+    pub decision: String,
+    /// The reason for a refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The status of the response; none if the client disconnected before.
+    pub status: Option<u16>,
+    /// How often the request was sent to a backend or another node.
+    #[serde(default)]
+    pub attempts: u32,
+    /// The pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// The backend.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backend: Option<String>,
+    /// The length of the request's body in bytes.
+    #[serde(default)]
+    pub bytes_up: u64,
+    /// The length of the response's body in bytes.
+    #[serde(default)]
+    pub bytes_down: u64,
+    /// Whether the response was sent completely.
+    #[serde(default)]
+    pub complete: bool,
+    /// The duration in milliseconds.
+    #[serde(default)]
+    pub duration_ms: Option<f64>,
+    /// The client's address, or a part of it. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
+    /// The method. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The host. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// The path without the query. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// The request id that the client received. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request_id: Option<String>,
+    /// The trace id. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace_id: Option<String>,
+    /// The authenticated consumer. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+    /// What is wrong with the request's credentials. Personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer_fault: Option<String>,
+}
+
+impl LoggedRequest {
+    /// Removes all personal fields.
+    pub fn without_personal_data(self) -> Self {
+        Self {
+            client: None,
+            method: None,
+            host: None,
+            path: None,
+            request_id: None,
+            trace_id: None,
+            consumer: None,
+            consumer_fault: None,
+            ..self
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn request_without_personal_data_keeps_all_other_fields() {
+        let public = json!({
+            "time": "2026-01-01T00:00:00Z", "node": "fra-1", "role": "edge", "protocol": "HTTP/2", "tenant": "acme",
+            "regions": ["fra"], "decision": "local", "reason": "overloaded", "status": 503, "attempts": 2,
+            "pool": "api", "backend": "192.0.2.1:80", "bytes_up": 1, "bytes_down": 2, "complete": true,
+            "duration_ms": 1.5,
+        });
+        let mut logged = public.clone();
+        for field in
+            ["client", "method", "host", "path", "request_id", "trace_id", "consumer", "consumer_fault"]
+        {
+            logged[field] = json!("personal");
+        }
+        let request: LoggedRequest = serde_json::from_value(logged.clone()).unwrap();
+        assert_eq!(serde_json::to_value(&request).unwrap(), logged);
+        assert_eq!(serde_json::to_value(request.without_personal_data()).unwrap(), public);
+    }
+}

@@ -1,0 +1,103 @@
+//! The JSON types that explain a routing decision.
+
+use std::net::IpAddr;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::budgets::Budget;
+
+/// The query of `GET /v1/why`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct WhyQuery {
+    /// The tenant's id.
+    pub tenant: String,
+    /// The client's address. By default it is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ip: Option<IpAddr>,
+    /// The node to which the client would be connected. By default it is the called node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub edge: Option<NodeName>,
+    /// The path. By default it is `/`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// The method. By default it is `GET`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The consumer whose valid credentials the request is assumed to have. By default it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+    /// The scopes of the consumer's token, separated by spaces.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
+    /// The claims of the consumer's token, as a JSON object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims: Option<String>,
+}
+
+/// The response to `GET /v1/why`: a routing decision that is not carried out, with all candidate
+/// regions.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Why {
+    /// The node that would make the decision.
+    #[schemars(with = "String")]
+    pub edge: NodeName,
+    /// The region of that node.
+    #[schemars(with = "String")]
+    pub edge_region: RegionName,
+    /// The tenant's id.
+    pub tenant: String,
+    /// The path in the query.
+    pub path: String,
+    /// The client's country: a code, `unknown`, or `not-asked` if no rule depends on it.
+    pub client_country: String,
+    /// `local`, `relay`, `respond` or `refuse`.
+    pub decision: String,
+    /// The region that would serve the request.
+    #[schemars(with = "Option<String>")]
+    pub region: Option<RegionName>,
+    /// The reason if the request would be refused.
+    pub reason: Option<String>,
+    /// The HTTP status if the request would be refused.
+    pub status: Option<u16>,
+    /// Whether this edge node may record the request.
+    pub record_here: bool,
+    /// All regions, ordered by name.
+    pub candidates: Vec<Candidate>,
+    /// The budgets that count requests for this path, with their state at the edge. Some may apply only to
+    /// certain methods, headers or queries.
+    #[serde(default)]
+    pub budgets: Vec<Budget>,
+    /// The tenant's request policies that concern the request, in the order in which they are applied.
+    #[serde(default)]
+    pub stages: Vec<WhyStage>,
+}
+
+/// A request policy in the response to `GET /v1/why`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WhyStage {
+    /// `network`, or the key of the table in the tenant's document.
+    pub stage: String,
+    /// The prefix of the route that has the table. None for a table of the tenant.
+    pub route: Option<String>,
+    /// `passes`, `refuses`, `responds` or `applies`.
+    pub result: String,
+    /// The rule, in words.
+    pub detail: String,
+}
+
+/// A candidate region in the response to `GET /v1/why`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Candidate {
+    /// The name of the region.
+    #[schemars(with = "String")]
+    pub region: RegionName,
+    /// The tier of the region, where 0 is the first choice. None if the rules forbid the region.
+    pub tier: Option<u8>,
+    /// The cost of routing the request to the region, in milliseconds.
+    pub cost_ms: f64,
+    /// `chosen`, or the reason why the region was not chosen.
+    pub verdict: String,
+}
