@@ -1,12 +1,11 @@
 //! The client of the admin API. It tries the configured addresses in turn until one responds.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_api::{Call, ClientError, List, Method, WhyQuery, client, client_tls};
+use graticule_node_api::{Call, ClientError, DrainQuery, Method, client, client_tls};
 use http::{Request, Response, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
@@ -18,15 +17,17 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::fleet::Answer;
+use crate::fleet::{Answer, DrainResult};
 use crate::state::{Event, Link};
-use crate::wanted::{Command, RequestFilter, Subscriptions, Told};
+use crate::wanted::{Command, Subscriptions, Told};
 
 mod orders;
 mod updates;
+mod watcher;
 
 use orders::DrainRequests;
 pub use updates::{Message, Messages};
+use watcher::ListWatcher;
 
 /// Addresses and credentials for the admin API.
 #[derive(Clone)]
@@ -99,6 +100,18 @@ impl Node<'_> {
     /// Sends requests until the node fails or the receiver of events is dropped. Resets `pause` if the
     /// node answers.
     async fn follow(&self, ends: &mut ConnectionChannels, pause: &mut Duration) -> Result<(), BoxError> {
+        let first = self.first_events().await?;
+        *pause = PAUSE_MIN;
+        for event in first {
+            if ends.events.send(event).await.is_err() {
+                return Ok(());
+            }
+        }
+        self.serve(ends).await
+    }
+
+    /// Checks that the node can serve this console, and returns the events that describe it.
+    async fn first_events(&self) -> Result<[Event; 3], BoxError> {
         let health = self.call(&client::health()).await?;
         let session = match self.call(&client::session()).await {
             Err(error) if error.is::<ClientError>() && !is_unauthorized(&*error) => {
@@ -106,21 +119,18 @@ impl Node<'_> {
             }
             session => session?,
         };
-        *pause = PAUSE_MIN;
-        let ConnectionChannels { wanted, commands, events } = ends;
-        let first = [
-            Event::Link(Link::Connected(self.address.to_owned())),
-            Event::Answer(Box::new(Answer::Health(health))),
-            Event::Answer(Box::new(Answer::Session(session))),
-        ];
-        for event in first {
-            if events.send(event).await.is_err() {
-                return Ok(());
-            }
-        }
+        let link = Event::Link(Link::Connected(self.address.to_owned()));
+        Ok([link, Answer::Health(health).into(), Answer::Session(session).into()])
+    }
+
+    /// Serves the subscriptions and commands of the console.
+    async fn serve(
+        &self,
+        ConnectionChannels { wanted, commands, events }: &mut ConnectionChannels,
+    ) -> Result<(), BoxError> {
         let orders = DrainRequests::default();
         let ended = tokio::select! {
-            ended = self.watch(wanted.clone(), events) => ended,
+            ended = ListWatcher::new(self, wanted.clone(), events).run() => ended,
             () = self.explain(wanted.clone(), events) => Ok(()),
             () = self.run_commands(commands, &orders, events) => Ok(()),
         };
@@ -128,72 +138,9 @@ impl Node<'_> {
         // operator.
         let waiting = std::iter::from_fn(|| commands.try_recv().ok());
         for replies in orders.cancel_all(waiting) {
-            let _ = events.send(Event::Answer(Box::new(Answer::Told(replies)))).await;
+            let _ = events.send(Answer::Told(replies).into()).await;
         }
         ended
-    }
-
-    /// Streams updates of the wanted lists.
-    async fn watch(
-        &self,
-        mut wanted: watch::Receiver<Subscriptions>,
-        events: &mpsc::Sender<Event>,
-    ) -> Result<(), BoxError> {
-        let mut known = BTreeMap::<List, String>::new();
-        let mut asked = Subscriptions::default();
-        loop {
-            let now = wanted.borrow_and_update().clone();
-            if now.requests != asked.requests {
-                known.remove(&List::Requests);
-            }
-            asked = now;
-            let positions =
-                asked.lists.iter().filter_map(|list| Some(format!("{}:{}", list.name(), known.get(list)?)));
-            let positions = positions.collect::<Vec<_>>().join(",");
-            let query = asked.query((!positions.is_empty()).then_some(positions));
-            let response = match self.open(&client::watch_path(&query)).await {
-                // The operator's filter is invalid, so wait for another one.
-                Err(error) if asked.requests != RequestFilter::default() && error.is::<ClientError>() => {
-                    let refused = Event::Unselected(root_cause(&*error));
-                    if events.send(refused).await.is_err() || wanted.changed().await.is_err() {
-                        return Ok(());
-                    }
-                    continue;
-                }
-                response => response?,
-            };
-            let mut messages = Messages::new(response.into_body());
-            loop {
-                let message = tokio::select! {
-                    message = timeout(SILENCE_MAX, messages.next()) => message.map_err(|_| "the event stream has stalled")??,
-                    changed = wanted.changed() => {
-                        if changed.is_err() {
-                            return Ok(());
-                        }
-                        let new = wanted.borrow();
-                        if (&new.lists, &new.requests) == (&asked.lists, &asked.requests) {
-                            continue;
-                        }
-                        break;
-                    }
-                };
-                let event = match message {
-                    Message::Update { positions, update } => {
-                        known.extend(positions);
-                        Event::Answer(Box::new(Answer::List(*update)))
-                    }
-                    Message::Nothing => Event::Heard,
-                    // The stream can be resumed from the known positions.
-                    Message::End => {
-                        sleep(PAUSE_MIN).await;
-                        break;
-                    }
-                };
-                if events.send(event).await.is_err() {
-                    return Ok(());
-                }
-            }
-        }
     }
 
     /// Requests the wanted routing decision periodically, and whenever the query changes.
@@ -201,8 +148,8 @@ impl Node<'_> {
         loop {
             let query = wanted.borrow_and_update().why.clone();
             if let Some(query) = query {
-                let why = self.why(&query).await;
-                if events.send(Event::Answer(Box::new(Answer::Why(why)))).await.is_err() {
+                let why = self.ask(&client::why(&query)).await;
+                if events.send(Answer::Why(why).into()).await.is_err() {
                     return;
                 }
             }
@@ -210,10 +157,6 @@ impl Node<'_> {
                 return;
             }
         }
-    }
-
-    async fn why(&self, query: &WhyQuery) -> Result<graticule_node_api::Why, String> {
-        self.call(&client::why(query)).await.map_err(|error| root_cause(&*error))
     }
 
     /// Executes the operator's commands in order.
@@ -226,25 +169,33 @@ impl Node<'_> {
         while let Some(command) = commands.recv().await {
             let answer = match command {
                 Command::Forecast(query) => {
-                    let forecast = self.call(&client::forecast(&query)).await;
-                    Answer::Forecast(query, forecast.map_err(|error| root_cause(&*error)))
+                    let forecast = self.ask(&client::forecast(&query)).await;
+                    Answer::Forecast(query, forecast)
                 }
-                Command::Tell(told, queries) => {
-                    orders.begin(&queries);
-                    for query in &queries {
-                        let call = match told {
-                            Told::Drain => client::drain(query),
-                            Told::Undrain => client::undrain(query),
-                        };
-                        orders.answered(self.call(&call).await.map_err(|error| root_cause(&*error)));
-                    }
-                    Answer::Told(orders.take())
-                }
+                Command::Tell(told, queries) => Answer::Told(self.tell(told, &queries, orders).await),
             };
-            if events.send(Event::Answer(Box::new(answer))).await.is_err() {
+            if events.send(answer.into()).await.is_err() {
                 return;
             }
         }
+    }
+
+    /// Drains or undrains the targets one after the other.
+    async fn tell(&self, told: Told, queries: &[DrainQuery], orders: &DrainRequests) -> Vec<DrainResult> {
+        orders.begin(queries);
+        for query in queries {
+            let call = match told {
+                Told::Drain => client::drain(query),
+                Told::Undrain => client::undrain(query),
+            };
+            orders.answered(self.ask(&call).await);
+        }
+        orders.take()
+    }
+
+    /// Performs a call. Errors are messages for the operator.
+    async fn ask<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, String> {
+        self.call(call).await.map_err(|error| root_cause(&*error))
     }
 
     /// Sends a GET request, and returns a successful response whose body is still being received.
@@ -290,8 +241,6 @@ fn is_unauthorized(error: &(dyn Error + Send + Sync + 'static)) -> bool {
 }
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The admin API sends at least a keep-alive every 10 s.
-const SILENCE_MAX: Duration = Duration::from_secs(25);
 const WHY_INTERVAL: Duration = Duration::from_secs(2);
 /// The initial backoff before the next address is tried.
 const PAUSE_MIN: Duration = Duration::from_millis(250);

@@ -16,12 +16,16 @@ use crate::history::History;
 /// A response or a list update from the admin API.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(missing_docs, reason = "each is the response to the request of the same name")]
 pub enum Answer {
+    /// The identity of the connected node.
     Health(Health),
+    /// The permissions of the console's token.
     Session(Session),
+    /// The changes in a watched list.
     List(ListUpdate),
+    /// The wanted routing decision, or an error message.
     Why(Result<Why, String>),
+    /// The query for a forecast, with its result or an error message.
     Forecast(ForecastQuery, Result<Forecast, String>),
     /// The results of a drain or undrain command.
     Told(Vec<DrainResult>),
@@ -56,24 +60,38 @@ pub struct RecordList<T> {
 
 /// The known state of the fleet.
 #[derive(Debug, Clone, Default)]
-#[expect(missing_docs, reason = "each is the list, or the last response, of the same name")]
 pub struct Fleet {
     /// The node that the console is connected to.
     pub health: Option<Health>,
+    /// The permissions of the console's token.
     pub session: Option<Session>,
+    /// The nodes that the connected node knows, by name.
     pub nodes: KeyedList<Node>,
+    /// The regions as seen by the connected node, by name.
     pub regions: KeyedList<Region>,
+    /// The tenants in the documents of the connected node, by id.
     pub tenants: KeyedList<Tenant>,
+    /// The changes in the history of documents.
     pub rollouts: KeyedList<HistoryChange>,
+    /// The status that each node reports, by `NODE/status`.
     pub status: KeyedList<Reported<Status>>,
+    /// The tunnels from each node to its peers.
     pub tunnels: KeyedList<Reported<Tunnel>>,
+    /// The pools of each region, as seen by one of its nodes.
     pub pools: KeyedList<Reported<Pool>>,
+    /// The files that each node reloads, and whether it has accepted them.
     pub reloads: KeyedList<Reported<Reload>>,
+    /// The request rates of each node, by tenant.
     pub traffic: KeyedList<Reported<Traffic>>,
+    /// The demand and use of budgets at each node.
     pub budgets: KeyedList<Reported<Budget>>,
+    /// The latest changes that nodes have detected.
     pub events: RecordList<Reported<Event>>,
+    /// The latest finished requests that match the filter.
     pub requests: RecordList<Reported<LoggedRequest>>,
+    /// The last routing decision that was requested, or an error message.
     pub why: Option<Result<Why, String>>,
+    /// The last query for a forecast, with its result or an error message.
     pub forecast: Option<(ForecastQuery, Result<Forecast, String>)>,
     /// Request rates and latencies of the last minutes.
     pub history: History,

@@ -4,29 +4,50 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 /// An action that a key triggers outside of prompts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the table below describes each action")]
 pub enum Action {
+    /// Ends the console.
     Quit,
+    /// Closes details or help, removes the filter or the marks, or returns to the previous screen.
     Back,
+    /// Shows the details of the selected row.
     Open,
+    /// Selects the previous row, or scrolls the details up.
     Up,
+    /// Selects the next row, or scrolls the details down.
     Down,
+    /// Moves up by the number of visible rows.
     PageUp,
+    /// Moves down by the number of visible rows.
     PageDown,
+    /// Moves to the first row.
     First,
+    /// Moves to the last row.
     Last,
+    /// Opens the prompt for the name of a screen.
     Go,
+    /// Opens the prompt for a filter.
     Filter,
+    /// Sorts by the next column.
     SortNext,
+    /// Reverses the order of the rows.
     Reverse,
+    /// Marks the selected row, or removes its mark.
     Mark,
+    /// Pauses or resumes the display of new data.
     Pause,
+    /// Shows the help.
     Help,
+    /// Asks whether to drain the marked rows, or the selected one.
     Drain,
+    /// Asks whether to cancel the drain of the marked rows, or of the selected one.
     Undrain,
+    /// Goes to the next event of a recording.
     StepForward,
+    /// Goes to the previous event of a recording.
     StepBack,
+    /// Goes 10 s forward in a recording.
     JumpForward,
+    /// Goes 10 s back in a recording.
     JumpBack,
 }
 

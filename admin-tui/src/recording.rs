@@ -67,6 +67,17 @@ impl<W: Write> Recorder<W> {
     }
 }
 
+/// Checks that the first line of a file is the header of a recording that this release can read.
+fn check_format(head: &str) -> Result<(), String> {
+    match serde_json::from_str(head) {
+        Ok(Head { graticule_recording: FORMAT }) => Ok(()),
+        Ok(Head { graticule_recording }) => Err(format!(
+            "it has format {graticule_recording}, but this release reads format {FORMAT}; use a newer release"
+        )),
+        Err(_) => Err("no recording; create one with --record".to_owned()),
+    }
+}
+
 fn without_personal_data(answer: &Answer) -> Option<Answer> {
     match answer {
         Answer::List(ListUpdate::Requests(update)) => {
@@ -97,15 +108,7 @@ impl Player {
     pub fn read(file: impl BufRead) -> Result<Self, String> {
         let mut lines = (1_usize..).zip(file.lines());
         let head = lines.next().and_then(|(_, line)| line.ok()).unwrap_or_default();
-        match serde_json::from_str(&head) {
-            Ok(Head { graticule_recording: FORMAT }) => {}
-            Ok(Head { graticule_recording }) => {
-                return Err(format!(
-                    "it has format {graticule_recording}, but this release reads format {FORMAT}; use a newer release"
-                ));
-            }
-            Err(_) => return Err("no recording; create one with --record".to_owned()),
-        }
+        check_format(&head)?;
         let mut entries = Vec::new();
         for (number, line) in lines {
             let line = line.map_err(|error| format!("line {number}: {error}"))?;

@@ -4,16 +4,18 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use graticule_node_api::{List, WhyQuery};
-use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ratatui::crossterm::event::KeyEvent;
 
-use crate::filter::Filter;
 use crate::fleet::{Answer, Fleet};
-use crate::keys::{self, Action};
+use crate::keys;
 use crate::screens::{Row, SCREENS, Screen};
 use crate::theme::{Level, Theme};
-use crate::wanted::{Command, RequestFilter, Subscriptions, Told};
+use crate::wanted::{Command, RequestFilter, Subscriptions};
 
 mod changes;
+mod input;
+mod navigation;
+mod prompt;
 mod table;
 
 pub use changes::Change;
@@ -43,6 +45,12 @@ pub enum Event {
     Link(Link),
     /// Time has passed.
     Tick,
+}
+
+impl From<Answer> for Event {
+    fn from(answer: Answer) -> Self {
+        Self::Answer(Box::new(answer))
+    }
 }
 
 /// The connection to the admin API.
@@ -192,34 +200,6 @@ impl State {
         std::mem::take(&mut self.commands)
     }
 
-    /// Switches to the screen that `command` names. The arguments of `why` describe a request, and those
-    /// of `requests` filter requests. Returns an error message if the screen or an argument is invalid.
-    pub fn go(&mut self, command: &str) -> Result<(), String> {
-        let mut words = command.split_whitespace();
-        let name = words.next().unwrap_or_default();
-        let screen = Screen::find(name).ok_or_else(|| {
-            let names: Vec<_> = SCREENS.iter().map(|screen| screen.name).collect();
-            format!("there is no screen `{name}`; there are {}", names.join(", "))
-        })?;
-        match SCREENS[screen].name {
-            "requests" => {
-                let filter = RequestFilter::parse(words)?;
-                self.fleet.requests.items.retain(|(_, request)| filter.admits(&request.item));
-                self.requests = filter;
-            }
-            "why" => {
-                if let Some(tenant) = words.next() {
-                    (self.why, self.fleet.why) = (Some(why(tenant, words)?), None);
-                }
-            }
-            _ => {}
-        }
-        if screen != self.screen {
-            self.history.push(std::mem::replace(&mut self.screen, screen));
-        }
-        Ok(())
-    }
-
     /// Returns the filtered and sorted rows.
     pub fn rows(&self) -> Vec<Row> {
         self.table().arrange((self.screen().rows)(self.shown(), self.now))
@@ -232,21 +212,11 @@ impl State {
             Event::Key(key) if keys::is_interrupt(key) => return ControlFlow::Break(()),
             Event::Key(key) => return self.handle_key(key),
             Event::Row(position) => self.step(Step::To(position)),
-            Event::Title(column) => {
-                let table = self.table_mut();
-                table.is_reversed = table.sorted_by == Some(column) && !table.is_reversed;
-                table.sorted_by = Some(column);
-            }
+            Event::Title(column) => self.table_mut().sort_by(column),
             Event::Wheel(1..) => self.step(Step::On(WHEEL_LINES)),
             Event::Wheel(_) => self.step(Step::Back(WHEEL_LINES)),
             Event::Resized(lines) => self.lines = lines,
-            Event::Answer(answer) => {
-                self.heard = now;
-                if let Answer::Told(replies) = &*answer {
-                    self.notice = Some(changes::result(replies));
-                }
-                self.fleet.apply_response(*answer, now);
-            }
+            Event::Answer(answer) => self.handle_answer(*answer),
             Event::Heard => self.heard = now,
             Event::Unselected(reason) => {
                 self.notice = Some((reason, Level::Warning));
@@ -258,154 +228,18 @@ impl State {
         ControlFlow::Continue(())
     }
 
-    fn handle_key(&mut self, key: KeyEvent) -> ControlFlow<()> {
-        self.notice = None;
-        match &mut self.mode {
-            Mode::Prompt(prompt, typed) => {
-                let (prompt, typed) = (*prompt, std::mem::take(typed));
-                self.type_key(key, prompt, typed);
-                return ControlFlow::Continue(());
-            }
-            Mode::Confirm(change) => {
-                let change = change.clone();
-                self.handle_confirmation_key(key.code, change);
-                return ControlFlow::Continue(());
-            }
-            Mode::Rows | Mode::Detail(..) | Mode::Help => {}
+    fn handle_answer(&mut self, answer: Answer) {
+        self.heard = self.now;
+        if let Answer::Told(replies) = &answer {
+            self.notice = Some(changes::result(replies));
         }
-        let Some(action) = keys::action(key) else { return ControlFlow::Continue(()) };
-        match action {
-            Action::Quit => return ControlFlow::Break(()),
-            Action::Back => self.go_back(),
-            Action::Open => self.open(),
-            Action::Go => self.mode = Mode::Prompt(Prompt::Screen, String::new()),
-            Action::Filter => self.mode = Mode::Prompt(Prompt::Filter, self.table().filter.text().to_owned()),
-            Action::Help => self.mode = Mode::Help,
-            Action::Pause => {
-                self.paused = if self.is_paused() { None } else { Some(Box::new(self.fleet.clone())) };
-            }
-            Action::SortNext => {
-                let columns = (self.screen().columns)(self.shown()).len();
-                let next = self.table().sorted_by.map_or(0, |column| column + 1);
-                self.table_mut().sorted_by = (next < columns).then_some(next);
-            }
-            Action::Reverse => self.table_mut().is_reversed ^= true,
-            Action::Mark => self.mark(),
-            Action::Up => self.step(Step::Back(1)),
-            Action::Down => self.step(Step::On(1)),
-            Action::PageUp => self.step(Step::Back(self.page())),
-            Action::PageDown => self.step(Step::On(self.page())),
-            Action::First => self.step(Step::To(0)),
-            Action::Last => self.step(Step::To(usize::MAX)),
-            Action::Drain => self.open_confirmation(Told::Drain),
-            Action::Undrain => self.open_confirmation(Told::Undrain),
-            // During a replay, the event loop has already handled these keys.
-            Action::StepForward | Action::StepBack | Action::JumpForward | Action::JumpBack => {}
-        }
-        ControlFlow::Continue(())
+        self.fleet.apply_response(answer, self.now);
     }
-
-    /// Edits the text of a prompt. A filter takes effect while it is typed.
-    fn type_key(&mut self, key: KeyEvent, prompt: Prompt, mut typed: String) {
-        let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
-        match key.code {
-            KeyCode::Char('u') if is_control => typed.clear(),
-            KeyCode::Char(_) if is_control => {}
-            KeyCode::Esc => {
-                self.mode = Mode::Rows;
-                return;
-            }
-            KeyCode::Enter => {
-                self.mode = Mode::Rows;
-                if prompt == Prompt::Screen
-                    && !typed.trim().is_empty()
-                    && let Err(error) = self.go(&typed)
-                {
-                    self.notice = Some((error, Level::Warning));
-                }
-                return;
-            }
-            KeyCode::Tab if prompt == Prompt::Screen => {
-                let next = SCREENS.iter().find(|screen| screen.name.starts_with(&typed));
-                typed = next.map_or(typed, |screen| screen.name.to_owned());
-            }
-            KeyCode::Backspace => drop(typed.pop()),
-            KeyCode::Char(letter) if typed.len() < TYPED_BYTES_MAX => typed.push(letter),
-            _ => {}
-        }
-        if prompt == Prompt::Filter {
-            self.table_mut().filter = Filter::new(&typed);
-        }
-        self.mode = Mode::Prompt(prompt, typed);
-    }
-
-    fn go_back(&mut self) {
-        if self.mode != Mode::Rows {
-            self.mode = Mode::Rows;
-        } else if !self.table().filter.text().is_empty() {
-            self.table_mut().filter = Filter::default();
-        } else if !self.table().marked.is_empty() {
-            self.table_mut().marked.clear();
-        } else if let Some(screen) = self.history.pop() {
-            self.screen = screen;
-        }
-    }
-
-    fn open(&mut self) {
-        let rows = self.rows();
-        if let Some(row) = rows.get(self.table().selected(&rows)).filter(|_| self.mode == Mode::Rows) {
-            self.mode = Mode::Detail(row.key.clone(), 0);
-        }
-    }
-
-    fn mark(&mut self) {
-        let rows = self.rows();
-        self.table_mut().mark(&rows);
-    }
-
-    /// Scrolls the details if they are open; otherwise moves the selection.
-    fn step(&mut self, step: Step) {
-        if let Mode::Detail(_, first) = &mut self.mode {
-            *first = step.from(usize::from(*first)).min(DETAIL_LINES_MAX) as u16;
-            return;
-        }
-        let rows = self.rows();
-        self.table_mut().step(step, &rows);
-    }
-
-    /// Returns the number of rows on a page.
-    fn page(&self) -> usize {
-        usize::from(self.lines.saturating_sub(LINES_AROUND_ROWS)).max(1)
-    }
-}
-
-/// Parses the arguments of `why`: a tenant, then an address, a path and an edge node in any order.
-fn why<'w>(tenant: &str, words: impl Iterator<Item = &'w str>) -> Result<WhyQuery, String> {
-    let mut query = WhyQuery { tenant: tenant.to_owned(), ..WhyQuery::default() };
-    for word in words {
-        if word.starts_with('/') {
-            query.path = Some(word.to_owned());
-        } else if let Ok(address) = word.parse() {
-            query.ip = Some(address);
-        } else {
-            let edge = word.parse().map_err(|_| {
-                format!(
-                    "invalid argument `{word}`; expected an address, a path that begins with /, or a node"
-                )
-            })?;
-            query.edge = Some(edge);
-        }
-    }
-    Ok(query)
 }
 
 /// Lists that every screen needs.
 const ALWAYS: [List; 4] = [List::Nodes, List::Regions, List::Status, List::Events];
-/// The header, the footer, the frame of the rows and their titles.
-const LINES_AROUND_ROWS: u16 = 6;
 const WHEEL_LINES: usize = 3;
-const TYPED_BYTES_MAX: usize = 200;
-const DETAIL_LINES_MAX: usize = 10_000;
 
 #[cfg(test)]
 mod tests;

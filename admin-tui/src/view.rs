@@ -85,7 +85,23 @@ impl Areas {
 /// Returns the header: the connected node, and the age of the data if it is old.
 fn header(state: &State) -> Line<'static> {
     let theme = state.theme;
-    let (text, level) = match &state.link {
+    let (text, level) = connection_text(state);
+    let mut spans = vec![Span::styled("graticule ", theme.title()), Span::styled(text, theme.text(level))];
+    if let Some(progress) = &state.replay {
+        spans.push(Span::styled(format!("  {progress}"), theme.text(Level::Warning)));
+    }
+    if state.is_paused() {
+        spans.push(Span::styled("  paused", theme.text(Level::Warning)));
+    }
+    if let Some(age) = stale_age(state) {
+        spans.push(Span::styled(format!("  {} old", format_duration(age)), theme.text(Level::Warning)));
+    }
+    Line::from(spans)
+}
+
+/// Describes the connection, and returns its severity.
+fn connection_text(state: &State) -> (String, Level) {
+    match &state.link {
         Link::Connecting => ("connecting".to_owned(), Level::Warning),
         Link::Lost(url, error) => {
             let advice = connection_advice(error).map(|advice| format!("; {advice}")).unwrap_or_default();
@@ -95,37 +111,21 @@ fn header(state: &State) -> Line<'static> {
             Some(health) => (format!("{} in {}, {url}", health.node, health.region), Level::Normal),
             None => (url.clone(), Level::Normal),
         },
-    };
-    let mut spans = vec![Span::styled("graticule ", theme.title()), Span::styled(text, theme.text(level))];
-    if let Some(progress) = &state.replay {
-        spans.push(Span::styled(format!("  {progress}"), theme.text(Level::Warning)));
     }
-    if state.is_paused() {
-        spans.push(Span::styled("  paused", theme.text(Level::Warning)));
-    }
-    let (age, is_known) = (state.now.saturating_sub(state.heard), state.shown().health.is_some());
+}
+
+/// Returns the age of the shown data, if it is old enough to warn about it.
+fn stale_age(state: &State) -> Option<Duration> {
+    let age = state.now.saturating_sub(state.heard);
     let is_stale =
         age >= STALE_AFTER || matches!(state.link, Link::Lost(..)) && age >= Duration::from_secs(1);
-    if is_known && is_stale {
-        spans.push(Span::styled(format!("  {} old", format_duration(age)), theme.text(Level::Warning)));
-    }
-    Line::from(spans)
+    (is_stale && state.shown().health.is_some()).then_some(age)
 }
 
 /// Returns the footer: the prompt, the result of the last command, or the most important keys.
 fn footer(state: &State) -> Line<'static> {
     match &state.mode {
-        Mode::Prompt(Prompt::Screen, typed) => {
-            let names: Vec<_> = SCREENS
-                .iter()
-                .map(|screen| screen.name)
-                .filter(|name| name.starts_with(typed.as_str()))
-                .collect();
-            Line::from(vec![
-                Span::raw(format!(":{typed}_  ")),
-                Span::styled(names.join(" "), state.theme.faint()),
-            ])
-        }
+        Mode::Prompt(Prompt::Screen, typed) => screen_prompt(state, typed),
         Mode::Prompt(Prompt::Filter, typed) => Line::raw(format!("/{typed}_")),
         _ if let Some((notice, level)) = &state.notice => {
             Line::styled(notice.clone(), state.theme.text(*level))
@@ -141,6 +141,13 @@ fn footer(state: &State) -> Line<'static> {
         Mode::Confirm(_) => Line::styled("y yes   Esc no", state.theme.faint()),
         Mode::Detail(..) | Mode::Help => Line::styled("Esc back", state.theme.faint()),
     }
+}
+
+/// Returns the prompt for a screen, with the names that begin with the typed text.
+fn screen_prompt(state: &State, typed: &str) -> Line<'static> {
+    let names: Vec<_> =
+        SCREENS.iter().map(|screen| screen.name).filter(|name| name.starts_with(typed)).collect();
+    Line::from(vec![Span::raw(format!(":{typed}_  ")), Span::styled(names.join(" "), state.theme.faint())])
 }
 
 /// Returns the area within a frame.

@@ -4,6 +4,8 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
+use graticule_node_api::List;
+
 use super::*;
 
 const HEALTH: &str = r#"{"node":"eu-1","region":"eu","software":"0.2.0"}"#;

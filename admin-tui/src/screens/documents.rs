@@ -45,22 +45,11 @@ fn usual(fleet: &Fleet) -> Option<&str> {
 
 fn row(fleet: &Fleet, node: &Node, usual: Option<&str>) -> Row {
     let name = node.name.as_str();
-    let refused: Vec<_> =
-        reloads(fleet, name).filter(|reload| !reload.item.successful).map(|reload| &reload.item).collect();
+    let refused = reloads(fleet, name).map(|reload| &reload.item).find(|reload| !reload.successful);
     let differs = usual.is_some_and(|usual| usual != node.policy_digest);
-    let (state, level) = match (refused.first(), differs) {
-        _ if !node.alive => (node.state.clone(), Level::Normal),
-        (Some(reload), _) => (format!("{} refused", reload.what), Level::Error),
-        // Without a report of the node itself, gossip still has the number.
-        (None, _) if node.documents_refused > 0 => {
-            (format!("{} refused", node.documents_refused), Level::Error)
-        }
-        (None, true) => ("differs".to_owned(), Level::Warning),
-        (None, false) => ("in force".to_owned(), Level::Normal),
-    };
-    let since = refused.first().and_then(|reload| reload.refused_for_ms).map(Duration::from_millis);
-    let error =
-        refused.first().and_then(|reload| reload.errors.first()).and_then(|error| error.lines().next());
+    let (state, level) = state(node, refused, differs);
+    let since = refused.and_then(|reload| reload.refused_for_ms).map(Duration::from_millis);
+    let error = refused.and_then(|reload| reload.errors.first()).and_then(|error| error.lines().next());
     let digest: String = node.policy_digest.chars().take(DIGEST_CHARS).collect();
     let cells = vec![
         Cell::text(name),
@@ -74,6 +63,20 @@ fn row(fleet: &Fleet, node: &Node, usual: Option<&str>) -> Row {
         Cell::text(error.unwrap_or_default()),
     ];
     Row { key: name.to_owned(), cells }
+}
+
+/// Describes the state of a node's documents, and returns its severity.
+fn state(node: &Node, refused: Option<&Reload>, differs: bool) -> (String, Level) {
+    match (refused, differs) {
+        _ if !node.alive => (node.state.clone(), Level::Normal),
+        (Some(reload), _) => (format!("{} refused", reload.what), Level::Error),
+        // Without a report of the node itself, gossip still has the number.
+        (None, _) if node.documents_refused > 0 => {
+            (format!("{} refused", node.documents_refused), Level::Error)
+        }
+        (None, true) => ("differs".to_owned(), Level::Warning),
+        (None, false) => ("in force".to_owned(), Level::Normal),
+    }
 }
 
 /// Enough digits to tell two digests apart.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_api::List;
+use graticule_node_api::{List, Status};
 use serde_json::json;
 
 use super::{Cell, Row, Screen, titles};
@@ -37,33 +37,28 @@ struct View<'f> {
 
 /// Returns the state of each node according to all nodes that respond.
 fn views(fleet: &Fleet) -> BTreeMap<&str, View<'_>> {
-    let answering: Vec<_> = fleet
-        .status
-        .items
-        .values()
-        .filter(|status| status.item.error.is_none())
-        .map(|status| (status.reporter.as_str(), &status.item))
-        .collect();
-    let view = |name: &'_ str| {
-        let mut view = View::default();
-        for (reporter, status) in &answering {
-            let is_alive = status
-                .others
-                .iter()
-                .find(|(node, _)| node.as_str() == name)
-                .is_none_or(|(_, state)| state == "draining");
-            if is_alive {
+    fleet.nodes.items.keys().map(|name| (name.as_str(), View::of(fleet, name))).collect()
+}
+
+/// Returns whether the node that reports a status considers another one alive.
+fn considers_alive(status: &Status, name: &str) -> bool {
+    let other = status.others.iter().find(|(node, _)| node.as_str() == name);
+    other.is_none_or(|(_, state)| state == "draining")
+}
+
+impl<'f> View<'f> {
+    fn of(fleet: &'f Fleet, name: &str) -> Self {
+        let mut view = Self::default();
+        for status in fleet.status.items.values().filter(|status| status.item.error.is_none()) {
+            if considers_alive(&status.item, name) {
                 view.alive_for += 1;
             } else {
-                view.not_for.push(*reporter);
+                view.not_for.push(status.reporter.as_str());
             }
         }
         view
-    };
-    fleet.nodes.items.keys().map(|name| (name.as_str(), view(name))).collect()
-}
+    }
 
-impl View<'_> {
     /// Returns whether nodes disagree.
     fn is_disputed(&self) -> bool {
         self.alive_for > 0 && !self.not_for.is_empty()

@@ -28,11 +28,6 @@ fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
 
 fn row(key: &str, Reported { item: request, .. }: &Reported<LoggedRequest>) -> Row {
     let LoggedRequest { status, reason, decision, complete, .. } = request;
-    let level = match status {
-        Some(500..) | None => Level::Error,
-        Some(400..) => Level::Warning,
-        _ => Level::Normal,
-    };
     let outcome: &str = match reason {
         Some(reason) => reason,
         None if !complete => "aborted",
@@ -44,13 +39,22 @@ fn row(key: &str, Reported { item: request, .. }: &Reported<LoggedRequest>) -> R
         Cell::text(&request.node),
         Cell::text(request.tenant.as_deref().unwrap_or("-")),
         Cell::text(served.map_or("-", String::as_str)),
-        Cell::optional(*status, |status| Cell::number(status.into(), 0)).at(level),
+        Cell::optional(*status, |status| Cell::number(status.into(), 0)).at(severity(*status)),
         Cell::text(outcome).at_if(Level::Warning, !complete || reason.is_some()),
         Cell::optional(request.duration_ms, rate),
         Cell::text(request.client.as_deref().unwrap_or_default()),
         Cell::text(request.path.as_deref().unwrap_or_default()),
     ];
     Row { key: key.to_owned(), cells }
+}
+
+/// Returns the severity of a status, which is absent if the client has disconnected.
+fn severity(status: Option<u16>) -> Level {
+    match status {
+        Some(500..) | None => Level::Error,
+        Some(400..) => Level::Warning,
+        _ => Level::Normal,
+    }
 }
 
 /// Returns the time of `2026-01-31T12:34:56.789012Z` without the date and with milliseconds.

@@ -78,24 +78,27 @@ impl State {
     }
 
     /// Handles a key in the confirmation dialog.
-    pub(super) fn handle_confirmation_key(&mut self, key: KeyCode, change: Change) {
+    pub(super) fn handle_confirmation_key(&mut self, key: KeyCode) {
+        let Mode::Confirm(change) = &self.mode else { return };
         match key {
             // A drain can only be confirmed when its forecast is shown.
-            KeyCode::Char('y' | 'Y') if change.told == Told::Drain && self.forecast(&change).is_none() => {}
-            KeyCode::Char('y' | 'Y') => {
-                self.mode = Mode::Rows;
-                if let Some(reason) = self.obstacle() {
-                    self.notice = Some((reason, Level::Warning));
-                    return;
-                }
-                self.notice =
-                    Some((format!("{}: sent to {}", change.told.label(), change.names()), Level::Normal));
-                self.commands.push(Command::Tell(change.told, change.targets));
-                self.table_mut().marked.clear();
-            }
+            KeyCode::Char('y' | 'Y') if change.told == Told::Drain && self.forecast(change).is_none() => {}
+            KeyCode::Char('y' | 'Y') => self.confirm(),
             KeyCode::Esc | KeyCode::Char('n' | 'N' | 'q') => self.mode = Mode::Rows,
             _ => {}
         }
+    }
+
+    /// Closes the confirmation dialog, and sends its command if that is still possible.
+    fn confirm(&mut self) {
+        let Mode::Confirm(change) = std::mem::replace(&mut self.mode, Mode::Rows) else { return };
+        if let Some(reason) = self.obstacle() {
+            self.notice = Some((reason, Level::Warning));
+            return;
+        }
+        self.notice = Some((format!("{}: sent to {}", change.told.label(), change.names()), Level::Normal));
+        self.commands.push(Command::Tell(change.told, change.targets));
+        self.table_mut().marked.clear();
     }
 }
 

@@ -54,6 +54,12 @@ impl Table {
         rows
     }
 
+    /// Sorts by a column, or reverses the order if the rows are sorted by it.
+    pub(super) fn sort_by(&mut self, column: usize) {
+        self.is_reversed = self.sorted_by == Some(column) && !self.is_reversed;
+        self.sorted_by = Some(column);
+    }
+
     /// Returns the position of the selected row.
     pub fn selected(&self, rows: &[Row]) -> usize {
         let selected = self.selected.as_ref();

@@ -1,12 +1,14 @@
 //! Reactions of the state to keys and responses.
 
+use ratatui::crossterm::event::KeyCode;
 use serde_json::json;
 
 use super::*;
 use crate::fleet::DrainResult;
 use crate::view::testing;
+use crate::wanted::Told;
 
-fn press(state: &mut State, keys: &str) -> ControlFlow<()> {
+pub(super) fn press(state: &mut State, keys: &str) -> ControlFlow<()> {
     let code = |key| match key {
         '\n' => KeyCode::Enter,
         '\t' => KeyCode::Tab,
@@ -17,7 +19,7 @@ fn press(state: &mut State, keys: &str) -> ControlFlow<()> {
     keys.chars().try_for_each(|key| state.handle(Event::Key(code(key).into()), Duration::ZERO))
 }
 
-fn keys(state: &State) -> Vec<String> {
+pub(super) fn keys(state: &State) -> Vec<String> {
     state.rows().into_iter().map(|row| row.key).collect()
 }
 

@@ -44,6 +44,24 @@ impl RowLayout {
         let first = selected.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
         Self { rows, titles, widths, inner, selected, first }
     }
+
+    /// Returns the titles and the visible rows as a widget.
+    fn table(&self, state: &State) -> Table<'_> {
+        let titles = self.titles.iter().zip(&self.widths).map(|(title, width)| cut(title, *width));
+        let visible = usize::from(self.inner.height.saturating_sub(1));
+        let shown = self.rows.iter().skip(self.first).take(visible).map(|row| self.row(state, row));
+        Table::new(shown, self.widths.iter().map(|width| Constraint::Length(*width)))
+            .header(widgets::Row::new(titles).style(state.theme.title()))
+            .row_highlight_style(Modifier::REVERSED)
+    }
+
+    fn row<'r>(&self, state: &State, row: &'r Row) -> widgets::Row<'r> {
+        let is_marked = state.table().marked.contains(&row.key);
+        let cells = row.cells.iter().zip(&self.widths).enumerate();
+        widgets::Row::new(
+            cells.map(|(at, (cell, width))| draw_cell(state, cell, *width, is_marked && at == 0)),
+        )
+    }
 }
 
 /// Returns the part at a position of a terminal with this size.
@@ -68,8 +86,18 @@ pub fn hit(state: &State, size: Size, (column, line): (u16, u16)) -> Option<Hit>
 
 /// Draws the rows with their titles, or why there are none.
 pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
+    let layout = RowLayout::of(state, area);
+    let block = Block::bordered().title(frame_title(state, &layout.rows));
+    if layout.rows.is_empty() {
+        return frame.render_widget(Paragraph::new(why_empty(state)).block(block), area);
+    }
+    let mut selection = TableState::default().with_selected(Some(layout.selected - layout.first));
+    frame.render_stateful_widget(layout.table(state).block(block), area, &mut selection);
+}
+
+/// Returns the name of the screen, with its filters and the numbers of its rows and marks.
+fn frame_title(state: &State, rows: &[Row]) -> String {
     let (screen, table) = (state.screen(), state.table());
-    let RowLayout { rows, titles, widths, inner, selected, first } = RowLayout::of(state, area);
     let filter = table.filter.text();
     let filter = if filter.is_empty() { String::new() } else { format!(" /{filter}") };
     let wanted = if screen.name == "requests" { state.request_filter().to_string() } else { String::new() };
@@ -78,32 +106,7 @@ pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
         0 => String::new(),
         marked => format!(", {marked} marked"),
     };
-    let block = Block::bordered().title(format!(" {}{wanted} {title}{marked}{filter} ", screen.name));
-    if rows.is_empty() {
-        return frame.render_widget(Paragraph::new(why_empty(state)).block(block), area);
-    }
-    let titles = titles.iter().zip(&widths).map(|(title, width)| cut(title, *width));
-    // Only rows that are visible are drawn.
-    let visible = usize::from(inner.height.saturating_sub(1));
-    let shown = rows.iter().skip(first).take(visible).map(|row| {
-        let is_marked = table.marked.contains(&row.key);
-        let cells = row
-            .cells
-            .iter()
-            .zip(&widths)
-            .enumerate()
-            .map(|(at, (cell, width))| draw_cell(state, cell, *width, is_marked && at == 0));
-        widgets::Row::new(cells)
-    });
-    let drawn = Table::new(shown, widths.iter().map(|width| Constraint::Length(*width)))
-        .header(widgets::Row::new(titles).style(state.theme.title()))
-        .row_highlight_style(Modifier::REVERSED)
-        .block(block);
-    frame.render_stateful_widget(
-        drawn,
-        area,
-        &mut TableState::default().with_selected(Some(selected - first)),
-    );
+    format!(" {}{wanted} {title}{marked}{filter} ", screen.name)
 }
 
 fn why_empty(state: &State) -> &'static str {

@@ -28,8 +28,10 @@ pub fn as_svg(state: &State, size: (u16, u16)) -> String {
          <rect width=\"100%\" height=\"100%\" fill=\"{BACKGROUND}\"/>\n"
     );
     for (line, cells) in lines(&buffer).enumerate() {
-        for (column, run) in runs(cells) {
-            write_run(&mut svg, (column as f32 * CELL_WIDTH, line as f32 * CELL_HEIGHT), run);
+        for (column, cells) in runs(cells) {
+            let run = Run { x: column as f32 * CELL_WIDTH, y: line as f32 * CELL_HEIGHT, cells };
+            run.write_background(&mut svg);
+            run.write_words(&mut svg);
         }
     }
     svg.push_str("</svg>\n");
@@ -59,32 +61,48 @@ fn runs(cells: &[Cell]) -> impl Iterator<Item = (usize, &[Cell])> {
     })
 }
 
-fn write_run(svg: &mut String, (x, y): (f32, f32), run: &[Cell]) {
-    let style = &run[0];
-    let (mut front, mut back) = (hex(style.fg, FOREGROUND), hex(style.bg, BACKGROUND));
-    if style.modifier.contains(Modifier::REVERSED) {
-        std::mem::swap(&mut front, &mut back);
+/// Adjacent cells of a line that have the same style.
+struct Run<'r> {
+    x: f32,
+    y: f32,
+    cells: &'r [Cell],
+}
+
+impl Run<'_> {
+    /// Returns the colours of the text and of the background.
+    fn colours(&self) -> (&'static str, &'static str) {
+        let style = &self.cells[0];
+        let (front, back) = (hex(style.fg, FOREGROUND), hex(style.bg, BACKGROUND));
+        if style.modifier.contains(Modifier::REVERSED) { (back, front) } else { (front, back) }
     }
-    let width = run.len() as f32 * CELL_WIDTH;
-    if back != BACKGROUND {
-        let _ = writeln!(
-            svg,
-            "<rect x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"{CELL_HEIGHT}\" fill=\"{back}\"/>"
-        );
-    }
-    let bold = if style.modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
-    // Each word has its own position, so that a font of another width does not shift the columns.
-    let (mut column, baseline) = (0, y + BASELINE);
-    for word in run.chunk_by(|a, b| (a.symbol() == " ") == (b.symbol() == " ")) {
-        let text: String = word.iter().map(Cell::symbol).collect();
-        let (x, width) = (x + column as f32 * CELL_WIDTH, word.len() as f32 * CELL_WIDTH);
-        column += word.len();
-        if !text.trim().is_empty() {
-            let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+
+    fn write_background(&self, svg: &mut String) {
+        let (Self { x, y, cells }, (_, back)) = (self, self.colours());
+        let width = cells.len() as f32 * CELL_WIDTH;
+        if back != BACKGROUND {
             let _ = writeln!(
                 svg,
-                "<text x=\"{x:.1}\" y=\"{baseline}\" fill=\"{front}\"{bold} textLength=\"{width:.1}\">{text}</text>"
+                "<rect x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"{CELL_HEIGHT}\" fill=\"{back}\"/>"
             );
+        }
+    }
+
+    fn write_words(&self, svg: &mut String) {
+        let (Self { x, y, cells }, (front, _)) = (self, self.colours());
+        let bold = if cells[0].modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
+        // Each word has its own position, so that a font of another width does not shift the columns.
+        let (mut column, baseline) = (0, y + BASELINE);
+        for word in cells.chunk_by(|a, b| (a.symbol() == " ") == (b.symbol() == " ")) {
+            let text: String = word.iter().map(Cell::symbol).collect();
+            let (x, width) = (x + column as f32 * CELL_WIDTH, word.len() as f32 * CELL_WIDTH);
+            column += word.len();
+            if !text.trim().is_empty() {
+                let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+                let _ = writeln!(
+                    svg,
+                    "<text x=\"{x:.1}\" y=\"{baseline}\" fill=\"{front}\"{bold} textLength=\"{width:.1}\">{text}</text>"
+                );
+            }
         }
     }
 }

@@ -1,0 +1,95 @@
+//! Replays a recording in the terminal, under the control of the operator.
+
+use std::io;
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::time::Duration;
+
+use ratatui::crossterm::event::KeyEvent;
+use tokio::time::interval;
+
+use super::terminal::Screen;
+use super::{FRAME_INTERVAL, stopped};
+use crate::keys::{self, Action};
+use crate::recording::Player;
+use crate::state::{Event, Mode, State};
+
+/// Plays a recording until the operator quits.
+pub(super) async fn replay(state: State, player: Player) -> io::Result<()> {
+    let mut stop = pin!(stopped()?);
+    let mut screen = Screen::open()?;
+    let (mut ticks, mut playback) = (interval(FRAME_INTERVAL), Playback::new(state, player));
+    loop {
+        tokio::select! {
+            () = &mut stop => return Ok(()),
+            _ = ticks.tick() => playback.next_frame(),
+            input = screen.next() => if playback.handle(screen.event(input, &playback.state)).is_break() {
+                return Ok(());
+            },
+        }
+        playback.show_progress();
+        screen.draw(&playback.state)?;
+    }
+}
+
+/// A recording with the state that it has produced so far.
+struct Playback {
+    state: State,
+    player: Player,
+    is_playing: bool,
+}
+
+impl Playback {
+    fn new(mut state: State, mut player: Player) -> Self {
+        state.read_only = Some("a recording cannot be changed");
+        player.jump(Duration::ZERO, &mut state);
+        let mut playback = Self { state, player, is_playing: true };
+        playback.show_progress();
+        playback
+    }
+
+    fn next_frame(&mut self) {
+        if self.is_playing && !self.player.has_ended() {
+            self.player.jump(self.player.time() + FRAME_INTERVAL, &mut self.state);
+        }
+    }
+
+    /// Handles an event of the terminal. Returns `Break` if the operator quits.
+    fn handle(&mut self, event: Event) -> ControlFlow<()> {
+        let is_typing = matches!(self.state.mode, Mode::Prompt(..));
+        match event {
+            Event::Key(key) if !is_typing && self.control(key) => ControlFlow::Continue(()),
+            event => self.state.handle(event, self.state.now),
+        }
+    }
+
+    /// Handles a playback key. Returns whether the key is one.
+    fn control(&mut self, key: KeyEvent) -> bool {
+        let Some(action) = keys::action(key) else { return false };
+        let Self { state, player, is_playing } = self;
+        match action {
+            Action::Pause => *is_playing = !*is_playing,
+            Action::StepForward => player.step(state),
+            Action::StepBack => player.step_back(state),
+            Action::JumpForward => player.jump(player.time() + JUMP, state),
+            Action::JumpBack => player.jump(player.time().saturating_sub(JUMP), state),
+            _ => return false,
+        }
+        if matches!(action, Action::StepForward | Action::StepBack) {
+            *is_playing = false;
+        }
+        true
+    }
+
+    fn show_progress(&mut self) {
+        let how = match (self.player.has_ended(), self.is_playing) {
+            (true, _) => ", ended",
+            (false, true) => "",
+            (false, false) => ", paused",
+        };
+        let (now, length) = (self.state.now.as_secs_f64(), self.player.length().as_secs_f64());
+        self.state.replay = Some(format!("recording: {now:.1} of {length:.1} s{how}"));
+    }
+}
+
+const JUMP: Duration = Duration::from_secs(10);

@@ -1,0 +1,87 @@
+//! Loads the data of one screen, and prints it.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use graticule_node_api::connection_advice;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::channels;
+use crate::connection::{self, Access};
+use crate::options::Options;
+use crate::state::{Event, Link, State};
+use crate::view;
+use crate::wanted::Subscriptions;
+
+/// Updates the state until the data of its screen has arrived. Returns an error message if it does not.
+pub(super) async fn load(state: &mut State, access: Access) -> Result<(), String> {
+    let (mut channels, ends) = channels(state);
+    let addresses = access.addresses.len();
+    let mut loader = Loader { state, events: &mut channels.events };
+    let complete = async {
+        tokio::select! { () = loader.run(addresses) => Ok(()), ended = connection::run(access, ends) => ended }
+    };
+    let is_late = timeout(SNAPSHOT_TIMEOUT, complete).await.ok().transpose()?.is_none();
+    match &state.link {
+        Link::Lost(address, error) => {
+            let advice = connection_advice(error).map(|advice| format!("; {advice}")).unwrap_or_default();
+            Err(format!("no connection to {address}: {error}{advice}"))
+        }
+        _ if is_late => Err("the admin API did not answer in time".to_owned()),
+        Link::Connecting | Link::Connected(_) => Ok(()),
+    }
+}
+
+/// Applies the events of a connection to a state.
+struct Loader<'l> {
+    state: &'l mut State,
+    events: &'l mut mpsc::Receiver<Event>,
+}
+
+impl Loader<'_> {
+    /// Returns when the screen is complete, or when the connection has failed `tries` times.
+    async fn run(&mut self, mut tries: usize) {
+        while !is_complete(self.state) {
+            let Some(event) = self.events.recv().await else { return };
+            tries -= usize::from(matches!(event, Event::Link(Link::Lost(..))));
+            let _ = self.state.handle(event, Duration::ZERO);
+            // Every address has failed, so waiting for the timeout is useless.
+            if tries == 0 {
+                return;
+            }
+        }
+        // Rates are known after two samples of each node.
+        let _ = timeout(SETTLING_TIME, self.apply_all()).await;
+    }
+
+    async fn apply_all(&mut self) {
+        while let Some(event) = self.events.recv().await {
+            let _ = self.state.handle(event, Duration::ZERO);
+        }
+    }
+}
+
+/// Returns whether all data that the current screen needs has arrived.
+fn is_complete(state: &State) -> bool {
+    let Subscriptions { lists, why, .. } = state.wanted();
+    state.fleet.health.is_some()
+        && lists.iter().all(|list| state.fleet.updated(*list).is_some())
+        && (why.is_none() || state.fleet.why.is_some())
+}
+
+/// Prints the current screen as text or as an image.
+pub(super) fn print(state: &State, options: &Options) -> Result<(), String> {
+    let draw = if options.svg { view::as_svg } else { view::as_text };
+    let text = draw(state, options.size);
+    match io::stdout().write_all(text.as_bytes()) {
+        // A reader such as `head` may close the pipe early.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(format!("cannot print the screen: {error}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
+const SETTLING_TIME: Duration = Duration::from_millis(1_500);

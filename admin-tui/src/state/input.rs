@@ -1,0 +1,105 @@
+//! Performs the actions that keys trigger.
+
+use std::ops::ControlFlow;
+
+use ratatui::crossterm::event::KeyEvent;
+
+use super::table::Step;
+use super::{Mode, Prompt, State};
+use crate::filter::Filter;
+use crate::keys::{self, Action};
+use crate::wanted::Told;
+
+impl State {
+    /// Handles a key according to the mode. Returns `Break` if the operator quits.
+    pub(super) fn handle_key(&mut self, key: KeyEvent) -> ControlFlow<()> {
+        self.notice = None;
+        match (&self.mode, keys::action(key)) {
+            (Mode::Prompt(..), _) => self.handle_prompt_key(key),
+            (Mode::Confirm(_), _) => self.handle_confirmation_key(key.code),
+            (_, Some(action)) => return self.perform(action),
+            (_, None) => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn perform(&mut self, action: Action) -> ControlFlow<()> {
+        match action {
+            Action::Quit => return ControlFlow::Break(()),
+            Action::Back => self.go_back(),
+            Action::Open => self.open(),
+            Action::Go => self.mode = Mode::Prompt(Prompt::Screen, String::new()),
+            Action::Filter => self.mode = Mode::Prompt(Prompt::Filter, self.table().filter.text().to_owned()),
+            Action::Help => self.mode = Mode::Help,
+            Action::Pause => self.toggle_pause(),
+            Action::SortNext => self.sort_by_next_column(),
+            Action::Reverse => self.table_mut().is_reversed ^= true,
+            Action::Mark => self.mark(),
+            Action::Up => self.step(Step::Back(1)),
+            Action::Down => self.step(Step::On(1)),
+            Action::PageUp => self.step(Step::Back(self.page())),
+            Action::PageDown => self.step(Step::On(self.page())),
+            Action::First => self.step(Step::To(0)),
+            Action::Last => self.step(Step::To(usize::MAX)),
+            Action::Drain => self.open_confirmation(Told::Drain),
+            Action::Undrain => self.open_confirmation(Told::Undrain),
+            // During a replay, the event loop has already handled these keys.
+            Action::StepForward | Action::StepBack | Action::JumpForward | Action::JumpBack => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn toggle_pause(&mut self) {
+        self.paused = if self.is_paused() { None } else { Some(Box::new(self.fleet.clone())) };
+    }
+
+    /// Sorts by the next column. After the last one, the rows have their original order.
+    fn sort_by_next_column(&mut self) {
+        let columns = (self.screen().columns)(self.shown()).len();
+        let next = self.table().sorted_by.map_or(0, |column| column + 1);
+        self.table_mut().sorted_by = (next < columns).then_some(next);
+    }
+
+    fn go_back(&mut self) {
+        if self.mode != Mode::Rows {
+            self.mode = Mode::Rows;
+        } else if !self.table().filter.text().is_empty() {
+            self.table_mut().filter = Filter::default();
+        } else if !self.table().marked.is_empty() {
+            self.table_mut().marked.clear();
+        } else if let Some(screen) = self.history.pop() {
+            self.screen = screen;
+        }
+    }
+
+    fn open(&mut self) {
+        let rows = self.rows();
+        if let Some(row) = rows.get(self.table().selected(&rows)).filter(|_| self.mode == Mode::Rows) {
+            self.mode = Mode::Detail(row.key.clone(), 0);
+        }
+    }
+
+    fn mark(&mut self) {
+        let rows = self.rows();
+        self.table_mut().mark(&rows);
+    }
+
+    /// Scrolls the details if they are open; otherwise moves the selection.
+    pub(super) fn step(&mut self, step: Step) {
+        if let Mode::Detail(_, first) = &mut self.mode {
+            *first = step.from(usize::from(*first)).min(DETAIL_LINES_MAX) as u16;
+            return;
+        }
+        let rows = self.rows();
+        self.table_mut().step(step, &rows);
+    }
+
+    /// Returns the number of rows on a page.
+    fn page(&self) -> usize {
+        usize::from(self.lines.saturating_sub(LINES_AROUND_ROWS)).max(1)
+    }
+}
+
+/// The header, the footer, the frame of the rows and their titles.
+const LINES_AROUND_ROWS: u16 = 6;
+const DETAIL_LINES_MAX: usize = 10_000;
