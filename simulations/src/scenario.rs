@@ -12,13 +12,16 @@ use graticule_node_core::document::{Diagnostic, Source};
 
 use crate::plan::FleetPlan;
 
+mod arrivals;
 mod caller;
+mod changes;
 mod context;
 mod documents;
 mod fault;
 mod fleet;
 mod form;
 mod gate;
+mod impairment;
 mod issuer;
 mod load;
 mod objective;
@@ -30,11 +33,13 @@ mod table;
 mod timed_fault;
 mod values;
 
+pub use arrivals::Arrivals;
 pub use caller::{Caller, Shows};
-pub use fault::{BackendFault, Checks, DiskFate, Fault, GeoFault, LinkImpairment};
+pub use fault::{DiskFate, Fault, GeoFault};
 pub use gate::{Access, Consumer, Gate, Networks, Requirement, Route};
+pub use impairment::{BackendFault, Checks, LinkImpairment};
 pub use issuer::IssuerFault;
-pub use load::{Arrivals, Load};
+pub use load::Load;
 pub(crate) use load::{MARK, marked};
 pub use objective::{Demand, Objective};
 pub use read::schema;

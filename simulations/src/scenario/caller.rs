@@ -60,34 +60,73 @@ impl Scenario {
 
 /// Reports keys of a load that do not fit the documents of its tenant.
 pub(super) fn check(context: &Context<'_>, scenario: &Scenario, load: &Load) {
-    let location = |key| context.location(&["load", &load.name, key]);
-    let error = |key, message: &str, help: &str| context.diagnostics.error_with(location(key), message, help);
-    let path = load.path.split('?').next().unwrap_or_default();
-    if scenario.has_gate(&load.tenant) && !is_plain(path) {
-        error("path", "a tenant with request policies needs a plain path such as `/orders/7`", PLAIN_HELP);
+    let check = LoadCheck { context, scenario, load };
+    check.path();
+    match &load.caller.consumer {
+        Some(name) => check.consumer(name),
+        None => check.anonymous(),
     }
-    let Caller { consumer: name, shows, key, scopes } = &load.caller;
-    let Some(name) = name else {
+}
+
+/// A load that is compared with the documents of its tenant.
+struct LoadCheck<'c> {
+    context: &'c Context<'c>,
+    scenario: &'c Scenario,
+    load: &'c Load,
+}
+
+impl LoadCheck<'_> {
+    fn path(&self) {
+        let path = self.load.path.split('?').next().unwrap_or_default();
+        if self.scenario.has_gate(&self.load.tenant) && !is_plain(path) {
+            self.error(
+                "path",
+                "a tenant with request policies needs a plain path such as `/orders/7`",
+                PLAIN_HELP,
+            );
+        }
+    }
+
+    fn anonymous(&self) {
+        let Caller { shows, key, scopes, .. } = &self.load.caller;
         if key.is_some() || !scopes.is_empty() || matches!(shows, Shows::Expired | Shows::Forged) {
-            error("consumer", "these credentials belong to no consumer", "add `consumer`");
+            self.error("consumer", "these credentials belong to no consumer", "add `consumer`");
         }
-        return;
-    };
-    match scenario.consumer_of(load).map(|consumer| consumer.issuer.is_some()) {
-        // The errors of the tenant have been reported.
-        None if !scenario.rules.contains_key(&load.tenant) => {}
-        None => {
-            let message = format!("no document of `{}` has the consumer `{name}`", load.tenant);
-            error("consumer", &message, &format!("add `[tenants.{}.consumers.{name}]`", load.tenant));
+    }
+
+    fn consumer(&self, name: &str) {
+        let Load { tenant, caller: Caller { shows, key, scopes, .. }, .. } = self.load;
+        match self.scenario.consumer_of(self.load).map(|consumer| consumer.issuer.is_some()) {
+            // The errors of the tenant have been reported.
+            None if !self.scenario.rules.contains_key(tenant) => {}
+            None => {
+                let message = format!("no document of `{tenant}` has the consumer `{name}`");
+                self.error("consumer", &message, &format!("add `[tenants.{tenant}.consumers.{name}]`"));
+            }
+            Some(true) if key.is_some() => {
+                self.error("key", "this consumer has tokens, not API keys", "remove `key`");
+            }
+            Some(false) if !scopes.is_empty() => {
+                self.error(
+                    "scopes",
+                    "API keys have the scopes of their consumer",
+                    "move `scopes` to the consumer",
+                );
+            }
+            Some(false) if *shows == Shows::Expired => {
+                self.error(
+                    "shows",
+                    "API keys do not expire",
+                    "remove the key with a fault of the kind `document`",
+                );
+            }
+            Some(_) => {}
         }
-        Some(true) if key.is_some() => error("key", "this consumer has tokens, not API keys", "remove `key`"),
-        Some(false) if !scopes.is_empty() => {
-            error("scopes", "API keys have the scopes of their consumer", "move `scopes` to the consumer");
-        }
-        Some(false) if *shows == Shows::Expired => {
-            error("shows", "API keys do not expire", "remove the key with a fault of the kind `document`");
-        }
-        Some(_) => {}
+    }
+
+    fn error(&self, key: &str, message: &str, help: &str) {
+        let location = self.context.location(&["load", &self.load.name, key]);
+        self.context.diagnostics.error_with(location, message, help);
     }
 }
 

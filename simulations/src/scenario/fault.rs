@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use graticule_node_core::document::reading::{Located, Node};
-
-use super::context::{Context, entry};
-use super::form::{Flat, Form, table};
+use super::changes::{changed_rules, check_history, replaced_rules};
+use super::form::{Flat, Form};
+use super::impairment::{BackendFault, LinkImpairment, backend_fault, impairment};
 use super::issuer::issuer_fault;
-use super::table::{Table, Written, written};
-use super::values::{boolean, integer, list, name_in, one_of, share, span};
-use super::{Gate, IssuerFault, Rules, documents, select};
+use super::table::written;
+use super::values::{boolean, integer, list, name_in, one_of, span};
+use super::{IssuerFault, Rules, select};
 
 written! {
     /// A fault. Selectors are resolved to single nodes.
@@ -139,49 +138,6 @@ pub enum DiskFate {
     Lost,
 }
 
-written! {
-    /// The effects of a fault on the packets of a link.
-    #[derive(Debug, Clone, Copy, PartialEq, Default)]
-    pub struct LinkImpairment {
-        /// Additional latency of every packet.
-        pub latency: Duration = span().optional(),
-        /// Maximum random latency in addition, uniformly distributed.
-        pub jitter: Duration = span().optional(),
-        /// The share of packets that are lost.
-        pub loss: f64 = share().optional(),
-        /// The share of datagrams that arrive twice.
-        pub duplicates: f64 = share().optional(),
-        /// The share of datagrams that are held back until later ones have overtaken them.
-        pub reordered: f64 = share().optional(),
-        /// Bandwidth in bytes per second; unlimited if absent.
-        pub bytes_per_second: Option<u64> = integer::<u64>(1_000..=1_000_000_000_000).optional(),
-    }
-}
-
-written! {
-    /// The effects of a fault on backends.
-    #[derive(Debug, Clone, Copy, PartialEq)]
-    pub struct BackendFault {
-        /// Additional response time.
-        pub latency: Duration = span().optional(),
-        /// The share of requests that fail with status 500.
-        pub errors: f64 = share().optional(),
-        /// Whether the backends refuse every connection.
-        pub down: bool = boolean().optional(),
-        /// Whether health checks are affected like requests or always succeed.
-        pub checks: Checks = one_of(CHECKS).or("as-requests"),
-    }
-}
-
-/// The effect of a backend fault on health checks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Checks {
-    /// Health checks succeed immediately.
-    Healthy,
-    /// Health checks are affected like requests.
-    AsRequests,
-}
-
 /// The replacement of a node's geo database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GeoFault {
@@ -255,87 +211,8 @@ fn groups() -> Form<Vec<Vec<String>>> {
     })
 }
 
-fn impairment(table: &mut Table<'_>) -> Option<LinkImpairment> {
-    let impairment = LinkImpairment::visit(table)?;
-    if impairment == LinkImpairment::default() {
-        let help = "add `loss = 0.2`, or another of its keys";
-        table.source?.0.diagnostics.error_with(table.location(), "a link without a fault", help);
-    }
-    Some(impairment)
-}
-
-fn backend_fault(table: &mut Table<'_>) -> Option<BackendFault> {
-    let fault = BackendFault::visit(table)?;
-    let (Context { diagnostics, .. }, node) = table.source?;
-    if fault.down && fault.checks == Checks::Healthy {
-        diagnostics.error(node.location, "backends that refuse every connection refuse those of checks too");
-    }
-    if let Some(tenant) = entry(node, "tenant").filter(|_| fault.down) {
-        diagnostics.error_with(
-            tenant.node.location,
-            "a backend refuses connections before it knows the tenant of a request",
-            "leave out `tenant`, or use `errors` or `latency` in place of `down`",
-        );
-    }
-    Some(fault)
-}
-
-written! {
-    /// The keys that a new document changes.
-    struct Changes {
-        /// The new residency rules; those of the tenant if absent.
-        residency: Option<Rules> = table::<Rules>().optional(),
-        /// The new request policies.
-        gate: Gate = Flat(Gate::visit),
-    }
-}
-
-/// Reads the rules of a changed file, which nodes with a history do not have.
-fn replaced_rules(table: &mut Table<'_>) -> Option<Rules> {
-    let changes = Changes::visit(table)?;
-    let (context, fault) = table.source?;
-    if changes.residency.is_none() && changes.gate.is_empty() {
-        let help = "add `residency = { allow = [\"set:EU\"] }`, `access`, or another request policy";
-        context.diagnostics.error_with(fault.location, "the new document changes nothing", help);
-    }
-    if context.fleet.history_voters > 0 {
-        let message = "nodes of a fleet with a history have no files of documents";
-        context.diagnostics.error_with(fault.location, message, "use the kind `publish`");
-    }
-    changes.apply(context, fault)
-}
-
-fn changed_rules(table: &mut Table<'_>) -> Option<Rules> {
-    let changes = Changes::visit(table)?;
-    let (context, fault) = table.source?;
-    changes.apply(context, fault)
-}
-
-impl Changes {
-    /// Returns the rules of the fault's tenant with these changes, and reports errors that nodes would
-    /// find in its document.
-    fn apply(self, context: &Context<'_>, fault: &Node) -> Option<Rules> {
-        let tenant = context.fleet.tenant(entry(fault, "tenant")?.node.as_text()?)?;
-        let first = context.rules.get(&tenant.id)?;
-        let rules =
-            Rules { gate: self.gate.or(&first.gate), ..self.residency.unwrap_or_else(|| first.clone()) };
-        if rules != *first {
-            documents::tenant(context, fault, &rules.applied_to(tenant));
-        }
-        Some(rules)
-    }
-}
-
-fn check_history(context: &Context<'_>, fault: &Node, _tenant: &Located<String>) {
-    if context.fleet.history_voters == 0 {
-        let help = "add `history = { voters = 1 }` to `[fleet]`, or use the kind `document`";
-        context.diagnostics.error_with(fault.location, "the fleet has no history of documents", help);
-    }
-}
-
 const DISKS: &[(&str, DiskFate)] = &[("kept", DiskFate::Kept), ("lost", DiskFate::Lost)];
 const BACKENDS: &[(&str, bool)] = &[("reachable", true), ("unreachable", false)];
-const CHECKS: &[(&str, Checks)] = &[("healthy", Checks::Healthy), ("as-requests", Checks::AsRequests)];
 const GEO: &[(&str, GeoFault)] = &[
     ("garbage", GeoFault::Garbage),
     ("truncated", GeoFault::Truncated),

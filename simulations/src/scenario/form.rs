@@ -189,22 +189,27 @@ impl Kind {
             table.describe_kinds::<K>();
             return None;
         }
+        let kind = self.form::<K>();
+        let kind = kind.required(format!("\"{}\"", K::KINDS[0].0)).visit(table, "kind", "")?;
+        table.kind = Some(kind.value);
+        K::visit(kind.value, table).map(|value| Located { value, location: kind.location })
+    }
+
+    /// Returns the form of the key `kind`, which is the name of one of the kinds.
+    fn form<K: Kinds>(self) -> Form<&'static str> {
         let names = || K::KINDS.iter().map(|(name, _)| *name);
         let text = Form::new(
             || json!({ "type": "string" }),
             |context, node| reading::text(context.diagnostics, node),
         );
-        let kind = text.then(move |context, node, written| {
+        text.then(move |context, node, written| {
             let known = names().find(|name| *name == written);
             if known.is_none() {
                 let what = format!("kind of {}", self.0);
                 context.diagnostics.unknown(node.location, &what, &written, names());
             }
             known
-        });
-        let kind = kind.required(format!("\"{}\"", K::KINDS[0].0)).visit(table, "kind", "")?;
-        table.kind = Some(kind.value);
-        K::visit(kind.value, table).map(|value| Located { value, location: kind.location })
+        })
     }
 }
 

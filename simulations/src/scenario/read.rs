@@ -1,6 +1,7 @@
 //! The parser for scenario files, and their JSON schema.
 
 use std::collections::BTreeSet;
+use std::mem::take;
 use std::time::Duration;
 
 use graticule_node_core::document::reading::{Diagnostics, Location, Node};
@@ -8,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::context::Context;
 use super::fleet::{FleetSettings, regions, tenant};
-use super::form::{Later, TABLES_MAX, named, table, tables};
+use super::form::{Field, Flat, Later, TABLES_MAX, named, table, tables};
 use super::issuer::issuers;
 use super::load::load;
 use super::table::written;
@@ -19,6 +20,22 @@ use crate::plan::{IssuerPlan, RegionPlan, TenantPlan};
 written! {
     /// The keys of a scenario. Those that refer to others are read after them.
     struct Keys {
+        /// The description and the length of the scenario.
+        header: HeaderKeys = Flat(HeaderKeys::visit),
+        /// The fleet that it runs in.
+        fleet: FleetKeys = Flat(FleetKeys::visit),
+        /// The requests that clients send.
+        load: Later<Vec<Load>> = named(load).optional().later(),
+        /// The faults that occur.
+        fault: Later<Vec<TimedFault>> = tables::<TimedFault>("fault", TABLES_MAX).optional().later(),
+        /// The objectives to meet.
+        objective: Later<Vec<Objective>> = tables::<Objective>("objective", TABLES_MAX).optional().later(),
+    }
+}
+
+written! {
+    /// The keys that describe the scenario as a whole.
+    struct HeaderKeys {
         /// A one-line summary.
         title: Later<String> = text().required("\"A region is lost\"").later(),
         /// What the scenario demonstrates.
@@ -32,6 +49,12 @@ written! {
         // reaches all within 2 s. The minimum is the interval at which nodes check for changed
         // documents.
         convergence: Later<Duration> = time(SECOND..=Duration::from_hours(1)).or("20s").later(),
+    }
+}
+
+written! {
+    /// The keys that describe the fleet.
+    struct FleetKeys {
         /// The settings of all nodes.
         fleet: Later<Option<FleetSettings>> = table::<FleetSettings>().optional().later(),
         /// The regions, with their nodes and backends.
@@ -44,13 +67,16 @@ written! {
         tenants: Later<Vec<(TenantPlan, Rules)>> = named(tenant)
             .required("{ berlin = { pools = [\"region:eu-central\"], residency = { allow = [\"set:EU\"] } } }")
             .later(),
-        /// The requests that clients send.
-        load: Later<Vec<Load>> = named(load).optional().later(),
-        /// The faults that occur.
-        fault: Later<Vec<TimedFault>> = tables::<TimedFault>("fault", TABLES_MAX).optional().later(),
-        /// The objectives to meet.
-        objective: Later<Vec<Objective>> = tables::<Objective>("objective", TABLES_MAX).optional().later(),
     }
+}
+
+/// The values of [`HeaderKeys`].
+struct Header {
+    title: Field<String>,
+    about: Field<String>,
+    seed: Field<u64>,
+    duration: Field<Duration>,
+    convergence: Field<Duration>,
 }
 
 /// Returns the JSON schema of scenario files, for editors.
@@ -67,29 +93,15 @@ pub fn schema() -> Json {
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node, name: &str) -> Option<Scenario> {
     let mut context = Context::new(diagnostics, node);
     let keys = (table::<Keys>().read)(&context, node)?;
-    let (title, about, seed) =
-        (keys.title.read(&context), keys.about.read(&context), keys.seed.read(&context));
-    let (duration, convergence) = (keys.duration.read(&context), keys.convergence.read(&context));
-    context.duration = duration.as_ref().map_or(context.duration, |at| at.value);
-    if let Some(settings) = keys.fleet.read(&context).and_then(|at| at.value) {
-        settings.apply(&mut context.fleet);
-    }
-    if let Some(regions) = keys.regions.read(&context) {
-        (context.fleet.regions, context.broken) = regions.value;
-        context.document = if context.broken.is_empty() { documents::fleet(&context) } else { None };
-        check_voters(&context);
-    }
-    context.fleet.issuers = keys.issuers.read(&context).map(|at| at.value).unwrap_or_default();
-    for (tenant, rules) in keys.tenants.read(&context).map(|at| at.value).unwrap_or_default() {
-        context.rules.insert(tenant.id.clone(), rules);
-        context.fleet.tenants.push(tenant);
-    }
+    let Header { title, about, seed, duration, convergence } = keys.header.read(&mut context);
+    keys.fleet.read(&mut context);
     context.loads = keys.load.read(&context).map(|at| at.value).unwrap_or_default();
     let mut faults = keys.fault.read(&context).map(|at| at.value).unwrap_or_default();
     faults.sort_by_key(|fault| fault.at);
     let objectives = keys.objective.read(&context);
     let duration = duration?;
-    refuse_too_much(&context, &faults)?;
+    limit_occurrences(&context, &faults)?;
+    limit_loads(&context)?;
     let scenario = Scenario {
         name: name.to_owned(),
         title: title?.value,
@@ -100,14 +112,48 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node, name: &str) -> Option
         regions_location: context.location(&["regions"]),
         issuers_location: context.location(&["issuers"]),
         fleet: context.fleet.clone(),
-        rules: context.rules.clone(),
-        loads: context.loads.clone(),
+        rules: take(&mut context.rules),
+        loads: take(&mut context.loads),
         faults,
         objectives: objectives?.value,
     };
     scenario.loads.iter().for_each(|load| caller::check(&context, &scenario, load));
     warn_of_late_faults(diagnostics, &scenario, duration.location);
     Some(scenario)
+}
+
+impl HeaderKeys {
+    /// Reads the keys, and adds the duration to the context.
+    fn read(self, context: &mut Context<'_>) -> Header {
+        let header = Header {
+            title: self.title.read(context),
+            about: self.about.read(context),
+            seed: self.seed.read(context),
+            duration: self.duration.read(context),
+            convergence: self.convergence.read(context),
+        };
+        context.duration = header.duration.as_ref().map_or(context.duration, |at| at.value);
+        header
+    }
+}
+
+impl FleetKeys {
+    /// Reads the keys, and adds their valid parts to the context.
+    fn read(self, context: &mut Context<'_>) {
+        if let Some(settings) = self.fleet.read(context).and_then(|at| at.value) {
+            settings.apply(&mut context.fleet);
+        }
+        if let Some(regions) = self.regions.read(context) {
+            (context.fleet.regions, context.broken) = regions.value;
+            context.document = if context.broken.is_empty() { documents::fleet(context) } else { None };
+            check_voters(context);
+        }
+        context.fleet.issuers = self.issuers.read(context).map(|at| at.value).unwrap_or_default();
+        for (tenant, rules) in self.tenants.read(context).map(|at| at.value).unwrap_or_default() {
+            context.rules.insert(tenant.id.clone(), rules);
+            context.fleet.tenants.push(tenant);
+        }
+    }
 }
 
 /// Reports a history with more voters than regions.
@@ -120,18 +166,23 @@ fn check_voters(context: &Context<'_>) {
     }
 }
 
-/// Rejects scenarios that need too much memory or time.
-fn refuse_too_much(context: &Context<'_>, faults: &[TimedFault]) -> Option<()> {
-    let (diagnostics, loads, location) = (context.diagnostics, &context.loads, context.location(&["load"]));
+/// Rejects scenarios whose faults begin too often.
+fn limit_occurrences(context: &Context<'_>, faults: &[TimedFault]) -> Option<()> {
     let mut begun = 0_u64;
     for fault in faults {
         begun = begun.saturating_add(fault.count(context.duration));
         if begun > OCCURRENCES_MAX {
             let message = format!("with this one, faults begin more than {OCCURRENCES_MAX} times");
-            diagnostics.error_with(fault.location, message, "let it begin less often, or end sooner");
+            context.diagnostics.error_with(fault.location, message, "let it begin less often, or end sooner");
             return None;
         }
     }
+    Some(())
+}
+
+/// Rejects loads that need too much memory or time.
+fn limit_loads(context: &Context<'_>) -> Option<()> {
+    let loads = &context.loads;
     let requests: f64 = loads.iter().map(Load::requests_max).sum();
     let draws: f64 = loads.iter().map(Load::draws_max).sum();
     let bytes: f64 = loads.iter().map(|load| load.arrivals.rate_max() * f64::from(load.body_bytes)).sum();
@@ -149,7 +200,7 @@ fn refuse_too_much(context: &Context<'_>, faults: &[TimedFault]) -> Option<()> {
     } else {
         return Some(());
     };
-    diagnostics.error_with(location, message, help);
+    context.diagnostics.error_with(context.location(&["load"]), message, help);
     None
 }
 

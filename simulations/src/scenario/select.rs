@@ -24,7 +24,8 @@ pub(super) fn regions() -> Form<Vec<String>> {
 }
 
 fn selected(what: &'static str) -> Form<Vec<String>> {
-    let selector = text().then(move |context, node, written| select(context, node, &written, what));
+    let selector = text()
+        .then(move |context, node, written| Selector { context, node, written: &written, what }.select());
     let about = "Node names, region:NAME, country:CC, set:NAME, label:NAME, or any.";
     list(SELECTORS_MAX, selector).with("description", about).then(|context, node, selected| {
         if node.as_list().is_some_and(|written| written.is_empty()) {
@@ -41,75 +42,94 @@ fn selected(what: &'static str) -> Form<Vec<String>> {
     })
 }
 
-fn select(context: &Context<'_>, node: &Node, written: &str, what: &str) -> Option<Vec<String>> {
-    let fleet = &context.fleet;
-    let of_regions = |selected: &dyn Fn(&RegionPlan) -> bool| -> Vec<String> {
-        fleet.regions.iter().filter(|region| selected(region)).flat_map(RegionPlan::node_names).collect()
-    };
-    let found = match written.split_once(':') {
-        None if written == places::ANY => of_regions(&|_| true),
-        None => fleet.node_names().filter(|name| *name == written).collect(),
-        Some(("region", name)) => of_regions(&|region| region.name == name),
-        Some(("country" | "set" | "label", _)) => {
-            place(context.diagnostics, node)?;
-            of_regions(&|region| places::includes(written, region))
-        }
-        Some(_) => Vec::new(),
-    };
-    if found.is_empty() {
-        if !perhaps_broken(context, written) {
-            report(context, node, written, what);
-        }
-        return None;
-    }
-    Some(found)
+/// One selector of a list.
+struct Selector<'s> {
+    context: &'s Context<'s>,
+    node: &'s Node,
+    written: &'s str,
+    /// What errors call the selected things.
+    what: &'s str,
 }
 
-/// Returns whether a selector may refer to an invalid region, whose errors are reported elsewhere.
-fn perhaps_broken(context: &Context<'_>, written: &str) -> bool {
-    let broken = &context.broken;
-    match written.split_once(':') {
-        _ if context.fleet.regions.is_empty() => true,
-        Some(("region", name)) => broken.contains(name),
-        Some(("country" | "label", _)) => !broken.is_empty(),
-        Some(("set", _)) => !broken.is_empty() && places::is_defined(written),
-        Some(_) => false,
-        None if written == places::ANY => !broken.is_empty(),
-        None => written.rsplit_once('-').is_some_and(|(region, _)| broken.contains(region)),
+impl Selector<'_> {
+    /// Returns the selected nodes. Reports a selector that matches none.
+    fn select(&self) -> Option<Vec<String>> {
+        let found = self.matching_nodes()?;
+        if found.is_empty() && !self.perhaps_broken() {
+            self.report();
+        }
+        (!found.is_empty()).then_some(found)
     }
-}
 
-/// Reports a selector that matches nothing in the fleet.
-fn report(context: &Context<'_>, node: &Node, written: &str, what: &str) {
-    let (diagnostics, regions) = (context.diagnostics, &context.fleet.regions);
-    let names = regions.iter().map(|region| &*region.name);
-    match written.split_once(':') {
-        Some(("region", name)) => diagnostics.unknown(node.location, "region", name, names),
-        Some(("set", name)) if !places::is_defined(written) => {
-            diagnostics.unknown(node.location, "set", name, places::sets());
+    /// Returns `None` if the selector is an invalid place, which is reported.
+    fn matching_nodes(&self) -> Option<Vec<String>> {
+        let Self { context, node, written, .. } = *self;
+        let fleet = &context.fleet;
+        let of_regions = |selected: &dyn Fn(&RegionPlan) -> bool| -> Vec<String> {
+            fleet.regions.iter().filter(|region| selected(region)).flat_map(RegionPlan::node_names).collect()
+        };
+        Some(match written.split_once(':') {
+            None if written == places::ANY => of_regions(&|_| true),
+            None => fleet.node_names().filter(|name| *name == written).collect(),
+            Some(("region", name)) => of_regions(&|region| region.name == name),
+            Some(("country" | "set" | "label", _)) => {
+                place(context.diagnostics, node)?;
+                of_regions(&|region| places::includes(written, region))
+            }
+            Some(_) => Vec::new(),
+        })
+    }
+
+    /// Returns whether a selector may refer to an invalid region, whose errors are reported elsewhere.
+    fn perhaps_broken(&self) -> bool {
+        let Self { context, written, .. } = *self;
+        let broken = &context.broken;
+        match written.split_once(':') {
+            _ if context.fleet.regions.is_empty() => true,
+            Some(("region", name)) => broken.contains(name),
+            Some(("country" | "label", _)) => !broken.is_empty(),
+            Some(("set", _)) => !broken.is_empty() && places::is_defined(written),
+            Some(_) => false,
+            None if written == places::ANY => !broken.is_empty(),
+            None => written.rsplit_once('-').is_some_and(|(region, _)| broken.contains(region)),
         }
-        Some(("label", name)) => _ = known_label(context, node, name),
-        Some(("country" | "set", _)) => {
-            let countries: BTreeSet<_> =
-                regions.iter().map(|region| format!("country:{}", region.country)).collect();
-            let help = format!("regions are in {}", listed(countries.iter().map(String::as_str)));
-            diagnostics.error_with(node.location, format!("no region is in `{written}`"), help);
+    }
+
+    /// Reports a selector that matches nothing in the fleet.
+    fn report(&self) {
+        let Self { context, node, written, .. } = *self;
+        let (diagnostics, regions) = (context.diagnostics, &context.fleet.regions);
+        let names = regions.iter().map(|region| &*region.name);
+        match written.split_once(':') {
+            Some(("region", name)) => diagnostics.unknown(node.location, "region", name, names),
+            Some(("set", name)) if !places::is_defined(written) => {
+                diagnostics.unknown(node.location, "set", name, places::sets());
+            }
+            Some(("label", name)) => _ = known_label(context, node, name),
+            Some(("country" | "set", _)) => {
+                let countries: BTreeSet<_> =
+                    regions.iter().map(|region| format!("country:{}", region.country)).collect();
+                let help = format!("regions are in {}", listed(countries.iter().map(String::as_str)));
+                diagnostics.error_with(node.location, format!("no region is in `{written}`"), help);
+            }
+            Some(_) => diagnostics.error_with(
+                node.location,
+                format!("`{}` selects nothing", shortened(written)),
+                "write a node's name, `region:x`, `country:DE`, `set:EU`, `label:x` or `any`",
+            ),
+            None => self.report_unknown_name(),
         }
-        Some(_) => diagnostics.error_with(
-            node.location,
-            format!("`{}` selects nothing", shortened(written)),
-            "write a node's name, `region:x`, `country:DE`, `set:EU`, `label:x` or `any`",
-        ),
-        None if regions.iter().any(|region| region.name == written) => diagnostics.error_with(
-            node.location,
-            format!("unknown {what} `{written}`"),
-            format!("did you mean `region:{written}`?"),
-        ),
-        None => {
-            let regions = names.map(|name| format!("region:{name}"));
-            let known: Vec<_> = context.fleet.node_names().chain(regions).collect();
-            diagnostics.unknown(node.location, what, written, known.iter().map(String::as_str));
+    }
+
+    fn report_unknown_name(&self) {
+        let Self { context: Context { diagnostics, fleet, .. }, node, written, what } = *self;
+        if fleet.region(written).is_some() {
+            let help = format!("did you mean `region:{written}`?");
+            return diagnostics.error_with(node.location, format!("unknown {what} `{written}`"), help);
         }
+        let regions = fleet.regions.iter().map(|region| format!("region:{}", region.name));
+        let known: Vec<_> = fleet.node_names().chain(regions).collect();
+        diagnostics.unknown(node.location, what, written, known.iter().map(String::as_str));
     }
 }
 

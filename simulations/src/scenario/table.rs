@@ -160,6 +160,17 @@ impl<'t> Table<'t> {
         json!({ "oneOf": kinds.collect::<Vec<_>>() })
     }
 
+    /// Returns the keys of a described table and of all its kinds, each once.
+    fn names_of_all_kinds(self) -> Vec<&'static str> {
+        let mut known = self.names;
+        for name in self.kinds.iter().flat_map(|(_, own)| &own.names) {
+            if !known.contains(name) {
+                known.push(name);
+            }
+        }
+        known
+    }
+
     /// Reports keys that do not exist, and keys that only exist in tables of other kinds.
     pub(super) fn refuse_others<T: Written>(&self) {
         let Some((Context { diagnostics, .. }, node)) = self.source else { return };
@@ -168,13 +179,7 @@ impl<'t> Table<'t> {
         if others.is_empty() {
             return;
         }
-        let all = Self::described::<T>();
-        let mut known = all.names;
-        for name in all.kinds.iter().flat_map(|(_, own)| &own.names) {
-            if !known.contains(name) {
-                known.push(name);
-            }
-        }
+        let known = Self::described::<T>().names_of_all_kinds();
         for entry in others {
             if !known.contains(&&*entry.key) {
                 diagnostics.unknown(entry.location, "key", &entry.key, known.iter().copied());

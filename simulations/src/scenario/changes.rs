@@ -1,0 +1,61 @@
+//! The keys with which a fault changes the document of a tenant.
+
+use graticule_node_core::document::reading::{Located, Node};
+
+use super::context::{Context, entry};
+use super::form::{Flat, table};
+use super::table::{Table, Written, written};
+use super::{Gate, Rules, documents};
+
+written! {
+    /// The keys that a new document changes.
+    struct Changes {
+        /// The new residency rules; those of the tenant if absent.
+        residency: Option<Rules> = table::<Rules>().optional(),
+        /// The new request policies.
+        gate: Gate = Flat(Gate::visit),
+    }
+}
+
+/// Reads the rules of a changed file, which nodes with a history do not have.
+pub(super) fn replaced_rules(table: &mut Table<'_>) -> Option<Rules> {
+    let changes = Changes::visit(table)?;
+    let (context, fault) = table.source?;
+    if changes.residency.is_none() && changes.gate.is_empty() {
+        let help = "add `residency = { allow = [\"set:EU\"] }`, `access`, or another request policy";
+        context.diagnostics.error_with(fault.location, "the new document changes nothing", help);
+    }
+    if context.fleet.history_voters > 0 {
+        let message = "nodes of a fleet with a history have no files of documents";
+        context.diagnostics.error_with(fault.location, message, "use the kind `publish`");
+    }
+    changes.apply(context, fault)
+}
+
+pub(super) fn changed_rules(table: &mut Table<'_>) -> Option<Rules> {
+    let changes = Changes::visit(table)?;
+    let (context, fault) = table.source?;
+    changes.apply(context, fault)
+}
+
+impl Changes {
+    /// Returns the rules of the fault's tenant with these changes, and reports errors that nodes would
+    /// find in its document.
+    fn apply(self, context: &Context<'_>, fault: &Node) -> Option<Rules> {
+        let tenant = context.fleet.tenant(entry(fault, "tenant")?.node.as_text()?)?;
+        let first = context.rules.get(&tenant.id)?;
+        let rules =
+            Rules { gate: self.gate.or(&first.gate), ..self.residency.unwrap_or_else(|| first.clone()) };
+        if rules != *first {
+            documents::tenant(context, fault, &rules.applied_to(tenant));
+        }
+        Some(rules)
+    }
+}
+
+pub(super) fn check_history(context: &Context<'_>, fault: &Node, _tenant: &Located<String>) {
+    if context.fleet.history_voters == 0 {
+        let help = "add `history = { voters = 1 }` to `[fleet]`, or use the kind `document`";
+        context.diagnostics.error_with(fault.location, "the fleet has no history of documents", help);
+    }
+}

@@ -1,0 +1,77 @@
+//! The keys that describe how a fault impairs links or backends.
+
+use std::time::Duration;
+
+use super::context::{Context, entry};
+use super::table::{Table, Written, written};
+use super::values::{boolean, integer, one_of, share, span};
+
+written! {
+    /// The effects of a fault on the packets of a link.
+    #[derive(Debug, Clone, Copy, PartialEq, Default)]
+    pub struct LinkImpairment {
+        /// Additional latency of every packet.
+        pub latency: Duration = span().optional(),
+        /// Maximum random latency in addition, uniformly distributed.
+        pub jitter: Duration = span().optional(),
+        /// The share of packets that are lost.
+        pub loss: f64 = share().optional(),
+        /// The share of datagrams that arrive twice.
+        pub duplicates: f64 = share().optional(),
+        /// The share of datagrams that are held back until later ones have overtaken them.
+        pub reordered: f64 = share().optional(),
+        /// Bandwidth in bytes per second; unlimited if absent.
+        pub bytes_per_second: Option<u64> = integer::<u64>(1_000..=1_000_000_000_000).optional(),
+    }
+}
+
+written! {
+    /// The effects of a fault on backends.
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    pub struct BackendFault {
+        /// Additional response time.
+        pub latency: Duration = span().optional(),
+        /// The share of requests that fail with status 500.
+        pub errors: f64 = share().optional(),
+        /// Whether the backends refuse every connection.
+        pub down: bool = boolean().optional(),
+        /// Whether health checks are affected like requests or always succeed.
+        pub checks: Checks = one_of(CHECKS).or("as-requests"),
+    }
+}
+
+/// The effect of a backend fault on health checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Checks {
+    /// Health checks succeed immediately.
+    Healthy,
+    /// Health checks are affected like requests.
+    AsRequests,
+}
+
+pub(super) fn impairment(table: &mut Table<'_>) -> Option<LinkImpairment> {
+    let impairment = LinkImpairment::visit(table)?;
+    if impairment == LinkImpairment::default() {
+        let help = "add `loss = 0.2`, or another of its keys";
+        table.source?.0.diagnostics.error_with(table.location(), "a link without a fault", help);
+    }
+    Some(impairment)
+}
+
+pub(super) fn backend_fault(table: &mut Table<'_>) -> Option<BackendFault> {
+    let fault = BackendFault::visit(table)?;
+    let (Context { diagnostics, .. }, node) = table.source?;
+    if fault.down && fault.checks == Checks::Healthy {
+        diagnostics.error(node.location, "backends that refuse every connection refuse those of checks too");
+    }
+    if let Some(tenant) = entry(node, "tenant").filter(|_| fault.down) {
+        diagnostics.error_with(
+            tenant.node.location,
+            "a backend refuses connections before it knows the tenant of a request",
+            "leave out `tenant`, or use `errors` or `latency` in place of `down`",
+        );
+    }
+    Some(fault)
+}
+
+const CHECKS: &[(&str, Checks)] = &[("healthy", Checks::Healthy), ("as-requests", Checks::AsRequests)];
