@@ -8,9 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::words::quoted;
 
+mod events;
 mod latency;
+mod objective;
 
+pub use events::{TRACE_LEGEND, TraceLine, TunnelChange, ViewChange};
 pub use latency::{Answer, Latency, LatencyBin, LatencyPiece};
+pub use objective::{Miss, Misses, ObjectiveResult};
 
 /// The outcome of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -91,77 +95,6 @@ impl World {
     }
 }
 
-/// The result of an objective.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct ObjectiveResult {
-    /// A description of the objective for people.
-    pub objective: String,
-    /// The objective's kind, as in the scenario file.
-    pub kind: String,
-    /// The tenant that it applies to.
-    pub tenant: Option<String>,
-    /// Whether it was met.
-    pub met: bool,
-    /// The measured value for people.
-    pub measured: String,
-    /// The measured value: a share, or milliseconds. `None` if there was nothing to measure, or no
-    /// recovery.
-    pub value: Option<f64>,
-    /// The number of requests that were evaluated.
-    pub requests: u64,
-    /// The requests that missed the objective; empty if it was met.
-    #[serde(default)]
-    pub misses: Misses,
-}
-
-/// The requests that missed an objective.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Misses {
-    /// Their number.
-    pub count: u64,
-    /// The first ones.
-    pub first: Vec<Miss>,
-    /// The last ones, excluding `first`.
-    pub last: Vec<Miss>,
-}
-
-/// A request that missed an objective.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Miss {
-    /// When it was sent, in microseconds since the start of load.
-    pub at_us: i64,
-    /// Load and number, as in the trace.
-    pub request: String,
-    /// The node that it was first sent to.
-    pub edge: String,
-    /// The result, as in [`Bucket::fate`].
-    pub fate: String,
-    /// The region that responded, or `None` if no backend did.
-    pub served_by: Option<String>,
-    /// The duration in milliseconds.
-    pub took_ms: f64,
-}
-
-impl Misses {
-    /// Returns the listed requests in order.
-    pub fn told(&self) -> impl Iterator<Item = &Miss> {
-        self.first.iter().chain(&self.last)
-    }
-}
-
-impl Miss {
-    /// Describes the request in one line.
-    pub fn text(&self) -> String {
-        format!("at {:.3} s: {} to {}: {}", self.at_us as f64 / 1e6, self.request, self.edge, self.became())
-    }
-
-    /// Describes the result and the duration.
-    pub(crate) fn became(&self) -> String {
-        let by = self.served_by.as_ref().map(|region| format!(" by {region}")).unwrap_or_default();
-        format!("{}{by} after {:.3} ms", self.fate, self.took_ms)
-    }
-}
-
 /// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Violation {
@@ -233,66 +166,6 @@ pub struct Bucket {
     /// The longest duration.
     pub slowest_ms: u64,
 }
-
-/// A change of the condition that a node assigns to a peer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TunnelChange {
-    /// When it changed.
-    pub at_ms: i64,
-    /// The node.
-    pub from: String,
-    /// The peer.
-    pub to: String,
-    /// `usable`, `suspect`, `draining`, `unreachable` or `unknown`; [`TunnelChange::NONE`] when the node
-    /// is down.
-    pub condition: String,
-}
-
-impl TunnelChange {
-    /// The condition of all peers when the node is down.
-    pub const NONE: &str = "none";
-}
-
-/// A change in the gossip view of a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ViewChange {
-    /// When it changed.
-    pub at_ms: i64,
-    /// The node whose view changed.
-    pub from: String,
-    /// The node that the change is about.
-    pub about: String,
-    /// Whether it is alive; false if it is dead or missing from the view.
-    pub alive: bool,
-}
-
-/// One event of the trace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TraceLine {
-    /// When, in microseconds since the start of load.
-    pub at_us: i64,
-    /// The kind of event, one of [`TRACE_LEGEND`].
-    pub kind: String,
-    /// The node or client concerned.
-    pub who: String,
-    /// What happened.
-    pub what: String,
-}
-
-/// Descriptions of the kinds of [`TraceLine`].
-pub const TRACE_LEGEND: [(&str, &str); 11] = [
-    ("fault", "a fault starts or ends"),
-    ("node", "a node starts, stops or fails to start"),
-    ("ask", "a client sends a request: load, number, edge"),
-    ("retry", "a client cannot connect to an edge: load, number, edge, reason, next edge"),
-    ("serve", "a backend receives a request: tenant, path, nodes on its path"),
-    ("answer", "a client receives a response: load, number, status, region or reason, duration"),
-    ("tunnel", "the condition that a node assigns to a peer changes"),
-    ("view", "the gossip view of a node changes"),
-    ("document", "a node uses another version of a document from the history"),
-    ("log", "a node logs a warning or an error"),
-    ("violation", "an invariant is violated"),
-];
 
 impl Outcome {
     /// Returns the reasons why the run failed: missed objectives and violations.

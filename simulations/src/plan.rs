@@ -1,12 +1,16 @@
-//! The plan of a simulated fleet, and the configuration and documents derived from it.
+//! The plan of a simulated fleet: its regions, tenants, names and addresses.
 
-use std::fmt::Write;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use graticule_geo::{Coordinates, Country, STARTER_SETS};
+use graticule_geo::{Coordinates, Country};
 
 use crate::Link;
+
+mod documents;
+mod node;
+
+pub(crate) use node::NodePlan;
 
 /// The plan of a fleet.
 #[derive(Debug, Clone)]
@@ -89,39 +93,6 @@ impl TenantPlan {
     pub fn host(&self) -> String {
         format!("{}.example", self.id)
     }
-
-    /// Returns version `version` of the tenant's document. `backends` returns the backend addresses of a
-    /// region; a region without addresses gets no pool.
-    pub fn document(&self, version: u64, backends: impl Fn(&str) -> Vec<SocketAddr>) -> String {
-        let Self { id, residency, gate, .. } = self;
-        let mut text = format!(
-            "version = {version}\nid = \"{id}\"\n{gate}\n[[match]]\nhost = \"{}\"\n\n[residency]\n{residency}\n",
-            self.host(),
-        );
-        for region in &self.pools {
-            let backends: Vec<_> = backends(region).iter().map(|at| format!("\"{at}\"")).collect();
-            if backends.is_empty() {
-                continue;
-            }
-            // Writing to a string cannot fail.
-            let _ = write!(
-                text,
-                "\n[pools.{region}]\nbackends = [{}]\ncheck = {{ path = \"{CHECK_PATH}\", host = \"{}\" }}\n",
-                backends.join(", "),
-                self.host(),
-            );
-            if let Some(timeout) = self.response_timeout {
-                let _ = writeln!(text, "response_timeout = \"{}ms\"", timeout.as_millis());
-            }
-        }
-        if let Some(BudgetPlan { per_second, burst, strict }) = self.budget {
-            let _ = write!(
-                text,
-                "\n[budgets.all]\nrate = \"{per_second}/s\"\nburst = {burst}\nstrict = {strict}\n"
-            );
-        }
-        text
-    }
 }
 
 impl RegionPlan {
@@ -193,45 +164,6 @@ impl FleetPlan {
         self.tenants.iter().find(|tenant| tenant.id == id)
     }
 
-    /// Returns the fleet document.
-    pub fn document(&self) -> String {
-        let mut text = format!("version = 1\nmesh = \"{MESH}\"\n");
-        for region in &self.regions {
-            let (latitude, longitude) = (region.coordinates.latitude(), region.coordinates.longitude());
-            let labels: Vec<_> = region.labels.iter().map(|label| format!("\"{label}\"")).collect();
-            let _ = write!(
-                text,
-                "\n[regions.{}]\ncountry = \"{}\"\nlatitude = {latitude}\nlongitude = {longitude}\nlabels = [{}]\n",
-                region.name,
-                region.country,
-                labels.join(", ")
-            );
-        }
-        text + "\n" + STARTER_SETS
-    }
-
-    /// Returns the first versions of all documents, with their paths in the directory of documents.
-    pub(crate) fn documents(&self) -> Vec<(String, String)> {
-        let tenants = self.tenants.iter().map(|tenant| {
-            let text = self.tenant_document(tenant, FIRST_VERSION);
-            (tenant_path(&tenant.id), text)
-        });
-        std::iter::once(("fleet.toml".to_owned(), self.document())).chain(tenants).collect()
-    }
-
-    /// Returns a tenant document for a fleet in memory.
-    pub(crate) fn tenant_document(&self, tenant: &TenantPlan, version: u64) -> String {
-        let backends = |name: &str| {
-            let found = (1..).zip(&self.regions).find(|(_, region)| region.name == name);
-            let addresses = found.map(|(number, region)| {
-                (1..=region.backends).map(move |backend| address(number, Role::Backend(backend)))
-            });
-            let addresses = addresses.into_iter().flatten();
-            addresses.map(|address| SocketAddr::new(address, BACKEND_PORT)).collect()
-        };
-        tenant.document(version, backends)
-    }
-
     /// Returns the DNS names of the seeds that every node is configured with: all nodes of a small
     /// fleet, and some nodes of a large one, from as many regions as possible.
     pub(crate) fn seeds(&self) -> Vec<String> {
@@ -259,59 +191,6 @@ impl FleetPlan {
             })
         });
         nodes.collect()
-    }
-}
-
-/// A node of the fleet.
-#[derive(Debug, Clone)]
-pub(crate) struct NodePlan {
-    pub(crate) name: String,
-    pub(crate) region: RegionPlan,
-    pub(crate) address: IpAddr,
-}
-
-impl NodePlan {
-    /// Returns the node's DNS name.
-    pub(crate) fn dns_name(&self) -> String {
-        dns_name(&self.name)
-    }
-
-    /// Returns the node's `node.toml`, with these names as seeds.
-    pub(crate) fn configuration(&self, seeds: &[String], requests_in_flight_max: u32) -> String {
-        let seeds: Vec<_> = seeds.iter().map(|seed| format!("\"{seed}:{MESH_PORT}\"")).collect();
-        format!(
-            r#"name = "{name}"
-data = "{DATA}"
-documents = "{HOME}"
-workers = 1
-
-[limits]
-requests_in_flight_max = {requests_in_flight_max}
-
-[geo]
-databases = ["{GEO}"]
-embedded = false
-
-[ingress]
-http = "0.0.0.0:{HTTP_PORT}"
-
-[mesh]
-listen = "{address}:{MESH_PORT}"
-seeds = [{seeds}]
-certificate = "{HOME}/node.pem"
-key = "{HOME}/node.key"
-authorities = "{HOME}/ca.pem"
-
-[admin]
-listen = "127.0.0.1:{ADMIN_PORT}"
-
-[access_log]
-path = "{ACCESS_LOG}"
-"#,
-            name = self.name,
-            address = self.address,
-            seeds = seeds.join(", "),
-        )
     }
 }
 

@@ -194,43 +194,47 @@ impl Backend {
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
-        let at = self.origin.elapsed();
-        let (parts, body) = request.into_parts();
-        let text = |name| {
-            let values = parts.headers.get_all(name).into_iter();
-            values.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect::<Vec<_>>()
-        };
-        let (host, via) = (text(header::HOST).concat(), text(header::VIA));
-        let request_id = text(X_REQUEST_ID).concat();
-        let target = parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
-        let is_check = target == CHECK_PATH;
-        let (trouble, errors) = self.journal.trouble(&self.region, &host, is_check);
+        let (head, body) = request.into_parts();
+        let receipt = self.receipt(head);
+        let is_check = receipt.target == CHECK_PATH;
+        let (trouble, errors) = self.journal.trouble(&self.region, &receipt.host, is_check);
         let body_bytes = body.collect().await?.to_bytes().len();
         if !is_check {
-            let (region, method) = (self.region.clone(), parts.method);
-            let other_headers = other_headers(&parts.headers);
-            let receipt = ReceivedRequest {
-                at,
-                region,
-                host,
-                method,
-                target,
-                via,
-                request_id,
-                body_bytes,
-                other_headers,
-            };
-            self.journal.0.receipts.borrow_mut().push(receipt);
+            self.journal.0.receipts.borrow_mut().push(ReceivedRequest { body_bytes, ..receipt });
         }
         let latency = trouble + if is_check { Duration::ZERO } else { self.latency };
         if !latency.is_zero() {
             tokio::time::sleep(latency).await;
         }
+        Ok(self.response(errors))
+    }
+
+    /// Returns the record of a request whose head arrives now. Its body is not counted yet.
+    fn receipt(&self, head: http::request::Parts) -> ReceivedRequest {
+        let text = |name| {
+            let values = head.headers.get_all(name).into_iter();
+            values.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect::<Vec<_>>()
+        };
+        ReceivedRequest {
+            at: self.origin.elapsed(),
+            region: self.region.clone(),
+            host: text(header::HOST).concat(),
+            target: head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
+            via: text(header::VIA),
+            request_id: text(X_REQUEST_ID).concat(),
+            body_bytes: 0,
+            other_headers: other_headers(&head.headers),
+            method: head.method,
+        }
+    }
+
+    /// Returns a response, which has status 500 with the probability `errors`.
+    fn response(&self, errors: f64) -> Response<Full<Bytes>> {
         let mut response = Response::new(Full::new(Bytes::from(self.region.clone())));
         if errors > 0.0 && self.chance.borrow_mut().random::<f64>() < errors {
             *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         }
-        Ok(response)
+        response
     }
 }
 

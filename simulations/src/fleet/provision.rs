@@ -1,0 +1,167 @@
+//! Creates the hosts of a simulated fleet, and the files with which its nodes start.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use graticule::identity::ca::Authority;
+use graticule_gossip::EnvelopeStore;
+
+use super::backend::{self, Journal, Site};
+use super::issuer::{self, Issuer};
+use super::{Fleet, Machine, geo, history};
+use crate::chance::{Purpose, generator};
+use crate::plan::{self, ACCESS_LOG, BACKEND_PORT, FleetPlan, GEO, HOME, MESH, NodePlan, Role};
+use crate::{Host, Process, Simulation};
+
+impl Fleet {
+    /// Creates every host of `plan`, and starts backends and issuers, but no node.
+    pub(super) fn provision(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Self> {
+        let RegionHosts { clients, backends, journal } = RegionHosts::start(simulation, plan)?;
+        let issuers = issuer::start_all(simulation, plan)?;
+        let handover = EnvelopeStore::default();
+        let mut machines = BTreeMap::new();
+        for NodeHost { node, host, image } in ImageBuilder::new(plan, &issuers)?.node_hosts(simulation)? {
+            machines.insert(node.name, Machine::new(host, &node.region.name, image, &handover));
+        }
+        Ok(Self {
+            simulation: simulation.clone(),
+            plan: plan.clone(),
+            machines,
+            clients,
+            travellers: RefCell::default(),
+            handover,
+            journal,
+            issuers,
+            _backends: backends,
+        })
+    }
+}
+
+/// The clients and the running backends of all regions.
+#[derive(Default)]
+struct RegionHosts {
+    clients: BTreeMap<String, Host>,
+    backends: Vec<Process>,
+    journal: Journal,
+}
+
+impl RegionHosts {
+    fn start(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Self> {
+        let mut hosts = Self::default();
+        for (number, region) in (1..).zip(&plan.regions) {
+            let host = |role, kind: &str| {
+                let name = format!("{}-{kind}", region.name);
+                simulation.host(&name, region.coordinates, &[plan::address(number, role)])
+            };
+            hosts.clients.insert(region.name.clone(), host(Role::Client, "client")?);
+            for backend in 1..=region.backends {
+                let host = host(Role::Backend(backend), &format!("backend-{backend}"))?;
+                hosts.backends.push(backend::start(backend_site(simulation, &host), region, &hosts.journal)?);
+            }
+        }
+        Ok(hosts)
+    }
+}
+
+fn backend_site(simulation: &Simulation, host: &Host) -> Site {
+    Site {
+        name: host.name().to_owned(),
+        world: host.world(),
+        address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, BACKEND_PORT)),
+        origin: simulation.network.origin(),
+        chance: generator(simulation.seed, Purpose::Backend, &[host.id.number()]),
+    }
+}
+
+/// The initial files of a machine: paths and contents.
+type Image = Vec<(String, Vec<u8>)>;
+
+/// The host of a node, with the initial files of its disk.
+struct NodeHost {
+    node: NodePlan,
+    host: Host,
+    image: Image,
+}
+
+/// The parts that the images of all nodes have in common.
+struct ImageBuilder<'p> {
+    plan: &'p FleetPlan,
+    seeds: Vec<String>,
+    geo_database: Vec<u8>,
+    /// Paths and texts of the documents; none in a fleet with a history.
+    documents: Vec<(String, String)>,
+    /// Additional tables of `node.toml`.
+    settings: String,
+}
+
+impl<'p> ImageBuilder<'p> {
+    fn new(plan: &'p FleetPlan, issuers: &[Issuer]) -> io::Result<Self> {
+        let (seeds, geo_database) = (plan.seeds(), geo::database());
+        let (documents, settings) = match plan.history_voters {
+            0 => (issuer::with_authorities(plan.documents(), issuers), String::new()),
+            _ => (Vec::new(), history::settings()?),
+        };
+        Ok(Self { plan, seeds, geo_database, documents, settings })
+    }
+
+    /// Creates the DNS name, the host and the image of every node.
+    fn node_hosts(&self, simulation: &Simulation) -> io::Result<Vec<NodeHost>> {
+        let nodes = self.plan.nodes();
+        for node in &nodes {
+            simulation.name(&node.dns_name(), &[node.address]);
+        }
+        let (mut authority, mut hosts) = (LazyAuthority::default(), Vec::new());
+        for node in nodes {
+            let host = simulation.host(&node.name, node.region.coordinates, &[node.address])?;
+            let mut image = authority.identity_files(&node, &host)?;
+            image.extend(self.other_files(&node));
+            hosts.push(NodeHost { node, host, image });
+        }
+        Ok(hosts)
+    }
+
+    /// Returns all files of a node except its identity.
+    fn other_files(&self, node: &NodePlan) -> Image {
+        let configuration =
+            node.configuration(&self.seeds, self.plan.requests_in_flight_max) + &self.settings;
+        let mut image = vec![
+            (format!("{HOME}/node.toml"), configuration.into()),
+            (GEO.to_owned(), self.geo_database.clone()),
+            (ACCESS_LOG.to_owned(), Vec::new()),
+        ];
+        image.extend(
+            self.documents.iter().map(|(path, text)| (format!("{HOME}/{path}"), text.as_bytes().into())),
+        );
+        image
+    }
+}
+
+/// The certificate authority of the mesh. It is created with the first identity, because it needs the clock
+/// of a host.
+#[derive(Default)]
+struct LazyAuthority(Option<Authority>);
+
+impl LazyAuthority {
+    /// Issues a node's certificate, and returns the files of its identity.
+    fn identity_files(&mut self, node: &NodePlan, host: &Host) -> io::Result<Image> {
+        let mesh = MESH.parse().map_err(io::Error::other)?;
+        let now = host.world().clock.wall();
+        let authority = match &mut self.0 {
+            Some(authority) => authority,
+            absent => absent.insert(Authority::create(&mesh, VALID_DAYS, now).map_err(io::Error::other)?),
+        };
+        let region = node.region.name.parse().map_err(io::Error::other)?;
+        let name = node.name.parse().map_err(io::Error::other)?;
+        let issued = authority.issue(&region, &name, VALID_DAYS, now).map_err(io::Error::other)?;
+        Ok(vec![
+            (format!("{HOME}/ca.pem"), authority.certificate().into()),
+            (format!("{HOME}/node.pem"), issued.certificate.into()),
+            (format!("{HOME}/node.key"), issued.key.into()),
+        ])
+    }
+}
+
+/// Validity of certificates.
+const VALID_DAYS: u32 = 365;
