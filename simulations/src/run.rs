@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Simulation;
 use crate::fleet::Fleet;
-use crate::judge::{self, Sample};
-use crate::outcome::{NodeFacts, Outcome, StartFacts};
+use crate::judge::Sample;
+use crate::outcome::{Outcome, StartFacts};
 use crate::scenario::Scenario;
 
 mod clients;
@@ -29,6 +29,7 @@ mod memory;
 mod publications;
 pub(crate) mod recorder;
 mod records;
+mod summary;
 mod truth;
 mod wallet;
 mod watch;
@@ -36,7 +37,8 @@ mod watch;
 use documents::UsedDocuments;
 use driver::Driver;
 use memory::Memory;
-use recorder::EventRecorder;
+use recorder::{EventRecorder, InvariantViolation};
+pub use summary::nodes;
 use truth::GroundTruth;
 use wallet::Wallet;
 
@@ -139,25 +141,7 @@ pub(crate) async fn perform(
     recorder: EventRecorder,
 ) -> Outcome {
     recorder.begin();
-    let (truth, documents) = (RefCell::new(GroundTruth::new(&scenario)), UsedDocuments::new(&scenario));
-    let zero = Instant::now();
-    let (samples, waiting, invariant_checks) = Default::default();
-    let sent = RefCell::new(vec![Vec::new(); scenario.loads.len()]);
-    let wallets = RefCell::new(scenario.loads.iter().map(|load| Wallet::new(&scenario, load)).collect());
-    let stage = Rc::new(RunContext {
-        scenario,
-        seed,
-        driver,
-        zero,
-        recorder,
-        truth,
-        samples,
-        sent,
-        wallets,
-        waiting,
-        invariant_checks,
-        documents,
-    });
+    let stage = Rc::new(RunContext::new(scenario, seed, driver, recorder));
     let watching = task::spawn("watch", watch::watch(Rc::clone(&stage)));
     let faults = task::spawn("faults", faults::play(Rc::clone(&stage)));
     let records = task::spawn("records", records::watch(Rc::clone(&stage)));
@@ -166,7 +150,7 @@ pub(crate) async fn perform(
     for load in 0..stage.scenario.loads.len() {
         task::spawn_detached("load", clients::play(Rc::clone(&stage), load));
     }
-    sleep_until(zero + stage.scenario.duration).await;
+    sleep_until(stage.zero + stage.scenario.duration).await;
     stage.until_answered().await;
     growth::check(&stage);
     invariants::within_budgets(&stage);
@@ -176,6 +160,29 @@ pub(crate) async fn perform(
 }
 
 impl RunContext {
+    /// Creates the state of a run whose load begins now.
+    fn new(scenario: Scenario, seed: u64, driver: Box<dyn Driver>, recorder: EventRecorder) -> Self {
+        Self {
+            truth: RefCell::new(GroundTruth::new(&scenario)),
+            documents: UsedDocuments::new(&scenario),
+            zero: Instant::now(),
+            samples: RefCell::default(),
+            sent: RefCell::new(vec![Vec::new(); scenario.loads.len()]),
+            wallets: RefCell::new(scenario.loads.iter().map(|load| Wallet::new(&scenario, load)).collect()),
+            waiting: Cell::default(),
+            invariant_checks: Cell::default(),
+            scenario,
+            seed,
+            driver,
+            recorder,
+        }
+    }
+
+    /// Records a violation of an invariant, with the responsible node if there is one.
+    fn violation(&self, invariant: &'static str, node: Option<&str>, what: String) {
+        self.recorder.violation(InvariantViolation { invariant, node: node.map(str::to_owned), what });
+    }
+
     /// Returns the time since load began.
     fn now(&self) -> Duration {
         self.zero.elapsed()
@@ -208,53 +215,6 @@ impl RunContext {
         }
         sleep(AFTERMATH).await;
     }
-
-    fn outcome(&self) -> Outcome {
-        let scenario = &self.scenario;
-        let mut samples = self.samples.take();
-        samples.sort_by_key(|sample| (sample.sent, sample.load, sample.number));
-        let bucket = if scenario.duration <= FINE_DURATION_MAX { FINE_BUCKET } else { COARSE_BUCKET };
-        let mut outcome = Outcome {
-            scenario: scenario.name.clone(),
-            title: scenario.title.clone(),
-            about: scenario.about.clone(),
-            seed: self.seed,
-            world: self.driver.world(),
-            again: self.driver.world().command(&scenario.name, self.seed),
-            passed: false,
-            duration_ms: scenario.duration.as_millis() as u64,
-            objectives: judge::verdicts(scenario, &samples),
-            violations: Vec::new(),
-            invariant_checks: self.invariant_checks.get(),
-            nodes: nodes(scenario),
-            start: None,
-            faults: Vec::new(),
-            bucket_ms: bucket.as_millis() as u64,
-            requests: judge::buckets(scenario, &samples, bucket),
-            latencies: judge::latencies(scenario, &samples, bucket),
-            tunnels: Vec::new(),
-            views: Vec::new(),
-            trace: Vec::new(),
-        };
-        self.recorder.tell(&mut outcome);
-        outcome.passed = outcome.verdict();
-        outcome
-    }
-}
-
-/// Returns the nodes of the fleet as shown in reports.
-pub fn nodes(scenario: &Scenario) -> Vec<NodeFacts> {
-    let regions = scenario.fleet.regions.iter();
-    let nodes = regions.flat_map(|region| {
-        region.node_names().map(|name| NodeFacts {
-            name,
-            region: region.name.clone(),
-            country: region.country.to_string(),
-            latitude: region.coordinates.latitude(),
-            longitude: region.coordinates.longitude(),
-        })
-    });
-    nodes.collect()
 }
 
 /// Maximum time until the nodes of a fleet without faults are connected.
@@ -266,7 +226,3 @@ const AFTERMATH: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const LONG_DURATION_MIN: Duration = Duration::from_mins(10);
 const LONG_LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum duration of a scenario whose requests are counted in short intervals.
-const FINE_DURATION_MAX: Duration = Duration::from_mins(2);
-const FINE_BUCKET: Duration = Duration::from_millis(250);
-const COARSE_BUCKET: Duration = Duration::from_secs(1);

@@ -121,21 +121,24 @@ impl SimulatedRequest<'_> {
             let client = self.stage.driver.client(edge, load.country).map_err(|error| error.to_string())?;
             match connect(&client, load).await {
                 Ok(stream) => return self.exchange(stream, &client).await.map_err(|error| error.to_string()),
-                Err(error) => {
-                    let refused = match error.kind() {
-                        io::ErrorKind::TimedOut => {
-                            format!("{edge} gave no connection within {CONNECT_PATIENCE:?}")
-                        }
-                        kind => format!("{edge} gave no connection: {kind}"),
-                    };
-                    let next = self.trying.get() + 1;
-                    let Some(other) = self.edges.get(next) else { return Err(refused) };
-                    self.stage.recorder.note("retry", &self.who, format!("{refused}; {other} is next"));
-                    self.trying.set(next);
-                    self.since.set(Instant::now());
-                }
+                Err(error) => self.select_next_edge(&error)?,
             }
         }
+    }
+
+    /// Continues with the next edge after a failed connection. Returns the failure if there is none.
+    fn select_next_edge(&self, error: &io::Error) -> Result<(), String> {
+        let edge = self.edge();
+        let refused = match error.kind() {
+            io::ErrorKind::TimedOut => format!("{edge} gave no connection within {CONNECT_PATIENCE:?}"),
+            kind => format!("{edge} gave no connection: {kind}"),
+        };
+        let next = self.trying.get() + 1;
+        let Some(other) = self.edges.get(next) else { return Err(refused) };
+        self.stage.recorder.note("retry", &self.who, format!("{refused}; {other} is next"));
+        self.trying.set(next);
+        self.since.set(Instant::now());
+        Ok(())
     }
 
     async fn exchange(&self, stream: Stream, client: &Client) -> io::Result<Answer> {

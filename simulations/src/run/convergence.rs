@@ -7,7 +7,6 @@ use std::rc::Rc;
 use tokio::time::sleep_until;
 
 use super::RunContext;
-use super::recorder::InvariantViolation;
 use super::truth::Component;
 use super::watch::word;
 
@@ -39,8 +38,7 @@ fn is_well(stage: &RunContext, node: &str) -> bool {
 fn conditions(stage: &RunContext, node: &str, names: &[String]) {
     let peer_conditions = stage.driver.peer_conditions(node).unwrap_or_default();
     for peer in names.iter().filter(|peer| *peer != node) {
-        let ways = [(node, &**peer), (&**peer, node)]
-            .map(|(from, to)| Component::Way(from.to_owned(), to.to_owned()));
+        let ways = [Component::way(node, peer), Component::way(peer, node)];
         if ways.iter().any(|way| !stage.truth.borrow().is_healthy(way)) {
             continue;
         }
@@ -65,8 +63,8 @@ async fn view(stage: &RunContext, node: &str, alive: &BTreeSet<String>) {
     };
     let seen: BTreeSet<_> =
         seen.into_iter().filter(|node| node.alive).map(|node| node.name.to_string()).collect();
-    let missing: Vec<_> = alive.difference(&seen).cloned().collect();
-    let surplus: Vec<_> = seen.difference(alive).cloned().collect();
+    let missing: Vec<_> = alive.difference(&seen).map(String::as_str).collect();
+    let surplus: Vec<_> = seen.difference(alive).map(String::as_str).collect();
     if !missing.is_empty() || !surplus.is_empty() {
         let what = format!(
             "{node} does not see the running nodes [{}], and still sees the stopped nodes [{}]",
@@ -78,11 +76,7 @@ async fn view(stage: &RunContext, node: &str, alive: &BTreeSet<String>) {
 }
 
 fn tell(stage: &RunContext, node: &str, what: String) {
-    stage.recorder.violation(InvariantViolation {
-        invariant: "views-converge",
-        node: Some(node.to_owned()),
-        what,
-    });
+    stage.violation("views-converge", Some(node), what);
 }
 
 /// Maximum size of a fleet in which every node keeps tunnels to all others.

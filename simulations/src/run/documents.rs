@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::sleep_until;
 
 use super::RunContext;
-use super::recorder::InvariantViolation;
+use super::truth::DocumentChange;
 use crate::judge::{Fate, Sample};
 use crate::plan::FIRST_VERSION;
 use crate::scenario::{DiskFate, Fault, Load, Rules, Scenario};
@@ -52,13 +52,13 @@ impl UsedDocuments {
     pub(super) fn new(scenario: &Scenario) -> Self {
         let documents = Self::default();
         for (tenant, rules) in &scenario.rules {
-            documents.sign((tenant, FIRST_VERSION), SignedVersion::new(rules.clone(), true, false));
+            documents.sign(tenant, FIRST_VERSION, SignedVersion::new(rules.clone(), true, false));
         }
         documents
     }
 
     /// Adds a version before a node can use it.
-    pub(super) fn sign(&self, (tenant, version): (&str, u64), signed: SignedVersion) {
+    pub(super) fn sign(&self, tenant: &str, version: u64, signed: SignedVersion) {
         self.versions.borrow_mut().entry((tenant.to_owned(), version)).or_insert(signed);
     }
 
@@ -70,6 +70,23 @@ impl UsedDocuments {
 impl SignedVersion {
     pub(super) fn new(rules: Rules, works: bool, is_staged: bool) -> Self {
         Self { rules, works, is_staged, contents: None, requests: BTreeMap::new(), noticeable: None }
+    }
+
+    /// Records what a node has read as this version. Returns the first node that used it if that one has
+    /// read something else.
+    fn conflicting_node(&mut self, node: &str, contents: &str) -> Option<&str> {
+        let (first, text) = self.contents.get_or_insert_with(|| (node.to_owned(), contents.to_owned()));
+        (text != contents).then_some(first.as_str())
+    }
+
+    /// Counts a request at an edge that uses this version.
+    fn count(&mut self, sample: &Sample, now: Duration) {
+        let (requests, failures) = self.requests.entry(sample.last_edge.clone()).or_default();
+        *requests += 1;
+        *failures += u32::from(is_failure_of_document(&sample.fate));
+        if *failures >= FAILURES_MIN && *failures * FAILURE_SHARE >= *requests {
+            self.noticeable.get_or_insert(now);
+        }
     }
 }
 
@@ -86,7 +103,7 @@ pub(super) fn observe(stage: &RunContext) {
         }
         for tenant in &policy.tenants {
             let before = before.as_ref().and_then(|before| version_of(before, tenant.id.as_str()));
-            used(stage, &node, before, tenant);
+            Activation { node: &node, before, document: tenant }.check(stage);
         }
     }
 }
@@ -96,38 +113,52 @@ fn version_of(policy: &Policy, tenant: &str) -> Option<u64> {
     tenant.map(|tenant| tenant.version.0)
 }
 
-/// Checks the document of a tenant that a node uses after another version, or after a start.
-fn used(stage: &RunContext, node: &str, before: Option<u64>, document: &Tenant) {
-    let (tenant, version) = (document.id.as_str(), document.version.0);
-    if before == Some(version) {
-        return;
-    }
-    stage.count_check();
-    if before.is_some_and(|before| version < before) {
-        let what = format!("{node} returned from version {before:?} of {tenant} to {version}");
-        violation(stage, "versions-never-fall", Some(node), what);
-    }
-    let contents = format!("{document:?}");
-    let mut versions = stage.documents.versions.borrow_mut();
-    let Some(signed) = versions.get_mut(&(tenant.to_owned(), version)) else {
-        let what = format!("{node} uses version {version} of {tenant}, which was never signed");
-        return violation(stage, "one-text-per-version", Some(node), what);
-    };
-    match &signed.contents {
-        None => signed.contents = Some((node.to_owned(), contents)),
-        Some((_, text)) if *text == contents => {}
-        Some((first, _)) => {
-            let what =
-                format!("{node} and {first} have different documents as version {version} of {tenant}");
-            violation(stage, "one-text-per-version", Some(node), what);
+/// The document of a tenant that a node uses after another version, or after a start.
+struct Activation<'a> {
+    node: &'a str,
+    /// The previous version; `None` after a start.
+    before: Option<u64>,
+    document: &'a Tenant,
+}
+
+impl Activation<'_> {
+    fn check(&self, stage: &RunContext) {
+        let Self { node, before, document } = *self;
+        let (tenant, version) = (document.id.as_str(), document.version.0);
+        if before == Some(version) {
+            return;
         }
+        stage.count_check();
+        if before.is_some_and(|before| version < before) {
+            let what = format!("{node} returned from version {before:?} of {tenant} to {version}");
+            stage.violation("versions-never-fall", Some(node), what);
+        }
+        let mut versions = stage.documents.versions.borrow_mut();
+        let Some(signed) = versions.get_mut(&(tenant.to_owned(), version)) else {
+            let what = format!("{node} uses version {version} of {tenant}, which was never signed");
+            return stage.violation("one-text-per-version", Some(node), what);
+        };
+        self.check_contents(stage, signed);
+        self.record(stage, signed);
     }
-    if before.is_some() || version != FIRST_VERSION {
+
+    fn check_contents(&self, stage: &RunContext, signed: &mut SignedVersion) {
+        let Self { node, document, .. } = *self;
+        let Some(first) = signed.conflicting_node(node, &format!("{document:?}")) else { return };
+        let (tenant, version) = (document.id.as_str(), document.version.0);
+        let what = format!("{node} and {first} have different documents as version {version} of {tenant}");
+        stage.violation("one-text-per-version", Some(node), what);
+    }
+
+    /// Adds the change to the trace and the ground truth, which begins with the first version.
+    fn record(&self, stage: &RunContext, signed: &SignedVersion) {
+        let (node, tenant, version) = (self.node, self.document.id.as_str(), self.document.version.0);
+        if self.before.is_none() && version == FIRST_VERSION {
+            return;
+        }
         stage.recorder.note("document", node, format!("uses version {version} of {tenant}"));
-        let now = stage.now();
-        let document = (signed.rules.clone(), signed.works);
-        stage.truth.borrow_mut().gates.set((node, tenant), version, &signed.rules.gate, now);
-        stage.truth.borrow_mut().document_changed((node, tenant), document, now);
+        let change = DocumentChange { node, tenant, version, rules: &signed.rules, at: stage.now() };
+        stage.truth.borrow_mut().document_changed(&change, signed.works);
     }
 }
 
@@ -144,20 +175,17 @@ pub(super) fn count_failure(stage: &RunContext, sample: &Sample, load: &Load) {
         return;
     };
     let mut versions = stage.documents.versions.borrow_mut();
-    let Some(signed) = versions.get_mut(&(load.tenant.clone(), version)).filter(|signed| !signed.works)
-    else {
-        return;
-    };
-    let has_failed = match &sample.fate {
+    if let Some(signed) = versions.get_mut(&(load.tenant.clone(), version)).filter(|signed| !signed.works) {
+        signed.count(sample, stage.now());
+    }
+}
+
+/// Returns whether a request has failed in a way that a document can cause.
+fn is_failure_of_document(fate: &Fate) -> bool {
+    match fate {
         Fate::Answered { status, .. } => *status >= 500,
         Fate::Refused { status, reason } => *status >= 500 && !EXCUSED.contains(&&**reason),
         Fate::NoAnswer => false,
-    };
-    let (requests, failures) = signed.requests.entry(sample.last_edge.clone()).or_default();
-    *requests += 1;
-    *failures += u32::from(has_failed);
-    if *failures >= FAILURES_MIN && *failures * FAILURE_SHARE >= *requests {
-        signed.noticeable.get_or_insert(stage.now());
     }
 }
 
@@ -181,7 +209,7 @@ pub(super) fn check_withdrawal(stage: &RunContext) {
                 "version {version} of {tenant} has no backends, and {WITHDRAWN_WITHIN:?} after requests failed it is still in use on {}",
                 users.join(", ")
             );
-            violation(stage, "broken-documents-are-withdrawn", None, what);
+            stage.violation("broken-documents-are-withdrawn", None, what);
         }
     }
 }
@@ -210,11 +238,16 @@ pub(super) async fn check(stage: Rc<RunContext>) {
     }
     stage.count_check();
     if stage.documents.rolling.get() > 0 && keeps_majority(scenario) {
-        violation(&stage, "rollouts-end", None, "a published document is still being rolled out".to_owned());
+        stage.violation("rollouts-end", None, "a published document is still being rolled out".to_owned());
     }
+    check_equality(&stage);
+}
+
+/// Checks that all healthy nodes use the same documents, except those of halted changes.
+fn check_equality(stage: &RunContext) {
     let halted = stage.documents.halted.borrow();
     let mut first = None;
-    for node in scenario.fleet.node_names() {
+    for node in stage.scenario.fleet.node_names() {
         let is_well = stage.truth.borrow().is_node_healthy(&node);
         let Some(policy) = stage.driver.documents(&node).filter(|_| is_well) else { continue };
         let tenants = policy.tenants.iter().filter(|tenant| !halted.contains(tenant.id.as_str()));
@@ -223,13 +256,9 @@ pub(super) async fn check(stage: Rc<RunContext>) {
         let (other, expected) = first.get_or_insert_with(|| (node.clone(), documents.clone()));
         if *expected != documents {
             let what = format!("{node} uses {documents:?}, and {other} uses {expected:?}");
-            violation(&stage, "documents-converge", Some(&node), what);
+            stage.violation("documents-converge", Some(&node), what);
         }
     }
-}
-
-pub(super) fn violation(stage: &RunContext, invariant: &'static str, node: Option<&str>, what: String) {
-    stage.recorder.violation(InvariantViolation { invariant, node: node.map(str::to_owned), what });
 }
 
 /// Reasons of refusals that no document causes.

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use super::recorder::InvariantViolation;
 use super::{RunContext, documents};
-use crate::fleet::ReceivedRequest;
+use crate::fleet::{ReceivedRequest, RegionPlan};
 use crate::judge::Sample;
 use crate::scenario::{Load, marked};
 
@@ -17,56 +16,21 @@ mod gossip;
 mod latency;
 mod residency;
 
-use access::Decider;
-use availability::answered_if_possible;
 pub(super) use budgets::within_budgets;
-use draining::{not_by_who_leaves, not_from_who_has_left};
 pub(super) use gossip::called_dead;
-use latency::answered_in_time;
-pub(super) use residency::recording_places;
-use residency::{DOCUMENT_READ_WITHIN, decided_since, known_places, received_in_place};
+use residency::{Decider, Deciders};
+pub(super) use residency::{RecordedRequest, recording_places};
 
 /// Checks a request that a backend has received.
 pub(super) fn received(stage: &RunContext, receipt: &ReceivedRequest) {
     stage.count_check();
-    let Some(load) = load_of(stage, receipt) else {
-        return violation(stage, "nothing-invented", None, format!("no client sent {}", receipt.target));
+    let delivery = match Delivery::new(stage, receipt) {
+        Ok(delivery) => delivery,
+        Err(what) => return stage.violation("nothing-invented", None, what),
     };
-    let nodes: Vec<_> = receipt.via.iter().map(|via| via.trim_start_matches("1.1 ").to_owned()).collect();
-    let (Some(edge), Some(server)) = (nodes.first(), nodes.last()) else {
-        return violation(
-            stage,
-            "nothing-invented",
-            None,
-            format!("{} was not forwarded by any node", receipt.target),
-        );
-    };
-    let Some(serving) = stage.scenario.fleet.region_of(server) else {
-        let what = format!("{} was forwarded by {server}, which is not in the fleet", receipt.target);
-        return violation(stage, "nothing-invented", None, what);
-    };
-    // The region of the backend and that of the serving node.
-    let served_in = [&receipt.region, &serving.name];
-    let located = (&edge[..], sent_of(stage, &receipt.target));
-    let at = stage.recorder.since_beginning(receipt.at);
-    let (edge_since, server_since) = decided_since(stage, (edge, server), at);
-    for (node, since, role) in [(edge, edge_since, "edge"), (server, server_since, "serving node")] {
-        let places = known_places(stage, load, (node, since), located);
-        if !places.iter().any(|places| served_in.iter().all(|region| places.contains(*region))) {
-            let what = format!(
-                "{} of {} was served in {} through {}; no document known to its {role} allows that",
-                receipt.target,
-                load.tenant,
-                receipt.region,
-                nodes.join(", ")
-            );
-            violation(stage, "served-in-place", Some(server), what);
-        }
-    }
-    not_by_who_leaves(stage, receipt, (edge, server), at);
-    let (edge, server) =
-        (Decider { node: edge, since: edge_since }, Decider { node: server, since: server_since });
-    access::received(stage, receipt, edge, server);
+    delivery.check_residency();
+    delivery.check_server_is_not_draining();
+    access::received(&delivery);
 }
 
 /// Checks a request whose client has a response or has given up.
@@ -75,20 +39,73 @@ pub(super) fn answered(stage: &RunContext, sample: &Sample) {
     documents::observe(stage);
     let load = &stage.scenario.loads[sample.load];
     documents::count_failure(stage, sample, load);
-    let Some(edge) = stage.scenario.fleet.region_of(&sample.last_edge) else { return };
-    let since = stage.truth.borrow().had(&sample.last_edge, DOCUMENT_READ_WITHIN, sample.sent);
-    let places = known_places(stage, load, (&sample.last_edge, since), (&sample.last_edge, sample.sent));
-    if let Some(region) =
-        sample.fate.region().filter(|region| !places.iter().any(|places| places.contains(*region)))
-    {
-        let what = format!("{} was served in {region}, which its rules do not allow", name(load, sample));
-        violation(stage, "served-in-place", Some(&sample.last_edge), what);
+    let Some(edge_region) = stage.scenario.fleet.region_of(&sample.last_edge) else { return };
+    let request = FinishedRequest { stage, sample, load, edge_region };
+    request.check_served_in_place();
+    request.check_received_in_place();
+    access::answered(&request);
+    request.check_answered_if_possible();
+    request.check_answered_in_time();
+    request.check_edge_has_not_left();
+}
+
+/// A request that a client has sent and a backend has received through nodes of the fleet.
+struct Delivery<'d> {
+    stage: &'d RunContext,
+    receipt: &'d ReceivedRequest,
+    load: &'d Load,
+    edge: Decider<'d>,
+    server: Decider<'d>,
+    server_region: &'d RegionPlan,
+    /// When the backend received it, since load began.
+    at: Duration,
+}
+
+impl<'d> Delivery<'d> {
+    /// Finds the origin of a request. Fails with a description if no client or no node has sent it.
+    fn new(stage: &'d RunContext, receipt: &'d ReceivedRequest) -> Result<Self, String> {
+        let target = &receipt.target;
+        let load = load_of(stage, receipt).ok_or_else(|| format!("no client sent {target}"))?;
+        let nodes = forwarding_nodes(receipt);
+        let (Some(&edge), Some(&server)) = (nodes.first(), nodes.last()) else {
+            return Err(format!("{target} was not forwarded by any node"));
+        };
+        let Some(server_region) = stage.scenario.fleet.region_of(server) else {
+            return Err(format!("{target} was forwarded by {server}, which is not in the fleet"));
+        };
+        let at = stage.recorder.since_beginning(receipt.at);
+        let Deciders { edge, server } = Deciders::new(stage, edge, server, at);
+        Ok(Self { stage, receipt, load, edge, server, server_region, at })
     }
-    received_in_place(stage, sample, (load, &edge.name));
-    access::answered(stage, sample);
-    answered_if_possible(stage, sample, load);
-    answered_in_time(stage, sample, load);
-    not_from_who_has_left(stage, sample, load);
+}
+
+/// A request whose client has a response or has given up.
+struct FinishedRequest<'r> {
+    stage: &'r RunContext,
+    sample: &'r Sample,
+    load: &'r Load,
+    /// The region of the last edge that it was sent to.
+    edge_region: &'r RegionPlan,
+}
+
+impl<'r> FinishedRequest<'r> {
+    /// Returns the last node that the request was sent to.
+    fn last_edge(&self) -> &'r str {
+        &self.sample.last_edge
+    }
+
+    /// Records a violation of the edge. `what` continues a sentence about the request.
+    fn violation(&self, invariant: &'static str, what: &str) {
+        let Self { load, sample, .. } = self;
+        let what =
+            format!("{}/{} of {} at {} {what}", load.name, sample.number, load.tenant, self.last_edge());
+        self.stage.violation(invariant, Some(self.last_edge()), what);
+    }
+}
+
+/// Returns the names of the nodes that have forwarded a request, the edge first.
+fn forwarding_nodes(receipt: &ReceivedRequest) -> Vec<&str> {
+    receipt.via.iter().map(|via| via.trim_start_matches("1.1 ")).collect()
 }
 
 fn load_of<'s>(stage: &'s RunContext, receipt: &ReceivedRequest) -> Option<&'s Load> {
@@ -103,14 +120,6 @@ fn sent_of(stage: &RunContext, target: &str) -> Duration {
         stage.sent(stage.scenario.loads.iter().position(|load| load.name == name)?, number)
     });
     sent.unwrap_or_else(|| stage.now())
-}
-
-fn name(load: &Load, sample: &Sample) -> String {
-    format!("{}/{} of {} at {}", load.name, sample.number, load.tenant, sample.last_edge)
-}
-
-fn violation(stage: &RunContext, invariant: &'static str, node: Option<&str>, what: String) {
-    stage.recorder.violation(InvariantViolation { invariant, node: node.map(str::to_owned), what });
 }
 
 /// The time after which a fault has no more effects: the backoff between connection attempts to a peer

@@ -4,12 +4,12 @@ use std::io;
 use std::time::Duration;
 
 use graticule_node_api::client::{self, Call};
-use graticule_node_api::history::NewChange;
+use graticule_node_api::history::{HistoryDocument, NewChange};
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
 use super::RunContext;
-use super::documents::{SignedVersion, violation};
+use super::documents::SignedVersion;
 use crate::fleet::{TenantPlan, history};
 use crate::plan::{self, tenant_path};
 use crate::scenario::{Fault, Rules};
@@ -19,7 +19,7 @@ struct Publication<'f> {
     /// Identifies the change.
     note: String,
     tenant: &'f TenantPlan,
-    rules: Rules,
+    rules: &'f Rules,
     works: bool,
     now: bool,
 }
@@ -28,9 +28,7 @@ struct Publication<'f> {
 /// other.
 pub(super) async fn publish(stage: &RunContext, number: u64, fault: &Fault) -> io::Result<()> {
     let Fault::Publish { tenant, rules, backends, now } = fault else { return Ok(()) };
-    let scenario = &stage.scenario;
-    let Some(plan) = scenario.fleet.tenant(tenant) else { return Ok(()) };
-    let rules = rules.clone();
+    let Some(plan) = stage.scenario.fleet.tenant(tenant) else { return Ok(()) };
     let publication =
         Publication { note: format!("fault {number}"), tenant: plan, rules, works: *backends, now: *now };
     let documents = &stage.documents;
@@ -39,21 +37,29 @@ pub(super) async fn publish(stage: &RunContext, number: u64, fault: &Fault) -> i
     let result = publication.until_ended(stage).await;
     drop(operator);
     documents.rolling.set(documents.rolling.get() - 1);
-    stage.recorder.note("document", "-", format!("the change of {tenant} is {result}"));
-    if result == "halted" {
-        documents.halted.borrow_mut().insert(tenant.clone());
-    } else {
-        documents.halted.borrow_mut().remove(tenant);
-    }
-    let is_harmless = scenario.faults.iter().all(|timed| matches!(timed.fault, Fault::Publish { .. }));
-    if *backends && result != "active" && is_harmless {
-        let what = format!("the valid document of {tenant} is {result}, although nothing else has happened");
-        violation(stage, "valid-documents-are-kept", None, what);
-    }
+    publication.record_end(stage, &result);
     Ok(())
 }
 
 impl Publication<'_> {
+    /// Records the state in which the rollout has ended, and checks that a valid document was kept.
+    fn record_end(&self, stage: &RunContext, result: &str) {
+        let tenant = &self.tenant.id;
+        stage.recorder.note("document", "-", format!("the change of {tenant} is {result}"));
+        if result == "halted" {
+            stage.documents.halted.borrow_mut().insert(tenant.clone());
+        } else {
+            stage.documents.halted.borrow_mut().remove(tenant);
+        }
+        let is_harmless =
+            stage.scenario.faults.iter().all(|timed| matches!(timed.fault, Fault::Publish { .. }));
+        if self.works && result != "active" && is_harmless {
+            let what =
+                format!("the valid document of {tenant} is {result}, although nothing else has happened");
+            stage.violation("valid-documents-are-kept", None, what);
+        }
+    }
+
     /// Returns the state in which the rollout has ended.
     async fn until_ended(&self, stage: &RunContext) -> String {
         let mut said = String::new();
@@ -92,22 +98,31 @@ impl Publication<'_> {
         let documents = call(stage, node, &client::history_documents()).await?;
         let known = documents.iter().find(|known| known.path == path);
         let known = known.ok_or_else(|| io::Error::other("it has no document of the tenant"))?;
-        let next = known.latest + 1;
-        let tenant = self.tenant.id.as_str();
-        let current = stage.documents.version(tenant, known.version);
-        stage.documents.sign((tenant, next), SignedVersion::new(self.rules.clone(), self.works, !self.now));
-        if let Some(current) = current {
-            let fallback = SignedVersion::new(current.rules, current.works, current.is_staged);
-            stage.documents.sign((tenant, next + 1), fallback);
-        }
-        let mut text = stage.scenario.fleet.tenant_document(&self.rules.applied_to(self.tenant), next);
-        if !self.works {
-            text = text.replace(&format!(":{}\"", plan::BACKEND_PORT), &format!(":{CLOSED_PORT}\""));
-        }
-        let revisions = vec![history::revision(known, text)?];
+        self.sign(stage, known);
+        let revisions = vec![history::revision(known, self.text(stage, known.latest + 1))?];
         let change = NewChange { note: self.note.clone(), now: self.now, revisions };
         call(stage, node, &client::change_documents(&change)).await?;
         Ok("rolling".to_owned())
+    }
+
+    /// Registers the version after `known`, and the one that restores `known` if the rollout fails.
+    fn sign(&self, stage: &RunContext, known: &HistoryDocument) {
+        let (tenant, next) = (self.tenant.id.as_str(), known.latest + 1);
+        let current = stage.documents.version(tenant, known.version);
+        stage.documents.sign(tenant, next, SignedVersion::new(self.rules.clone(), self.works, !self.now));
+        if let Some(current) = current {
+            let fallback = SignedVersion::new(current.rules, current.works, current.is_staged);
+            stage.documents.sign(tenant, next + 1, fallback);
+        }
+    }
+
+    /// Returns the text of the document as this version.
+    fn text(&self, stage: &RunContext, version: u64) -> String {
+        let text = stage.scenario.fleet.tenant_document(&self.rules.applied_to(self.tenant), version);
+        if self.works {
+            return text;
+        }
+        text.replace(&format!(":{}\"", plan::BACKEND_PORT), &format!(":{CLOSED_PORT}\""))
     }
 }
 

@@ -139,24 +139,10 @@ impl EventRecorder {
     /// Moves all records to an outcome, in chronological order.
     pub(super) fn tell(&self, outcome: &mut Outcome) {
         let mut pages = self.pages();
-        let (mut lines, violations) = (take(&mut pages.lines), take(&mut pages.violations));
-        let (tunnels, views) = (take(&mut pages.tunnels), take(&mut pages.views));
+        let (violations, tunnels, views) =
+            (take(&mut pages.violations), take(&mut pages.tunnels), take(&mut pages.views));
         outcome.faults = take(&mut pages.faults);
-        lines.sort_by_key(|(at, _)| *at);
-        let line = |(at, Line { kind, who, what })| {
-            let at_us = signed(at, pages.zero, Duration::as_micros);
-            TraceLine { at_us, kind: kind.to_owned(), who, what }
-        };
-        outcome.trace = lines.into_iter().map(line).collect();
-        if pages.missed > 0 {
-            let what = format!("{} more events were not recorded", pages.missed);
-            outcome.trace.push(TraceLine {
-                at_us: i64::MAX,
-                kind: "log".to_owned(),
-                who: "-".to_owned(),
-                what,
-            });
-        }
+        outcome.trace = pages.take_trace();
         let violation = |(at, InvariantViolation { invariant, node, what })| Violation {
             at_ms: pages.millis(at),
             invariant: invariant.to_owned(),
@@ -180,6 +166,22 @@ impl EventRecorder {
 }
 
 impl RecordedEvents {
+    /// Takes the lines of the trace, in chronological order.
+    fn take_trace(&mut self) -> Vec<TraceLine> {
+        let mut lines = take(&mut self.lines);
+        lines.sort_by_key(|(at, _)| *at);
+        let line = |(at, Line { kind, who, what })| {
+            let at_us = signed(at, self.zero, Duration::as_micros);
+            TraceLine { at_us, kind: kind.to_owned(), who, what }
+        };
+        let mut trace: Vec<_> = lines.into_iter().map(line).collect();
+        if self.missed > 0 {
+            let what = format!("{} more events were not recorded", self.missed);
+            trace.push(TraceLine { at_us: i64::MAX, kind: "log".to_owned(), who: "-".to_owned(), what });
+        }
+        trace
+    }
+
     /// Converts a time since the simulation began to milliseconds since load began.
     fn millis(&self, at: Duration) -> i64 {
         signed(at, self.zero, Duration::as_millis)

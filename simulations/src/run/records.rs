@@ -7,11 +7,10 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::recorder::InvariantViolation;
-use super::{RunContext, clients, invariants};
+use super::invariants::{self, RecordedRequest};
+use super::{RunContext, clients};
 use crate::credentials;
 use crate::fleet::TenantPlan;
-use crate::scenario::Load;
 
 /// The fields of a line that identify its request.
 #[derive(Debug, Default, Deserialize)]
@@ -33,59 +32,67 @@ pub(super) fn read(stage: &RunContext) {
     for node in stage.scenario.fleet.node_names() {
         let written = stage.driver.take_access_log(&node);
         for line in String::from_utf8_lossy(&written).lines() {
-            judge(stage, &node, line);
+            Record { stage, node: &node, text: line }.check();
         }
     }
 }
 
-fn judge(stage: &RunContext, node: &str, text: &str) {
-    stage.count_check();
-    let violation = |invariant, what| {
-        stage.recorder.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
-    };
-    if credentials::is_revealed_in(text) {
-        violation("credentials-are-not-logged", format!("access log line contains a credential: {text}"));
-    }
-    let Ok(line) = serde_json::from_str::<Line>(text) else {
-        return violation("logs-are-readable", format!("access log line is not a JSON object: {text}"));
-    };
-    let Some(region) = stage.scenario.fleet.region_of(node) else { return };
-    let mut loads =
-        stage.scenario.loads.iter().enumerate().filter(|(at, load)| is_of(stage, (*at, load), (&line, text)));
-    let mut of_somebody = false;
-    let traced = traced(stage, &line);
-    let number = traced.map(|(_, number)| number);
-    if let (Some((of, _)), Some(tenant)) = (traced, &line.tenant)
-        && stage.scenario.loads[of].tenant != *tenant
-    {
-        violation("recorded-in-place", format!("access log line has the wrong tenant: {text}"));
-    }
-    let allowed = loads.any(|(at, _)| {
-        of_somebody = true;
-        let places = invariants::recording_places(stage, node, (at, number));
-        places.iter().any(|places| places.contains(&region.name))
-    });
-    if of_somebody && !allowed {
-        let what =
-            format!("access log line is not allowed in {} by any document of the node: {text}", region.name);
-        violation("recorded-in-place", what);
-    }
+/// A line that a node has written to its access log.
+struct Record<'r> {
+    stage: &'r RunContext,
+    node: &'r str,
+    text: &'r str,
 }
 
-/// Returns load and number of the request that a line belongs to, if its trace ID identifies one.
-fn traced(stage: &RunContext, line: &Line) -> Option<(usize, u64)> {
-    let traced = line.trace_id.as_deref().and_then(clients::traced);
-    traced.filter(|(load, number)| stage.sent(*load, *number).is_some())
-}
-
-/// Returns whether a line can belong to a load's request, by its trace ID or else by any mention of the
-/// tenant.
-fn is_of(stage: &RunContext, (position, load): (usize, &Load), (line, text): (&Line, &str)) -> bool {
-    if let Some((of, _)) = traced(stage, line) {
-        return of == position;
+impl Record<'_> {
+    fn check(&self) {
+        self.stage.count_check();
+        if credentials::is_revealed_in(self.text) {
+            self.violation("credentials-are-not-logged", "contains a credential");
+        }
+        let Ok(line) = serde_json::from_str::<Line>(self.text) else {
+            return self.violation("logs-are-readable", "is not a JSON object");
+        };
+        self.check_place(&line);
     }
-    let host = stage.scenario.fleet.tenant(&load.tenant).map(TenantPlan::host);
-    line.tenant.as_ref() == Some(&load.tenant) || host.is_some_and(|host| text.contains(&host))
+
+    /// Checks that the line may be recorded in the node's region, for any load that it can belong to.
+    fn check_place(&self, line: &Line) {
+        let Some(region) = self.stage.scenario.fleet.region_of(self.node) else { return };
+        let traced = self.traced(line);
+        if let (Some(traced), Some(tenant)) = (traced, &line.tenant)
+            && self.stage.scenario.loads[traced.load].tenant != *tenant
+        {
+            self.violation("recorded-in-place", "has the wrong tenant");
+        }
+        let requests = traced.map_or_else(|| self.mentioned(line), |traced| vec![traced]);
+        let mut places =
+            requests.iter().flat_map(|request| invariants::recording_places(self.stage, self.node, *request));
+        if !requests.is_empty() && !places.any(|places| places.contains(&region.name)) {
+            let what = format!("is not allowed in {} by any document of the node", region.name);
+            self.violation("recorded-in-place", &what);
+        }
+    }
+
+    /// Returns the request that the line belongs to, if its trace ID identifies one.
+    fn traced(&self, line: &Line) -> Option<RecordedRequest> {
+        let (load, number) = line.trace_id.as_deref().and_then(clients::traced)?;
+        Some(RecordedRequest { load, sent: Some(self.stage.sent(load, number)?) })
+    }
+
+    /// Returns an unidentified request of each load whose tenant the line mentions.
+    fn mentioned(&self, line: &Line) -> Vec<RecordedRequest> {
+        let scenario = &self.stage.scenario;
+        let loads = scenario.loads.iter().enumerate().filter(|(_, load)| {
+            let host = scenario.fleet.tenant(&load.tenant).map(TenantPlan::host);
+            line.tenant.as_ref() == Some(&load.tenant) || host.is_some_and(|host| self.text.contains(&host))
+        });
+        loads.map(|(load, _)| RecordedRequest { load, sent: None }).collect()
+    }
+
+    fn violation(&self, invariant: &'static str, what: &str) {
+        self.stage.violation(invariant, Some(self.node), format!("access log line {what}: {}", self.text));
+    }
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);

@@ -4,17 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use graticule_geo::Country;
-
-use crate::fleet::{FleetPlan, RegionPlan};
-use crate::places;
-use crate::scenario::{Fault, IssuerFault, Permission, PlaceSet, Rules, Scenario, Unknown};
+use crate::scenario::{Fault, IssuerFault, Rules, Scenario};
 
 pub(super) mod gates;
 pub(super) mod life;
+mod residency;
 
 use gates::GateHistory;
 use life::{HealthChange, ProcessState};
+pub(super) use residency::{ClientLocation, permitted, permitted_to_anybody};
 
 /// The state of all components and its history.
 #[derive(Debug, Default)]
@@ -47,6 +45,13 @@ pub(super) enum Component {
     Issuer(String),
 }
 
+impl Component {
+    /// Returns the link from one node to another.
+    pub(super) fn way(from: &str, to: &str) -> Self {
+        Self::Way(from.to_owned(), to.to_owned())
+    }
+}
+
 #[derive(Debug, Default)]
 struct ComponentFaults {
     /// The active faults that affect the component, by number.
@@ -55,11 +60,13 @@ struct ComponentFaults {
     last: Duration,
 }
 
-/// The location of a client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ClientLocation {
-    In(Country),
-    Nowhere,
+/// A version of a tenant's document that a node gets.
+pub(super) struct DocumentChange<'c> {
+    pub(super) node: &'c str,
+    pub(super) tenant: &'c str,
+    pub(super) version: u64,
+    pub(super) rules: &'c Rules,
+    pub(super) at: Duration,
 }
 
 impl GroundTruth {
@@ -174,26 +181,26 @@ impl GroundTruth {
     }
 
     /// Records that a node has another document of a tenant on its disk.
-    pub(super) fn set_rules(&mut self, node: &str, tenant: &str, rules: Rules, now: Duration) {
+    pub(super) fn document_replaced(&mut self, change: &DocumentChange<'_>) {
+        self.set_rules(change.node, change.tenant, change.rules.clone(), change.at);
+        self.gates.set(change);
+    }
+
+    fn set_rules(&mut self, node: &str, tenant: &str, rules: Rules, now: Duration) {
         self.documents.entry((node.to_owned(), tenant.to_owned())).or_default().push((now, rules));
     }
 
     /// Records that a node uses another version of a tenant's document, which may not work.
-    pub(super) fn document_changed(
-        &mut self,
-        (node, tenant): (&str, &str),
-        (rules, works): (Rules, bool),
-        now: Duration,
-    ) {
-        let part = Component::Document(node.to_owned(), tenant.to_owned());
+    pub(super) fn document_changed(&mut self, change: &DocumentChange<'_>, works: bool) {
+        let part = Component::Document(change.node.to_owned(), change.tenant.to_owned());
         let faults = self.parts.entry(part).or_default();
-        faults.last = now;
+        faults.last = change.at;
         if works {
             faults.open.remove(&BROKEN_DOCUMENT);
         } else {
             faults.open.insert(BROKEN_DOCUMENT);
         }
-        self.set_rules(node, tenant, rules, now);
+        self.document_replaced(change);
     }
 
     /// Returns every document of a tenant that a node may have applied since the given time.
@@ -211,16 +218,9 @@ const BROKEN_DOCUMENT: u64 = u64::MAX;
 
 /// Returns the components that a fault affects while it is active.
 pub(super) fn parts_of(fault: &Fault) -> Vec<Component> {
-    let ways = |from: &[String], to: &[String]| {
-        let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (from.clone(), to.clone())));
-        pairs.filter(|(from, to)| from != to).map(|(from, to)| Component::Way(from, to)).collect::<Vec<_>>()
-    };
     match fault {
         Fault::Cut { from, to } | Fault::Link { from, to, .. } => ways(from, to),
-        Fault::Partition { groups } => {
-            let pairs = groups.iter().flat_map(|one| groups.iter().map(move |other| (one, other)));
-            pairs.filter(|(one, other)| one != other).flat_map(|(one, other)| ways(one, other)).collect()
-        }
+        Fault::Partition { groups } => ways_between(groups),
         Fault::Backends { regions, tenant, .. } => {
             regions.iter().map(|region| Component::Backends(region.clone(), tenant.clone())).collect()
         }
@@ -245,42 +245,16 @@ pub(super) fn parts_of(fault: &Fault) -> Vec<Component> {
     }
 }
 
-/// Returns the regions that rules permit for a client.
-pub(super) fn permitted(rules: &Rules, fleet: &FleetPlan, client: ClientLocation) -> BTreeSet<String> {
-    let permission = match client {
-        _ if rules.by_client.is_empty() => &rules.everybody,
-        ClientLocation::In(country) => {
-            let rule = rules.by_client.iter().find(|(when, _)| speaks_of(when, country));
-            rule.map_or(&rules.everybody, |(_, permission)| permission)
-        }
-        ClientLocation::Nowhere => {
-            let home = rules.home.iter().filter(|_| rules.unknown == Unknown::Home);
-            return home.cloned().collect();
-        }
-    };
-    in_reach(permission, fleet)
+/// Returns the links from some nodes to others.
+fn ways(from: &[String], to: &[String]) -> Vec<Component> {
+    let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (from, to)));
+    pairs.filter(|(from, to)| from != to).map(|(from, to)| Component::way(from, to)).collect()
 }
 
-/// Returns the regions that rules permit for at least one client location.
-pub(super) fn permitted_to_anybody(rules: &Rules, fleet: &FleetPlan) -> BTreeSet<String> {
-    let permissions = rules.by_client.iter().map(|(_, permission)| permission).chain([&rules.everybody]);
-    let home = rules.home.iter().filter(|_| rules.unknown == Unknown::Home && !rules.by_client.is_empty());
-    permissions.flat_map(|permission| in_reach(permission, fleet)).chain(home.cloned()).collect()
-}
-
-fn in_reach(permission: &Permission, fleet: &FleetPlan) -> BTreeSet<String> {
-    let reaches =
-        |reach: &PlaceSet, region: &RegionPlan| reach.0.iter().any(|place| places::includes(place, region));
-    let allowed = fleet.regions.iter().filter(|region| {
-        !reaches(&permission.deny, region)
-            && (reaches(&permission.allow, region)
-                || permission.fallback.iter().any(|tier| reaches(tier, region)))
-    });
-    allowed.map(|region| region.name.clone()).collect()
-}
-
-fn speaks_of(reach: &PlaceSet, country: Country) -> bool {
-    reach.0.iter().any(|place| places::includes_country(place, country))
+/// Returns the links between nodes of different groups, in both directions.
+fn ways_between(groups: &[Vec<String>]) -> Vec<Component> {
+    let pairs = groups.iter().flat_map(|one| groups.iter().map(move |other| (one, other)));
+    pairs.filter(|(one, other)| one != other).flat_map(|(one, other)| ways(one, other)).collect()
 }
 
 #[cfg(test)]

@@ -6,18 +6,19 @@ use std::rc::Rc;
 
 use crate::Link;
 use crate::run::RunContext;
-use crate::scenario::LinkImpairment;
+use crate::run::truth::{Component, parts_of};
+use crate::scenario::{Fault, LinkImpairment};
 
 /// All active faults of links.
 pub(super) struct LinkFaults {
     stage: Rc<RunContext>,
-    faults: RefCell<BTreeMap<u64, Fault>>,
+    faults: RefCell<BTreeMap<u64, LinkFault>>,
 }
 
 /// Pairs of sending and receiving nodes.
 type Pairs = BTreeSet<(String, String)>;
 
-struct Fault {
+struct LinkFault {
     pairs: Pairs,
     impairment: LinkImpairment,
     cut: bool,
@@ -28,10 +29,15 @@ impl LinkFaults {
         Self { stage: Rc::clone(stage), faults: RefCell::default() }
     }
 
-    /// Starts the fault with this number.
-    pub(super) fn begin(&self, number: u64, pairs: &Pairs, impairment: LinkImpairment, cut: bool) {
-        self.faults.borrow_mut().insert(number, Fault { pairs: pairs.clone(), impairment, cut });
-        self.reshape(pairs);
+    /// Starts a cut, a partition or an impairment of links as the fault with this number.
+    pub(super) fn begin(&self, number: u64, fault: &Fault) {
+        let (impairment, cut) = match fault {
+            Fault::Link { impairment, .. } => (*impairment, false),
+            _ => (LinkImpairment::default(), true),
+        };
+        let pairs = ways_of(fault);
+        self.faults.borrow_mut().insert(number, LinkFault { pairs: pairs.clone(), impairment, cut });
+        self.reshape(&pairs);
     }
 
     /// Ends the fault with this number.
@@ -43,31 +49,38 @@ impl LinkFaults {
     }
 
     fn reshape(&self, pairs: &Pairs) {
-        for (from, to) in pairs {
-            let driver = &self.stage.driver;
-            if let Some(base) = driver.base_link(from, to) {
-                // This cannot fail, because scenarios can only name existing nodes.
-                let _ = driver.change_link(from, to, self.with_faults(base, (from, to)));
-            }
+        let (driver, faults) = (&self.stage.driver, self.faults.borrow());
+        for pair @ (from, to) in pairs {
+            let Some(base) = driver.base_link(from, to) else { continue };
+            let active = faults.values().filter(|fault| fault.pairs.contains(pair));
+            // This cannot fail, because scenarios can only name existing nodes.
+            let _ = driver.change_link(from, to, active.fold(base, |link, fault| fault.applied_to(link)));
         }
     }
+}
 
-    fn with_faults(&self, base: Link, (from, to): (&str, &str)) -> Link {
-        let pair = (from.to_owned(), to.to_owned());
-        let faults = self.faults.borrow();
-        faults.values().filter(|fault| fault.pairs.contains(&pair)).fold(base, |link, fault| {
-            let LinkImpairment { latency, jitter, loss, duplicates, reordered, bytes_per_second } =
-                fault.impairment;
-            let narrower = [link.bytes_per_second, bytes_per_second].into_iter().flatten().min();
-            Link {
-                latency: link.latency + latency,
-                jitter: link.jitter + jitter,
-                loss: 1.0 - (1.0 - link.loss) * (1.0 - loss),
-                duplicates: link.duplicates.max(duplicates),
-                reordered: link.reordered.max(reordered),
-                bytes_per_second: narrower,
-                cut: link.cut || fault.cut,
-            }
-        })
+impl LinkFault {
+    /// Returns a link with the effects of this fault in addition to its own.
+    fn applied_to(&self, link: Link) -> Link {
+        let LinkImpairment { latency, jitter, loss, duplicates, reordered, bytes_per_second } =
+            self.impairment;
+        Link {
+            latency: link.latency + latency,
+            jitter: link.jitter + jitter,
+            loss: 1.0 - (1.0 - link.loss) * (1.0 - loss),
+            duplicates: link.duplicates.max(duplicates),
+            reordered: link.reordered.max(reordered),
+            bytes_per_second: [link.bytes_per_second, bytes_per_second].into_iter().flatten().min(),
+            cut: link.cut || self.cut,
+        }
     }
+}
+
+/// Returns the pairs of nodes whose links a fault affects.
+fn ways_of(fault: &Fault) -> Pairs {
+    let pair = |part| match part {
+        Component::Way(from, to) => Some((from, to)),
+        _ => None,
+    };
+    parts_of(fault).into_iter().filter_map(pair).collect()
 }

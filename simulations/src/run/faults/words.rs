@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::scenario::{DiskFate, Fault, IssuerFault, LinkImpairment};
+use crate::scenario::{BackendFault, DiskFate, Fault, IssuerFault, LinkImpairment};
 
 /// Returns a short description of a fault, as shown in reports.
 pub(super) fn words(fault: &Fault) -> String {
@@ -24,11 +24,7 @@ pub(super) fn words(fault: &Fault) -> String {
         Fault::Clock { nodes, drift_ppm } => format!("clocks of {} drift by {drift_ppm} ppm", list(nodes)),
         Fault::Backends { regions, tenant, how } => {
             let whose = tenant.as_ref().map(|tenant| format!(" of {tenant}")).unwrap_or_default();
-            let mut what = Vec::new();
-            what.extend((!how.latency.is_zero()).then(|| format!("{:?} slower", how.latency)));
-            what.extend((how.errors > 0.0).then(|| format!("{} % errors", how.errors * 100.0)));
-            what.extend(how.down.then(|| "down".to_owned()));
-            format!("backends{whose} in {}: {}", list(regions), what.join(", "))
+            format!("backends{whose} in {}: {}", list(regions), backend_words(how))
         }
         Fault::Names { nodes, to } if to.is_empty() => format!("names of {} do not resolve", list(nodes)),
         Fault::Names { nodes, to } => format!("names of {} resolve to {}", list(nodes), list(to)),
@@ -38,13 +34,25 @@ pub(super) fn words(fault: &Fault) -> String {
             format!("publication of a document of {tenant}{broken}{}", if *now { ", at once" } else { "" })
         }
         Fault::Document { nodes, tenant, .. } => format!("new document of {tenant} on {}", list(nodes)),
-        Fault::Issuer { issuer, how } => match how {
-            IssuerFault::Down => format!("issuer {issuer} down"),
-            IssuerFault::Slow { latency } => format!("issuer {issuer} {latency:?} slower"),
-            IssuerFault::Rotated { overlap } => {
-                format!("new key of issuer {issuer}, the old one ends in {overlap:?}")
-            }
-        },
+        Fault::Issuer { issuer, how } => issuer_words(issuer, *how),
+    }
+}
+
+fn backend_words(how: &BackendFault) -> String {
+    let mut what = Vec::new();
+    what.extend((!how.latency.is_zero()).then(|| format!("{:?} slower", how.latency)));
+    what.extend((how.errors > 0.0).then(|| format!("{} % errors", how.errors * 100.0)));
+    what.extend(how.down.then(|| "down".to_owned()));
+    what.join(", ")
+}
+
+fn issuer_words(issuer: &str, how: IssuerFault) -> String {
+    match how {
+        IssuerFault::Down => format!("issuer {issuer} down"),
+        IssuerFault::Slow { latency } => format!("issuer {issuer} {latency:?} slower"),
+        IssuerFault::Rotated { overlap } => {
+            format!("new key of issuer {issuer}, the old one ends in {overlap:?}")
+        }
     }
 }
 

@@ -4,10 +4,10 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::residency::DOCUMENT_READ_WITHIN;
-use super::{name, violation};
-use crate::fleet::{ReceivedRequest, RegionPlan, geo};
-use crate::judge::{Fate, Sample};
+use super::residency::{DOCUMENT_READ_WITHIN, Decider};
+use super::{Delivery, FinishedRequest};
+use crate::fleet::{RegionPlan, geo};
+use crate::judge::Fate;
 use crate::run::RunContext;
 use crate::run::truth::GroundTruth;
 use crate::run::truth::gates::GateVersion;
@@ -21,12 +21,19 @@ mod model;
 use issuer_keys::TokenAtNode;
 use model::{Doubts, Request, Verdict};
 
-/// A node that has decided about a request.
+/// The request policies with which a node checks a request.
 #[derive(Clone, Copy)]
-pub(super) struct Decider<'n> {
-    pub(super) node: &'n str,
-    /// The earliest time at which it can have loaded the document that it applied.
-    pub(super) since: Duration,
+struct Checkpoint<'c> {
+    node: &'c str,
+    gate: &'c Gate,
+}
+
+/// The possible results for a request that has passed edge and serving node.
+#[derive(Default)]
+struct Expectation<'s> {
+    /// The request policies that may have been the newer ones.
+    newer: Vec<&'s Gate>,
+    verdicts: Vec<Verdict>,
 }
 
 /// A request of a tenant with request policies.
@@ -40,34 +47,15 @@ struct Case<'s> {
 
 /// Checks that the newer of the documents of edge and serving node admits a request that a backend has
 /// received, and that it was changed as the documents say.
-pub(super) fn received(
-    stage: &RunContext,
-    receipt: &ReceivedRequest,
-    edge: Decider<'_>,
-    server: Decider<'_>,
-) {
+pub(super) fn received(delivery: &Delivery<'_>) {
+    let Delivery { stage, receipt, load, edge, server, .. } = *delivery;
     let truth = stage.truth.borrow();
-    let case = marked(&receipt.target).and_then(|(name, number)| {
-        Case::new(stage, &truth, stage.scenario.loads.iter().position(|load| load.name == name)?, number)
-    });
-    let Some(case) = case else { return };
+    let Some(case) = Case::of_target(stage, &truth, &receipt.target) else { return };
     let report = |invariant, what: &str| {
-        let what =
-            format!("{} of {} through {} {what}", receipt.target, case.load.tenant, receipt.via.join(", "));
-        violation(stage, invariant, Some(server.node), what);
+        let what = format!("{} of {} through {} {what}", receipt.target, load.tenant, receipt.via.join(", "));
+        stage.violation(invariant, Some(server.node), what);
     };
-    let (mut newer, mut verdicts) = (Vec::new(), Vec::new());
-    for at_edge in case.documents(edge) {
-        for at_server in case.documents(server) {
-            let (node, document) = if at_server.version > at_edge.version {
-                (server.node, at_server)
-            } else {
-                (edge.node, at_edge)
-            };
-            newer.push(&document.gate);
-            verdicts.extend(case.verdicts(edge.node, &at_edge.gate, (node, &document.gate)));
-        }
-    }
+    let Expectation { newer, verdicts } = case.expectation(edge, server);
     if !verdicts.iter().any(|verdict| matches!(verdict, Verdict::Admit(_))) {
         let what = format!("reached a backend, but the newer document rejects it with {}", words(&verdicts));
         report("admitted-by-the-rules", &what);
@@ -83,27 +71,16 @@ pub(super) fn received(
 
 /// Checks that the edge's document, or a newer one of a node that may have served the request, rejects a
 /// request for the reason that its client was given.
-pub(super) fn answered(stage: &RunContext, sample: &Sample) {
+pub(super) fn answered(request: &FinishedRequest<'_>) {
+    let FinishedRequest { stage, sample, .. } = *request;
     let Fate::Refused { reason, .. } = &sample.fate else { return };
     let truth = stage.truth.borrow();
     let case = Case::new(stage, &truth, sample.load, sample.number);
     let Some(case) = case.filter(|_| model::REASONS.contains(&&**reason)) else { return };
-    let documents =
-        |node| case.documents(Decider { node, since: truth.had(node, DOCUMENT_READ_WITHIN, sample.sent) });
-    let (edge, servers) = (&*sample.last_edge, case.possible_servers(&sample.last_edge));
-    let mut verdicts = Vec::new();
-    for at_edge in documents(edge) {
-        verdicts.extend(case.verdicts(edge, &at_edge.gate, (edge, &at_edge.gate)));
-        for server in &servers {
-            for newer in documents(server).iter().filter(|document| document.version > at_edge.version) {
-                verdicts.extend(case.verdicts(edge, &at_edge.gate, (server, &newer.gate)));
-            }
-        }
-    }
+    let verdicts = case.possible_verdicts(request);
     if !verdicts.iter().any(|verdict| verdict.word() == reason) {
-        let what =
-            format!("{} was refused with {reason}; expected: {}", name(case.load, sample), words(&verdicts));
-        violation(stage, "rejected-by-the-rules", Some(edge), what);
+        let what = format!("was refused with {reason}; expected: {}", words(&verdicts));
+        request.violation("rejected-by-the-rules", &what);
     }
 }
 
@@ -120,6 +97,48 @@ impl<'s> Case<'s> {
         })
     }
 
+    /// Returns the request that a backend has received with this path and query.
+    fn of_target(stage: &'s RunContext, truth: &'s GroundTruth, target: &str) -> Option<Self> {
+        let (name, number) = marked(target)?;
+        Self::new(stage, truth, stage.scenario.loads.iter().position(|load| load.name == name)?, number)
+    }
+
+    /// Evaluates the request with every pair of documents that the two nodes may have applied.
+    fn expectation(&self, edge: Decider<'_>, server: Decider<'_>) -> Expectation<'s> {
+        let mut expected = Expectation::default();
+        for at_edge in self.documents(edge) {
+            for at_server in self.documents(server) {
+                let (node, gate) = if at_server.version > at_edge.version {
+                    (server.node, &at_server.gate)
+                } else {
+                    (edge.node, &at_edge.gate)
+                };
+                let first = Checkpoint { node: edge.node, gate: &at_edge.gate };
+                expected.newer.push(gate);
+                expected.verdicts.extend(self.verdicts(first, Checkpoint { node, gate }));
+            }
+        }
+        expected
+    }
+
+    /// Returns the results with each document of the edge, and with each newer one of a possible server.
+    fn possible_verdicts(&self, request: &FinishedRequest<'_>) -> Vec<Verdict> {
+        let since = |node| self.truth.had(node, DOCUMENT_READ_WITHIN, request.sample.sent);
+        let documents = |node| self.documents(Decider { node, since: since(node) });
+        let (servers, mut verdicts) = (self.possible_servers(request.last_edge()), Vec::new());
+        for at_edge in documents(request.last_edge()) {
+            let edge = Checkpoint { node: request.last_edge(), gate: &at_edge.gate };
+            verdicts.extend(self.verdicts(edge, edge));
+            for node in &servers {
+                let newer = documents(node).iter().filter(|document| document.version > at_edge.version);
+                verdicts.extend(
+                    newer.flat_map(|newer| self.verdicts(edge, Checkpoint { node, gate: &newer.gate })),
+                );
+            }
+        }
+        verdicts
+    }
+
     fn request(&self) -> Request<'_> {
         let path = self.load.path.split('?').next().unwrap_or_default();
         Request { method: &self.load.method, path, credential: &self.credential }
@@ -129,17 +148,17 @@ impl<'s> Case<'s> {
         self.truth.gates.since(node, &self.load.tenant, since)
     }
 
-    /// Returns the possible results if the edge checks the client's network with its document, and `node`
-    /// checks access with `gate`.
-    fn verdicts(&self, edge: &str, at_edge: &Gate, (node, gate): (&str, &Gate)) -> Vec<Verdict> {
+    /// Returns the possible results if `edge` checks the client's network, and `access` checks access.
+    fn verdicts(&self, edge: Checkpoint<'_>, access: Checkpoint<'_>) -> Vec<Verdict> {
         let request = self.request();
-        if !model::permits_network(at_edge, request.path, self.client_address(edge)) {
+        if !model::permits_network(edge.gate, request.path, self.client_address(edge.node)) {
             return vec![Verdict::Refuse(model::NETWORK_NOT_PERMITTED)];
         }
-        let mut doubts = self.doubts(node);
+        let mut doubts = self.doubts(access.node);
         // A serving node may rely on the edge for the signature.
-        doubts.may_have_key = doubts.may_have_key || (node != edge && self.doubts(edge).may_have_key);
-        model::verdicts(gate, &request, &doubts)
+        doubts.may_have_key =
+            doubts.may_have_key || (access.node != edge.node && self.doubts(edge.node).may_have_key);
+        model::verdicts(access.gate, &request, &doubts)
     }
 
     fn doubts(&self, node: &str) -> Doubts {

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::violation;
 use crate::run::RunContext;
 use crate::scenario::{Fault, marked};
 
@@ -30,7 +29,7 @@ pub(in crate::run) fn within_budgets(stage: &RunContext) {
                 "{} got {excess:.1} requests more than its rate in a window until {end:?}; its burst is {burst}",
                 tenant.id
             );
-            violation(stage, "within-budget", None, what);
+            stage.violation("within-budget", None, what);
         }
     }
 }

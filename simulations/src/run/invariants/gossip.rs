@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{SETTLED, violation};
+use super::SETTLED;
 use crate::run::RunContext;
 use crate::scenario::{Fault, Occurrence, Scenario};
 
@@ -20,7 +20,7 @@ pub(in crate::run) fn called_dead(stage: &RunContext, node: &str, dead: &str) {
     if well && borne() {
         drop(truth);
         let what = format!("gossip reports {dead} dead to {node}, but it is healthy");
-        violation(stage, "nobody-is-evicted", Some(node), what);
+        stage.violation("nobody-is-evicted", Some(node), what);
     }
 }
 

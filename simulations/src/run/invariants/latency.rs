@@ -2,60 +2,66 @@
 
 use std::time::Duration;
 
-use super::{SETTLED, SLACK, name, violation};
+use super::{FinishedRequest, SETTLED, SLACK};
 use crate::Link;
-use crate::judge::Sample;
-use crate::run::RunContext;
-use crate::scenario::{Fault, Load};
+use crate::fleet::RegionPlan;
+use crate::scenario::Fault;
 
-/// Checks that known suspects cause no delay: once the promised detection time has passed, a response
-/// takes no longer than its round trip. Applies only while nothing else can delay it.
-pub(super) fn answered_in_time(stage: &RunContext, sample: &Sample, load: &Load) {
-    let Some(region) = sample.fate.region().filter(|_| sample.fate.is_served()) else { return };
-    let Some((way, promised)) = way(stage, &sample.last_edge, region) else { return };
-    let delay = stage.driver.delay_max();
-    let truth = stage.truth.borrow();
-    let (begun, ended) = truth.last_changes();
-    let settled = |at: Option<Duration>, pause| at.is_none_or(|at| at + pause < sample.sent);
-    // A node whose packets are lost in one direction learns that from the reports of its peers.
-    let one_way = stage.scenario.faults.iter().any(|timed| matches!(timed.fault, Fault::Cut { .. }));
-    let told = if one_way { promised / 6 } else { Duration::ZERO };
-    let known = promised.max(SUSPECTED_WITHIN_MIN) + told + MOMENT + delay;
-    let quiet = settled(ended, SETTLED) && settled(begun, known);
-    let dry = stage.scenario.faults.iter().all(|timed| !delays(&timed.fault));
-    let took_max = way
-        + stage.scenario.fleet.region(region).map_or(Duration::ZERO, |plan| plan.backend_latency)
-        + SLACK
-        + delay;
-    drop(truth);
-    if quiet && dry && !is_behind_bodies(stage, sample) && sample.at_edge > took_max {
-        let what = format!(
-            "{} took {:?} to {region}, at a round trip of {way:?}, and no active fault explains the delay: did it wait for a known suspect?",
-            name(load, sample),
-            sample.at_edge
-        );
-        violation(stage, "suspects-are-spared", Some(&sample.last_edge), what);
+impl FinishedRequest<'_> {
+    /// Checks that known suspects cause no delay: once the promised detection time has passed, a response
+    /// takes no longer than its round trip. Applies only while nothing else can delay it.
+    pub(super) fn check_answered_in_time(&self) {
+        let (fate, took) = (&self.sample.fate, self.sample.at_edge);
+        let region = fate.region().filter(|_| fate.is_served());
+        let Some(region) = region.and_then(|region| self.stage.scenario.fleet.region(region)) else { return };
+        let way = self.round_trip(region);
+        let took_max = way + region.backend_latency + SLACK + self.stage.driver.delay_max();
+        if took > took_max && self.are_suspects_known() && !self.may_be_delayed() {
+            let what = format!(
+                "took {took:?} to {}, at a round trip of {way:?}, and no active fault explains the delay: did it wait for a known suspect?",
+                region.name
+            );
+            self.violation("suspects-are-spared", &what);
+        }
     }
-}
 
-/// Returns whether an edge sends bodies so large that other requests wait behind them.
-fn is_behind_bodies(stage: &RunContext, sample: &Sample) -> bool {
-    stage.scenario.loads.iter().any(|load| {
-        load.body_bytes > BODY_BYTES_QUICK
-            && load.edges.contains(&sample.last_edge)
-            && (load.from..load.until + SETTLED).contains(&sample.sent)
-    })
-}
+    /// Returns the longest round trip between the edge and a region without faults.
+    pub(super) fn round_trip(&self, region: &RegionPlan) -> Duration {
+        let latency = Link::between(self.edge_region.coordinates, region.coordinates).latency;
+        2 * (latency + self.stage.scenario.fleet.jitter)
+    }
 
-/// Returns the round trip between an edge and a region, and the promised time after which a crashed node
-/// receives no new requests: three round trips.
-pub(super) fn way(stage: &RunContext, edge: &str, region: &str) -> Option<(Duration, Duration)> {
-    let fleet = &stage.scenario.fleet;
-    let from = fleet.region_of(edge)?.coordinates;
-    let rtt = |to| 2 * Link::between(from, to).latency;
-    let to = fleet.region(region)?.coordinates;
-    let farthest = fleet.regions.iter().map(|region| rtt(region.coordinates)).max()?;
-    Some((rtt(to) + 2 * fleet.jitter, 3 * (farthest + 2 * fleet.jitter)))
+    /// Returns whether the edge must have detected the last start and the last end of a fault when the
+    /// request was sent.
+    fn are_suspects_known(&self) -> bool {
+        let (begun, ended) = self.stage.truth.borrow().last_changes();
+        let settled = |at: Option<Duration>, pause| at.is_none_or(|at| at + pause < self.sample.sent);
+        settled(ended, SETTLED) && settled(begun, self.detection_time())
+    }
+
+    /// Returns the time after which a crashed node receives no new requests from the edge. Three round trips
+    /// are promised.
+    fn detection_time(&self) -> Duration {
+        let scenario = &self.stage.scenario;
+        let farthest = scenario.fleet.regions.iter().map(|region| self.round_trip(region)).max();
+        let promised = 3 * farthest.unwrap_or_default();
+        // A node whose packets are lost in one direction learns that from the reports of its peers.
+        let one_way = scenario.faults.iter().any(|timed| matches!(timed.fault, Fault::Cut { .. }));
+        let told = if one_way { promised / 6 } else { Duration::ZERO };
+        promised.max(SUSPECTED_WITHIN_MIN) + told + MOMENT + self.stage.driver.delay_max()
+    }
+
+    /// Returns whether a fault can delay the response, or the edge sends bodies so large that other requests
+    /// wait behind them.
+    fn may_be_delayed(&self) -> bool {
+        let scenario = &self.stage.scenario;
+        let is_behind_bodies = scenario.loads.iter().any(|load| {
+            load.body_bytes > BODY_BYTES_QUICK
+                && load.edges.contains(&self.sample.last_edge)
+                && (load.from..load.until + SETTLED).contains(&self.sample.sent)
+        });
+        is_behind_bodies || scenario.faults.iter().any(|timed| delays(&timed.fault))
+    }
 }
 
 /// Returns whether a fault can delay responses even if all nodes behave correctly.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::DocumentChange;
 use crate::plan::FIRST_VERSION;
 use crate::scenario::{Gate, Scenario};
 
@@ -38,15 +39,10 @@ impl GateHistory {
     }
 
     /// Records that a node has another version of a tenant's document.
-    pub(in crate::run) fn set(
-        &mut self,
-        (node, tenant): (&str, &str),
-        version: u64,
-        gate: &Gate,
-        at: Duration,
-    ) {
+    pub(super) fn set(&mut self, change: &DocumentChange<'_>) {
+        let DocumentChange { node, tenant, version, rules, at } = *change;
         if let Some(known) = self.versions.get_mut(&(node.to_owned(), tenant.to_owned())) {
-            known.push(GateVersion { at, version, gate: gate.clone() });
+            known.push(GateVersion { at, version, gate: rules.gate.clone() });
         }
     }
 

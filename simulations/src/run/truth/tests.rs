@@ -3,8 +3,8 @@
 use graticule_geo::Coordinates;
 
 use super::*;
-use crate::fleet::RegionPlan;
-use crate::scenario::{Gate, Receive};
+use crate::fleet::{FleetPlan, RegionPlan};
+use crate::scenario::{Gate, Permission, PlaceSet, Receive, Unknown};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -39,23 +39,28 @@ pub(super) fn damage(receipt: &ReceivedRequest, request: &Request<'_>, gates: &[
     {
         return Some("reached the backend without its token".to_owned());
     }
-    let path = receipt.target.split('?').next().unwrap_or_default();
     let prefix = header(receipt, "x-forwarded-prefix");
-    let fits = |gate: &&Gate| match model::rewritten(gate, request.path) {
-        Some((route, new)) => {
-            path == new
-                && prefix.as_deref().unwrap_or_default().trim_end_matches('/')
-                    == route.path_prefix.trim_end_matches('/')
-        }
-        None => path == request.path && prefix.is_none(),
-    };
-    (!gates.iter().any(fits)).then(|| {
+    (!gates.iter().any(|gate| is_rewritten_by(gate, request, receipt))).then(|| {
         let prefix = prefix.as_deref().unwrap_or("none");
         format!(
             "was sent as {}; no document rewrites it to this path, with the prefix {prefix}",
             request.path
         )
     })
+}
+
+/// Returns whether a backend has received the path and the prefix that a document makes of a request.
+fn is_rewritten_by(gate: &Gate, request: &Request<'_>, receipt: &ReceivedRequest) -> bool {
+    let path = receipt.target.split('?').next().unwrap_or_default();
+    let prefix = header(receipt, "x-forwarded-prefix");
+    match model::rewritten(gate, request.path) {
+        Some((route, new)) => {
+            path == new
+                && prefix.as_deref().unwrap_or_default().trim_end_matches('/')
+                    == route.path_prefix.trim_end_matches('/')
+        }
+        None => path == request.path && prefix.is_none(),
+    }
 }
 
 /// Returns all values of a header, separated by commas.

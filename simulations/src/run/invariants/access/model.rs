@@ -113,15 +113,22 @@ fn identities<'i>(
     credential: &'i Credential,
     doubts: &Doubts,
 ) -> Vec<Result<Identity<'i>, &'static str>> {
-    let token = match credential {
-        Credential::Nothing => return vec![Err(UNKNOWN)],
+    match credential {
+        Credential::Nothing => vec![Err(UNKNOWN)],
         Credential::Key(key) => {
             let owner =
                 key_owner(gate, key).map(|(name, consumer)| Identity { name, scopes: &consumer.scopes });
-            return vec![owner.ok_or(UNKNOWN)];
+            vec![owner.ok_or(UNKNOWN)]
         }
-        Credential::Token(token) => token,
-    };
+        Credential::Token(token) => token_identities(gate, token, doubts),
+    }
+}
+
+fn token_identities<'i>(
+    gate: &'i Gate,
+    token: &'i Token,
+    doubts: &Doubts,
+) -> Vec<Result<Identity<'i>, &'static str>> {
     let of_issuer = || gate.consumers().filter(|(_, consumer)| consumer.issuer == token.holder.issuer);
     let holders: Vec<_> = of_issuer().filter(|(_, consumer)| is_for(token, consumer)).collect();
     let lacking = doubts.without_key.iter().filter(|_| of_issuer().next().is_some());
