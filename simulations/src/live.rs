@@ -77,7 +77,7 @@ pub async fn run(
 ) -> io::Result<LiveRun> {
     let origin = Instant::now();
     let recorder = EventRecorder::new(origin);
-    let fleet = Rc::new(LiveFleet::prepare(&scenario.fleet, (seed, origin), programs).await?);
+    let fleet = Rc::new(LiveFleet::prepare(&scenario.fleet, seed, origin, programs).await?);
     let logs = Rc::new(RefCell::new(logs::Logs::default()));
     let _reading = task::spawn("logs", logs::read(Rc::clone(&logs), Rc::clone(&fleet), recorder.clone()));
     fleet.start_all().await?;

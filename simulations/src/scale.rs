@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use crate::fleet::{Fleet, MESH_PORT};
 use crate::outcome::Outcome;
 use crate::run::{run_prepared, warm_up};
+use crate::scenario::Scenario;
 use crate::{SentTraffic, Simulation};
 
 mod stage;
@@ -68,21 +69,9 @@ pub struct Rate {
 pub(crate) fn survey(nodes: u16, seed: u64) -> io::Result<Survey> {
     let scenario = scenario(nodes)?;
     warm_up();
-    let readings = Arc::new(Mutex::new(Vec::new()));
     let began = cpu_time();
-    let outcome = {
-        let readings = Arc::clone(&readings);
-        run_prepared(&scenario, seed, move |simulation, fleet| {
-            measure(Meter::of(simulation, fleet), readings);
-        })?
-    };
-    let readings = readings.lock().unwrap_or_else(PoisonError::into_inner);
-    let [first, last] = readings[..] else {
-        return Err(io::Error::other("the run ended before the measurement was complete"));
-    };
-    let seconds = MEASURED.as_secs_f64();
-    let cpu_s = last.cpu.saturating_sub(first.cpu).as_secs_f64() / seconds;
-    let each = |count: u64| count as f64 / seconds / f64::from(nodes);
+    let MeteredRun { outcome, first, last } = MeteredRun::perform(&scenario, seed)?;
+    let cpu_s = last.cpu.saturating_sub(first.cpu).as_secs_f64() / MEASURED.as_secs_f64();
     let death = Death::of(&outcome);
     Ok(Survey {
         nodes,
@@ -91,14 +80,8 @@ pub(crate) fn survey(nodes: u16, seed: u64) -> io::Result<Survey> {
         agreed_after_start_ms: outcome.start.map(|start| start.agreed_ms).unwrap_or_default(),
         spared_after_death_ms: death.as_ref().and_then(|death| death.spared_after_ms(&outcome)),
         agreed_after_death_ms: death.as_ref().and_then(|death| death.agreed_after_ms(&outcome)),
-        gossip: Rate {
-            messages: each(last.gossip.messages - first.gossip.messages),
-            bytes: each(last.gossip.bytes - first.gossip.bytes),
-        },
-        control: Rate {
-            messages: each(last.control.datagrams - first.control.datagrams),
-            bytes: each(last.control.bytes - first.control.bytes),
-        },
+        gossip: last.gossip_since(&first).per_node(nodes),
+        control: last.control_since(&first).per_node(nodes),
         start_cpu_s: first.cpu.saturating_sub(began).as_secs_f64(),
         cpu_s,
         node_cpu_ms: cpu_s * 1_000.0 / f64::from(nodes),
@@ -106,6 +89,28 @@ pub(crate) fn survey(nodes: u16, seed: u64) -> io::Result<Survey> {
         requests: outcome.requests.iter().map(|bucket| bucket.count).sum(),
         findings: outcome.findings(),
     })
+}
+
+/// A run with the readings at the start and at the end of the measurement.
+struct MeteredRun {
+    outcome: Outcome,
+    first: Reading,
+    last: Reading,
+}
+
+impl MeteredRun {
+    fn perform(scenario: &Scenario, seed: u64) -> io::Result<Self> {
+        let readings = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::clone(&readings);
+        let outcome = run_prepared(scenario, seed, move |simulation, fleet| {
+            measure(Meter::of(simulation, fleet), shared);
+        })?;
+        let readings = readings.lock().unwrap_or_else(PoisonError::into_inner);
+        let [first, last] = readings[..] else {
+            return Err(io::Error::other("the run ended before the measurement was complete"));
+        };
+        Ok(Self { outcome, first, last })
+    }
 }
 
 /// Reads the meter at the start of load, and again at the end of the measurement.
@@ -130,6 +135,31 @@ struct Reading {
     gossip: MessageTotals,
     control: SentTraffic,
     cpu: Duration,
+}
+
+impl Reading {
+    fn gossip_since(&self, first: &Self) -> FleetTraffic {
+        let (now, then) = (self.gossip, first.gossip);
+        FleetTraffic { messages: now.messages - then.messages, bytes: now.bytes - then.bytes }
+    }
+
+    fn control_since(&self, first: &Self) -> FleetTraffic {
+        let (now, then) = (self.control, first.control);
+        FleetTraffic { messages: now.datagrams - then.datagrams, bytes: now.bytes - then.bytes }
+    }
+}
+
+/// The traffic of all nodes during the measurement.
+struct FleetTraffic {
+    messages: u64,
+    bytes: u64,
+}
+
+impl FleetTraffic {
+    fn per_node(&self, nodes: u16) -> Rate {
+        let each = |count: u64| count as f64 / MEASURED.as_secs_f64() / f64::from(nodes);
+        Rate { messages: each(self.messages), bytes: each(self.bytes) }
+    }
 }
 
 impl Meter {

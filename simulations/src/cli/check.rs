@@ -33,11 +33,7 @@ struct Finding<'d> {
 }
 
 pub(super) fn run(options: &CheckOptions) -> Result<(), Failure> {
-    let mut named = Vec::new();
-    for written in &options.scenarios {
-        let path = Path::new(written);
-        named.extend(if path.is_dir() { files(path)? } else { vec![written.clone()] });
-    }
+    let named = expand_directories(&options.scenarios)?;
     let mut found = Vec::new();
     for written in &named {
         let (name, source) = source::find(written)?;
@@ -59,6 +55,16 @@ pub(super) fn run(options: &CheckOptions) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+/// Replaces each directory among the arguments by the scenarios in it.
+fn expand_directories(arguments: &[String]) -> Result<Vec<String>, Failure> {
+    let mut named = Vec::new();
+    for written in arguments {
+        let path = Path::new(written);
+        named.extend(if path.is_dir() { files(path)? } else { vec![written.clone()] });
+    }
+    Ok(named)
 }
 
 fn warnings(count: usize) -> String {

@@ -26,13 +26,31 @@ pub(super) struct ScaleOptions {
 
 pub(super) fn run(options: &ScaleOptions) -> Result<(), Failure> {
     if options.print {
-        let [nodes] = options.nodes[..] else {
-            let message = "--print writes one scenario: specify a single size, such as `--nodes 40`";
-            return Err(Failure::Failed(message.to_owned()));
-        };
-        print(scale::text(nodes).trim_end());
+        return print_scenario(&options.nodes);
+    }
+    let surveys = survey_all(options)?;
+    if options.json {
+        print_json(&surveys)?;
+    }
+    let findings: Vec<_> = surveys.iter().flat_map(|survey| &survey.findings).collect();
+    if findings.is_empty() {
         return Ok(());
     }
+    findings.iter().for_each(print_error);
+    Err(Failure::Found)
+}
+
+fn print_scenario(sizes: &[u16]) -> Result<(), Failure> {
+    let [nodes] = *sizes else {
+        let message = "--print writes one scenario: specify a single size, such as `--nodes 40`";
+        return Err(Failure::Failed(message.to_owned()));
+    };
+    print(scale::text(nodes).trim_end());
+    Ok(())
+}
+
+/// Measures a fleet of each size. Without `--json`, prints each result as soon as it is known.
+fn survey_all(options: &ScaleOptions) -> Result<Vec<Survey>, Failure> {
     let mut surveys = Vec::new();
     if !options.json {
         head();
@@ -46,15 +64,7 @@ pub(super) fn run(options: &ScaleOptions) -> Result<(), Failure> {
         }
         surveys.push(survey);
     }
-    if options.json {
-        print_json(&surveys)?;
-    }
-    let findings: Vec<_> = surveys.iter().flat_map(|survey| &survey.findings).collect();
-    if findings.is_empty() {
-        return Ok(());
-    }
-    findings.iter().for_each(print_error);
-    Err(Failure::Found)
+    Ok(surveys)
 }
 
 fn head() {

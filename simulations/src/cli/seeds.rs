@@ -68,15 +68,20 @@ pub(super) fn run_all(seeds: &Seeds, run: impl Fn(u64) -> io::Result<Outcome> + 
             progress.show(&done);
         }
     };
+    on_all_cores(work);
+    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
+    done.sort_by_key(|summary| summary.seed);
+    done
+}
+
+/// Runs `work` on one thread for each core, and waits for all of them.
+fn on_all_cores(work: impl Fn() + Send + Copy) {
     let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
     thread::scope(|scope| {
         for _ in 0..cores {
             scope.spawn(work);
         }
     });
-    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    done.sort_by_key(|summary| summary.seed);
-    done
 }
 
 struct Progress {

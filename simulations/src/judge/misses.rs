@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Sample, is_slow};
+use super::Sample;
 use crate::outcome::{Miss, Misses};
 use crate::scenario::{Demand, Objective, Scenario};
 use crate::words::milliseconds;
@@ -28,44 +28,40 @@ fn told(scenario: &Scenario, sample: &Sample) -> Miss {
     }
 }
 
+/// Returns the requests that contradict an objective, or those that have failed if none does.
 fn against<'s>(objective: &Objective, samples: &[&'s Sample]) -> Vec<&'s Sample> {
-    let those = |meant: &dyn Fn(&Sample) -> bool| -> Vec<&'s Sample> {
-        samples.iter().copied().filter(|sample| meant(sample)).collect()
-    };
-    let unserved = |sample: &Sample| !sample.fate.is_served();
+    let all = || samples.iter().copied();
+    let contradicting: Vec<_> = all().filter(|sample| contradicts(objective, sample)).collect();
+    if !contradicting.is_empty() {
+        return contradicting;
+    }
+    all().filter(|sample| counts_as_failure(&objective.demand, sample)).collect()
+}
+
+fn contradicts(objective: &Objective, sample: &Sample) -> bool {
+    let lacks = |names: &[String], name: &str| !names.iter().any(|known| known == name);
     match &objective.demand {
-        Demand::Availability { .. } | Demand::Throughput { .. } => those(&unserved),
+        Demand::Availability { .. } | Demand::Throughput { .. } => !sample.fate.is_served(),
         Demand::Recovery { within, slower_than } => {
-            let failed = |sample: &Sample| unserved(sample) || is_slow(sample, *slower_than);
-            let late = |sample: &Sample| failed(sample) && after(objective, sample) > *within;
-            or(those(&late), || those(&failed))
+            sample.has_failed(*slower_than) && after(objective, sample) > *within
         }
-        Demand::Refusals { only, .. } => {
-            let refused = |sample: &Sample| unserved(sample) && sample.fate.region().is_none();
-            let foreign =
-                |sample: &Sample| refused(sample) && !only.iter().any(|name| name == sample.fate.word());
-            or(those(&foreign), || those(&refused))
-        }
-        Demand::Latency { most, .. } => {
-            let slow = |sample: &Sample| sample.fate.is_served() && is_slow(sample, Some(*most));
-            or(those(&slow), || those(&unserved))
-        }
-        Demand::Served { by, .. } => {
-            let elsewhere = |sample: &Sample| {
-                sample.fate.region().is_some_and(|region| !by.iter().any(|name| name == region))
-            };
-            or(those(&elsewhere), || those(&unserved))
-        }
+        Demand::Refusals { only, .. } => sample.is_refused() && lacks(only, sample.fate.word()),
+        Demand::Latency { most, .. } => sample.fate.is_served() && sample.took > *most,
+        Demand::Served { by, .. } => sample.fate.region().is_some_and(|region| lacks(by, region)),
+    }
+}
+
+fn counts_as_failure(demand: &Demand, sample: &Sample) -> bool {
+    match demand {
+        Demand::Recovery { slower_than, .. } => sample.has_failed(*slower_than),
+        Demand::Refusals { .. } => sample.is_refused(),
+        _ => !sample.fate.is_served(),
     }
 }
 
 /// Returns how long after the start of an objective's period a request was sent.
 pub(super) fn after(objective: &Objective, sample: &Sample) -> Duration {
     sample.sent.saturating_sub(objective.from)
-}
-
-fn or<T>(some: Vec<T>, others: impl FnOnce() -> Vec<T>) -> Vec<T> {
-    if some.is_empty() { others() } else { some }
 }
 
 /// Number of requests reported from the start and from the end.

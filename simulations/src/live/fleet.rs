@@ -66,21 +66,15 @@ impl LiveFleet {
     /// from `origin`.
     pub(super) async fn prepare(
         plan: &FleetPlan,
-        (seed, origin): (u64, Instant),
+        seed: u64,
+        origin: Instant,
         programs: Programs,
     ) -> io::Result<Self> {
         let directory = tempfile::Builder::new().prefix(janitor::PREFIX).tempdir()?;
         let janitor = janitor::start(&programs.own, directory.path())?;
         let nodes = nodes(plan, directory.path())?;
         let network = LiveNetwork::new(plan, seed);
-        let settings = Settings {
-            mesh: MESH,
-            documents: files::DOCUMENTS,
-            certificates: None,
-            tables: &files::tables(plan.requests_in_flight_max),
-        };
-        let link = |from, to| Some(network.conditions(from, to));
-        let relays = local_fleet::prepare(&directory.path().join("ca"), &nodes, &settings, link).await?;
+        let relays = prepare_nodes(plan, directory.path(), &nodes, &network).await?;
         let journal = Journal::default();
         let backends = start_backends(plan, &journal, seed, origin)?;
         let fleet = Self {
@@ -94,11 +88,16 @@ impl LiveFleet {
             _directory: directory,
             _janitor: janitor,
         };
-        for node in &fleet.nodes {
-            files::write_documents(&node.local.home, &plan.document())?;
-            fleet.restore_documents(node)?;
-        }
+        fleet.write_documents()?;
         Ok(fleet)
+    }
+
+    fn write_documents(&self) -> io::Result<()> {
+        for node in &self.nodes {
+            files::write_documents(&node.local.home, &self.plan.document())?;
+            self.restore_documents(node)?;
+        }
+        Ok(())
     }
 
     /// Starts all nodes and waits until they are connected to each other.
@@ -183,6 +182,23 @@ impl LiveNode {
     pub(super) fn resident_bytes(&self) -> u64 {
         self.local.pid().and_then(local_fleet::resident_bytes).unwrap_or_default()
     }
+}
+
+/// Writes the identities and configurations of the nodes, and starts the relays between them.
+async fn prepare_nodes(
+    plan: &FleetPlan,
+    directory: &Path,
+    nodes: &[Node],
+    network: &LiveNetwork,
+) -> io::Result<Relays> {
+    let settings = Settings {
+        mesh: MESH,
+        documents: files::DOCUMENTS,
+        certificates: None,
+        tables: &files::tables(plan.requests_in_flight_max),
+    };
+    let link = |from, to| Some(network.conditions(from, to));
+    local_fleet::prepare(&directory.join("ca"), nodes, &settings, link).await
 }
 
 /// Starts all backends. Times count from `origin`.

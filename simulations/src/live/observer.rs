@@ -9,7 +9,7 @@ use graticule_node_api::{Tunnel, client};
 use graticule_node_core::mesh::Condition;
 use tokio::time::sleep;
 
-use super::fleet::LiveFleet;
+use super::fleet::{LiveFleet, LiveNode};
 use crate::run::driver::PeerConditions;
 
 /// Polls the node at this position until the task is dropped.
@@ -19,17 +19,7 @@ pub(super) fn spawn(fleet: &Rc<LiveFleet>, position: usize) -> Task {
         let node = &fleet.nodes[position];
         loop {
             if node.local.is_running() {
-                if let Ok(answer) = node.local.call(&client::ready()).await {
-                    node.is_unready.set(!answer.ready);
-                }
-                // A stalled node does not respond, and its last known state remains valid.
-                if let Ok(tunnels) = node.local.call(&client::tunnels()).await {
-                    let now: PeerConditions = tunnels.iter().filter_map(opinion).collect();
-                    let mut known = node.peer_conditions.borrow_mut();
-                    if node.local.is_running() && known.as_deref() != Some(&now) {
-                        *known = Some(Rc::new(now));
-                    }
-                }
+                poll(node).await;
             } else {
                 node.peer_conditions.take();
                 node.is_unready.set(false);
@@ -37,6 +27,20 @@ pub(super) fn spawn(fleet: &Rc<LiveFleet>, position: usize) -> Task {
             sleep(LOOK_INTERVAL).await;
         }
     })
+}
+
+/// Updates the readiness and the peer conditions of a running node.
+async fn poll(node: &LiveNode) {
+    if let Ok(answer) = node.local.call(&client::ready()).await {
+        node.is_unready.set(!answer.ready);
+    }
+    // A stalled node does not respond, and its last known state remains valid.
+    let Ok(tunnels) = node.local.call(&client::tunnels()).await else { return };
+    let now: PeerConditions = tunnels.iter().filter_map(opinion).collect();
+    let mut known = node.peer_conditions.borrow_mut();
+    if node.local.is_running() && known.as_deref() != Some(&now) {
+        *known = Some(Rc::new(now));
+    }
 }
 
 fn opinion(tunnel: &Tunnel) -> Option<(String, Condition)> {
