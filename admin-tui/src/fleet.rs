@@ -197,3 +197,66 @@ impl Fleet {
 
 /// The maximum length of a list of records. The oldest ones are dropped.
 const RECORDS_MAX: usize = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::testing;
+
+    const NOW: Duration = Duration::from_secs(7);
+
+    fn update(complete: bool, items: &[(&str, usize)], removed: &[&str]) -> Update<usize> {
+        let items = items.iter().map(|(key, item)| ((*key).to_owned(), *item)).collect();
+        Update { complete, items, removed: removed.iter().map(ToString::to_string).collect() }
+    }
+
+    #[test]
+    fn partial_update_changes_only_its_keys_and_a_complete_one_replaces_all() {
+        let mut list = KeyedList::default();
+        list.apply(update(true, &[("a", 1), ("b", 2), ("c", 3)], &[]), NOW);
+        list.apply(update(false, &[("b", 20), ("d", 4)], &["c", "unknown"]), NOW);
+        assert_eq!(list.items.values().collect::<Vec<_>>(), [&1, &20, &4]);
+        list.apply(update(true, &[("e", 5)], &[]), NOW);
+        assert_eq!(list.items.keys().collect::<Vec<_>>(), ["e"]);
+    }
+
+    #[test]
+    fn records_survive_a_complete_update_and_are_not_repeated() {
+        let mut list = RecordList::default();
+        list.apply(update(true, &[("a", 1), ("b", 3)], &[]), NOW, |time| *time);
+        list.apply(update(true, &[("b", 3), ("c", 2)], &[]), NOW, |time| *time);
+        assert_eq!(list.items.iter().map(|(key, _)| key).collect::<Vec<_>>(), ["b", "c", "a"]);
+    }
+
+    #[test]
+    fn oldest_records_are_dropped_at_the_limit() {
+        let items = (0..=RECORDS_MAX).map(|time| (time.to_string(), time)).collect();
+        let mut list = RecordList::default();
+        list.apply(Update { complete: false, items, removed: Vec::new() }, NOW, |time| *time);
+        assert_eq!((list.items.len(), list.items.back().unwrap().1), (RECORDS_MAX, 1));
+    }
+
+    #[test]
+    fn update_marks_only_its_own_list_as_updated() {
+        for list in List::ALL {
+            let mut fleet = Fleet::default();
+            let update = ListUpdate::read(list, br#"{"complete":true,"items":{},"removed":[]}"#).unwrap();
+            fleet.apply_response(Answer::List(update), NOW);
+            let updated: Vec<_> =
+                List::ALL.into_iter().filter(|list| fleet.updated(*list) == Some(NOW)).collect();
+            assert_eq!(updated, [list]);
+        }
+    }
+
+    #[test]
+    fn status_is_unknown_if_a_node_does_not_respond_or_does_not_report_it() {
+        let mut fleet = testing::fleet();
+        fleet.status.items.get_mut("eu-central-2/status").unwrap().item.error = Some("timed out".to_owned());
+        fleet.status.items.get_mut("us-east-1/status").unwrap().item.stage = "unknown".to_owned();
+        let is_known = |node| fleet.status_of(node).is_some();
+        assert_eq!(
+            ["eu-central-1", "eu-central-2", "us-east-1", "ap-south-1"].map(is_known),
+            [true, false, false, false]
+        );
+    }
+}

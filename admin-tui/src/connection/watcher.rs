@@ -117,3 +117,49 @@ impl Cursor {
 
 /// The admin API sends at least a keep-alive every 10 s.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_api::ListUpdate;
+
+    use super::*;
+
+    fn lists(lists: &[List]) -> Subscriptions {
+        Subscriptions { lists: lists.to_vec(), ..Subscriptions::default() }
+    }
+
+    /// Returns a cursor that has received nodes and requests.
+    fn cursor() -> Cursor {
+        let mut cursor = Cursor::default();
+        assert_eq!(cursor.resume(lists(&[List::Nodes, List::Requests])).after, None);
+        let update = ListUpdate::read(List::Nodes, br#"{"complete":true,"items":{},"removed":[]}"#).unwrap();
+        let positions = vec![(List::Nodes, "1-2".to_owned()), (List::Requests, "3-4".to_owned())];
+        cursor.advance(Message::Update { positions, update: Box::new(update) });
+        cursor
+    }
+
+    #[test]
+    fn stream_is_resumed_with_the_positions_of_the_wanted_lists_only() {
+        let mut cursor = cursor();
+        assert_eq!(cursor.resume(lists(&[List::Nodes, List::Pools])).after.unwrap(), "nodes:1-2");
+        assert_eq!(
+            cursor.resume(lists(&[List::Nodes, List::Requests])).after.unwrap(),
+            "nodes:1-2,requests:3-4"
+        );
+    }
+
+    #[test]
+    fn other_filter_needs_a_new_stream_in_which_requests_start_again() {
+        let (mut cursor, mut wanted) = (cursor(), lists(&[List::Nodes, List::Requests]));
+        wanted.requests.tenant = Some("acme".to_owned());
+        assert!(!cursor.serves(&wanted));
+        assert_eq!(cursor.resume(wanted).after.unwrap(), "nodes:1-2");
+    }
+
+    #[test]
+    fn other_routing_question_needs_no_new_stream() {
+        let why = Some(graticule_node_api::WhyQuery::default());
+        assert!(cursor().serves(&Subscriptions { why, ..lists(&[List::Nodes, List::Requests]) }));
+        assert!(!cursor().serves(&lists(&[List::Nodes])));
+    }
+}

@@ -93,3 +93,72 @@ impl Playback {
 }
 
 const JUMP: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use ratatui::crossterm::event::KeyCode;
+
+    use super::*;
+    use crate::recording::Recorder;
+    use crate::view::testing;
+
+    /// Returns the playback of the small fleet, which has further events after 3 s and 25 s.
+    fn playback() -> Playback {
+        let mut file = Vec::new();
+        let mut recorder = Recorder::new(&mut file).unwrap();
+        let first = testing::events().into_iter().map(|event| (0, event));
+        for (second, event) in first.chain([(3, Event::Heard), (25, Event::Heard)]) {
+            recorder.record(&event, Duration::from_secs(second)).unwrap();
+        }
+        Playback::new(testing::state_after("nodes", []), Player::read(&file[..]).unwrap())
+    }
+
+    /// Presses keys, and returns the position in seconds.
+    fn press(playback: &mut Playback, keys: &str) -> u64 {
+        for key in keys.chars() {
+            let _ = playback.handle(Event::Key(KeyCode::Char(key).into()));
+        }
+        playback.player.time().as_secs()
+    }
+
+    #[test]
+    fn jumps_are_ten_seconds_long_and_stop_at_both_ends() {
+        let mut playback = playback();
+        assert_eq!([">", ">>", "<", "<<"].map(|keys| press(&mut playback, keys)), [10, 25, 15, 0]);
+        assert!(playback.is_playing);
+    }
+
+    #[test]
+    fn steps_go_from_event_to_event_and_pause() {
+        let mut playback = playback();
+        assert_eq!([".", ".", ","].map(|keys| press(&mut playback, keys)), [3, 25, 3]);
+        assert!(!playback.is_playing);
+    }
+
+    #[test]
+    fn time_stands_still_during_a_pause() {
+        let mut playback = playback();
+        press(&mut playback, "p");
+        playback.next_frame();
+        playback.show_progress();
+        assert_eq!(playback.player.time(), Duration::ZERO);
+        assert!(playback.state.replay.as_ref().unwrap().ends_with("paused"));
+        press(&mut playback, "p");
+        playback.next_frame();
+        assert_eq!(playback.player.time(), FRAME_INTERVAL);
+    }
+
+    #[test]
+    fn playback_keys_are_text_in_a_prompt() {
+        let mut playback = playback();
+        assert_eq!(press(&mut playback, "/p.>"), 0);
+        assert_eq!(playback.state.table().filter.text(), "p.>");
+    }
+
+    #[test]
+    fn nodes_of_a_recording_cannot_be_drained() {
+        let mut playback = playback();
+        press(&mut playback, "uy");
+        assert!(!playback.state.rows().is_empty() && playback.state.take_commands().is_empty());
+    }
+}

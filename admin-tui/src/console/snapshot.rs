@@ -85,3 +85,37 @@ pub(super) fn print(state: &State, options: &Options) -> Result<(), String> {
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 const SETTLING_TIME: Duration = Duration::from_millis(1_500);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::testing;
+
+    #[test]
+    fn screen_is_complete_when_its_own_lists_have_arrived_even_if_they_are_empty() {
+        let mut state = testing::state_after("nodes", testing::empty());
+        state.fleet.pools.updated = None;
+        assert!(is_complete(&state));
+        state.go("pools").unwrap();
+        assert!(!is_complete(&state));
+    }
+
+    #[test]
+    fn why_waits_for_its_answer_only_if_a_request_is_described() {
+        assert!(is_complete(&testing::state_after("why", testing::empty())));
+        assert!(!is_complete(&testing::state_after("why acme", testing::empty())));
+        assert!(is_complete(&testing::state("why acme")));
+    }
+
+    #[tokio::test]
+    async fn loading_ends_when_every_address_has_failed() {
+        let (sender, mut events) = mpsc::channel(3);
+        for event in [testing::lost(), testing::lost(), testing::connected()] {
+            sender.try_send(event).unwrap();
+        }
+        drop(sender);
+        let mut state = testing::state_after("nodes", []);
+        Loader { state: &mut state, events: &mut events }.run(2).await;
+        assert!(matches!(state.link, Link::Lost(..)) && events.len() == 1);
+    }
+}

@@ -74,3 +74,26 @@ fn state(fleet: &Fleet, node: &Node) -> (String, Level) {
 
 /// The number of events in the details of a node; the newest ones are shown.
 const EVENTS_MAX: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::testing;
+
+    #[test]
+    fn node_that_does_not_respond_is_silent_until_gossip_considers_it_dead() {
+        let mut fleet = testing::fleet();
+        fleet.status.items.get_mut("us-east-1/status").unwrap().item.error = Some("timed out".to_owned());
+        let mut node = fleet.nodes.items["us-east-1"].clone();
+        assert_eq!(state(&fleet, &node), ("silent".to_owned(), Level::Error));
+        node.state = "dead".to_owned();
+        assert_eq!(state(&fleet, &node), ("dead".to_owned(), Level::Error));
+    }
+
+    #[test]
+    fn dead_node_shows_none_of_its_last_numbers() {
+        let fleet = testing::fleet();
+        let dead = Node { alive: false, ..fleet.nodes.items["us-east-1"].clone() };
+        assert!(row(&fleet, &dead).cells.iter().all(|cell| cell.number.is_none()));
+    }
+}

@@ -96,3 +96,38 @@ fn note(fleet: &Fleet) -> String {
         disputed => format!("nodes disagree about {disputed}"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::testing;
+
+    fn status_of_us(fleet: &mut Fleet) -> &mut Status {
+        &mut fleet.status.items.get_mut("us-east-1/status").unwrap().item
+    }
+
+    #[test]
+    fn node_that_all_consider_dead_is_not_disputed() {
+        let fleet = testing::fleet();
+        let views = views(&fleet);
+        assert_eq!(
+            ["ap-south-1", "eu-central-1", "eu-central-2"].map(|node| views[node].is_disputed()),
+            [false, false, true]
+        );
+    }
+
+    #[test]
+    fn draining_node_counts_as_alive() {
+        let mut fleet = testing::fleet();
+        status_of_us(&mut fleet).others.insert("eu-central-2".parse().unwrap(), "draining".to_owned());
+        assert_eq!(note(&fleet), "all nodes agree");
+    }
+
+    #[test]
+    fn node_that_does_not_respond_has_no_opinion() {
+        let mut fleet = testing::fleet();
+        *status_of_us(&mut fleet) = Status { error: Some("timed out".to_owned()), ..Status::default() };
+        let views = views(&fleet);
+        assert_eq!((views["ap-south-1"].alive_for, views["ap-south-1"].not_for.len()), (0, 2));
+    }
+}

@@ -125,3 +125,56 @@ pub(super) fn result(replies: &[DrainResult]) -> (String, Level) {
     }
     (texts.join(", "), level)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tests::press;
+    use crate::view::testing;
+
+    fn drained(node: &str, error: Option<&str>) -> Drained {
+        let stage = error.is_none().then(|| "draining".to_owned());
+        Drained { node: node.parse().unwrap(), stage, error: error.map(str::to_owned), warning: None }
+    }
+
+    #[test]
+    fn declined_change_sends_nothing_and_keeps_the_marks() {
+        for key in ["n", "N", "q", "\u{1b}"] {
+            let mut state = testing::state("nodes");
+            assert!(press(&mut state, &format!(" u{key}")).is_continue());
+            assert_eq!((state.take_commands(), state.table().marked.len()), (Vec::new(), 1));
+            assert_eq!(state.mode, Mode::Rows);
+        }
+    }
+
+    #[test]
+    fn enter_does_not_confirm() {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, "u\n");
+        assert!(matches!(state.mode, Mode::Confirm(_)) && state.take_commands().is_empty());
+    }
+
+    #[test]
+    fn no_dialog_opens_without_a_visible_row() {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, " /nothing\nd");
+        assert_eq!((state.take_commands(), state.mode), (Vec::new(), Mode::Rows));
+    }
+
+    #[test]
+    fn forecast_for_regions_names_no_nodes() {
+        let mut state = testing::state("fleet");
+        let _ = press(&mut state, "  d");
+        let query = ForecastQuery { nodes: None, regions: Some("ap-south,eu-central".to_owned()) };
+        assert_eq!(state.take_commands(), [Command::Forecast(query)]);
+    }
+
+    #[test]
+    fn result_is_an_error_if_one_node_of_a_region_has_failed() {
+        let of = |nodes| result(&[DrainResult { target: "all nodes of eu".to_owned(), result: Ok(nodes) }]);
+        assert_eq!(of(vec![drained("eu-1", None), drained("eu-2", None)]).1, Level::Normal);
+        let (text, level) = of(vec![drained("eu-1", Some("timed out")), drained("eu-2", None)]);
+        assert_eq!(level, Level::Error);
+        assert!(text.contains("eu-1: timed out") && text.contains("eu-2 draining"), "{text}");
+    }
+}

@@ -103,3 +103,69 @@ impl State {
 /// The header, the footer, the frame of the rows and their titles.
 const LINES_AROUND_ROWS: u16 = 6;
 const DETAIL_LINES_MAX: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use ratatui::crossterm::event::KeyCode;
+
+    use super::*;
+    use crate::state::Event;
+    use crate::state::tests::press;
+    use crate::view::testing;
+
+    /// Handles an event, and returns the position of the selected row.
+    fn selected_after(state: &mut State, event: Event) -> usize {
+        let _ = state.handle(event, Duration::ZERO);
+        state.table().selected(&state.rows())
+    }
+
+    fn key(code: KeyCode) -> Event {
+        Event::Key(code.into())
+    }
+
+    #[test]
+    fn selection_stops_at_the_first_and_the_last_row() {
+        let mut state = testing::state("nodes");
+        assert_eq!(selected_after(&mut state, key(KeyCode::Up)), 0);
+        assert_eq!(selected_after(&mut state, key(KeyCode::End)), 3);
+        assert_eq!(selected_after(&mut state, key(KeyCode::Down)), 3);
+        assert_eq!(selected_after(&mut state, Event::Wheel(-1)), 0);
+        assert_eq!(selected_after(&mut state, Event::Row(99)), 3);
+    }
+
+    #[test]
+    fn page_follows_the_height_of_the_terminal_and_has_at_least_one_row() {
+        let mut state = testing::state("nodes");
+        selected_after(&mut state, Event::Resized(LINES_AROUND_ROWS + 2));
+        assert_eq!(selected_after(&mut state, key(KeyCode::PageDown)), 2);
+        selected_after(&mut state, Event::Resized(0));
+        assert_eq!(selected_after(&mut state, key(KeyCode::PageUp)), 1);
+    }
+
+    #[test]
+    fn keys_scroll_open_details_and_leave_the_selection() {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, "j\njjk");
+        assert_eq!(state.mode, Mode::Detail("eu-central-1".into(), 1));
+        assert_eq!(selected_after(&mut state, key(KeyCode::Esc)), 1);
+    }
+
+    #[test]
+    fn enter_opens_no_row_while_help_is_shown() {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, "?\n");
+        assert_eq!(state.mode, Mode::Help);
+    }
+
+    #[test]
+    fn any_key_removes_the_notice_but_time_does_not() {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, ":nowhere\n");
+        let _ = state.handle(Event::Tick, Duration::from_secs(99));
+        assert!(state.notice.is_some());
+        let _ = press(&mut state, "x");
+        assert!(state.notice.is_none());
+    }
+}

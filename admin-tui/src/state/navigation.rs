@@ -59,3 +59,60 @@ fn why<'w>(tenant: &str, words: impl Iterator<Item = &'w str>) -> Result<WhyQuer
     }
     Ok(query)
 }
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_api::List;
+
+    use crate::state::tests::{keys, press};
+    use crate::view::testing;
+
+    #[test]
+    fn arguments_of_why_may_have_any_order() {
+        let query = |command| testing::state_after(command, []).wanted().why.unwrap();
+        assert_eq!(query("why acme eu-1 /a 192.0.2.1"), query("why acme 192.0.2.1 /a eu-1"));
+    }
+
+    #[test]
+    fn why_keeps_its_answer_until_another_request_is_described() {
+        let mut state = testing::state("why acme");
+        state.go("nodes").unwrap();
+        state.go("why").unwrap();
+        assert!(state.fleet.why.is_some() && state.wanted().why.unwrap().tenant == "acme");
+        state.go("why globex").unwrap();
+        assert!(state.fleet.why.is_none());
+    }
+
+    #[test]
+    fn invalid_or_ambiguous_command_does_not_leave_the_screen() {
+        let mut state = testing::state("nodes");
+        for command in ["", "t", "why acme Not_A_Node", "requests colour=red"] {
+            assert!(state.go(command).is_err(), "{command}");
+            assert_eq!(state.screen().name, "nodes");
+        }
+    }
+
+    #[test]
+    fn opening_the_current_screen_adds_no_step_back() {
+        let mut state = testing::state("fleet");
+        let _ = press(&mut state, ":nodes\n:nodes\n\u{1b}");
+        assert_eq!(state.screen().name, "fleet");
+    }
+
+    #[test]
+    fn each_screen_keeps_its_own_filter() {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, "/us-\n:tenants\n");
+        assert_eq!(keys(&state), ["acme", "globex"]);
+        let _ = press(&mut state, "\u{1b}");
+        assert_eq!(keys(&state), ["us-east-1"]);
+    }
+
+    #[test]
+    fn requests_are_only_watched_while_their_screen_is_open() {
+        let mut state = testing::state("requests tenant=acme");
+        state.go("nodes").unwrap();
+        let wanted = state.wanted();
+        assert!(!wanted.lists.contains(&List::Requests) && wanted.requests.tenant.is_none());
+    }
+}

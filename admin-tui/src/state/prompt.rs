@@ -49,3 +49,70 @@ fn edit(typed: &mut String, key: KeyEvent) {
 }
 
 const TYPED_BYTES_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::state::Event;
+    use crate::state::tests::press;
+    use crate::view::testing;
+
+    fn typed(keys: &str) -> State {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, keys);
+        state
+    }
+
+    fn control(letter: char) -> Event {
+        Event::Key(KeyEvent::new(KeyCode::Char(letter), KeyModifiers::CONTROL))
+    }
+
+    #[test]
+    fn tab_completes_only_the_names_of_screens() {
+        assert_eq!(typed(":doc\t").mode, Mode::Prompt(Prompt::Screen, "documents".into()));
+        assert_eq!(typed(":xyz\t").mode, Mode::Prompt(Prompt::Screen, "xyz".into()));
+        assert_eq!(typed("/doc\t").mode, Mode::Prompt(Prompt::Filter, "doc".into()));
+    }
+
+    #[test]
+    fn empty_or_cancelled_command_changes_nothing() {
+        for keys in [":\n", ":  \n", ":pools\u{1b}"] {
+            let state = typed(keys);
+            assert_eq!(
+                (state.screen().name, state.mode, state.notice),
+                ("nodes", Mode::Rows, None),
+                "{keys:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn control_u_clears_the_text_and_other_control_keys_type_nothing() {
+        let mut state = typed("/us");
+        let _ = state.handle(control('a'), Duration::ZERO);
+        assert_eq!(state.table().filter.text(), "us");
+        let _ = state.handle(control('u'), Duration::ZERO);
+        assert_eq!(state.table().filter.text(), "");
+    }
+
+    #[test]
+    fn control_c_quits_in_prompts_and_dialogs() {
+        for keys in [":", "/", "d"] {
+            assert!(typed(keys).handle(control('c'), Duration::ZERO).is_break(), "{keys}");
+        }
+    }
+
+    #[test]
+    fn backspace_removes_a_whole_character_and_stops_at_the_beginning() {
+        assert_eq!(typed(":aü\u{8}").mode, Mode::Prompt(Prompt::Screen, "a".into()));
+        assert_eq!(typed(":\u{8}\u{8}").mode, Mode::Prompt(Prompt::Screen, String::new()));
+    }
+
+    #[test]
+    fn length_of_the_text_is_limited() {
+        let state = typed(&format!(":{}", "a".repeat(TYPED_BYTES_MAX + 1)));
+        assert_eq!(state.mode, Mode::Prompt(Prompt::Screen, "a".repeat(TYPED_BYTES_MAX)));
+    }
+}

@@ -92,3 +92,59 @@ impl Table {
         marked
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::screens::Cell;
+
+    fn row(key: &str, cell: Cell) -> Row {
+        Row { key: key.to_owned(), cells: vec![cell] }
+    }
+
+    fn rows(keys: &[&str]) -> Vec<Row> {
+        keys.iter().map(|key| row(key, Cell::text(*key))).collect()
+    }
+
+    fn keys(rows: Vec<Row>) -> Vec<String> {
+        rows.into_iter().map(|row| row.key).collect()
+    }
+
+    #[test]
+    fn numbers_are_sorted_by_value_before_texts_and_missing_cells() {
+        let missing = Row { key: "missing".to_owned(), cells: Vec::new() };
+        let rows = vec![
+            missing,
+            row("text", Cell::text("-")),
+            row("ten", Cell::number(10.0, 0)),
+            row("nine", Cell::number(9.0, 0)),
+        ];
+        let table = Table { sorted_by: Some(0), ..Table::default() };
+        assert_eq!(keys(table.arrange(rows)), ["nine", "ten", "text", "missing"]);
+    }
+
+    #[test]
+    fn sorting_by_another_column_begins_in_ascending_order() {
+        let mut table = Table { sorted_by: Some(0), is_reversed: true, ..Table::default() };
+        table.sort_by(1);
+        assert_eq!((table.sorted_by, table.is_reversed), (Some(1), false));
+    }
+
+    #[test]
+    fn selection_follows_its_row_and_falls_back_to_the_first_one() {
+        let mut table = Table::default();
+        table.step(Step::To(1), &rows(&["b", "c"]));
+        assert_eq!(table.selected(&rows(&["a", "b", "c"])), 2);
+        assert_eq!(table.selected(&rows(&["a", "b"])), 0);
+    }
+
+    #[test]
+    fn marked_rows_are_chosen_without_the_selected_one_and_only_while_they_exist() {
+        let (mut table, all) = (Table::default(), rows(&["a", "b", "c"]));
+        table.mark(&all);
+        table.mark(&all);
+        assert_eq!(table.chosen(&all), ["a", "b"]);
+        assert_eq!(table.chosen(&all[1..]), ["b"]);
+        assert!(table.chosen(&[]).is_empty());
+    }
+}
