@@ -257,3 +257,66 @@ pub(crate) const GEO: &str = "/var/lib/geo/countries.mmdb";
 const SEEDS_MAX: usize = 12;
 /// The path of health checks.
 pub(crate) const CHECK_PATH: &str = "/healthz";
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::testing::{ms, scenario};
+
+    const LARGE: &str =
+        "regions.eu = { country = 'DE', latitude = 50.1, longitude = 8.7, nodes = 200, backends = 40 }";
+
+    #[test]
+    fn node_belongs_to_its_region_although_another_region_has_a_similar_name() {
+        let fleet = scenario(&["regions.eu-1 = { country = 'FR', latitude = 48.9, longitude = 2.4 }"]).fleet;
+        let region = |node| fleet.region_of(node).map(|region| region.name.as_str());
+        assert_eq!(["eu-1", "eu-1-1", "eu-3", "eu"].map(region), [Some("eu"), Some("eu-1"), None, None]);
+    }
+
+    #[test]
+    fn hosts_of_the_largest_regions_have_different_addresses() {
+        let nodes = (1..=RegionPlan::NODES_MAX).map(Role::Node);
+        let roles = nodes.chain((1..=RegionPlan::BACKENDS_MAX).map(Role::Backend)).chain([Role::Client]);
+        let addresses: BTreeSet<_> =
+            roles.flat_map(|role| [1, 64].map(|region| address(region, role))).collect();
+        assert_eq!(addresses.len(), 2 * (200 + 40 + 1));
+    }
+
+    #[test]
+    fn address_of_a_node_is_that_of_its_host() {
+        let fleet = scenario(&[]).fleet;
+        for node in fleet.nodes() {
+            assert_eq!(fleet.address_of(&node.name), Some(node.address));
+        }
+        assert_eq!(fleet.address_of("us-2"), None);
+    }
+
+    #[test]
+    fn voters_are_the_first_nodes_of_the_first_regions() {
+        let voters = |count: u8| {
+            scenario(&[&format!("fleet.history.voters = {count}")]).fleet.voters().collect::<Vec<_>>()
+        };
+        assert_eq!(voters(1), ["eu-1"]);
+        assert_eq!(voters(2), ["eu-1", "us-1"]);
+    }
+
+    #[test]
+    fn seeds_are_all_nodes_of_a_small_fleet_and_cover_the_regions_of_a_large_one() {
+        assert_eq!(scenario(&[]).fleet.seeds(), ["eu-1", "eu-2", "us-1"].map(dns_name));
+        let seeds = scenario(&[LARGE]).fleet.seeds();
+        assert_eq!(seeds.len(), SEEDS_MAX);
+        assert!(seeds.contains(&dns_name("us-1")), "{seeds:?}");
+    }
+
+    #[test]
+    fn link_has_the_latency_of_light_in_fibre_and_the_jitter_of_the_fleet() {
+        let fleet = scenario(&["fleet.jitter = '3ms'"]).fleet;
+        let link = fleet.base_link("eu-1", "us-1").unwrap();
+        // 6,550 km at 200 km per millisecond.
+        assert!((ms(32)..ms(34)).contains(&link.latency), "{:?}", link.latency);
+        assert_eq!(link.jitter, ms(3));
+        assert!(fleet.base_link("eu-1", "us-2").is_none());
+    }
+}

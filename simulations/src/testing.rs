@@ -1,4 +1,4 @@
-//! Shared test helpers: hosts at a common location, and sockets for single datagrams.
+//! Shared test helpers: a sample scenario, hosts at a common location, and sockets for single datagrams.
 
 use std::future::poll_fn;
 use std::io::IoSliceMut;
@@ -8,10 +8,59 @@ use std::time::Duration;
 
 use graticule::world::{IncomingConnection, Listener, Stream};
 use graticule_geo::Coordinates;
+use graticule_node_core::document::{Diagnostic, Source};
 use quinn::AsyncUdpSocket;
 use quinn::udp::{RecvMeta, Transmit};
 
+use crate::scenario::Scenario;
 use crate::{Host, Simulation};
+
+/// A scenario with the nodes `eu-1`, `eu-2` and `us-1`. The round trip between its regions is about 65 ms.
+const SAMPLE: [&str; 9] = [
+    "title = 'Sample'",
+    "duration = '100s'",
+    "regions.eu = { country = 'DE', latitude = 50.1, longitude = 8.7, nodes = 2, labels = ['europe'] }",
+    "regions.us = { country = 'US', latitude = 39.0, longitude = -77.5 }",
+    "tenants.shop.pools = ['any']",
+    "tenants.shop.residency = { allow = ['any'] }",
+    "load.web.tenant = 'shop'",
+    "load.web.edges = ['any']",
+    "load.web.per_second = 10",
+];
+
+fn parse(changes: &[&str]) -> (Option<Scenario>, Vec<Diagnostic>) {
+    let key = |line: &str| line.split(" = ").next().map(str::to_owned);
+    let kept = SAMPLE.iter().filter(|line| changes.iter().all(|change| key(change) != key(line)));
+    let lines: Vec<_> = kept.chain(changes).copied().collect();
+    Scenario::parse("sample", &Source::new("sample.toml", lines.join("\n")))
+}
+
+/// Returns the sample scenario. Each change is a line that replaces the one with the same key, or is added.
+#[track_caller]
+pub(crate) fn scenario(changes: &[&str]) -> Scenario {
+    let (scenario, found) = parse(changes);
+    scenario.unwrap_or_else(|| panic!("{found:?}"))
+}
+
+/// Returns whether the sample scenario is valid with these changes.
+pub(crate) fn is_valid(changes: &[&str]) -> bool {
+    parse(changes).0.is_some()
+}
+
+/// Asserts that the sample scenario has exactly one error with these changes, which contains `expected`.
+#[track_caller]
+pub(crate) fn assert_error(changes: &[&str], expected: &str) {
+    let (scenario, found) = parse(changes);
+    let errors: Vec<_> = found.iter().filter(|found| found.is_error()).map(ToString::to_string).collect();
+    assert!(
+        scenario.is_none() && errors.len() == 1 && errors[0].contains(expected),
+        "{changes:?}: {errors:?}"
+    );
+}
+
+pub(crate) const fn ms(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
 
 /// Adds a host with the addresses `10.0.0.n` and `fd00::n`, always at the same location.
 pub(crate) fn host(simulation: &Simulation, number: u8) -> Host {

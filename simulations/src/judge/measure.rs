@@ -97,3 +97,82 @@ fn nth(sorted: &[f64], quantile: f64) -> Option<f64> {
     let rank = (1..=sorted.len()).find(enough).unwrap_or(sorted.len());
     sorted.get(rank.saturating_sub(1)).copied()
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::judge::{Fate, Sample, verdicts};
+    use crate::outcome::ObjectiveResult;
+    use crate::testing::{ms, scenario};
+
+    const OTHERS: [&str; 3] = [
+        "tenants.other = { pools = ['any'], residency = { allow = ['any'] } }",
+        "load.x-shop = { tenant = 'shop', edges = ['any'], per_second = 1 }",
+        "load.y-other = { tenant = 'other', edges = ['any'], per_second = 1 }",
+    ];
+
+    /// Returns one request for each status, one second apart.
+    fn samples(load: usize, statuses: &[u16]) -> Vec<Sample> {
+        let sample = |(number, status): (u64, &u16)| Sample {
+            load,
+            number,
+            edge: "eu-1".to_owned(),
+            last_edge: "eu-1".to_owned(),
+            sent: ms(1_000 * number),
+            took: ms(number + 1),
+            at_edge: ms(1),
+            fate: Fate::Answered { status: *status, region: "eu".to_owned() },
+        };
+        (0..).zip(statuses).map(sample).collect()
+    }
+
+    fn judged(keys: &str, samples: &[Sample]) -> ObjectiveResult {
+        let objective = format!("objective = [{{ {keys} }}]");
+        verdicts(&scenario(&[&OTHERS[..], &[objective.as_str()]].concat()), samples).remove(0)
+    }
+
+    #[test]
+    fn throughput_is_the_rate_of_served_requests_in_the_period() {
+        let samples = samples(0, &[200, 200, 500, 200, 200, 200]);
+        let within = |limits: &str| {
+            judged(&format!("kind = 'throughput', from = '1s', until = '5s', {limits}"), &samples)
+        };
+        assert_eq!(within("least = 0").value, Some(0.75));
+        assert!(within("least = 0.75, most = 0.75").met);
+        assert!(!within("least = 0.76").met);
+        assert!(!within("least = 0, most = 0.74").met);
+    }
+
+    #[test]
+    fn statuses_below_500_count_as_available() {
+        assert_eq!(
+            judged("kind = 'availability', least = 0", &samples(0, &[200, 404, 499, 500])).value,
+            Some(0.75)
+        );
+    }
+
+    #[test]
+    fn errors_of_backends_are_answers_but_no_refusals() {
+        let samples = samples(0, &[500, 503]);
+        assert!(judged("kind = 'refusals', only = []", &samples).met);
+        assert!(judged("kind = 'served', by = ['region:eu']", &samples).met);
+    }
+
+    #[test]
+    fn latency_ignores_failed_requests_and_ranges_from_the_fastest_to_the_slowest() {
+        let samples = samples(0, &[500, 200, 200, 500]);
+        let at = |quantile: u8| {
+            judged(&format!("kind = 'latency', most = '1s', quantile = {quantile}"), &samples).value
+        };
+        assert_eq!([0, 1].map(at), [Some(2.0), Some(3.0)]);
+    }
+
+    #[test]
+    fn objective_selects_requests_by_tenant_or_load() {
+        let all = [samples(0, &[200]), samples(1, &[200; 2]), samples(2, &[200; 4])].concat();
+        let selected = |keys| judged(&format!("kind = 'availability', least = 1{keys}"), &all).requests;
+        assert_eq!(
+            ["", ", tenant = 'shop'", ", tenant = 'other'", ", load = 'x-shop'"].map(selected),
+            [7, 3, 4, 2]
+        );
+    }
+}

@@ -89,3 +89,53 @@ impl BudgetPlan {
         format!("\n[budgets.all]\nrate = \"{per_second}/s\"\nburst = {burst}\nstrict = {strict}\n")
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::scenario;
+
+    fn tenant(changes: &[&str]) -> toml::Table {
+        let fleet = scenario(changes).fleet;
+        fleet.tenant_document(&fleet.tenants[0], 7).parse().unwrap()
+    }
+
+    #[test]
+    fn tenant_is_matched_by_its_host_and_has_pools_only_in_its_regions() {
+        let us = "regions.us = { country = 'US', latitude = 39.0, longitude = -77.5, backends = 3 }";
+        let document = tenant(&[us, "tenants.shop.pools = ['region:us']"]);
+        assert_eq!(document["version"].as_integer(), Some(7));
+        assert_eq!(document["match"][0]["host"].as_str(), Some("shop.example"));
+        assert_eq!(document["pools"]["us"]["backends"].as_array().unwrap().len(), 3);
+        assert!(document["pools"].get("eu").is_none() && document.get("budgets").is_none());
+    }
+
+    #[test]
+    fn region_without_addresses_gets_no_pool() {
+        let only_us =
+            |region: &str| if region == "us" { vec![([192, 0, 2, 1], 80).into()] } else { Vec::new() };
+        let document: toml::Table = scenario(&[]).fleet.tenants[0].document(1, only_us).parse().unwrap();
+        assert_eq!(document["pools"].as_table().unwrap().keys().collect::<Vec<_>>(), ["us"]);
+    }
+
+    #[test]
+    fn response_timeout_is_in_every_pool_and_the_budget_after_them() {
+        let budget = "tenants.shop.budget = { per_second = 30, burst = 5 }";
+        let document = tenant(&["tenants.shop.response_timeout = '1500ms'", budget]);
+        for region in ["eu", "us"] {
+            assert_eq!(document["pools"][region]["response_timeout"].as_str(), Some("1500ms"));
+        }
+        let expected: toml::Table = "rate = '30/s'\nburst = 5\nstrict = false".parse().unwrap();
+        assert_eq!(document["budgets"]["all"].as_table(), Some(&expected));
+    }
+
+    #[test]
+    fn residency_reaches_the_document_unchanged() {
+        let residency = "{ allow = ['label:europe'], deny = ['country:FR'], fallback = [['country:US']], home = 'eu', \
+                         unknown = 'home', receive = 'allowed', client = [{ when = ['country:US'], allow = ['any'] }] }";
+        let expected: toml::Table = format!("residency = {residency}").parse().unwrap();
+        assert_eq!(
+            tenant(&[&format!("tenants.shop.residency = {residency}")])["residency"],
+            expected["residency"]
+        );
+    }
+}

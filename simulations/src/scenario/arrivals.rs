@@ -152,3 +152,44 @@ const PAUSE_SECONDS_MIN: f64 = 1e-6;
 const PAUSE_SECONDS_MAX: f64 = 1e6;
 /// Values of `arrivals`, and whether they mean a constant rate.
 const ARRIVALS: &[(&str, bool)] = &[("constant", true), ("poisson", false)];
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{assert_error, ms, scenario};
+
+    #[track_caller]
+    fn assert_rates(surge: &str, expected: &[(u64, f64)]) {
+        let arrivals = scenario(&[&format!("load.web.surge = {{ at = '10s', hold = '5s', {surge} }}")]).loads
+            [0]
+        .arrivals;
+        for (at_ms, expected) in expected {
+            let rate = arrivals.rate(ms(*at_ms));
+            assert!((rate - expected).abs() < 1e-9, "{rate} at {at_ms} ms");
+        }
+    }
+
+    #[test]
+    fn surge_rises_stays_and_falls() {
+        let expected = [
+            (10_000, 10.0),
+            (11_000, 35.0),
+            (14_000, 110.0),
+            (19_000, 110.0),
+            (21_000, 60.0),
+            (23_000, 10.0),
+            (99_000, 10.0),
+        ];
+        assert_rates("per_second = 110, ramp = '4s'", &expected);
+    }
+
+    #[test]
+    fn surge_without_a_ramp_is_a_step_and_may_lower_the_rate() {
+        assert_rates("per_second = 2", &[(9_999, 10.0), (10_001, 2.0), (14_999, 2.0), (15_001, 10.0)]);
+    }
+
+    #[test]
+    fn surge_cannot_have_constant_arrivals() {
+        let surge = "load.web.surge = { at = '10s', hold = '5s', per_second = 20 }";
+        assert_error(&[surge, "load.web.arrivals = 'constant'"], "leave `arrivals` or `surge` out");
+    }
+}

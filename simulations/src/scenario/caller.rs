@@ -136,3 +136,35 @@ const SHOWS: &[(&str, Shows)] = &[
     ("forged", Shows::Forged),
     ("nothing", Shows::Nothing),
 ];
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{assert_error, is_valid, scenario};
+
+    const LATER: &str = "fault = [{ kind = 'document', at = '1s', nodes = ['any'], tenant = 'shop', \
+                         access = 'consumers', consumers.app = { keys = ['one'] } }]";
+
+    #[test]
+    fn consumer_may_exist_only_in_the_document_of_a_fault() {
+        let scenario = scenario(&[LATER, "load.web.consumer = 'app'"]);
+        assert_eq!(scenario.consumer_of(&scenario.loads[0]).unwrap().keys, ["one"]);
+    }
+
+    #[test]
+    fn consumer_of_another_tenant_is_unknown() {
+        let other = "tenants.other = { pools = ['any'], residency = { allow = ['any'] } }";
+        let changes = [other, &LATER.replace("shop", "other"), "load.web.consumer = 'app'"];
+        assert_error(&changes, "no document of `shop` has the consumer `app`");
+    }
+
+    #[test]
+    fn path_must_be_plain_if_any_document_has_request_policies() {
+        let path = "load.web.path = '/Index.html'";
+        assert!(is_valid(&[path]));
+        assert_error(&[LATER, path], "needs a plain path");
+        assert!(
+            is_valid(&[LATER, "load.web.path = '/index?Format=a.b'"]),
+            "the query is no part of the path"
+        );
+    }
+}

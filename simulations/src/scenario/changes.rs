@@ -59,3 +59,39 @@ pub(super) fn check_history(context: &Context<'_>, fault: &Node, _tenant: &Locat
         context.diagnostics.error_with(fault.location, "the fleet has no history of documents", help);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::scenario::Fault;
+    use crate::testing::{assert_error, scenario};
+
+    const HISTORY: &str = "fleet.history = { voters = 1 }";
+    const DOCUMENT: &str = "fault = [{ kind = 'document', at = '1s', nodes = ['any'], tenant = 'shop', residency.allow = ['set:EU'] }]";
+    const PUBLISH: &str = "fault = [{ kind = 'publish', at = '1s', tenant = 'shop' }]";
+
+    #[test]
+    fn documents_are_published_with_a_history_and_replaced_without_one() {
+        assert_error(&[HISTORY, DOCUMENT], "use the kind `publish`");
+        assert_error(&[PUBLISH], "the fleet has no history");
+    }
+
+    #[test]
+    fn publication_is_staged_and_keeps_rules_and_backends_by_default() {
+        let scenario = scenario(&[HISTORY, PUBLISH]);
+        let (tenant, rules) = ("shop".to_owned(), scenario.rules["shop"].clone());
+        assert_eq!(scenario.faults[0].fault, Fault::Publish { tenant, rules, backends: true, now: false });
+    }
+
+    #[test]
+    fn new_residency_replaces_the_whole_table_and_keeps_the_request_policies() {
+        let residency = "tenants.shop.residency = { allow = ['any'], home = 'us' }";
+        let scenario = scenario(&[
+            residency,
+            "tenants.shop.access = 'consumers'",
+            "tenants.shop.consumers.app = { keys = ['one'] }",
+            DOCUMENT,
+        ]);
+        let Fault::Document { rules, .. } = &scenario.faults[0].fault else { panic!() };
+        assert_eq!((&rules.home, &rules.gate), (&None, &scenario.rules["shop"].gate));
+    }
+}

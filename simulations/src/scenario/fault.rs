@@ -220,3 +220,42 @@ const GEO: &[(&str, GeoFault)] = &[
     ("missing", GeoFault::Missing),
 ];
 const GROUPS_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{assert_error, ms, scenario};
+
+    fn fault(keys: &str) -> String {
+        format!("fault = [{{ at = '10s', {keys} }}]")
+    }
+
+    #[test]
+    fn partition_needs_two_disjoint_groups() {
+        assert_error(&[&fault("kind = 'partition', groups = [['any']]")], "at least two groups");
+        assert_error(
+            &[&fault("kind = 'partition', groups = [['region:eu'], ['eu-2', 'us-1']]")],
+            "`eu-2` is in two groups",
+        );
+    }
+
+    #[test]
+    fn invalid_group_causes_no_error_about_the_number_of_groups() {
+        assert_error(&[&fault("kind = 'partition', groups = [['eu-1'], ['eu-9']]")], "`eu-9`");
+    }
+
+    #[test]
+    fn upgrade_ends_after_the_pause_of_its_last_node() {
+        let upgrade =
+            fault("kind = 'upgrade', nodes = ['any'], drained = '3s', stopped = '2s', pause = '1s'");
+        assert_eq!(scenario(&[&upgrade]).last_change(), ms(28_000));
+    }
+
+    #[test]
+    fn documents_settle_25_seconds_later_for_each_staged_rollout() {
+        let settled = |now: bool| {
+            let publish = fault(&format!("kind = 'publish', tenant = 'shop', now = {now}"));
+            scenario(&["fleet.history = { voters = 1 }", &publish]).documents_settled()
+        };
+        assert_eq!([true, false].map(settled), [ms(30_000), ms(55_000)]);
+    }
+}

@@ -187,3 +187,54 @@ const REGIONS_MAX: usize = 64;
 const LABELS_MAX: usize = 16;
 /// Maximum number of voters, equal to that of the product.
 const VOTERS_MAX: i64 = 7;
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{assert_error, is_valid, ms, scenario};
+
+    fn region(name: &str, keys: &str) -> String {
+        format!("regions.{name} = {{ country = 'FR', latitude = 48.9, longitude = 2.4, {keys} }}")
+    }
+
+    #[test]
+    fn region_has_one_node_and_one_backend_by_default() {
+        let fleet = scenario(&[]).fleet;
+        let us = fleet.region("us").unwrap();
+        assert_eq!((us.nodes, us.backends, us.backend_latency, us.labels.len()), (1, 1, ms(0), 0));
+    }
+
+    #[test]
+    fn sizes_of_a_region_are_limited() {
+        for (valid, invalid) in [
+            ("nodes = 200", "nodes = 201"),
+            ("nodes = 1", "nodes = 0"),
+            ("backends = 40", "backends = 41"),
+            ("backend_latency = '1m'", "backend_latency = '61s'"),
+        ] {
+            assert!(is_valid(&[&region("fr", valid)]), "{valid}");
+            assert!(!is_valid(&[&region("fr", invalid)]), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn fleet_has_at_most_64_regions() {
+        let more: Vec<_> = (0..63).map(|number| region(&format!("r{number}"), "nodes = 1")).collect();
+        let more: Vec<_> = more.iter().map(String::as_str).collect();
+        assert!(is_valid(&more[..62]));
+        assert_error(&more, "expected 1 to 64 regions");
+    }
+
+    #[test]
+    fn name_of_a_region_leaves_room_for_the_number_of_its_last_node() {
+        let name = "a".repeat(61);
+        assert!(is_valid(&[&region(&name, "nodes = 9")]));
+        assert_error(&[&region(&name, "nodes = 10")], "names have at most 63 characters");
+    }
+
+    #[test]
+    fn budget_is_not_strict_and_has_the_burst_of_one_second_by_default() {
+        let budget =
+            scenario(&["tenants.shop.budget = { per_second = 30 }"]).fleet.tenants[0].budget.unwrap();
+        assert_eq!((budget.per_second, budget.burst, budget.strict), (30, 30, false));
+    }
+}

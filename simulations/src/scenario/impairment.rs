@@ -75,3 +75,45 @@ pub(super) fn backend_fault(table: &mut Table<'_>) -> Option<BackendFault> {
 }
 
 const CHECKS: &[(&str, Checks)] = &[("healthy", Checks::Healthy), ("as-requests", Checks::AsRequests)];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::Fault;
+    use crate::testing::{assert_error, ms, scenario};
+
+    fn link(keys: &str) -> String {
+        format!("fault = [{{ kind = 'link', at = '1s', from = ['any'], to = ['any']{keys} }}]")
+    }
+
+    fn backends(keys: &str) -> String {
+        format!("fault = [{{ kind = 'backends', at = '1s', regions = ['any'], {keys} }}]")
+    }
+
+    #[test]
+    fn fault_of_a_link_must_have_an_effect() {
+        assert_error(&[&link("")], "a link without a fault");
+        assert_error(&[&link(", loss = 0")], "a link without a fault");
+    }
+
+    #[test]
+    fn share_written_as_a_percentage_results_in_a_suggestion() {
+        assert_error(&[&link(", loss = 99.9")], "write 0.999");
+    }
+
+    #[test]
+    fn health_checks_detect_a_fault_of_backends_by_default() {
+        let Fault::Backends { how, .. } = scenario(&[&backends("errors = 0.5")]).faults[0].fault else {
+            panic!()
+        };
+        assert_eq!(
+            how,
+            BackendFault { latency: ms(0), errors: 0.5, down: false, checks: Checks::AsRequests }
+        );
+    }
+
+    #[test]
+    fn backends_that_are_down_cannot_pass_health_checks() {
+        assert_error(&[&backends("down = true, checks = 'healthy'")], "refuse those of checks too");
+    }
+}

@@ -100,3 +100,53 @@ const FAULTS: &[(&str, IssuerFault)] = &[
 ];
 /// Maximum number of issuers. Each has an address that is numbered by one byte.
 const ISSUERS_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::Fault;
+    use crate::testing::{assert_error, is_valid, ms, scenario};
+
+    const ISSUER: &str = "issuers.login = { region = 'us' }";
+
+    fn fault(keys: &str) -> String {
+        format!("fault = [{{ kind = 'issuer', at = '1s', issuer = 'login', {keys} }}]")
+    }
+
+    fn effect(keys: &str) -> IssuerFault {
+        let Fault::Issuer { how, .. } = scenario(&[ISSUER, &fault(keys)]).faults[0].fault else { panic!() };
+        how
+    }
+
+    #[test]
+    fn issuer_is_in_its_region_and_its_tokens_last_five_minutes_by_default() {
+        let fleet = scenario(&[ISSUER]).fleet;
+        assert_eq!(fleet.issuers[0].coordinates, fleet.region("us").unwrap().coordinates);
+        assert_eq!(fleet.issuers[0].token_lifetime, Duration::from_mins(5));
+        assert!(!is_valid(&["issuers.login = { region = 'us', token_lifetime = '59s' }"]));
+    }
+
+    #[test]
+    fn effects_have_defaults_that_their_keys_replace() {
+        assert_eq!(effect("how = 'slow'"), IssuerFault::Slow { latency: ms(5_000) });
+        assert_eq!(effect("how = 'slow', latency = '1ms'"), IssuerFault::Slow { latency: ms(1) });
+        assert_eq!(effect("how = 'rotated'"), IssuerFault::Rotated { overlap: Duration::from_mins(5) });
+        assert_eq!(effect("how = 'rotated', overlap = '0s'"), IssuerFault::Rotated { overlap: ms(0) });
+    }
+
+    #[test]
+    fn key_of_another_effect_is_an_error() {
+        assert_error(&[ISSUER, &fault("how = 'slow', overlap = '1s'")], "`overlap` has no effect");
+        assert_error(&[ISSUER, &fault("how = 'rotated', latency = '1s'")], "`latency` has no effect");
+    }
+
+    #[test]
+    fn there_are_at_most_16_issuers_whose_names_fit_into_host_names() {
+        let issuers: Vec<_> =
+            (0..17).map(|number| ISSUER.replace("login", &format!("login-{number}"))).collect();
+        let issuers: Vec<_> = issuers.iter().map(String::as_str).collect();
+        assert!(is_valid(&issuers[..16]));
+        assert_error(&issuers, "at most 16 issuers");
+        assert_error(&["issuers.log_in = { region = 'us' }"], "an issuer cannot be called `log_in`");
+    }
+}

@@ -135,3 +135,56 @@ const METHODS: &[(&str, &Method)] = &[
 const URI_SIGNS: &[u8] = b"-._~!$&'()*+,;=:@/?%";
 const BODY_BYTES_MAX: i64 = 16 << 20;
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_mins(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::chance::{Purpose, generator};
+    use crate::testing::{is_valid, ms, scenario};
+
+    fn moments(changes: &[&str], seed: u64) -> Vec<Duration> {
+        scenario(changes).loads[0].moments(&mut generator(seed, Purpose::Load, &[0])).collect()
+    }
+
+    #[test]
+    fn load_sends_random_get_requests_all_the_time_by_default() {
+        let load = scenario(&[]).loads.remove(0);
+        assert_eq!((load.method, &*load.path, load.body_bytes), (Method::GET, "/", 0));
+        assert_eq!(
+            (load.from, load.until, load.country, load.tries_others),
+            (ms(0), ms(100_000), None, false)
+        );
+        assert_eq!(load.arrivals, Arrivals::Poisson { per_second: 10.0 });
+    }
+
+    #[test]
+    fn load_ends_with_the_scenario_at_the_latest() {
+        assert_eq!(scenario(&["load.web.until = '1h'"]).loads[0].until, ms(100_000));
+    }
+
+    #[test]
+    fn clients_wait_from_a_millisecond_to_five_minutes() {
+        let waiting = |timeout| is_valid(&[&format!("load.web.timeout = '{timeout}'")]);
+        assert_eq!(["0s", "1ms", "5m", "301s"].map(waiting), [false, true, true, false]);
+    }
+
+    #[test]
+    fn constant_arrivals_are_evenly_spaced_and_end_before_until() {
+        let changes = [
+            "load.web.arrivals = 'constant'",
+            "load.web.per_second = 4",
+            "load.web.from = '2s'",
+            "load.web.until = '3s'",
+        ];
+        assert_eq!(moments(&changes, 1), [2_250, 2_500, 2_750].map(ms));
+    }
+
+    #[test]
+    fn random_arrivals_have_the_rate_and_depend_only_on_the_seed() {
+        let first = moments(&[], 1);
+        // The standard deviation of 1,000 arrivals is 32.
+        assert!((870..1_130).contains(&first.len()), "{}", first.len());
+        assert_eq!(first, moments(&[], 1));
+        assert_ne!(first, moments(&[], 2));
+    }
+}

@@ -115,3 +115,37 @@ fn reasons() -> Form<Vec<String>> {
 /// The result of requests without a response.
 const NO_ANSWER: &str = "no-answer";
 const REASONS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{assert_error, ms, scenario};
+
+    fn demand(keys: &str) -> Demand {
+        scenario(&[&format!("objective = [{{ {keys} }}]")]).objectives.remove(0).demand
+    }
+
+    #[test]
+    fn optional_keys_of_objectives_have_defaults() {
+        assert_eq!(demand("kind = 'latency', most = '1ms'"), Demand::Latency { quantile: 0.99, most: ms(1) });
+        assert_eq!(
+            demand("kind = 'served', by = ['eu-2']"),
+            Demand::Served { by: vec!["eu".to_owned()], least: 1.0 }
+        );
+        assert_eq!(demand("kind = 'throughput', least = 5"), Demand::Throughput { least: 5.0, most: None });
+    }
+
+    #[test]
+    fn each_kind_requires_its_limit() {
+        for (kind, key) in [
+            ("availability", "least"),
+            ("recovery", "within"),
+            ("refusals", "only"),
+            ("latency", "most"),
+            ("served", "by"),
+            ("throughput", "least"),
+        ] {
+            assert_error(&[&format!("objective = [{{ kind = '{kind}' }}]")], &format!("missing key `{key}`"));
+        }
+    }
+}

@@ -226,3 +226,61 @@ const DRAWS_MAX: f64 = 100_000_000.0;
 const BODY_BYTES_PER_SECOND_MAX: f64 = 67_108_864.0;
 /// Maximum number of occurrences of all faults together.
 const OCCURRENCES_MAX: u64 = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{assert_error, is_valid, ms, scenario};
+
+    #[test]
+    fn absent_keys_have_the_documented_defaults() {
+        let scenario = scenario(&[]);
+        assert_eq!((scenario.seed, scenario.convergence, &*scenario.about), (1, ms(20_000), ""));
+        let fleet = scenario.fleet;
+        assert_eq!((fleet.requests_in_flight_max, fleet.jitter, fleet.history_voters), (10_000, ms(0), 0));
+    }
+
+    #[test]
+    fn scenario_lasts_from_a_second_to_a_day() {
+        let lasting = |duration| is_valid(&[&format!("duration = '{duration}'")]);
+        assert_eq!(["999ms", "1s", "24h", "1441m"].map(lasting), [false, true, true, false]);
+    }
+
+    #[test]
+    fn history_has_three_voters_by_default_and_needs_a_region_for_each() {
+        assert_error(&["fleet.history = {}"], "3 voters need as many regions, and there are 2");
+        assert_eq!(scenario(&["fleet.history = { voters = 2 }"]).fleet.history_voters, 2);
+    }
+
+    #[test]
+    fn faults_are_ordered_by_their_start() {
+        let faults = "fault = [{ kind = 'stall', at = '9s', nodes = ['any'] }, { kind = 'drain', at = '2s', nodes = ['any'] }]";
+        let kinds: Vec<_> = scenario(&[faults]).faults.iter().map(|timed| timed.fault.kind()).collect();
+        assert_eq!(kinds, ["drain", "stall"]);
+    }
+
+    #[test]
+    fn faults_may_start_10000_times_together() {
+        let often =
+            "{ kind = 'stall', at = '0s', for = '1ms', every = '10ms', until = '100s', nodes = ['any'] }";
+        assert!(is_valid(&[&format!("fault = [{often}]")]));
+        let more = format!("fault = [{often}, {{ kind = 'drain', at = '2s', nodes = ['any'] }}]");
+        assert_error(&[&more], "more than 10000 times");
+    }
+
+    #[test]
+    fn loads_may_have_ten_million_requests_together() {
+        let full = "load.web.per_second = 100000";
+        assert!(is_valid(&[full]));
+        assert_error(
+            &[full, "load.more = { tenant = 'shop', edges = ['any'], per_second = 1 }"],
+            "10000100 requests",
+        );
+    }
+
+    #[test]
+    fn loads_may_send_64_mib_of_bodies_a_second() {
+        let body = "load.web.body_bytes = 1048576";
+        assert!(is_valid(&[body, "load.web.per_second = 64"]));
+        assert_error(&[body, "load.web.per_second = 65"], "bytes of bodies a second");
+    }
+}

@@ -147,3 +147,31 @@ pub(super) fn known_label(context: &Context<'_>, node: &Node, name: &str) -> boo
 
 /// Maximum number of selectors in a list.
 const SELECTORS_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::scenario;
+
+    fn nodes(selectors: &str) -> Vec<String> {
+        scenario(&[&format!("load.web.edges = [{selectors}]")]).loads.remove(0).edges
+    }
+
+    #[test]
+    fn every_kind_of_selector_selects_nodes() {
+        assert_eq!(nodes("'eu-2'"), ["eu-2"]);
+        assert_eq!(nodes("'country:US'"), ["us-1"]);
+        for selector in ["'region:eu'", "'set:EU'", "'label:europe'"] {
+            assert_eq!(nodes(selector), ["eu-1", "eu-2"], "{selector}");
+        }
+    }
+
+    #[test]
+    fn nodes_are_selected_once_and_in_the_order_of_the_fleet() {
+        assert_eq!(nodes("'us-1', 'eu-2', 'region:eu'"), ["eu-1", "eu-2", "us-1"]);
+    }
+
+    #[test]
+    fn keys_for_regions_select_the_regions_of_nodes() {
+        assert_eq!(scenario(&["tenants.shop.pools = ['eu-2', 'eu-1']"]).fleet.tenants[0].pools, ["eu"]);
+    }
+}

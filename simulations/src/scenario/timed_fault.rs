@@ -78,3 +78,48 @@ impl TimedFault {
 }
 
 const TOGETHER: &str = "`every` and `until` go together";
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::testing::{assert_error, ms, scenario};
+
+    fn stall(times: &str) -> String {
+        format!("fault = [{{ kind = 'stall', nodes = ['any'], at = '10s', {times} }}]")
+    }
+
+    #[test]
+    fn every_and_until_require_each_other() {
+        assert_error(&[&stall("for = '1s', every = '5s'")], "go together");
+        assert_error(&[&stall("for = '1s', until = '50s'")], "go together");
+    }
+
+    #[test]
+    fn repeated_fault_must_end_before_it_begins_again() {
+        assert_error(&[&stall("every = '5s', until = '50s'")], "begins again before it has ended");
+        assert_error(
+            &[&stall("for = '5s', every = '5s', until = '50s'")],
+            "begins again before it has ended",
+        );
+    }
+
+    #[test]
+    fn repetition_stops_at_the_end_of_the_scenario() {
+        let scenario = scenario(&[&stall("for = '1s', every = '45s', until = '24h'")]);
+        let starts: Vec<_> =
+            scenario.occurrences().iter().map(|occurrence| occurrence.at.as_secs()).collect();
+        assert_eq!(starts, [10, 55]);
+    }
+
+    proptest! {
+        #[test]
+        fn count_is_the_number_of_starts_before_the_end(at in 0..20_u64, every in 1..9_u64, until in 1..40_u64, end in 1..40_u64) {
+            let (again, fault) = (Some((ms(every), ms(at + until))), Fault::Stall { nodes: Vec::new() });
+            let timed = TimedFault { location: Location::Document, at: ms(at), lasts: None, again, fault };
+            let starts = timed.times().filter(|(start, _)| *start < ms(at + end)).count();
+            prop_assert_eq!(timed.count(ms(at + end)), starts as u64);
+        }
+    }
+}
