@@ -30,6 +30,8 @@ mod publications;
 pub(crate) mod recorder;
 mod records;
 mod summary;
+#[cfg(test)]
+mod testing;
 mod truth;
 mod wallet;
 mod watch;

@@ -81,3 +81,89 @@ fn tell(stage: &RunContext, node: &str, what: String) {
 
 /// Maximum size of a fleet in which every node keeps tunnels to all others.
 const ALL_KNOWN_NODES_MAX: usize = 9;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::mesh::Condition;
+    use serde_json::json;
+
+    use super::*;
+    use crate::run::testing::{NONE, TestRun};
+
+    const NODES: [&str; 3] = ["eu-1", "eu-2", "us-1"];
+    const CRASH: &str = "fault = [{ kind = 'crash', at = '5s', nodes = ['us-1'] }]";
+
+    /// Lets a node consider these nodes alive and usable, and the others dead and unreachable.
+    fn believe(run: &TestRun, node: &'static str, healthy: &[&str]) {
+        let member = |name: &str| {
+            json!({
+                "name": name, "region": &name[..2], "alive": healthy.contains(&name), "this": name == node,
+                "draining": false, "generation": 1, "mesh": "192.0.2.1:7400", "workers": 1, "software": "",
+                "fleet_version": 1, "policy_digest": "",
+            })
+        };
+        run.fleet().views.insert(node, serde_json::from_value(json!(NODES.map(member))).unwrap());
+        let condition =
+            |peer| if healthy.contains(&peer) { Condition::Usable } else { Condition::Unreachable };
+        run.fleet()
+            .conditions
+            .insert(node, Rc::new(NODES.map(|peer| (peer.to_owned(), condition(peer))).into()));
+    }
+
+    /// Returns a run in which all nodes consider these nodes healthy.
+    fn agreeing(changes: &[&str], healthy: &[&str]) -> TestRun {
+        let run = TestRun::new(changes);
+        for node in NODES {
+            believe(&run, node, healthy);
+        }
+        run
+    }
+
+    /// Performs the check, and returns the node of each violation.
+    fn disagreeing(run: &TestRun) -> Vec<String> {
+        run.block_on(check(Rc::clone(&run.stage)));
+        run.outcome().violations.into_iter().filter_map(|violation| violation.node).collect()
+    }
+
+    #[test]
+    fn nodes_that_know_exactly_the_healthy_nodes_have_converged() {
+        assert_eq!(disagreeing(&agreeing(&[], &NODES)), NONE);
+        assert_eq!(disagreeing(&agreeing(&[CRASH], &["eu-1", "eu-2"])), NONE);
+    }
+
+    #[test]
+    fn crashed_node_must_be_neither_usable_nor_alive_and_is_not_asked() {
+        assert_eq!(disagreeing(&agreeing(&[CRASH], &NODES)), ["eu-1", "eu-1", "eu-2", "eu-2"]);
+    }
+
+    #[test]
+    fn healthy_peer_must_be_usable_and_alive() {
+        let run = agreeing(&[], &NODES);
+        believe(&run, "us-1", &["eu-1", "us-1"]);
+        assert_eq!(disagreeing(&run), ["us-1"; 2]);
+    }
+
+    #[test]
+    fn node_of_a_small_fleet_must_know_all_healthy_peers() {
+        let run = agreeing(&[], &NODES);
+        run.fleet().conditions.remove("us-1");
+        assert_eq!(disagreeing(&run), ["us-1"; 2]);
+    }
+
+    #[test]
+    fn peers_behind_a_faulty_link_are_ignored() {
+        let run =
+            agreeing(&["fault = [{ kind = 'cut', at = '5s', from = ['eu-2'], to = ['us-1'] }]"], &NODES);
+        believe(&run, "us-1", &["eu-1", "us-1"]);
+        assert_eq!(disagreeing(&run), NONE);
+    }
+
+    #[test]
+    fn missing_view_is_reported_the_convergence_time_after_the_last_fault() {
+        let run = agreeing(&["convergence = '7s'", CRASH], &["eu-1", "eu-2"]);
+        run.fleet().views.remove("eu-2");
+        run.block_on(check(Rc::clone(&run.stage)));
+        let violation = run.outcome().violations.remove(0);
+        assert_eq!((violation.at_ms, &*violation.invariant), (12_000, "views-converge"));
+    }
+}

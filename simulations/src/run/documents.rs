@@ -269,3 +269,6 @@ const FAILURES_MIN: u32 = 5;
 const FAILURE_SHARE: u32 = 10;
 /// How soon after that no node uses the document any more.
 const WITHDRAWN_WITHIN: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests;

@@ -143,3 +143,6 @@ impl ActiveFault {
         self.stage.truth.borrow_mut().update_process(node, now, |life| what(life, now))
     }
 }
+
+#[cfg(test)]
+mod tests;

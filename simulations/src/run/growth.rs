@@ -10,3 +10,21 @@ pub(super) fn check(stage: &RunContext) {
         stage.violation("nothing-grows", Some(&node), what);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::testing::{TestRun, ms};
+
+    #[test]
+    fn growth_is_a_violation_unless_the_node_is_stalled() {
+        let run = TestRun::new(&["fault = [{ kind = 'stall', at = '1s', nodes = ['eu-1'] }]"]);
+        run.fleet().growth =
+            ["eu-1", "us-1"].map(|node| (node.to_owned(), "1 request in flight".to_owned())).into();
+        check(&run.advance_to(ms(2_000)).stage);
+        let violations = run.outcome().violations;
+        let found: Vec<_> =
+            violations.iter().map(|found| (&*found.invariant, found.node.as_deref())).collect();
+        assert_eq!(found, [("nothing-grows", Some("us-1"))]);
+    }
+}

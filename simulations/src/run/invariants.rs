@@ -128,3 +128,57 @@ const SETTLED: Duration = Duration::from_secs(16);
 /// Maximum processing time in addition to the round trip. Shorter than the minimum time after which a
 /// peer is suspected.
 const SLACK: Duration = Duration::from_millis(90);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::testing::{NONE, TestRun, receipt, received, sample, served};
+
+    const INVENTED: [&str; 1] = ["nothing-invented"];
+
+    #[test]
+    fn local_and_relayed_requests_of_a_load_violate_nothing() {
+        assert_eq!(received(&[], &receipt(&["eu-1"], "eu", 1_000)), NONE);
+        assert_eq!(received(&[], &receipt(&["eu-1", "us-1"], "us", 1_000)), NONE);
+    }
+
+    #[test]
+    fn request_that_belongs_to_no_load_is_invented() {
+        for target in ["/", "/?rehearsal=other/0", "/?rehearsal=web", "/?rehearsal=web/first"] {
+            let request = ReceivedRequest { target: target.to_owned(), ..receipt(&["eu-1"], "eu", 1_000) };
+            assert_eq!(received(&[], &request), INVENTED, "{target}");
+        }
+    }
+
+    #[test]
+    fn request_with_the_host_of_another_tenant_is_invented() {
+        let request = ReceivedRequest { host: "other.example".to_owned(), ..receipt(&["eu-1"], "eu", 1_000) };
+        assert_eq!(received(&[], &request), INVENTED);
+    }
+
+    #[test]
+    fn request_that_no_node_of_the_fleet_has_served_is_invented() {
+        assert_eq!(received(&[], &receipt(&[], "eu", 1_000)), INVENTED);
+        assert_eq!(received(&[], &receipt(&["eu-1", "eu-3"], "eu", 1_000)), INVENTED);
+    }
+
+    #[test]
+    fn each_response_and_each_request_at_a_backend_counts_as_one_check() {
+        let run = TestRun::new(&[]);
+        run.check(|stage| super::received(stage, &receipt(&["eu-1"], "eu", 0)));
+        run.check(|stage| answered(stage, &sample("eu-1", 0, served("eu"))));
+        assert_eq!(run.outcome().invariant_checks, 2);
+    }
+
+    #[test]
+    fn violation_is_attributed_to_the_last_edge_that_a_client_has_tried() {
+        let run = TestRun::new(&["tenants.shop.residency = { allow = ['set:EU'] }"]);
+        answered(
+            &run.stage,
+            &Sample { edge: "eu-1".to_owned(), number: 7, ..sample("eu-2", 0, served("us")) },
+        );
+        let violation = run.outcome().violations.remove(0);
+        assert_eq!(violation.node.as_deref(), Some("eu-2"));
+        assert!(violation.what.starts_with("web/7 of shop at eu-2 "), "{}", violation.what);
+    }
+}

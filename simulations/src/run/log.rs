@@ -161,3 +161,35 @@ impl Visit for Text {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::testing::{NONE, TestRun};
+
+    fn logged(level: Level, message: &str, fields: &str) -> TestRun {
+        let run = TestRun::new(&[]);
+        process_log_event(&run.stage.recorder, "eu-1", &LogEvent { level, message, fields });
+        run
+    }
+
+    #[test]
+    fn panic_path_and_credentials_are_found_in_message_and_fields() {
+        for (text, invariant) in [
+            ("task panicked", "no-task-died"),
+            ("/?rehearsal=web/1", "recorded-in-place"),
+            (&credentials::api_key("app", "one"), "credentials-are-not-logged"),
+            (credentials::SUBJECT_PREFIX, "credentials-are-not-logged"),
+        ] {
+            assert_eq!(logged(Level::DEBUG, text, "").violations(), [invariant]);
+            assert_eq!(logged(Level::DEBUG, "event", &format!(" detail={text}")).violations(), [invariant]);
+        }
+    }
+
+    #[test]
+    fn only_warnings_and_errors_are_traced_and_they_violate_nothing() {
+        let traced = |level| logged(level, "tunnel closed", " peer=us-1").outcome().trace.len();
+        assert_eq!([Level::ERROR, Level::WARN, Level::INFO].map(traced), [1, 1, 0]);
+        assert_eq!(logged(Level::ERROR, "tunnel closed", "").violations(), NONE);
+    }
+}

@@ -96,3 +96,66 @@ impl Record<'_> {
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::testing::{NONE, TestRun, ms};
+
+    const MISPLACED: [&str; 1] = ["recorded-in-place"];
+    const EU_ONLY: &str = "tenants.shop.residency = { allow = ['set:EU'] }";
+    const OF_SHOP: &str = r#"{"tenant":"shop"}"#;
+    /// The trace ID of the first request of the first load.
+    const TRACE_ID: &str = r#""trace_id":"00000000000000010000000000000001""#;
+
+    fn logged(run: &TestRun, node: &'static str, text: &str) -> Vec<String> {
+        run.fleet().access_logs.insert(node, format!("{text}\n"));
+        run.check(read)
+    }
+
+    #[test]
+    fn every_line_must_be_a_json_object() {
+        let run = TestRun::new(&[]);
+        assert_eq!(logged(&run, "eu-1", "{}\n{\"tenant\":\nplain text\n7"), ["logs-are-readable"; 3]);
+        assert_eq!(run.outcome().invariant_checks, 4);
+    }
+
+    #[test]
+    fn line_with_an_api_key_is_a_violation() {
+        let line = format!(r#"{{"query":"key={}"}}"#, credentials::api_key("app", "one"));
+        assert_eq!(logged(&TestRun::new(&[]), "eu-1", &line), ["credentials-are-not-logged"]);
+    }
+
+    #[test]
+    fn request_is_recognised_by_its_tenant_its_host_or_its_trace_id() {
+        let run = TestRun::new(&[EU_ONLY]);
+        run.send(ms(0));
+        for line in [OF_SHOP, r#"{"host":"shop.example"}"#, &format!("{{{TRACE_ID}}}")] {
+            assert_eq!(logged(&run, "eu-1", line), NONE, "{line}");
+            assert_eq!(logged(&run, "us-1", line), MISPLACED, "{line}");
+        }
+    }
+
+    #[test]
+    fn line_about_no_request_of_a_load_may_be_anywhere() {
+        let run = TestRun::new(&[EU_ONLY]);
+        assert_eq!(logged(&run, "us-1", r#"{"tenant":"other"}"#), NONE);
+        assert_eq!(logged(&run, "us-1", &format!("{{{TRACE_ID}}}")), NONE, "the request was not sent");
+    }
+
+    #[test]
+    fn traced_request_must_have_the_tenant_of_its_load() {
+        let run = TestRun::new(&[]);
+        run.send(ms(0));
+        assert_eq!(logged(&run, "eu-1", &format!(r#"{{{TRACE_ID},"tenant":"other"}}"#)), MISPLACED);
+    }
+
+    #[test]
+    fn previous_document_permits_records_only_shortly_after_a_change() {
+        let run = TestRun::new(&[
+            "fault = [{ kind = 'document', at = '10s', nodes = ['us-1'], tenant = 'shop', residency.allow = ['set:EU'] }]",
+        ]);
+        assert_eq!(logged(run.advance_to(ms(15_000)), "us-1", OF_SHOP), NONE);
+        assert_eq!(logged(run.advance_to(ms(20_000)), "us-1", OF_SHOP), MISPLACED);
+    }
+}

@@ -65,3 +65,36 @@ pub fn nodes(scenario: &Scenario) -> Vec<NodeFacts> {
 const FINE_DURATION_MAX: Duration = Duration::from_mins(2);
 const FINE_BUCKET: Duration = Duration::from_millis(250);
 const COARSE_BUCKET: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use crate::judge::Sample;
+    use crate::run::testing::{TestRun, refused, sample, served};
+
+    const AVAILABLE: &str = "objective = [{ kind = 'availability', least = 1 }]";
+
+    #[test]
+    fn run_fails_with_a_violation_although_its_objectives_are_met() {
+        let run = TestRun::new(&[AVAILABLE]);
+        run.stage.samples.replace(vec![sample("eu-1", 0, served("eu"))]);
+        assert!(run.outcome().passed);
+        run.stage.samples.replace(vec![sample("eu-1", 0, served("eu"))]);
+        run.stage.violation("no-task-died", None, "a task panicked".to_owned());
+        let outcome = run.outcome();
+        assert!(!outcome.passed && outcome.objectives[0].met);
+        assert!(
+            matches!(&outcome.findings()[..], [finding] if finding.contains("no-task-died: a task panicked"))
+        );
+    }
+
+    #[test]
+    fn requests_are_evaluated_in_the_order_of_sending() {
+        let run = TestRun::new(&[AVAILABLE]);
+        let failed = |number| Sample { number, ..sample("eu-1", 1_000 * number, refused(503, "overloaded")) };
+        run.stage.samples.replace([2, 0, 1].map(failed).into());
+        let outcome = run.outcome();
+        let missed: Vec<_> = outcome.objectives[0].misses.told().map(|miss| &*miss.request).collect();
+        assert_eq!(missed, ["web/0", "web/1", "web/2"]);
+        assert!(!outcome.passed && outcome.findings()[0].contains("first at 0.000 s: web/0"));
+    }
+}

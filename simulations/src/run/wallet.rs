@@ -140,3 +140,66 @@ const IDENTITY_HEADERS: [&str; 3] = ["x-graticule-consumer", "x-graticule-subjec
 const RENEWAL: Duration = Duration::from_secs(10);
 /// The age of expired tokens, which is more than the clock skew that nodes tolerate.
 const EXPIRED_FOR: Duration = Duration::from_secs(70);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::testing::{TestRun, ms};
+
+    const CONSUMER: [&str; 3] = [
+        "tenants.shop.access = 'consumers'",
+        "tenants.shop.consumers.app = { keys = ['old', 'new'] }",
+        "load.web.consumer = 'app'",
+    ];
+
+    /// Returns the headers of the first `count` requests of the load.
+    fn headers(changes: &[&str], count: u64) -> Vec<http::HeaderMap> {
+        let run = TestRun::new(changes);
+        let request = |number| {
+            run.send(ms(number));
+            run.stage.wallets.borrow()[0]
+                .present(number, Builder::new())
+                .body(())
+                .unwrap()
+                .into_parts()
+                .0
+                .headers
+        };
+        (0..count).map(request).collect()
+    }
+
+    /// Returns the positions of the requests that have a header.
+    fn having(requests: &[http::HeaderMap], name: &str) -> Vec<usize> {
+        (0..requests.len()).filter(|number| requests[*number].contains_key(name)).collect()
+    }
+
+    #[test]
+    fn every_third_request_sends_its_key_in_authorization() {
+        let requests = headers(&CONSUMER, 7);
+        assert_eq!(having(&requests, "authorization"), [0, 3, 6]);
+        assert_eq!(having(&requests, "x-api-key"), [1, 2, 4, 5]);
+        assert_eq!(requests[0]["authorization"], format!("Bearer {}", credentials::api_key("app", "old")));
+    }
+
+    #[test]
+    fn every_fifth_request_claims_an_identity_even_without_credentials() {
+        let requests = headers(&[&CONSUMER[..], &["load.web.shows = 'nothing'"]].concat(), 11);
+        assert_eq!(having(&requests, "x-graticule-consumer"), [0, 5, 10]);
+        assert_eq!(having(&requests, "x-graticule-subject"), [0, 5, 10]);
+        assert!(having(&requests, "authorization").is_empty() && having(&requests, "x-api-key").is_empty());
+    }
+
+    #[test]
+    fn load_may_name_its_key_or_forge_one() {
+        let key = |change| headers(&[&CONSUMER[..], &[change]].concat(), 2)[1]["x-api-key"].clone();
+        let [old, new] = ["old", "new"].map(|name| credentials::api_key("app", name));
+        assert_eq!(key("load.web.key = 'new'"), new);
+        let forged = key("load.web.shows = 'forged'");
+        assert!(forged != old && forged != new);
+    }
+
+    #[test]
+    fn requests_of_a_tenant_without_request_policies_have_no_such_headers() {
+        assert!(headers(&[], 6).iter().all(http::HeaderMap::is_empty));
+    }
+}

@@ -121,3 +121,43 @@ pub(super) fn word(condition: Condition) -> &'static str {
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::outcome::TunnelChange;
+    use crate::run::testing::{TestRun, receipt};
+
+    /// Observes these states of a node one after the other, and returns the recorded conditions of its peer.
+    fn recorded(states: &[Option<&[Condition]>]) -> Vec<String> {
+        let (run, mut observer) = (TestRun::new(&[]), ConditionObserver::default());
+        for state in states {
+            let conditions =
+                state.map(|peer| peer.iter().map(|condition| ("us-1".to_owned(), *condition)).collect());
+            observer.note(&run.stage, "eu-1", conditions.map(Rc::new));
+        }
+        run.outcome().tunnels.into_iter().map(|change| change.condition).collect()
+    }
+
+    #[test]
+    fn only_changes_of_a_condition_are_recorded() {
+        let (usable, suspect) = (Some(&[Condition::Usable][..]), Some(&[Condition::Suspect][..]));
+        assert_eq!(recorded(&[usable, usable, suspect, usable]), ["usable", "suspect", "usable"]);
+    }
+
+    #[test]
+    fn forgotten_peer_is_unknown_but_a_stopped_node_assigns_no_condition() {
+        let usable = Some(&[Condition::Usable][..]);
+        assert_eq!(recorded(&[usable, Some(&[])]), ["usable", "unknown"]);
+        assert_eq!(recorded(&[usable, None, None]), ["usable", TunnelChange::NONE]);
+    }
+
+    #[test]
+    fn new_requests_at_backends_are_traced_at_the_time_of_their_arrival() {
+        let run = TestRun::new(&[]);
+        run.fleet().receipts = [1, 3, 2].map(|at_ms| receipt(&["eu-1"], "eu", at_ms)).into();
+        assert_eq!(receive(&run.stage, 1), 2);
+        let trace: Vec<_> = run.outcome().trace.into_iter().map(|line| (line.kind, line.at_us)).collect();
+        assert_eq!(trace, [("serve".to_owned(), 2_000), ("serve".to_owned(), 3_000)]);
+    }
+}

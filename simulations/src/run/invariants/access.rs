@@ -187,3 +187,95 @@ fn words(verdicts: &[Verdict]) -> String {
     words.dedup();
     words.join(" or ")
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::fleet::ReceivedRequest;
+    use crate::run::testing::{self, NONE, receipt, refused, sample};
+
+    const ADMITTED: [&str; 1] = ["admitted-by-the-rules"];
+    const REJECTED: [&str; 1] = ["rejected-by-the-rules"];
+    const GATE: [&str; 3] = [
+        "tenants.shop.access = 'consumers'",
+        "tenants.shop.consumers.app = { keys = ['one'], scopes = ['read'] }",
+        "load.web.consumer = 'app'",
+    ];
+
+    /// Returns a fault after which a node requires a scope that the consumer lacks.
+    fn narrowed(node: &str) -> String {
+        format!(
+            "fault = [{{ kind = 'document', at = '10s', nodes = ['{node}'], tenant = 'shop', access.scopes = ['write'] }}]"
+        )
+    }
+
+    /// Returns the violations if a request from `eu-1` reaches a backend through `us-1`.
+    fn relayed(change: &str, at_ms: u64) -> Vec<String> {
+        let other_headers = vec![("x-graticule-consumer".to_owned(), "app".to_owned())];
+        let request = ReceivedRequest { other_headers, ..receipt(&["eu-1", "us-1"], "us", at_ms) };
+        testing::received(&[&GATE[..], &[change]].concat(), &request)
+    }
+
+    /// Returns the violations if `eu-1` refuses a request after 20 s.
+    fn rejected(change: &str, reason: &str) -> Vec<String> {
+        testing::answered(&[&GATE[..], &[change]].concat(), &sample("eu-1", 20_000, refused(403, reason)))
+    }
+
+    #[test]
+    fn only_requests_with_a_genuine_key_may_reach_a_backend() {
+        assert_eq!(relayed("load.web.shows = 'valid'", 0), NONE);
+        assert_eq!(relayed("load.web.shows = 'forged'", 0), ADMITTED);
+        assert_eq!(relayed("load.web.shows = 'nothing'", 0), ADMITTED);
+        assert_eq!(relayed("load.web.key = 'two'", 0), ADMITTED);
+    }
+
+    #[test]
+    fn newer_document_of_either_node_applies_after_five_seconds() {
+        for node in ["eu-1", "us-1"] {
+            assert_eq!(relayed(&narrowed(node), 14_900), NONE, "{node}");
+            assert_eq!(relayed(&narrowed(node), 15_100), ADMITTED, "{node}");
+        }
+    }
+
+    #[test]
+    fn newer_document_of_the_serving_node_may_admit_more() {
+        let fault = "fault = [{ kind = 'document', at = '10s', nodes = ['us-1'], tenant = 'shop', access = 'anyone' }]";
+        let changes = [&GATE[..], &["load.web.shows = 'nothing'", fault]].concat();
+        assert_eq!(testing::received(&changes, &receipt(&["eu-1", "us-1"], "us", 20_000)), NONE);
+    }
+
+    #[test]
+    fn networks_are_those_of_the_edge() {
+        let denied_on = |node: &str| {
+            format!(
+                "fault = [{{ kind = 'document', at = '10s', nodes = ['{node}'], tenant = 'shop', networks.deny = ['20.0.0.0/6'] }}]"
+            )
+        };
+        assert_eq!(relayed(&denied_on("eu-1"), 20_000), ADMITTED);
+        assert_eq!(relayed(&denied_on("us-1"), 20_000), NONE);
+    }
+
+    #[test]
+    fn address_of_a_client_follows_from_its_country_and_the_region_of_its_edge() {
+        let changes = ["tenants.shop.networks.deny = ['20.3.2.1/32']", "load.web.country = 'AD'"];
+        assert_eq!(testing::received(&changes, &receipt(&["us-1"], "us", 0)), ADMITTED);
+        assert_eq!(testing::received(&changes, &receipt(&["eu-1"], "eu", 0)), NONE);
+    }
+
+    #[test]
+    fn refusal_must_have_the_reason_that_the_document_gives() {
+        assert_eq!(rejected("load.web.shows = 'valid'", "consumer-unknown"), REJECTED);
+        assert_eq!(rejected("load.web.shows = 'forged'", "consumer-unknown"), NONE);
+        assert_eq!(rejected("load.web.shows = 'forged'", "consumer-not-permitted"), REJECTED);
+    }
+
+    #[test]
+    fn refusal_may_follow_a_newer_document_only_in_another_region() {
+        assert_eq!(rejected(&narrowed("us-1"), "consumer-not-permitted"), NONE);
+        assert_eq!(rejected(&narrowed("eu-2"), "consumer-not-permitted"), REJECTED);
+    }
+
+    #[test]
+    fn refusals_that_no_request_policy_causes_are_not_compared() {
+        assert_eq!(rejected("load.web.shows = 'valid'", "overloaded"), NONE);
+    }
+}

@@ -152,3 +152,121 @@ const PATIENCE_MIN: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest body that an edge can replay.
 const REPLAYED_BYTES_MAX: u32 = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use crate::judge::{Fate, Sample};
+    use crate::run::testing::{NONE, answered, refused, sample, taking};
+
+    const AVOIDABLE: [&str; 1] = ["answered-if-possible"];
+    const POOL_IN_US: &str = "tenants.shop.pools = ['region:us']";
+
+    fn failed(edge: &str, sent_ms: u64) -> Sample {
+        sample(edge, sent_ms, refused(502, "backend-unreachable"))
+    }
+
+    #[test]
+    fn failure_in_a_healthy_fleet_is_a_violation() {
+        assert_eq!(answered(&[], &failed("eu-1", 0)), AVOIDABLE);
+        assert_eq!(answered(&[], &sample("eu-1", 0, Fate::NoAnswer)), AVOIDABLE, "the connection broke");
+    }
+
+    #[test]
+    fn overload_and_errors_of_backends_are_no_failures() {
+        for fate in [refused(503, "overloaded"), Fate::Answered { status: 500, region: "eu".to_owned() }] {
+            assert_eq!(answered(&[], &sample("eu-1", 0, fate)), NONE);
+        }
+    }
+
+    #[test]
+    fn only_idempotent_requests_of_at_most_64_kib_must_be_answered() {
+        let (put, request) = ("load.web.method = 'PUT'", failed("eu-1", 0));
+        assert_eq!(answered(&[put, "load.web.body_bytes = 65536"], &request), AVOIDABLE);
+        assert_eq!(answered(&[put, "load.web.body_bytes = 65537"], &request), NONE);
+        assert_eq!(answered(&["load.web.method = 'POST'"], &request), NONE);
+    }
+
+    #[test]
+    fn edge_is_healthy_sixteen_seconds_after_its_fault() {
+        let stall = "fault = [{ kind = 'stall', at = '1s', for = '1s', nodes = ['eu-1'] }]";
+        assert_eq!(answered(&[stall], &failed("eu-1", 17_900)), NONE);
+        assert_eq!(answered(&[stall], &failed("eu-1", 18_100)), AVOIDABLE);
+    }
+
+    #[test]
+    fn edge_with_a_faulty_geo_database_may_fail() {
+        let geo = "fault = [{ kind = 'geo', at = '1s', nodes = ['eu-1'], how = 'missing' }]";
+        assert_eq!(answered(&[geo], &failed("eu-1", 30_000)), NONE);
+        assert_eq!(answered(&[geo], &failed("eu-2", 30_000)), AVOIDABLE);
+    }
+
+    #[test]
+    fn link_to_the_serving_node_must_be_healthy_in_both_directions() {
+        for direction in ["from = ['eu-1'], to = ['us-1']", "from = ['us-1'], to = ['eu-1']"] {
+            let cut = format!("fault = [{{ kind = 'cut', at = '1s', {direction} }}]");
+            assert_eq!(answered(&[POOL_IN_US, &cut], &failed("eu-1", 30_000)), NONE);
+            assert_eq!(answered(&[POOL_IN_US, &cut], &failed("eu-2", 30_000)), AVOIDABLE);
+        }
+    }
+
+    #[test]
+    fn one_healthy_node_in_a_region_with_a_pool_is_enough() {
+        let with_crashed = |nodes: &str| {
+            let crash = format!("fault = [{{ kind = 'crash', at = '1s', nodes = ['{nodes}'] }}]");
+            answered(&["tenants.shop.pools = ['region:eu']", &crash], &failed("us-1", 30_000))
+        };
+        assert_eq!(with_crashed("eu-1"), AVOIDABLE);
+        assert_eq!(with_crashed("region:eu"), NONE);
+    }
+
+    #[test]
+    fn healthy_backends_only_count_in_allowed_regions() {
+        let down = "fault = [{ kind = 'backends', at = '1s', regions = ['region:eu'], down = true }]";
+        let eu_only = "tenants.shop.residency = { allow = ['set:EU'] }";
+        assert_eq!(answered(&[down], &failed("eu-1", 30_000)), AVOIDABLE);
+        assert_eq!(answered(&[down, eu_only], &failed("eu-1", 30_000)), NONE);
+    }
+
+    #[test]
+    fn fault_of_the_backends_of_another_tenant_is_no_excuse() {
+        let with_errors_of = |tenant: &str| {
+            let other = "tenants.other = { pools = ['any'], residency = { allow = ['any'] } }";
+            let fault = format!(
+                "fault = [{{ kind = 'backends', at = '1s', regions = ['any'], tenant = '{tenant}', errors = 1 }}]"
+            );
+            answered(&[other, &fault], &failed("eu-1", 30_000))
+        };
+        assert_eq!(with_errors_of("shop"), NONE);
+        assert_eq!(with_errors_of("other"), AVOIDABLE);
+    }
+
+    #[test]
+    fn backends_must_respond_within_the_response_timeout() {
+        let slow =
+            "regions.us = { country = 'US', latitude = 39.0, longitude = -77.5, backend_latency = '2s' }";
+        let request = sample("us-1", 0, refused(504, "backend-timeout"));
+        assert_eq!(answered(&[POOL_IN_US, slow, "tenants.shop.response_timeout = '2s'"], &request), NONE);
+        assert_eq!(
+            answered(&[POOL_IN_US, slow, "tenants.shop.response_timeout = '3s'"], &request),
+            AVOIDABLE
+        );
+    }
+
+    #[test]
+    fn client_must_give_the_edge_five_seconds() {
+        let given_up = |after_ms| {
+            let timeout = format!("load.web.timeout = '{after_ms}ms'");
+            answered(&[&timeout], &taking(after_ms, sample("eu-1", 0, Fate::NoAnswer)))
+        };
+        assert_eq!(given_up(4_999), NONE);
+        assert_eq!(given_up(5_000), AVOIDABLE);
+    }
+
+    #[test]
+    fn client_must_wait_for_a_slow_region_that_may_be_tried_first() {
+        let slow = "fault = [{ kind = 'backends', at = '1s', regions = ['region:eu'], latency = '20s' }]";
+        let request = taking(10_000, sample("eu-1", 30_000, Fate::NoAnswer));
+        assert_eq!(answered(&[slow], &request), NONE);
+        assert_eq!(answered(&[slow, "tenants.shop.response_timeout = '2s'"], &request), AVOIDABLE);
+    }
+}

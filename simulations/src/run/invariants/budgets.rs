@@ -94,6 +94,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::fleet::ReceivedRequest;
+    use crate::run::testing::{NONE, TestRun, ms, receipt};
 
     proptest! {
         #[test]
@@ -107,5 +109,49 @@ mod tests {
             let expected = windows.map(excess).fold(0.0, f64::max);
             prop_assert!((largest_excess(admissions, rate).0 - expected).abs() < 1e-6);
         }
+    }
+
+    const EXCEEDED: [&str; 1] = ["within-budget"];
+    const HISTORY: &str = "fleet.history = { voters = 1 }";
+    const STRICT: &str = "tenants.shop.budget = { per_second = 1, burst = 4, strict = true }";
+
+    /// Returns a run in which backends have received one request at each of these times.
+    fn admitted(changes: &[&str], times_ms: &[u64]) -> TestRun {
+        let run = TestRun::new(changes);
+        for (number, at_ms) in times_ms.iter().enumerate() {
+            run.send(ms(*at_ms));
+            let target = format!("/?rehearsal=web/{number}");
+            run.fleet().receipts.push(ReceivedRequest { target, ..receipt(&["eu-1"], "eu", *at_ms) });
+        }
+        run
+    }
+
+    #[test]
+    fn window_may_contain_the_burst_and_the_rate() {
+        assert_eq!(admitted(&[HISTORY, STRICT], &[0, 0, 0, 0, 1_000]).check(within_budgets), NONE);
+        assert_eq!(admitted(&[HISTORY, STRICT], &[0, 0, 0, 0, 900]).check(within_budgets), EXCEEDED);
+    }
+
+    #[test]
+    fn idle_time_earns_no_more_than_the_burst() {
+        assert_eq!(admitted(&[HISTORY, STRICT], &[50_000; 5]).check(within_budgets), EXCEEDED);
+    }
+
+    #[test]
+    fn retry_of_a_request_is_no_further_admission() {
+        let run = admitted(&[HISTORY, STRICT], &[0; 4]);
+        run.fleet().receipts.push(receipt(&["eu-1", "us-1"], "us", 10));
+        assert_eq!(run.check(within_budgets), NONE);
+    }
+
+    #[test]
+    fn only_strict_budgets_are_checked_and_only_with_tolerable_drift() {
+        let drift = |ppm: i32| {
+            format!("fault = [{{ kind = 'clock', at = '1s', nodes = ['any'], drift_ppm = {ppm} }}]")
+        };
+        let lenient = "tenants.shop.budget = { per_second = 1, burst = 4 }";
+        assert_eq!(admitted(&[HISTORY, lenient], &[0; 9]).check(within_budgets), NONE);
+        assert_eq!(admitted(&[HISTORY, STRICT, &drift(-1_001)], &[0; 9]).check(within_budgets), NONE);
+        assert_eq!(admitted(&[HISTORY, STRICT, &drift(1_000)], &[0; 9]).check(within_budgets), EXCEEDED);
     }
 }

@@ -55,3 +55,56 @@ fn slowest(scenario: &Scenario) -> Duration {
 const SILENCE_BORNE: Duration = Duration::from_millis(500);
 /// The share of packets that may be lost without a node being reported dead.
 const LOSS_BORNE: f64 = 0.2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::testing::{NONE, TestRun, ms};
+
+    const EVICTED: [&str; 1] = ["nobody-is-evicted"];
+
+    /// Returns the violations if `eu-1` considers `us-1` dead after 30 s.
+    fn reported_dead(faults: &[&str]) -> Vec<String> {
+        let faults: Vec<_> = faults.iter().map(|fault| format!("{{ {fault} }}")).collect();
+        let run = TestRun::new(&[&format!("fault = [{}]", faults.join(", "))]);
+        run.advance_to(ms(30_000)).check(|stage| called_dead(stage, "eu-1", "us-1"))
+    }
+
+    fn link(keys: &str) -> String {
+        format!("kind = 'link', from = ['any'], to = ['any'], {keys}")
+    }
+
+    #[test]
+    fn death_is_a_violation_only_if_both_nodes_were_healthy() {
+        assert_eq!(reported_dead(&["kind = 'crash', at = '20s', nodes = ['eu-2']"]), EVICTED);
+        assert_eq!(reported_dead(&["kind = 'crash', at = '20s', nodes = ['us-1']"]), NONE);
+        assert_eq!(reported_dead(&["kind = 'stall', at = '10s', for = '5s', nodes = ['eu-1']"]), NONE);
+        assert_eq!(reported_dead(&["kind = 'stall', at = '10s', for = '3s', nodes = ['eu-1']"]), EVICTED);
+    }
+
+    #[test]
+    fn gossip_need_not_tolerate_cut_or_narrow_links() {
+        assert_eq!(reported_dead(&["kind = 'cut', at = '1s', from = ['us-1'], to = ['eu-1']"]), NONE);
+        assert_eq!(reported_dead(&["kind = 'partition', at = '1s', groups = [['us-1'], ['eu-1']]"]), NONE);
+        assert_eq!(reported_dead(&[&link("at = '1s', bytes_per_second = 1000")]), NONE);
+    }
+
+    #[test]
+    fn gossip_must_tolerate_the_loss_of_a_fifth() {
+        assert_eq!(reported_dead(&[&link("at = '1s', loss = 0.2")]), EVICTED);
+        assert_eq!(reported_dead(&[&link("at = '1s', loss = 0.21")]), NONE);
+    }
+
+    #[test]
+    fn gossip_must_tolerate_500_ms_including_jitter() {
+        assert_eq!(reported_dead(&[&link("at = '1s', latency = '400ms', jitter = '100ms'")]), EVICTED);
+        assert_eq!(reported_dead(&[&link("at = '1s', latency = '400ms', jitter = '101ms'")]), NONE);
+    }
+
+    #[test]
+    fn latencies_add_up_only_while_their_faults_overlap() {
+        let first = link("at = '1s', for = '10s', latency = '300ms'");
+        assert_eq!(reported_dead(&[&first, &link("at = '5s', latency = '300ms'")]), NONE);
+        assert_eq!(reported_dead(&[&first, &link("at = '12s', latency = '300ms'")]), EVICTED);
+    }
+}

@@ -84,3 +84,98 @@ const MOMENT: Duration = Duration::from_millis(5);
 /// The amount of data that crosses a link at once, in ten packets. Larger bodies take several round
 /// trips, and other requests wait behind them.
 const BODY_BYTES_QUICK: u32 = 12_000;
+
+#[cfg(test)]
+mod tests {
+    use crate::judge::{Fate, Sample};
+    use crate::run::testing::{NONE, answered, ms, sample, served, taking};
+
+    const DELAYED: [&str; 1] = ["suspects-are-spared"];
+
+    /// Returns a local request that has taken half a second.
+    fn slow(edge: &str, sent_ms: u64) -> Sample {
+        taking(500, sample(edge, sent_ms, served("eu")))
+    }
+
+    #[test]
+    fn response_may_take_the_round_trip_and_90_ms() {
+        let after = |took_ms, region| answered(&[], &taking(took_ms, sample("eu-1", 0, served(region))));
+        assert_eq!(after(89, "eu"), NONE);
+        assert_eq!(after(92, "eu"), DELAYED);
+        assert_eq!(after(150, "us"), NONE);
+        assert_eq!(after(160, "us"), DELAYED);
+    }
+
+    #[test]
+    fn jitter_in_both_directions_and_the_latency_of_backends_are_added() {
+        let us =
+            "regions.us = { country = 'US', latitude = 39.0, longitude = -77.5, backend_latency = '1s' }";
+        let after = |took_ms| {
+            answered(&[us, "fleet.jitter = '50ms'"], &taking(took_ms, sample("eu-1", 0, served("us"))))
+        };
+        assert_eq!(after(1_250), NONE);
+        assert_eq!(after(1_260), DELAYED);
+    }
+
+    #[test]
+    fn time_spent_on_other_edges_does_not_count() {
+        assert_eq!(answered(&[], &Sample { at_edge: ms(4), ..slow("eu-1", 0) }), NONE);
+    }
+
+    #[test]
+    fn errors_of_backends_may_be_slow() {
+        let fate = Fate::Answered { status: 500, region: "eu".to_owned() };
+        assert_eq!(answered(&[], &Sample { fate, ..slow("eu-1", 0) }), NONE);
+    }
+
+    #[test]
+    fn crashed_peer_nearby_must_be_known_after_250_ms() {
+        let crash = "fault = [{ kind = 'crash', at = '10s', nodes = ['us-1'] }]";
+        assert_eq!(answered(&[crash], &slow("eu-1", 10_240)), NONE);
+        assert_eq!(answered(&[crash], &slow("eu-1", 10_270)), DELAYED);
+    }
+
+    #[test]
+    fn crashed_distant_peer_must_be_known_after_three_round_trips() {
+        // Sydney is 16,500 km from Frankfurt, which is a round trip of 165 ms.
+        let sydney = "regions.au = { country = 'AU', latitude = -33.9, longitude = 151.2 }";
+        let crash = "fault = [{ kind = 'crash', at = '10s', nodes = ['au-1'] }]";
+        assert_eq!(answered(&[sydney, crash], &slow("eu-1", 10_480)), NONE);
+        assert_eq!(answered(&[sydney, crash], &slow("eu-1", 10_520)), DELAYED);
+    }
+
+    #[test]
+    fn responses_may_be_slow_for_sixteen_seconds_after_a_fault() {
+        let crash = "fault = [{ kind = 'crash', at = '10s', for = '2s', nodes = ['us-1'] }]";
+        assert_eq!(answered(&[crash], &slow("eu-1", 27_900)), NONE);
+        assert_eq!(answered(&[crash], &slow("eu-1", 28_100)), DELAYED);
+    }
+
+    #[test]
+    fn responses_may_be_slow_during_faults_of_links_backends_and_documents() {
+        for fault in [
+            "kind = 'link', from = ['eu-1'], to = ['us-1'], loss = 0.1",
+            "kind = 'backends', regions = ['any'], errors = 0.1",
+            "kind = 'document', nodes = ['any'], tenant = 'shop', residency.allow = ['set:EU']",
+        ] {
+            assert_eq!(
+                answered(&[&format!("fault = [{{ at = '1s', {fault} }}]")], &slow("eu-1", 50_000)),
+                NONE,
+                "{fault}"
+            );
+        }
+    }
+
+    #[test]
+    fn bodies_above_12000_bytes_excuse_only_the_edges_that_send_them() {
+        let behind = |bytes: u32, edge| {
+            let uploads = format!(
+                "load.uploads = {{ tenant = 'shop', edges = ['eu-1'], per_second = 1, body_bytes = {bytes} }}"
+            );
+            answered(&[&uploads], &slow(edge, 1_000))
+        };
+        assert_eq!(behind(12_001, "eu-1"), NONE);
+        assert_eq!(behind(12_000, "eu-1"), DELAYED);
+        assert_eq!(behind(12_001, "eu-2"), DELAYED);
+    }
+}

@@ -183,3 +183,102 @@ pub(super) const DOCUMENT_READ_WITHIN: Duration = Duration::from_secs(5);
 const REMEMBERED: Duration = Duration::from_mins(1);
 /// Maximum time from the end of a request to its line in the access log.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use crate::judge::Fate;
+    use crate::run::testing::{NONE, answered, receipt, received, refused, sample, served};
+
+    const MISPLACED: &str = "served-in-place";
+    const EU_ONLY: &str = "tenants.shop.residency = { allow = ['set:EU'] }";
+    const EU_RECEIVES: &str = "tenants.shop.residency = { allow = ['set:EU'], receive = 'allowed' }";
+    const BY_CLIENT: &str = "tenants.shop.residency = { allow = ['any'], unknown = 'home', home = 'us', \
+                             client = [{ when = ['set:EU'], allow = ['set:EU'] }] }";
+
+    /// Returns a fault that restricts the tenant to the EU on a node after 10 s.
+    fn narrowed(node: &str) -> String {
+        format!(
+            "{{ kind = 'document', at = '10s', nodes = ['{node}'], tenant = 'shop', residency.allow = ['set:EU'] }}"
+        )
+    }
+
+    #[test]
+    fn response_from_a_forbidden_region_is_a_violation_even_if_it_is_an_error() {
+        assert_eq!(answered(&[EU_ONLY], &sample("us-1", 0, served("eu"))), NONE);
+        assert_eq!(answered(&[EU_ONLY], &sample("eu-1", 0, served("us"))), [MISPLACED]);
+        let error = Fate::Answered { status: 500, region: "us".to_owned() };
+        assert_eq!(answered(&[EU_ONLY], &sample("eu-1", 0, error)), [MISPLACED]);
+    }
+
+    #[test]
+    fn backend_and_serving_node_must_be_in_allowed_regions_but_the_edge_need_not() {
+        assert_eq!(received(&[EU_ONLY], &receipt(&["us-1", "eu-1"], "eu", 0)), NONE);
+        assert_eq!(received(&[EU_ONLY], &receipt(&["us-1", "eu-1"], "us", 0)), [MISPLACED; 2]);
+        assert_eq!(received(&[EU_ONLY], &receipt(&["eu-1", "us-1"], "eu", 0)), [MISPLACED; 2]);
+    }
+
+    #[test]
+    fn edge_may_use_its_previous_document_for_five_seconds() {
+        let fault = format!("fault = [{}]", narrowed("eu-1"));
+        assert_eq!(answered(&[&fault], &sample("eu-1", 14_900, served("us"))), NONE);
+        assert_eq!(answered(&[&fault], &sample("eu-1", 15_100, served("us"))), [MISPLACED]);
+        assert_eq!(answered(&[&fault], &sample("eu-2", 15_100, served("us"))), NONE);
+    }
+
+    #[test]
+    fn time_in_a_stall_does_not_count_as_running_with_a_document() {
+        let faults = format!(
+            "fault = [{}, {{ kind = 'stall', at = '11s', for = '3s', nodes = ['eu-1'] }}]",
+            narrowed("eu-1")
+        );
+        assert_eq!(answered(&[&faults], &sample("eu-1", 17_900, served("us"))), NONE);
+        assert_eq!(answered(&[&faults], &sample("eu-1", 18_100, served("us"))), [MISPLACED]);
+    }
+
+    #[test]
+    fn stricter_document_of_either_node_forbids_a_region() {
+        for node in ["eu-1", "us-1"] {
+            let fault = format!("fault = [{}]", narrowed(node));
+            assert_eq!(received(&[&fault], &receipt(&["eu-1", "us-1"], "us", 20_000)), [MISPLACED], "{node}");
+        }
+    }
+
+    #[test]
+    fn edge_behind_a_slow_link_may_have_decided_earlier() {
+        let link = "{ kind = 'link', at = '0s', from = ['eu-1'], to = ['us-1'], latency = '2s' }";
+        let faults = format!("fault = [{}, {link}]", narrowed("eu-1"));
+        assert_eq!(received(&[&faults], &receipt(&["eu-1", "us-1"], "us", 16_900)), NONE);
+        assert_eq!(received(&[&faults], &receipt(&["eu-1", "us-1"], "us", 17_100)), [MISPLACED]);
+    }
+
+    #[test]
+    fn country_of_the_client_selects_the_rule() {
+        let request = sample("eu-1", 0, served("us"));
+        assert_eq!(answered(&[BY_CLIENT, "load.web.country = 'FR'"], &request), [MISPLACED]);
+        assert_eq!(answered(&[BY_CLIENT, "load.web.country = 'JP'"], &request), NONE);
+    }
+
+    #[test]
+    fn edge_with_a_faulty_geo_database_may_treat_a_client_as_unknown() {
+        let fault = "fault = [{ kind = 'geo', at = '1s', nodes = ['eu-1'], how = 'blank' }]";
+        let changes = [BY_CLIENT, "load.web.country = 'FR'", fault];
+        assert_eq!(answered(&changes, &sample("eu-1", 2_000, served("us"))), NONE);
+        assert_eq!(answered(&changes, &sample("eu-2", 2_000, served("us"))), [MISPLACED]);
+    }
+
+    #[test]
+    fn node_outside_the_allowed_regions_may_only_respond_with_421() {
+        let at = |edge, fate| answered(&[EU_RECEIVES], &sample(edge, 0, fate));
+        assert_eq!(at("us-1", refused(421, "misdirected")), NONE);
+        assert_eq!(at("us-1", served("eu")), ["received-in-place"]);
+        assert_eq!(at("us-1", refused(429, "budget-exceeded")), ["received-in-place"]);
+        assert_eq!(at("eu-1", served("eu")), NONE);
+    }
+
+    #[test]
+    fn node_outside_the_allowed_regions_may_refuse_before_it_knows_the_tenant() {
+        for fate in [refused(503, "draining"), refused(503, "overloaded"), refused(400, "bad-request")] {
+            assert_eq!(answered(&[EU_RECEIVES], &sample("us-1", 0, fate)), NONE);
+        }
+    }
+}

@@ -68,3 +68,99 @@ fn header(receipt: &ReceivedRequest, name: &str) -> Option<String> {
     let values = receipt.other_headers.iter().filter(|(known, _)| known == name);
     values.map(|(_, value)| value.clone()).reduce(|all, value| format!("{all}, {value}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use http::Method;
+
+    use super::*;
+    use crate::credentials::api_key;
+    use crate::run::testing::receipt;
+    use crate::run::wallet::Token;
+    use crate::testing::scenario;
+
+    const CONSUMER: (&str, &str) = ("x-graticule-consumer", "app");
+
+    fn gate() -> Gate {
+        let route = "tenants.shop.route = [{ path_prefix = '/orders', rewrite = '/v2/orders' }]";
+        scenario(&[
+            "tenants.shop.access = 'consumers'",
+            "tenants.shop.consumers.app = { keys = ['one'] }",
+            route,
+        ])
+        .rules["shop"]
+            .gate
+            .clone()
+    }
+
+    fn arrived(target: &str, headers: &[(&str, &str)]) -> ReceivedRequest {
+        let other_headers =
+            headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        ReceivedRequest { target: target.to_owned(), other_headers, ..receipt(&["eu-1"], "eu", 0) }
+    }
+
+    /// Describes the leak in a request of the consumer that arrives with these headers.
+    fn leaked(gates: &[&Gate], headers: &[(&str, &str)]) -> Option<String> {
+        let credential = Credential::Key(api_key("app", "one").into());
+        leak(&arrived("/", headers), &credential, gates, &[Verdict::Admit(Some("app".to_owned()))])
+    }
+
+    fn is_damaged(path: &str, arrived: &ReceivedRequest) -> bool {
+        damage(arrived, &Request { method: &Method::GET, path, credential: &Credential::Nothing }, &[&gate()])
+            .is_some()
+    }
+
+    #[test]
+    fn backend_must_get_exactly_the_admitted_consumer() {
+        assert_eq!(leaked(&[&gate()], &[CONSUMER]), None);
+        for headers in [&[][..], &[("x-graticule-consumer", "other")], &[CONSUMER, CONSUMER]] {
+            assert!(leaked(&[&gate()], headers).unwrap().contains("wrong consumer"), "{headers:?}");
+        }
+    }
+
+    #[test]
+    fn api_key_in_any_header_is_a_leak() {
+        let bearer = format!("Bearer {}", api_key("app", "one"));
+        assert!(leaked(&[&gate()], &[CONSUMER, ("x-copy", &bearer)]).unwrap().contains("API key"));
+    }
+
+    #[test]
+    fn identity_header_of_the_client_is_a_leak() {
+        let leak = leaked(&[&gate()], &[CONSUMER, ("x-graticule-subject", IMPOSTOR)]).unwrap();
+        assert!(leak.contains("x-graticule-subject"), "{leak}");
+    }
+
+    #[test]
+    fn document_without_consumers_promises_nothing() {
+        assert_eq!(leaked(&[&gate(), &Gate::default()], &[("x-graticule-consumer", IMPOSTOR)]), None);
+    }
+
+    #[test]
+    fn path_must_be_rewritten_exactly_once_and_with_its_prefix() {
+        let prefix = [("x-forwarded-prefix", "/orders")];
+        assert!(!is_damaged("/orders/7", &arrived("/v2/orders/7?page=2", &prefix)));
+        assert!(is_damaged("/orders/7", &arrived("/orders/7", &prefix)));
+        assert!(is_damaged("/orders/7", &arrived("/v2/v2/orders/7", &prefix)));
+        assert!(is_damaged("/orders/7", &arrived("/v2/orders/7", &[])));
+    }
+
+    #[test]
+    fn path_without_a_rewrite_must_arrive_unchanged_and_without_a_prefix() {
+        assert!(!is_damaged("/cart", &arrived("/cart", &[])));
+        assert!(is_damaged("/cart", &arrived("/v2/cart", &[])));
+        assert!(is_damaged("/cart", &arrived("/cart", &[("x-forwarded-prefix", "/")])));
+    }
+
+    #[test]
+    fn token_must_stay_in_authorization() {
+        let (text, holder) = ("abc".to_owned(), gate().consumers.unwrap()["app"].clone());
+        let token =
+            Token { text, holder, scopes: Vec::new(), key: 0, is_genuine: true, expires_seconds: 0.0 };
+        let request =
+            Request { method: &Method::GET, path: "/", credential: &Credential::Token(Rc::new(token)) };
+        assert_eq!(damage(&arrived("/", &[("authorization", "Bearer abc")]), &request, &[&gate()]), None);
+        assert!(damage(&arrived("/", &[]), &request, &[&gate()]).is_some());
+    }
+}
