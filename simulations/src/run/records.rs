@@ -50,7 +50,9 @@ impl Record<'_> {
         if credentials::is_revealed_in(self.text) {
             self.violation("credentials-are-not-logged", "contains a credential");
         }
-        let Ok(line) = serde_json::from_str::<Line>(self.text) else {
+        // Serde would also read the fields of a struct from an array.
+        let is_object = self.text.trim_start().starts_with('{');
+        let Some(line) = serde_json::from_str::<Line>(self.text).ok().filter(|_| is_object) else {
             return self.violation("logs-are-readable", "is not a JSON object");
         };
         self.check_place(&line);
@@ -118,6 +120,11 @@ mod tests {
         let run = TestRun::new(&[]);
         assert_eq!(logged(&run, "eu-1", "{}\n{\"tenant\":\nplain text\n7"), ["logs-are-readable"; 3]);
         assert_eq!(run.outcome().invariant_checks, 4);
+    }
+
+    #[test]
+    fn array_is_no_readable_line() {
+        assert_eq!(logged(&TestRun::new(&[]), "eu-1", "[null, null]"), ["logs-are-readable"]);
     }
 
     #[test]
