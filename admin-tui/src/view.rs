@@ -123,12 +123,12 @@ fn stale_age(state: &State) -> Option<Duration> {
 }
 
 /// Returns the footer: the prompt, the result of the last command, or the most important keys.
-fn footer(state: &State) -> Line<'static> {
+fn footer(state: &State) -> Line<'_> {
     match &state.mode {
         Mode::Prompt(Prompt::Screen, typed) => screen_prompt(state, typed),
         Mode::Prompt(Prompt::Filter, typed) => Line::raw(format!("/{typed}_")),
         _ if let Some((notice, level)) = &state.notice => {
-            Line::styled(notice.clone(), state.theme.text(*level))
+            Line::styled(notice.as_str(), state.theme.text(*level))
         }
         Mode::Rows => {
             let drain = if state.screen().target.is_some() { "d drain   " } else { "" };

@@ -41,12 +41,11 @@ fn row(fleet: &Fleet, region: &Region) -> Row {
     };
     let highest = status.iter().filter_map(|status| status.p99_ms).reduce(f64::max);
     let (links, links_level) = links(fleet, region);
-    let load = status.iter().map(|status| status.load).sum::<f32>() / status.len().max(1) as f32;
     let cells = vec![
         Cell::text(region.name.as_str()),
         Cell::text(state).at(level),
         Cell::text(format!("{alive}/{all}")),
-        if status.is_empty() { Cell::text("-") } else { self::load(load) },
+        Cell::optional(mean_load(&status), load),
         Cell::optional(sum(|status| status.received_per_s), rate),
         Cell::optional(sum(|status| status.errors_per_s), errors),
         Cell::optional(sum(|status| status.served_per_s), rate),
@@ -54,6 +53,10 @@ fn row(fleet: &Fleet, region: &Region) -> Row {
         Cell::text(links).at(links_level),
     ];
     Row { key: region.name.as_str().to_owned(), cells }
+}
+
+fn mean_load(status: &[&Status]) -> Option<f32> {
+    (!status.is_empty()).then(|| status.iter().map(|status| status.load).sum::<f32>() / status.len() as f32)
 }
 
 /// Returns the state of a region in a word, and its severity.
@@ -103,4 +106,36 @@ pub(super) fn load(load: f32) -> Cell {
         _ => Level::Normal,
     };
     Cell::number(load.into(), 2).at(level)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::testing;
+
+    fn state_of(fleet: &Fleet, region: &str) -> &'static str {
+        state(fleet, &fleet.regions.items[region]).0
+    }
+
+    #[test]
+    fn region_is_partial_while_only_some_of_its_nodes_serve() {
+        let mut fleet = testing::fleet();
+        assert_eq!(state_of(&fleet, "eu-central"), "partial");
+        fleet.nodes.items.get_mut("eu-central-1").unwrap().draining = true;
+        assert_eq!(state_of(&fleet, "eu-central"), "draining");
+    }
+
+    #[test]
+    fn region_whose_nodes_have_left_is_not_down() {
+        let mut fleet = testing::fleet();
+        assert_eq!(state_of(&fleet, "ap-south"), "down");
+        fleet.nodes.items.get_mut("ap-south-1").unwrap().state = "left".to_owned();
+        assert_eq!(state_of(&fleet, "ap-south"), "left");
+    }
+
+    #[test]
+    fn load_is_marked_from_the_soft_and_from_the_hard_limit() {
+        let levels = [0.74, 0.75, 0.94, 0.95].map(|value| load(value).level);
+        assert_eq!(levels, [Level::Normal, Level::Warning, Level::Warning, Level::Error]);
+    }
 }

@@ -1,7 +1,5 @@
 //! Draws the regions and their links on a world map.
 
-use std::collections::BTreeMap;
-
 use graticule_node_api::Region;
 use ratatui::Frame;
 use ratatui::layout::Rect;
@@ -11,15 +9,13 @@ use ratatui::text::Line;
 use ratatui::widgets::Block;
 use ratatui::widgets::canvas::{self, Canvas, Context, Map, MapResolution};
 
-use crate::links::{RegionLink, distance_km, region_links};
+use crate::links::{distance_km, region_links};
 use crate::screens::region_state;
 use crate::state::State;
 use crate::theme::Level;
 
 /// Draws the map.
 pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
-    let fleet = state.shown();
-    let regions = &fleet.regions.items;
     let resolution = if area.width < WIDE_COLUMNS { MapResolution::Low } else { MapResolution::High };
     let map = Canvas::default()
         .block(Block::bordered().title(" regions "))
@@ -30,28 +26,24 @@ pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
             let color = state.theme.faint().fg.unwrap_or_default();
             context.draw(&Map { color, resolution });
             context.layer();
-            for ((a, b), link) in region_links(fleet) {
-                draw_link(state, context, (regions, a, b), link);
-            }
+            draw_links(state, context);
             context.layer();
-            for region in regions.values() {
+            for region in state.shown().regions.items.values() {
                 label(state, context, region);
             }
         });
     frame.render_widget(map, area);
 }
 
-/// Draws a link in the colour of its severity. The table below the map describes problems in words.
-fn draw_link(
-    state: &State,
-    context: &mut Context<'_>,
-    (regions, a, b): (&BTreeMap<String, Region>, &str, &str),
-    link: RegionLink,
-) {
-    let Some((a, b)) = regions.get(a).zip(regions.get(b)) else { return };
-    let level = link.problem(distance_km(a, b)).map_or(Level::Normal, |(_, level)| level);
-    let (x1, y1, x2, y2) = (a.longitude, a.latitude, b.longitude, b.latitude);
-    context.draw(&canvas::Line { x1, y1, x2, y2, color: state.theme.mark(level) });
+/// Draws each link in the colour of its severity. The table below the map describes problems in words.
+fn draw_links(state: &State, context: &mut Context<'_>) {
+    let regions = &state.shown().regions.items;
+    for ((a, b), link) in region_links(state.shown()) {
+        let Some((a, b)) = regions.get(a).zip(regions.get(b)) else { continue };
+        let level = link.problem(distance_km(a, b)).map_or(Level::Normal, |(_, level)| level);
+        let (x1, y1, x2, y2) = (a.longitude, a.latitude, b.longitude, b.latitude);
+        context.draw(&canvas::Line { x1, y1, x2, y2, color: state.theme.mark(level) });
+    }
 }
 
 /// Draws the name of a region, with its state unless it is `ok`, so that the map is readable without

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::{Buffer, Cell};
-use ratatui::layout::Rect;
+use ratatui::layout::{Rect, Size};
 use ratatui::style::{Color, Modifier};
 
 use super::draw;
@@ -13,14 +13,14 @@ use crate::state::State;
 
 /// Returns what a terminal of this width and height would show, as lines.
 pub fn as_text(state: &State, size: (u16, u16)) -> String {
-    let buffer = buffer(state, size);
+    let buffer = buffer(state, size.into());
     let line = |cells: &[Cell]| cells.iter().map(Cell::symbol).collect::<String>();
     lines(&buffer).map(|cells| line(cells).trim_end().to_owned() + "\n").collect()
 }
 
 /// Returns the screen of a terminal of this width and height as an SVG image, on a dark background.
 pub fn as_svg(state: &State, size: (u16, u16)) -> String {
-    let buffer = buffer(state, size);
+    let buffer = buffer(state, size.into());
     let (width, height) = (f32::from(size.0) * CELL_WIDTH, f32::from(size.1) * CELL_HEIGHT);
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
@@ -38,7 +38,7 @@ pub fn as_svg(state: &State, size: (u16, u16)) -> String {
     svg
 }
 
-fn buffer(state: &State, (width, height): (u16, u16)) -> Buffer {
+fn buffer(state: &State, Size { width, height }: Size) -> Buffer {
     // Drawing into memory cannot fail.
     if let Ok(mut terminal) = Terminal::new(TestBackend::new(width, height))
         && terminal.draw(|frame| draw(state, frame)).is_ok()
