@@ -70,6 +70,20 @@ impl Sample {
         !self.fate.is_served() || slower_than.is_some_and(|most| self.took > most)
     }
 
+    /// Returns the bucket of this length that the request belongs to, without any request counted.
+    fn empty_bucket(&self, scenario: &Scenario, length: Duration) -> Bucket {
+        let start = self.sent.as_millis() / length.as_millis().max(1) * length.as_millis();
+        Bucket {
+            at_ms: i64::try_from(start).unwrap_or(i64::MAX),
+            tenant: scenario.loads[self.load].tenant.clone(),
+            edge: scenario.fleet.region_of(&self.edge).map_or("", |region| &region.name).to_owned(),
+            served_by: self.fate.region().map(str::to_owned),
+            fate: self.fate.word().to_owned(),
+            count: 0,
+            slowest_ms: 0,
+        }
+    }
+
     /// Returns whether no backend has responded.
     fn is_refused(&self) -> bool {
         self.fate.region().is_none()
@@ -126,31 +140,13 @@ fn verdict(scenario: &Scenario, objective: &Objective, samples: &[Sample]) -> Ob
 
 /// Counts requests per interval, by tenant, edge, serving region and result.
 pub fn buckets(scenario: &Scenario, samples: &[Sample], bucket: Duration) -> Vec<Bucket> {
-    let mut counted = BTreeMap::<(i64, String, String, Option<String>, String), (u64, u64)>::new();
+    let mut counted = BTreeMap::<Bucket, (u64, u64)>::new();
     for sample in samples {
-        let piece = sample.sent.as_millis() / bucket.as_millis().max(1) * bucket.as_millis();
-        let edge = scenario.fleet.region_of(&sample.edge).map_or("", |region| &region.name);
-        let key = (
-            i64::try_from(piece).unwrap_or(i64::MAX),
-            scenario.loads[sample.load].tenant.clone(),
-            edge.to_owned(),
-            sample.fate.region().map(str::to_owned),
-            sample.fate.word().to_owned(),
-        );
-        let (count, slowest) = counted.entry(key).or_default();
+        let (count, slowest_ms) = counted.entry(sample.empty_bucket(scenario, bucket)).or_default();
         *count += 1;
-        *slowest = (*slowest).max(sample.took.as_millis() as u64);
+        *slowest_ms = (*slowest_ms).max(sample.took.as_millis() as u64);
     }
-    let bucket = |((at_ms, tenant, edge, served_by, fate), (count, slowest_ms))| Bucket {
-        at_ms,
-        tenant,
-        edge,
-        served_by,
-        fate,
-        count,
-        slowest_ms,
-    };
-    counted.into_iter().map(bucket).collect()
+    counted.into_iter().map(|(empty, (count, slowest_ms))| Bucket { count, slowest_ms, ..empty }).collect()
 }
 
 /// Returns the latency of the answered requests of every load, in total and per interval.

@@ -35,16 +35,30 @@ pub(super) struct FuzzOptions {
     shown: ShowOptions,
 }
 
+/// A kind of generated scenarios.
+struct Generator {
+    /// Returns the scenario of a seed.
+    text: fn(u64) -> String,
+    /// The command that selects this kind.
+    command: &'static str,
+}
+
+impl FuzzOptions {
+    fn generator(&self) -> Generator {
+        if self.history {
+            Generator { text: generated::text_with_history, command: "graticule-sim fuzz --history" }
+        } else if self.budget {
+            Generator { text: generated::text_with_budget, command: "graticule-sim fuzz --budget" }
+        } else if self.consumers {
+            Generator { text: generated::text_with_consumers, command: "graticule-sim fuzz --consumers" }
+        } else {
+            Generator { text: generated::text, command: "graticule-sim fuzz" }
+        }
+    }
+}
+
 pub(super) fn run(options: &FuzzOptions) -> Result<(), Failure> {
-    let (text, command): (fn(u64) -> String, _) = if options.history {
-        (generated::text_with_history, "graticule-sim fuzz --history")
-    } else if options.budget {
-        (generated::text_with_budget, "graticule-sim fuzz --budget")
-    } else if options.consumers {
-        (generated::text_with_consumers, "graticule-sim fuzz --consumers")
-    } else {
-        (generated::text, "graticule-sim fuzz")
-    };
+    let Generator { text, command } = options.generator();
     let scenario = |seed| generated::parse(seed, text(seed));
     if options.print {
         print(text(options.seed).trim_end());

@@ -117,25 +117,30 @@ fn rehearse(scenario: &Scenario, seed: u64, programs: Programs) -> Result<LiveRu
     let runtime =
         task::local_runtime().map_err(|error| Failure::with_cause("cannot start a runtime", error))?;
     runtime.block_on(async {
-        let signals =
-            |kind| signal(kind).map_err(|error| Failure::with_cause("cannot install signal handlers", error));
-        let (mut terminate, mut interrupt, mut hang_up) = (
-            signals(SignalKind::terminate())?,
-            signals(SignalKind::interrupt())?,
-            signals(SignalKind::hangup())?,
-        );
+        let stop = stop_signal().map_err(|error| Failure::with_cause("cannot install signal handlers", error))?;
         let phase = Rc::new(Cell::new(Phase::Starting));
         let nodes = scenario.fleet.node_names().count() as u64;
         let progress = Progress { nodes, whole: scenario.duration, phase: Rc::clone(&phase) };
         let _progress = io::stderr().is_terminal().then(|| task::spawn("progress", progress.show()));
-        let stopped = || Failure::Failed("stopped by a signal; all child processes have ended".to_owned());
         tokio::select! {
             outcome = live::run(scenario, seed, programs, &phase) => {
                 outcome.map_err(|error| Failure::with_cause(format!("cannot run {}", scenario.name), error))
             }
-            _ = terminate.recv() => Err(stopped()),
-            _ = interrupt.recv() => Err(stopped()),
-            _ = hang_up.recv() => Err(stopped()),
+            () = stop => Err(Failure::Failed("stopped by a signal; all child processes have ended".to_owned())),
+        }
+    })
+}
+
+/// Installs signal handlers, and returns a future that completes with the first termination signal.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hang_up = signal(SignalKind::hangup())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            _ = hang_up.recv() => {}
         }
     })
 }

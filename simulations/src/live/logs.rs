@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use tokio::time::sleep;
 use tracing::Level;
 
-use super::fleet::LiveFleet;
+use super::fleet::{LiveFleet, LiveNode};
 use super::whole_lines::WholeLines;
 use crate::run::log::{LogEvent, process_log_event};
 use crate::run::recorder::{EventRecorder, InvariantViolation};
@@ -37,25 +37,38 @@ pub(super) async fn read(logs: Rc<RefCell<Logs>>, fleet: Rc<LiveFleet>, recorder
     logs.borrow_mut().0.resize_with(fleet.nodes.len(), Reader::default);
     loop {
         for (reader, node) in logs.borrow_mut().0.iter_mut().zip(&fleet.nodes) {
-            let name = &node.local.name;
-            // If reading a log fails, the next attempt continues from the same position.
-            let new = reader.lines.read(&node.local.log_file()).unwrap_or_default();
-            let lines = new.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-            lines.for_each(|line| heard(&recorder, name, line));
-            // The end of a process that has not responded yet is reported to the caller that starts it.
-            let ended =
-                node.local.ended().ok().flatten().filter(|_| node.has_started.get() && !node.leaves.get());
-            if let Some(how) = ended.as_ref().filter(|_| !reader.told_of_end) {
-                let what = format!("the process of {name} exited unexpectedly: {how}");
-                recorder.violation(InvariantViolation {
-                    invariant: "no-task-died",
-                    node: Some(name.clone()),
-                    what,
-                });
-            }
-            reader.told_of_end = ended.is_some();
+            reader.read_lines(node, &recorder);
+            reader.check_process(node, &recorder);
         }
         sleep(LOOK_INTERVAL).await;
+    }
+}
+
+impl Reader {
+    /// Evaluates the lines that a node has logged since the last call.
+    fn read_lines(&mut self, node: &LiveNode, recorder: &EventRecorder) {
+        let name = &node.local.name;
+        // If reading a log fails, the next attempt continues from the same position.
+        let new = self.lines.read(&node.local.log_file()).unwrap_or_default();
+        let lines = new.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+        lines.for_each(|line| heard(recorder, name, line));
+    }
+
+    /// Reports once that the process of a node has ended by itself.
+    fn check_process(&mut self, node: &LiveNode, recorder: &EventRecorder) {
+        let name = &node.local.name;
+        // The end of a process that has not responded yet is reported to the caller that starts it.
+        let ended =
+            node.local.ended().ok().flatten().filter(|_| node.has_started.get() && !node.leaves.get());
+        if let Some(how) = ended.as_ref().filter(|_| !self.told_of_end) {
+            let what = format!("the process of {name} exited unexpectedly: {how}");
+            recorder.violation(InvariantViolation {
+                invariant: "no-task-died",
+                node: Some(name.clone()),
+                what,
+            });
+        }
+        self.told_of_end = ended.is_some();
     }
 }
 

@@ -118,7 +118,7 @@ impl Path {
 
     /// Returns how a packet of this many bytes, sent now, is delivered; `None` if it is lost.
     pub(crate) fn cross(&mut self, bytes: usize, now: Moment) -> Option<Delivery> {
-        let Self { link, chance, free_at, left_at } = self;
+        let Self { link, chance, .. } = self;
         let lost = chance.random::<f64>() < link.loss;
         let jitter = link.jitter.mul_f64(chance.random());
         let twice = chance.random::<f64>() < link.duplicates;
@@ -126,21 +126,24 @@ impl Path {
         if lost || link.cut {
             return None;
         }
-        let mut queued = Duration::ZERO;
-        if let Some(rate) = link.bytes_per_second {
-            let begins = (*free_at).max(now);
-            let leaves = begins + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
-            queued = leaves.since(now);
-            if queued > QUEUE_TIME_MAX {
-                return None;
-            }
-            *free_at = leaves;
-        }
+        let queued = self.enqueue(bytes, now)?;
         // Queues delay packets but keep their order. If jitter reordered packets, every transport would
         // constantly mistake that for loss.
-        *left_at = (*left_at).max(now + queued + jitter);
+        self.left_at = self.left_at.max(now + queued + jitter);
         let held = if held { OVERTAKING_TIME } else { Duration::ZERO };
-        Some(Delivery { late: link.latency + left_at.since(now), held, twice })
+        Some(Delivery { late: self.link.latency + self.left_at.since(now), held, twice })
+    }
+
+    /// Returns how long a packet takes to pass the bandwidth limit; `None` if the queue is full.
+    fn enqueue(&mut self, bytes: usize, now: Moment) -> Option<Duration> {
+        let Some(rate) = self.link.bytes_per_second else { return Some(Duration::ZERO) };
+        let leaves = self.free_at.max(now) + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+        let queued = leaves.since(now);
+        if queued > QUEUE_TIME_MAX {
+            return None;
+        }
+        self.free_at = leaves;
+        Some(queued)
     }
 }
 

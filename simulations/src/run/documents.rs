@@ -253,7 +253,10 @@ fn check_equality(stage: &RunContext) {
         let tenants = policy.tenants.iter().filter(|tenant| !halted.contains(tenant.id.as_str()));
         let versions: Vec<_> = tenants.map(|tenant| (tenant.id.to_string(), tenant.version.0)).collect();
         let documents = (versions, halted.is_empty().then_some(policy.digest));
-        let (other, expected) = first.get_or_insert_with(|| (node.clone(), documents.clone()));
+        let Some((other, expected)) = &first else {
+            first = Some((node, documents));
+            continue;
+        };
         if *expected != documents {
             let what = format!("{node} uses {documents:?}, and {other} uses {expected:?}");
             stage.violation("documents-converge", Some(&node), what);

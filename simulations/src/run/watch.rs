@@ -55,12 +55,7 @@ struct ConditionObserver(Option<Rc<PeerConditions>>);
 
 impl ConditionObserver {
     fn note(&mut self, stage: &RunContext, node: &str, peer_conditions: Option<Rc<PeerConditions>>) {
-        let same = match (&self.0, &peer_conditions) {
-            (Some(known), Some(peer_conditions)) => Rc::ptr_eq(known, peer_conditions),
-            (None, None) => true,
-            _ => false,
-        };
-        if same {
+        if self.0.as_ref().map(Rc::as_ptr) == peer_conditions.as_ref().map(Rc::as_ptr) {
             return;
         }
         let runs = peer_conditions.is_some();

@@ -85,6 +85,16 @@ written! {
     }
 }
 
+impl Budget {
+    fn plan(&self) -> BudgetPlan {
+        BudgetPlan {
+            per_second: self.per_second,
+            burst: self.burst.unwrap_or(self.per_second),
+            strict: self.strict,
+        }
+    }
+}
+
 impl FleetSettings {
     /// Copies the settings to a plan.
     pub(super) fn apply(self, fleet: &mut FleetPlan) {
@@ -163,18 +173,13 @@ pub(super) fn tenant(
     let id: Option<TenantId> = name(context.diagnostics, entry);
     let Tenant { pools, residency, response_timeout, budget, gate } = written?;
     let rules = Rules { gate, ..residency };
-    let budget = budget.map(|Budget { per_second, burst, strict }| BudgetPlan {
-        per_second,
-        burst: burst.unwrap_or(per_second),
-        strict,
-    });
     let plan = TenantPlan {
         id: id?.as_str().to_owned(),
         residency: rules.document(),
         gate: rules.gate.document(),
         pools,
         response_timeout,
-        budget,
+        budget: budget.as_ref().map(Budget::plan),
     };
     documents::tenant(context, &entry.node, &plan);
     Some((plan, rules))

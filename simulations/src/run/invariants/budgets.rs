@@ -12,10 +12,7 @@ use crate::scenario::{Fault, marked};
 /// Checks all requests that backends have received.
 pub(in crate::run) fn within_budgets(stage: &RunContext) {
     let fleet = &stage.scenario.fleet;
-    let drifts =
-        |fault: &Fault| matches!(fault, Fault::Clock { drift_ppm, .. } if drift_ppm.abs() > DRIFT_PPM_MAX);
-    let has_history = fleet.history_voters > 0 && stage.driver.world() == crate::outcome::World::Memory;
-    if !has_history || stage.scenario.faults.iter().any(|timed| drifts(&timed.fault)) {
+    if !are_budgets_exact(stage) {
         return;
     }
     for tenant in &fleet.tenants {
@@ -32,6 +29,15 @@ pub(in crate::run) fn within_budgets(stage: &RunContext) {
             stage.violation("within-budget", None, what);
         }
     }
+}
+
+/// Returns whether nodes promise to keep strict budgets: with a history, and with tolerable drift.
+fn are_budgets_exact(stage: &RunContext) -> bool {
+    let drifts =
+        |fault: &Fault| matches!(fault, Fault::Clock { drift_ppm, .. } if drift_ppm.abs() > DRIFT_PPM_MAX);
+    let has_history =
+        stage.scenario.fleet.history_voters > 0 && stage.driver.world() == crate::outcome::World::Memory;
+    has_history && !stage.scenario.faults.iter().any(|timed| drifts(&timed.fault))
 }
 
 /// Returns when each request for `host` was sent, and when it first reached a backend.

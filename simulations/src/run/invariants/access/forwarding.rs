@@ -26,9 +26,16 @@ pub(super) fn leak(
     if let Some((name, _)) = containing(IMPOSTOR) {
         return Some(format!("brought the client's own `{name}` to the backend"));
     }
+    wrong_consumer(receipt, verdicts)
+}
+
+/// Describes the consumer that a backend was told, unless the request may have been admitted as this one.
+fn wrong_consumer(receipt: &ReceivedRequest, verdicts: &[Verdict]) -> Option<String> {
     let named = header(receipt, "x-graticule-consumer");
     let is_admitted = verdicts.iter().any(|verdict| matches!(verdict, Verdict::Admit(_)));
-    (is_admitted && !verdicts.contains(&Verdict::Admit(named.clone())))
+    let is_expected =
+        verdicts.iter().any(|verdict| matches!(verdict, Verdict::Admit(name) if *name == named));
+    (is_admitted && !is_expected)
         .then(|| format!("names the wrong consumer to the backend: {}", named.as_deref().unwrap_or("none")))
 }
 
