@@ -16,12 +16,16 @@ use crate::history::History;
 /// A response or a list update from the admin API.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(missing_docs, reason = "each is the response to the request of the same name")]
 pub enum Answer {
+    /// The identity of the connected node.
     Health(Health),
+    /// The permissions of the console's token.
     Session(Session),
+    /// The changes in a watched list.
     List(ListUpdate),
+    /// The wanted routing decision, or an error message.
     Why(Result<Why, String>),
+    /// The query for a forecast, with its result or an error message.
     Forecast(ForecastQuery, Result<Forecast, String>),
     /// The results of a drain or undrain command.
     Told(Vec<DrainResult>),
@@ -56,24 +60,38 @@ pub struct RecordList<T> {
 
 /// The known state of the fleet.
 #[derive(Debug, Clone, Default)]
-#[expect(missing_docs, reason = "each is the list, or the last response, of the same name")]
 pub struct Fleet {
     /// The node that the console is connected to.
     pub health: Option<Health>,
+    /// The permissions of the console's token.
     pub session: Option<Session>,
+    /// The nodes that the connected node knows, by name.
     pub nodes: KeyedList<Node>,
+    /// The regions as seen by the connected node, by name.
     pub regions: KeyedList<Region>,
+    /// The tenants in the documents of the connected node, by id.
     pub tenants: KeyedList<Tenant>,
+    /// The changes in the history of documents.
     pub rollouts: KeyedList<HistoryChange>,
+    /// The status that each node reports, by `NODE/status`.
     pub status: KeyedList<Reported<Status>>,
+    /// The tunnels from each node to its peers.
     pub tunnels: KeyedList<Reported<Tunnel>>,
+    /// The pools of each region, as seen by one of its nodes.
     pub pools: KeyedList<Reported<Pool>>,
+    /// The files that each node reloads, and whether it has accepted them.
     pub reloads: KeyedList<Reported<Reload>>,
+    /// The request rates of each node, by tenant.
     pub traffic: KeyedList<Reported<Traffic>>,
+    /// The demand and use of budgets at each node.
     pub budgets: KeyedList<Reported<Budget>>,
+    /// The latest changes that nodes have detected.
     pub events: RecordList<Reported<Event>>,
+    /// The latest finished requests that match the filter.
     pub requests: RecordList<Reported<LoggedRequest>>,
+    /// The last routing decision that was requested, or an error message.
     pub why: Option<Result<Why, String>>,
+    /// The last query for a forecast, with its result or an error message.
     pub forecast: Option<(ForecastQuery, Result<Forecast, String>)>,
     /// Request rates and latencies of the last minutes.
     pub history: History,
@@ -179,3 +197,66 @@ impl Fleet {
 
 /// The maximum length of a list of records. The oldest ones are dropped.
 const RECORDS_MAX: usize = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::testing;
+
+    const NOW: Duration = Duration::from_secs(7);
+
+    fn update(complete: bool, items: &[(&str, usize)], removed: &[&str]) -> Update<usize> {
+        let items = items.iter().map(|(key, item)| ((*key).to_owned(), *item)).collect();
+        Update { complete, items, removed: removed.iter().map(ToString::to_string).collect() }
+    }
+
+    #[test]
+    fn partial_update_changes_only_its_keys_and_a_complete_one_replaces_all() {
+        let mut list = KeyedList::default();
+        list.apply(update(true, &[("a", 1), ("b", 2), ("c", 3)], &[]), NOW);
+        list.apply(update(false, &[("b", 20), ("d", 4)], &["c", "unknown"]), NOW);
+        assert_eq!(list.items.values().collect::<Vec<_>>(), [&1, &20, &4]);
+        list.apply(update(true, &[("e", 5)], &[]), NOW);
+        assert_eq!(list.items.keys().collect::<Vec<_>>(), ["e"]);
+    }
+
+    #[test]
+    fn records_survive_a_complete_update_and_are_not_repeated() {
+        let mut list = RecordList::default();
+        list.apply(update(true, &[("a", 1), ("b", 3)], &[]), NOW, |time| *time);
+        list.apply(update(true, &[("b", 3), ("c", 2)], &[]), NOW, |time| *time);
+        assert_eq!(list.items.iter().map(|(key, _)| key).collect::<Vec<_>>(), ["b", "c", "a"]);
+    }
+
+    #[test]
+    fn oldest_records_are_dropped_at_the_limit() {
+        let items = (0..=RECORDS_MAX).map(|time| (time.to_string(), time)).collect();
+        let mut list = RecordList::default();
+        list.apply(Update { complete: false, items, removed: Vec::new() }, NOW, |time| *time);
+        assert_eq!((list.items.len(), list.items.back().unwrap().1), (RECORDS_MAX, 1));
+    }
+
+    #[test]
+    fn update_marks_only_its_own_list_as_updated() {
+        for list in List::ALL {
+            let mut fleet = Fleet::default();
+            let update = ListUpdate::read(list, br#"{"complete":true,"items":{},"removed":[]}"#).unwrap();
+            fleet.apply_response(Answer::List(update), NOW);
+            let updated: Vec<_> =
+                List::ALL.into_iter().filter(|list| fleet.updated(*list) == Some(NOW)).collect();
+            assert_eq!(updated, [list]);
+        }
+    }
+
+    #[test]
+    fn status_is_unknown_if_a_node_does_not_respond_or_does_not_report_it() {
+        let mut fleet = testing::fleet();
+        fleet.status.items.get_mut("eu-central-2/status").unwrap().item.error = Some("timed out".to_owned());
+        fleet.status.items.get_mut("us-east-1/status").unwrap().item.stage = "unknown".to_owned();
+        let is_known = |node| fleet.status_of(node).is_some();
+        assert_eq!(
+            ["eu-central-1", "eu-central-2", "us-east-1", "ap-south-1"].map(is_known),
+            [true, false, false, false]
+        );
+    }
+}

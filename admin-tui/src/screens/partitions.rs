@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_api::List;
+use graticule_node_api::{List, Status};
 use serde_json::json;
 
 use super::{Cell, Row, Screen, titles};
@@ -37,33 +37,28 @@ struct View<'f> {
 
 /// Returns the state of each node according to all nodes that respond.
 fn views(fleet: &Fleet) -> BTreeMap<&str, View<'_>> {
-    let answering: Vec<_> = fleet
-        .status
-        .items
-        .values()
-        .filter(|status| status.item.error.is_none())
-        .map(|status| (status.reporter.as_str(), &status.item))
-        .collect();
-    let view = |name: &'_ str| {
-        let mut view = View::default();
-        for (reporter, status) in &answering {
-            let is_alive = status
-                .others
-                .iter()
-                .find(|(node, _)| node.as_str() == name)
-                .is_none_or(|(_, state)| state == "draining");
-            if is_alive {
+    fleet.nodes.items.keys().map(|name| (name.as_str(), View::of(fleet, name))).collect()
+}
+
+/// Returns whether the node that reports a status considers another one alive.
+fn considers_alive(status: &Status, name: &str) -> bool {
+    let other = status.others.iter().find(|(node, _)| node.as_str() == name);
+    other.is_none_or(|(_, state)| state == "draining")
+}
+
+impl<'f> View<'f> {
+    fn of(fleet: &'f Fleet, name: &str) -> Self {
+        let mut view = Self::default();
+        for status in fleet.status.items.values().filter(|status| status.item.error.is_none()) {
+            if considers_alive(&status.item, name) {
                 view.alive_for += 1;
             } else {
-                view.not_for.push(*reporter);
+                view.not_for.push(status.reporter.as_str());
             }
         }
         view
-    };
-    fleet.nodes.items.keys().map(|name| (name.as_str(), view(name))).collect()
-}
+    }
 
-impl View<'_> {
     /// Returns whether nodes disagree.
     fn is_disputed(&self) -> bool {
         self.alive_for > 0 && !self.not_for.is_empty()
@@ -99,5 +94,40 @@ fn note(fleet: &Fleet) -> String {
         0 => "all nodes agree".to_owned(),
         1 => "nodes disagree about one".to_owned(),
         disputed => format!("nodes disagree about {disputed}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::testing;
+
+    fn status_of_us(fleet: &mut Fleet) -> &mut Status {
+        &mut fleet.status.items.get_mut("us-east-1/status").unwrap().item
+    }
+
+    #[test]
+    fn node_that_all_consider_dead_is_not_disputed() {
+        let fleet = testing::fleet();
+        let views = views(&fleet);
+        assert_eq!(
+            ["ap-south-1", "eu-central-1", "eu-central-2"].map(|node| views[node].is_disputed()),
+            [false, false, true]
+        );
+    }
+
+    #[test]
+    fn draining_node_counts_as_alive() {
+        let mut fleet = testing::fleet();
+        status_of_us(&mut fleet).others.insert("eu-central-2".parse().unwrap(), "draining".to_owned());
+        assert_eq!(note(&fleet), "all nodes agree");
+    }
+
+    #[test]
+    fn node_that_does_not_respond_has_no_opinion() {
+        let mut fleet = testing::fleet();
+        *status_of_us(&mut fleet) = Status { error: Some("timed out".to_owned()), ..Status::default() };
+        let views = views(&fleet);
+        assert_eq!((views["ap-south-1"].alive_for, views["ap-south-1"].not_for.len()), (0, 2));
     }
 }

@@ -78,24 +78,27 @@ impl State {
     }
 
     /// Handles a key in the confirmation dialog.
-    pub(super) fn handle_confirmation_key(&mut self, key: KeyCode, change: Change) {
+    pub(super) fn handle_confirmation_key(&mut self, key: KeyCode) {
+        let Mode::Confirm(change) = &self.mode else { return };
         match key {
             // A drain can only be confirmed when its forecast is shown.
-            KeyCode::Char('y' | 'Y') if change.told == Told::Drain && self.forecast(&change).is_none() => {}
-            KeyCode::Char('y' | 'Y') => {
-                self.mode = Mode::Rows;
-                if let Some(reason) = self.obstacle() {
-                    self.notice = Some((reason, Level::Warning));
-                    return;
-                }
-                self.notice =
-                    Some((format!("{}: sent to {}", change.told.label(), change.names()), Level::Normal));
-                self.commands.push(Command::Tell(change.told, change.targets));
-                self.table_mut().marked.clear();
-            }
+            KeyCode::Char('y' | 'Y') if change.told == Told::Drain && self.forecast(change).is_none() => {}
+            KeyCode::Char('y' | 'Y') => self.confirm(),
             KeyCode::Esc | KeyCode::Char('n' | 'N' | 'q') => self.mode = Mode::Rows,
             _ => {}
         }
+    }
+
+    /// Closes the confirmation dialog, and sends its command if that is still possible.
+    fn confirm(&mut self) {
+        let Mode::Confirm(change) = std::mem::replace(&mut self.mode, Mode::Rows) else { return };
+        if let Some(reason) = self.obstacle() {
+            self.notice = Some((reason, Level::Warning));
+            return;
+        }
+        self.notice = Some((format!("{}: sent to {}", change.told.label(), change.names()), Level::Normal));
+        self.commands.push(Command::Tell(change.told, change.targets));
+        self.table_mut().marked.clear();
     }
 }
 
@@ -121,4 +124,57 @@ pub(super) fn result(replies: &[DrainResult]) -> (String, Level) {
         }
     }
     (texts.join(", "), level)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tests::press;
+    use crate::view::testing;
+
+    fn drained(node: &str, error: Option<&str>) -> Drained {
+        let stage = error.is_none().then(|| "draining".to_owned());
+        Drained { node: node.parse().unwrap(), stage, error: error.map(str::to_owned), warning: None }
+    }
+
+    #[test]
+    fn declined_change_sends_nothing_and_keeps_the_marks() {
+        for key in ["n", "N", "q", "\u{1b}"] {
+            let mut state = testing::state("nodes");
+            assert!(press(&mut state, &format!(" u{key}")).is_continue());
+            assert_eq!((state.take_commands(), state.table().marked.len()), (Vec::new(), 1));
+            assert_eq!(state.mode, Mode::Rows);
+        }
+    }
+
+    #[test]
+    fn enter_does_not_confirm() {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, "u\n");
+        assert!(matches!(state.mode, Mode::Confirm(_)) && state.take_commands().is_empty());
+    }
+
+    #[test]
+    fn no_dialog_opens_without_a_visible_row() {
+        let mut state = testing::state("nodes");
+        let _ = press(&mut state, " /nothing\nd");
+        assert_eq!((state.take_commands(), state.mode), (Vec::new(), Mode::Rows));
+    }
+
+    #[test]
+    fn forecast_for_regions_names_no_nodes() {
+        let mut state = testing::state("fleet");
+        let _ = press(&mut state, "  d");
+        let query = ForecastQuery { nodes: None, regions: Some("ap-south,eu-central".to_owned()) };
+        assert_eq!(state.take_commands(), [Command::Forecast(query)]);
+    }
+
+    #[test]
+    fn result_is_an_error_if_one_node_of_a_region_has_failed() {
+        let of = |nodes| result(&[DrainResult { target: "all nodes of eu".to_owned(), result: Ok(nodes) }]);
+        assert_eq!(of(vec![drained("eu-1", None), drained("eu-2", None)]).1, Level::Normal);
+        let (text, level) = of(vec![drained("eu-1", Some("timed out")), drained("eu-2", None)]);
+        assert_eq!(level, Level::Error);
+        assert!(text.contains("eu-1: timed out") && text.contains("eu-2 draining"), "{text}");
+    }
 }

@@ -7,11 +7,10 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::recorder::InvariantViolation;
-use super::{RunContext, clients, invariants};
+use super::invariants::{self, RecordedRequest};
+use super::{RunContext, clients};
 use crate::credentials;
 use crate::fleet::TenantPlan;
-use crate::scenario::Load;
 
 /// The fields of a line that identify its request.
 #[derive(Debug, Default, Deserialize)]
@@ -33,59 +32,137 @@ pub(super) fn read(stage: &RunContext) {
     for node in stage.scenario.fleet.node_names() {
         let written = stage.driver.take_access_log(&node);
         for line in String::from_utf8_lossy(&written).lines() {
-            judge(stage, &node, line);
+            Record { stage, node: &node, text: line }.check();
         }
     }
 }
 
-fn judge(stage: &RunContext, node: &str, text: &str) {
-    stage.count_check();
-    let violation = |invariant, what| {
-        stage.recorder.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
-    };
-    if credentials::is_revealed_in(text) {
-        violation("credentials-are-not-logged", format!("access log line contains a credential: {text}"));
-    }
-    let Ok(line) = serde_json::from_str::<Line>(text) else {
-        return violation("logs-are-readable", format!("access log line is not a JSON object: {text}"));
-    };
-    let Some(region) = stage.scenario.fleet.region_of(node) else { return };
-    let mut loads =
-        stage.scenario.loads.iter().enumerate().filter(|(at, load)| is_of(stage, (*at, load), (&line, text)));
-    let mut of_somebody = false;
-    let traced = traced(stage, &line);
-    let number = traced.map(|(_, number)| number);
-    if let (Some((of, _)), Some(tenant)) = (traced, &line.tenant)
-        && stage.scenario.loads[of].tenant != *tenant
-    {
-        violation("recorded-in-place", format!("access log line has the wrong tenant: {text}"));
-    }
-    let allowed = loads.any(|(at, _)| {
-        of_somebody = true;
-        let places = invariants::recording_places(stage, node, (at, number));
-        places.iter().any(|places| places.contains(&region.name))
-    });
-    if of_somebody && !allowed {
-        let what =
-            format!("access log line is not allowed in {} by any document of the node: {text}", region.name);
-        violation("recorded-in-place", what);
-    }
+/// A line that a node has written to its access log.
+struct Record<'r> {
+    stage: &'r RunContext,
+    node: &'r str,
+    text: &'r str,
 }
 
-/// Returns load and number of the request that a line belongs to, if its trace ID identifies one.
-fn traced(stage: &RunContext, line: &Line) -> Option<(usize, u64)> {
-    let traced = line.trace_id.as_deref().and_then(clients::traced);
-    traced.filter(|(load, number)| stage.sent(*load, *number).is_some())
-}
-
-/// Returns whether a line can belong to a load's request, by its trace ID or else by any mention of the
-/// tenant.
-fn is_of(stage: &RunContext, (position, load): (usize, &Load), (line, text): (&Line, &str)) -> bool {
-    if let Some((of, _)) = traced(stage, line) {
-        return of == position;
+impl Record<'_> {
+    fn check(&self) {
+        self.stage.count_check();
+        if credentials::is_revealed_in(self.text) {
+            self.violation("credentials-are-not-logged", "contains a credential");
+        }
+        // Serde would also read the fields of a struct from an array.
+        let is_object = self.text.trim_start().starts_with('{');
+        let Some(line) = serde_json::from_str::<Line>(self.text).ok().filter(|_| is_object) else {
+            return self.violation("logs-are-readable", "is not a JSON object");
+        };
+        self.check_place(&line);
     }
-    let host = stage.scenario.fleet.tenant(&load.tenant).map(TenantPlan::host);
-    line.tenant.as_ref() == Some(&load.tenant) || host.is_some_and(|host| text.contains(&host))
+
+    /// Checks that the line may be recorded in the node's region, for any load that it can belong to.
+    fn check_place(&self, line: &Line) {
+        let Some(region) = self.stage.scenario.fleet.region_of(self.node) else { return };
+        let traced = self.traced(line);
+        if let (Some(traced), Some(tenant)) = (traced, &line.tenant)
+            && self.stage.scenario.loads[traced.load].tenant != *tenant
+        {
+            self.violation("recorded-in-place", "has the wrong tenant");
+        }
+        let requests = traced.map_or_else(|| self.mentioned(line), |traced| vec![traced]);
+        let mut places =
+            requests.iter().flat_map(|request| invariants::recording_places(self.stage, self.node, *request));
+        if !requests.is_empty() && !places.any(|places| places.contains(&region.name)) {
+            let what = format!("is not allowed in {} by any document of the node", region.name);
+            self.violation("recorded-in-place", &what);
+        }
+    }
+
+    /// Returns the request that the line belongs to, if its trace ID identifies one.
+    fn traced(&self, line: &Line) -> Option<RecordedRequest> {
+        let (load, number) = line.trace_id.as_deref().and_then(clients::traced)?;
+        Some(RecordedRequest { load, sent: Some(self.stage.sent(load, number)?) })
+    }
+
+    /// Returns an unidentified request of each load whose tenant the line mentions.
+    fn mentioned(&self, line: &Line) -> Vec<RecordedRequest> {
+        let scenario = &self.stage.scenario;
+        let loads = scenario.loads.iter().enumerate().filter(|(_, load)| {
+            let host = scenario.fleet.tenant(&load.tenant).map(TenantPlan::host);
+            line.tenant.as_ref() == Some(&load.tenant) || host.is_some_and(|host| self.text.contains(&host))
+        });
+        loads.map(|(load, _)| RecordedRequest { load, sent: None }).collect()
+    }
+
+    fn violation(&self, invariant: &'static str, what: &str) {
+        self.stage.violation(invariant, Some(self.node), format!("access log line {what}: {}", self.text));
+    }
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::testing::{NONE, TestRun, ms};
+
+    const MISPLACED: [&str; 1] = ["recorded-in-place"];
+    const EU_ONLY: &str = "tenants.shop.residency = { allow = ['set:EU'] }";
+    const OF_SHOP: &str = r#"{"tenant":"shop"}"#;
+    /// The trace ID of the first request of the first load.
+    const TRACE_ID: &str = r#""trace_id":"00000000000000010000000000000001""#;
+
+    fn logged(run: &TestRun, node: &'static str, text: &str) -> Vec<String> {
+        run.fleet().access_logs.insert(node, format!("{text}\n"));
+        run.check(read)
+    }
+
+    #[test]
+    fn every_line_must_be_a_json_object() {
+        let run = TestRun::new(&[]);
+        assert_eq!(logged(&run, "eu-1", "{}\n{\"tenant\":\nplain text\n7"), ["logs-are-readable"; 3]);
+        assert_eq!(run.outcome().invariant_checks, 4);
+    }
+
+    #[test]
+    fn array_is_no_readable_line() {
+        assert_eq!(logged(&TestRun::new(&[]), "eu-1", "[null, null]"), ["logs-are-readable"]);
+    }
+
+    #[test]
+    fn line_with_an_api_key_is_a_violation() {
+        let line = format!(r#"{{"query":"key={}"}}"#, credentials::api_key("app", "one"));
+        assert_eq!(logged(&TestRun::new(&[]), "eu-1", &line), ["credentials-are-not-logged"]);
+    }
+
+    #[test]
+    fn request_is_recognised_by_its_tenant_its_host_or_its_trace_id() {
+        let run = TestRun::new(&[EU_ONLY]);
+        run.send(ms(0));
+        for line in [OF_SHOP, r#"{"host":"shop.example"}"#, &format!("{{{TRACE_ID}}}")] {
+            assert_eq!(logged(&run, "eu-1", line), NONE, "{line}");
+            assert_eq!(logged(&run, "us-1", line), MISPLACED, "{line}");
+        }
+    }
+
+    #[test]
+    fn line_about_no_request_of_a_load_may_be_anywhere() {
+        let run = TestRun::new(&[EU_ONLY]);
+        assert_eq!(logged(&run, "us-1", r#"{"tenant":"other"}"#), NONE);
+        assert_eq!(logged(&run, "us-1", &format!("{{{TRACE_ID}}}")), NONE, "the request was not sent");
+    }
+
+    #[test]
+    fn traced_request_must_have_the_tenant_of_its_load() {
+        let run = TestRun::new(&[]);
+        run.send(ms(0));
+        assert_eq!(logged(&run, "eu-1", &format!(r#"{{{TRACE_ID},"tenant":"other"}}"#)), MISPLACED);
+    }
+
+    #[test]
+    fn previous_document_permits_records_only_shortly_after_a_change() {
+        let run = TestRun::new(&[
+            "fault = [{ kind = 'document', at = '10s', nodes = ['us-1'], tenant = 'shop', residency.allow = ['set:EU'] }]",
+        ]);
+        assert_eq!(logged(run.advance_to(ms(15_000)), "us-1", OF_SHOP), NONE);
+        assert_eq!(logged(run.advance_to(ms(20_000)), "us-1", OF_SHOP), MISPLACED);
+    }
+}

@@ -55,12 +55,7 @@ struct ConditionObserver(Option<Rc<PeerConditions>>);
 
 impl ConditionObserver {
     fn note(&mut self, stage: &RunContext, node: &str, peer_conditions: Option<Rc<PeerConditions>>) {
-        let same = match (&self.0, &peer_conditions) {
-            (Some(known), Some(peer_conditions)) => Rc::ptr_eq(known, peer_conditions),
-            (None, None) => true,
-            _ => false,
-        };
-        if same {
+        if self.0.as_ref().map(Rc::as_ptr) == peer_conditions.as_ref().map(Rc::as_ptr) {
             return;
         }
         let runs = peer_conditions.is_some();
@@ -121,3 +116,43 @@ pub(super) fn word(condition: Condition) -> &'static str {
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::outcome::TunnelChange;
+    use crate::run::testing::{TestRun, receipt};
+
+    /// Observes these states of a node one after the other, and returns the recorded conditions of its peer.
+    fn recorded(states: &[Option<&[Condition]>]) -> Vec<String> {
+        let (run, mut observer) = (TestRun::new(&[]), ConditionObserver::default());
+        for state in states {
+            let conditions =
+                state.map(|peer| peer.iter().map(|condition| ("us-1".to_owned(), *condition)).collect());
+            observer.note(&run.stage, "eu-1", conditions.map(Rc::new));
+        }
+        run.outcome().tunnels.into_iter().map(|change| change.condition).collect()
+    }
+
+    #[test]
+    fn only_changes_of_a_condition_are_recorded() {
+        let (usable, suspect) = (Some(&[Condition::Usable][..]), Some(&[Condition::Suspect][..]));
+        assert_eq!(recorded(&[usable, usable, suspect, usable]), ["usable", "suspect", "usable"]);
+    }
+
+    #[test]
+    fn forgotten_peer_is_unknown_but_a_stopped_node_assigns_no_condition() {
+        let usable = Some(&[Condition::Usable][..]);
+        assert_eq!(recorded(&[usable, Some(&[])]), ["usable", "unknown"]);
+        assert_eq!(recorded(&[usable, None, None]), ["usable", TunnelChange::NONE]);
+    }
+
+    #[test]
+    fn new_requests_at_backends_are_traced_at_the_time_of_their_arrival() {
+        let run = TestRun::new(&[]);
+        run.fleet().receipts = [1, 3, 2].map(|at_ms| receipt(&["eu-1"], "eu", at_ms)).into();
+        assert_eq!(receive(&run.stage, 1), 2);
+        let trace: Vec<_> = run.outcome().trace.into_iter().map(|line| (line.kind, line.at_us)).collect();
+        assert_eq!(trace, [("serve".to_owned(), 2_000), ("serve".to_owned(), 3_000)]);
+    }
+}

@@ -60,34 +60,73 @@ impl Scenario {
 
 /// Reports keys of a load that do not fit the documents of its tenant.
 pub(super) fn check(context: &Context<'_>, scenario: &Scenario, load: &Load) {
-    let location = |key| context.location(&["load", &load.name, key]);
-    let error = |key, message: &str, help: &str| context.diagnostics.error_with(location(key), message, help);
-    let path = load.path.split('?').next().unwrap_or_default();
-    if scenario.has_gate(&load.tenant) && !is_plain(path) {
-        error("path", "a tenant with request policies needs a plain path such as `/orders/7`", PLAIN_HELP);
+    let check = LoadCheck { context, scenario, load };
+    check.path();
+    match &load.caller.consumer {
+        Some(name) => check.consumer(name),
+        None => check.anonymous(),
     }
-    let Caller { consumer: name, shows, key, scopes } = &load.caller;
-    let Some(name) = name else {
+}
+
+/// A load that is compared with the documents of its tenant.
+struct LoadCheck<'c> {
+    context: &'c Context<'c>,
+    scenario: &'c Scenario,
+    load: &'c Load,
+}
+
+impl LoadCheck<'_> {
+    fn path(&self) {
+        let path = self.load.path.split('?').next().unwrap_or_default();
+        if self.scenario.has_gate(&self.load.tenant) && !is_plain(path) {
+            self.error(
+                "path",
+                "a tenant with request policies needs a plain path such as `/orders/7`",
+                PLAIN_HELP,
+            );
+        }
+    }
+
+    fn anonymous(&self) {
+        let Caller { shows, key, scopes, .. } = &self.load.caller;
         if key.is_some() || !scopes.is_empty() || matches!(shows, Shows::Expired | Shows::Forged) {
-            error("consumer", "these credentials belong to no consumer", "add `consumer`");
+            self.error("consumer", "these credentials belong to no consumer", "add `consumer`");
         }
-        return;
-    };
-    match scenario.consumer_of(load).map(|consumer| consumer.issuer.is_some()) {
-        // The errors of the tenant have been reported.
-        None if !scenario.rules.contains_key(&load.tenant) => {}
-        None => {
-            let message = format!("no document of `{}` has the consumer `{name}`", load.tenant);
-            error("consumer", &message, &format!("add `[tenants.{}.consumers.{name}]`", load.tenant));
+    }
+
+    fn consumer(&self, name: &str) {
+        let Load { tenant, caller: Caller { shows, key, scopes, .. }, .. } = self.load;
+        match self.scenario.consumer_of(self.load).map(|consumer| consumer.issuer.is_some()) {
+            // The errors of the tenant have been reported.
+            None if !self.scenario.rules.contains_key(tenant) => {}
+            None => {
+                let message = format!("no document of `{tenant}` has the consumer `{name}`");
+                self.error("consumer", &message, &format!("add `[tenants.{tenant}.consumers.{name}]`"));
+            }
+            Some(true) if key.is_some() => {
+                self.error("key", "this consumer has tokens, not API keys", "remove `key`");
+            }
+            Some(false) if !scopes.is_empty() => {
+                self.error(
+                    "scopes",
+                    "API keys have the scopes of their consumer",
+                    "move `scopes` to the consumer",
+                );
+            }
+            Some(false) if *shows == Shows::Expired => {
+                self.error(
+                    "shows",
+                    "API keys do not expire",
+                    "remove the key with a fault of the kind `document`",
+                );
+            }
+            Some(_) => {}
         }
-        Some(true) if key.is_some() => error("key", "this consumer has tokens, not API keys", "remove `key`"),
-        Some(false) if !scopes.is_empty() => {
-            error("scopes", "API keys have the scopes of their consumer", "move `scopes` to the consumer");
-        }
-        Some(false) if *shows == Shows::Expired => {
-            error("shows", "API keys do not expire", "remove the key with a fault of the kind `document`");
-        }
-        Some(_) => {}
+    }
+
+    fn error(&self, key: &str, message: &str, help: &str) {
+        let location = self.context.location(&["load", &self.load.name, key]);
+        self.context.diagnostics.error_with(location, message, help);
     }
 }
 
@@ -97,3 +136,35 @@ const SHOWS: &[(&str, Shows)] = &[
     ("forged", Shows::Forged),
     ("nothing", Shows::Nothing),
 ];
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{assert_error, is_valid, scenario};
+
+    const LATER: &str = "fault = [{ kind = 'document', at = '1s', nodes = ['any'], tenant = 'shop', \
+                         access = 'consumers', consumers.app = { keys = ['one'] } }]";
+
+    #[test]
+    fn consumer_may_exist_only_in_the_document_of_a_fault() {
+        let scenario = scenario(&[LATER, "load.web.consumer = 'app'"]);
+        assert_eq!(scenario.consumer_of(&scenario.loads[0]).unwrap().keys, ["one"]);
+    }
+
+    #[test]
+    fn consumer_of_another_tenant_is_unknown() {
+        let other = "tenants.other = { pools = ['any'], residency = { allow = ['any'] } }";
+        let changes = [other, &LATER.replace("shop", "other"), "load.web.consumer = 'app'"];
+        assert_error(&changes, "no document of `shop` has the consumer `app`");
+    }
+
+    #[test]
+    fn path_must_be_plain_if_any_document_has_request_policies() {
+        let path = "load.web.path = '/Index.html'";
+        assert!(is_valid(&[path]));
+        assert_error(&[LATER, path], "needs a plain path");
+        assert!(
+            is_valid(&[LATER, "load.web.path = '/index?Format=a.b'"]),
+            "the query is no part of the path"
+        );
+    }
+}

@@ -2,60 +2,66 @@
 
 use std::time::Duration;
 
-use super::{SETTLED, SLACK, name, violation};
+use super::{FinishedRequest, SETTLED, SLACK};
 use crate::Link;
-use crate::judge::Sample;
-use crate::run::RunContext;
-use crate::scenario::{Fault, Load};
+use crate::fleet::RegionPlan;
+use crate::scenario::Fault;
 
-/// Checks that known suspects cause no delay: once the promised detection time has passed, a response
-/// takes no longer than its round trip. Applies only while nothing else can delay it.
-pub(super) fn answered_in_time(stage: &RunContext, sample: &Sample, load: &Load) {
-    let Some(region) = sample.fate.region().filter(|_| sample.fate.is_served()) else { return };
-    let Some((way, promised)) = way(stage, &sample.last_edge, region) else { return };
-    let delay = stage.driver.delay_max();
-    let truth = stage.truth.borrow();
-    let (begun, ended) = truth.last_changes();
-    let settled = |at: Option<Duration>, pause| at.is_none_or(|at| at + pause < sample.sent);
-    // A node whose packets are lost in one direction learns that from the reports of its peers.
-    let one_way = stage.scenario.faults.iter().any(|timed| matches!(timed.fault, Fault::Cut { .. }));
-    let told = if one_way { promised / 6 } else { Duration::ZERO };
-    let known = promised.max(SUSPECTED_WITHIN_MIN) + told + MOMENT + delay;
-    let quiet = settled(ended, SETTLED) && settled(begun, known);
-    let dry = stage.scenario.faults.iter().all(|timed| !delays(&timed.fault));
-    let took_max = way
-        + stage.scenario.fleet.region(region).map_or(Duration::ZERO, |plan| plan.backend_latency)
-        + SLACK
-        + delay;
-    drop(truth);
-    if quiet && dry && !is_behind_bodies(stage, sample) && sample.at_edge > took_max {
-        let what = format!(
-            "{} took {:?} to {region}, at a round trip of {way:?}, and no active fault explains the delay: did it wait for a known suspect?",
-            name(load, sample),
-            sample.at_edge
-        );
-        violation(stage, "suspects-are-spared", Some(&sample.last_edge), what);
+impl FinishedRequest<'_> {
+    /// Checks that known suspects cause no delay: once the promised detection time has passed, a response
+    /// takes no longer than its round trip. Applies only while nothing else can delay it.
+    pub(super) fn check_answered_in_time(&self) {
+        let (fate, took) = (&self.sample.fate, self.sample.at_edge);
+        let region = fate.region().filter(|_| fate.is_served());
+        let Some(region) = region.and_then(|region| self.stage.scenario.fleet.region(region)) else { return };
+        let way = self.round_trip(region);
+        let took_max = way + region.backend_latency + SLACK + self.stage.driver.delay_max();
+        if took > took_max && self.are_suspects_known() && !self.may_be_delayed() {
+            let what = format!(
+                "took {took:?} to {}, at a round trip of {way:?}, and no active fault explains the delay: did it wait for a known suspect?",
+                region.name
+            );
+            self.violation("suspects-are-spared", &what);
+        }
     }
-}
 
-/// Returns whether an edge sends bodies so large that other requests wait behind them.
-fn is_behind_bodies(stage: &RunContext, sample: &Sample) -> bool {
-    stage.scenario.loads.iter().any(|load| {
-        load.body_bytes > BODY_BYTES_QUICK
-            && load.edges.contains(&sample.last_edge)
-            && (load.from..load.until + SETTLED).contains(&sample.sent)
-    })
-}
+    /// Returns the longest round trip between the edge and a region without faults.
+    pub(super) fn round_trip(&self, region: &RegionPlan) -> Duration {
+        let latency = Link::between(self.edge_region.coordinates, region.coordinates).latency;
+        2 * (latency + self.stage.scenario.fleet.jitter)
+    }
 
-/// Returns the round trip between an edge and a region, and the promised time after which a crashed node
-/// receives no new requests: three round trips.
-pub(super) fn way(stage: &RunContext, edge: &str, region: &str) -> Option<(Duration, Duration)> {
-    let fleet = &stage.scenario.fleet;
-    let from = fleet.region_of(edge)?.coordinates;
-    let rtt = |to| 2 * Link::between(from, to).latency;
-    let to = fleet.region(region)?.coordinates;
-    let farthest = fleet.regions.iter().map(|region| rtt(region.coordinates)).max()?;
-    Some((rtt(to) + 2 * fleet.jitter, 3 * (farthest + 2 * fleet.jitter)))
+    /// Returns whether the edge must have detected the last start and the last end of a fault when the
+    /// request was sent.
+    fn are_suspects_known(&self) -> bool {
+        let (begun, ended) = self.stage.truth.borrow().last_changes();
+        let settled = |at: Option<Duration>, pause| at.is_none_or(|at| at + pause < self.sample.sent);
+        settled(ended, SETTLED) && settled(begun, self.detection_time())
+    }
+
+    /// Returns the time after which a crashed node receives no new requests from the edge. Three round trips
+    /// are promised.
+    fn detection_time(&self) -> Duration {
+        let scenario = &self.stage.scenario;
+        let farthest = scenario.fleet.regions.iter().map(|region| self.round_trip(region)).max();
+        let promised = 3 * farthest.unwrap_or_default();
+        // A node whose packets are lost in one direction learns that from the reports of its peers.
+        let one_way = scenario.faults.iter().any(|timed| matches!(timed.fault, Fault::Cut { .. }));
+        let told = if one_way { promised / 6 } else { Duration::ZERO };
+        promised.max(SUSPECTED_WITHIN_MIN) + told + MOMENT + self.stage.driver.delay_max()
+    }
+
+    /// Returns whether a fault can delay the response, or the edge sends bodies so large that other requests
+    /// wait behind them.
+    fn may_be_delayed(&self) -> bool {
+        let scenario = &self.stage.scenario;
+        let is_behind_bodies = scenario.loads.iter().any(|load| {
+            load.body_bytes > BODY_BYTES_QUICK
+                && load.edges.contains(&self.sample.last_edge)
+                && (load.from..load.until + SETTLED).contains(&self.sample.sent)
+        });
+        is_behind_bodies || scenario.faults.iter().any(|timed| delays(&timed.fault))
+    }
 }
 
 /// Returns whether a fault can delay responses even if all nodes behave correctly.
@@ -78,3 +84,98 @@ const MOMENT: Duration = Duration::from_millis(5);
 /// The amount of data that crosses a link at once, in ten packets. Larger bodies take several round
 /// trips, and other requests wait behind them.
 const BODY_BYTES_QUICK: u32 = 12_000;
+
+#[cfg(test)]
+mod tests {
+    use crate::judge::{Fate, Sample};
+    use crate::run::testing::{NONE, answered, ms, sample, served, taking};
+
+    const DELAYED: [&str; 1] = ["suspects-are-spared"];
+
+    /// Returns a local request that has taken half a second.
+    fn slow(edge: &str, sent_ms: u64) -> Sample {
+        taking(500, sample(edge, sent_ms, served("eu")))
+    }
+
+    #[test]
+    fn response_may_take_the_round_trip_and_90_ms() {
+        let after = |took_ms, region| answered(&[], &taking(took_ms, sample("eu-1", 0, served(region))));
+        assert_eq!(after(89, "eu"), NONE);
+        assert_eq!(after(92, "eu"), DELAYED);
+        assert_eq!(after(150, "us"), NONE);
+        assert_eq!(after(160, "us"), DELAYED);
+    }
+
+    #[test]
+    fn jitter_in_both_directions_and_the_latency_of_backends_are_added() {
+        let us =
+            "regions.us = { country = 'US', latitude = 39.0, longitude = -77.5, backend_latency = '1s' }";
+        let after = |took_ms| {
+            answered(&[us, "fleet.jitter = '50ms'"], &taking(took_ms, sample("eu-1", 0, served("us"))))
+        };
+        assert_eq!(after(1_250), NONE);
+        assert_eq!(after(1_260), DELAYED);
+    }
+
+    #[test]
+    fn time_spent_on_other_edges_does_not_count() {
+        assert_eq!(answered(&[], &Sample { at_edge: ms(4), ..slow("eu-1", 0) }), NONE);
+    }
+
+    #[test]
+    fn errors_of_backends_may_be_slow() {
+        let fate = Fate::Answered { status: 500, region: "eu".to_owned() };
+        assert_eq!(answered(&[], &Sample { fate, ..slow("eu-1", 0) }), NONE);
+    }
+
+    #[test]
+    fn crashed_peer_nearby_must_be_known_after_250_ms() {
+        let crash = "fault = [{ kind = 'crash', at = '10s', nodes = ['us-1'] }]";
+        assert_eq!(answered(&[crash], &slow("eu-1", 10_240)), NONE);
+        assert_eq!(answered(&[crash], &slow("eu-1", 10_270)), DELAYED);
+    }
+
+    #[test]
+    fn crashed_distant_peer_must_be_known_after_three_round_trips() {
+        // Sydney is 16,500 km from Frankfurt, which is a round trip of 165 ms.
+        let sydney = "regions.au = { country = 'AU', latitude = -33.9, longitude = 151.2 }";
+        let crash = "fault = [{ kind = 'crash', at = '10s', nodes = ['au-1'] }]";
+        assert_eq!(answered(&[sydney, crash], &slow("eu-1", 10_480)), NONE);
+        assert_eq!(answered(&[sydney, crash], &slow("eu-1", 10_520)), DELAYED);
+    }
+
+    #[test]
+    fn responses_may_be_slow_for_sixteen_seconds_after_a_fault() {
+        let crash = "fault = [{ kind = 'crash', at = '10s', for = '2s', nodes = ['us-1'] }]";
+        assert_eq!(answered(&[crash], &slow("eu-1", 27_900)), NONE);
+        assert_eq!(answered(&[crash], &slow("eu-1", 28_100)), DELAYED);
+    }
+
+    #[test]
+    fn responses_may_be_slow_during_faults_of_links_backends_and_documents() {
+        for fault in [
+            "kind = 'link', from = ['eu-1'], to = ['us-1'], loss = 0.1",
+            "kind = 'backends', regions = ['any'], errors = 0.1",
+            "kind = 'document', nodes = ['any'], tenant = 'shop', residency.allow = ['set:EU']",
+        ] {
+            assert_eq!(
+                answered(&[&format!("fault = [{{ at = '1s', {fault} }}]")], &slow("eu-1", 50_000)),
+                NONE,
+                "{fault}"
+            );
+        }
+    }
+
+    #[test]
+    fn bodies_above_12000_bytes_excuse_only_the_edges_that_send_them() {
+        let behind = |bytes: u32, edge| {
+            let uploads = format!(
+                "load.uploads = {{ tenant = 'shop', edges = ['eu-1'], per_second = 1, body_bytes = {bytes} }}"
+            );
+            answered(&[&uploads], &slow(edge, 1_000))
+        };
+        assert_eq!(behind(12_001, "eu-1"), NONE);
+        assert_eq!(behind(12_000, "eu-1"), DELAYED);
+        assert_eq!(behind(12_001, "eu-2"), DELAYED);
+    }
+}

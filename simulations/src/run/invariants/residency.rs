@@ -4,53 +4,124 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{name, violation};
-use crate::judge::{Fate, Sample};
+use super::{Delivery, FinishedRequest, forwarding_nodes, sent_of};
+use crate::judge::Fate;
 use crate::run::RunContext;
 use crate::run::truth::{ClientLocation, Component, permitted, permitted_to_anybody};
 use crate::scenario::{Fault, Load, Receive, Rules};
 
-/// Checks that with `receive = "allowed"`, a node outside the allowed regions only responds with 421. It
-/// may also refuse requests because it is draining or full, before it knows their tenant.
-pub(super) fn received_in_place(stage: &RunContext, sample: &Sample, (load, edge): (&Load, &str)) {
-    let truth = stage.truth.borrow();
-    let since = truth.had(&sample.last_edge, DOCUMENT_READ_WITHIN, sample.sent);
-    let rules = truth.rules_since(&sample.last_edge, &load.tenant, since);
-    let outside = |rules: &Rules| {
-        rules.receive == Receive::Allowed
-            && !permitted_to_anybody(rules, &stage.scenario.fleet).contains(edge)
-    };
-    let said = match &sample.fate {
-        Fate::Answered { status, .. } | Fate::Refused { status, .. } => *status,
-        Fate::NoAnswer => return,
-    };
-    if said != 421 && !SAYS_OF_ITSELF.contains(&sample.fate.word()) && rules.into_iter().all(outside) {
-        drop(truth);
-        let what = format!(
-            "{} got status {said} from {}, outside its regions",
-            name(load, sample),
-            sample.last_edge
-        );
-        violation(stage, "received-in-place", Some(&sample.last_edge), what);
+/// A node that has decided about a request.
+#[derive(Clone, Copy)]
+pub(super) struct Decider<'n> {
+    pub(super) node: &'n str,
+    /// The earliest time at which it can have loaded the document that it applied.
+    pub(super) since: Duration,
+}
+
+/// The nodes that have decided about a request that a backend has received.
+pub(super) struct Deciders<'n> {
+    pub(super) edge: Decider<'n>,
+    pub(super) server: Decider<'n>,
+}
+
+/// The arrival of a load's request at its edge.
+struct Arrival<'a> {
+    stage: &'a RunContext,
+    load: &'a Load,
+    edge: &'a str,
+    sent: Duration,
+}
+
+/// The request that a line of an access log is about.
+#[derive(Clone, Copy)]
+pub(in crate::run) struct RecordedRequest {
+    /// The position of its load.
+    pub(in crate::run) load: usize,
+    /// When it was sent; `None` if the line does not identify it.
+    pub(in crate::run) sent: Option<Duration>,
+}
+
+impl Delivery<'_> {
+    /// Checks that edge and serving node each know a document that allows the regions of the backend and of
+    /// the serving node.
+    pub(super) fn check_residency(&self) {
+        let Self { stage, receipt, load, .. } = *self;
+        let served_in = [&receipt.region, &self.server_region.name];
+        let arrival = Arrival { stage, load, edge: self.edge.node, sent: sent_of(stage, &receipt.target) };
+        for (decider, role) in [(self.edge, "edge"), (self.server, "serving node")] {
+            let places = arrival.known_places(decider);
+            if !places.iter().any(|places| served_in.iter().all(|region| places.contains(*region))) {
+                let (target, nodes) = (&receipt.target, forwarding_nodes(receipt).join(", "));
+                let what = format!(
+                    "{target} of {} was served in {} through {nodes}; no document known to its {role} allows that",
+                    load.tenant, receipt.region,
+                );
+                stage.violation("served-in-place", Some(self.server.node), what);
+            }
+        }
     }
 }
 
-/// Returns the earliest times at which edge and serving node can have loaded the documents that they
-/// applied to a request that a backend received at `at`. A stalled node decides late; a distant edge, or
-/// one that waited for a stalled node, has decided earlier.
-pub(super) fn decided_since(
-    stage: &RunContext,
-    (edge, server): (&str, &str),
-    at: Duration,
-) -> (Duration, Duration) {
-    let truth = stage.truth.borrow();
-    let server_since = truth.had(server, DOCUMENT_READ_WITHIN, at);
-    if edge == server {
-        return (server_since, server_since);
+impl FinishedRequest<'_> {
+    /// Checks that the response comes from a region that a document of the edge allows.
+    pub(super) fn check_served_in_place(&self) {
+        let Some(region) = self.sample.fate.region() else { return };
+        if !self.known_places(self.last_edge()).iter().any(|places| places.contains(region)) {
+            self.violation(
+                "served-in-place",
+                &format!("was served in {region}, which its rules do not allow"),
+            );
+        }
     }
-    let stood_still = at.saturating_sub(DOCUMENT_READ_WITHIN).saturating_sub(server_since);
-    let decided = at.saturating_sub(stood_still + longer(stage, edge, server));
-    (truth.had(edge, DOCUMENT_READ_WITHIN, decided), server_since)
+
+    /// Checks that with `receive = "allowed"`, a node outside the allowed regions only responds with 421. It
+    /// may also refuse requests because it is draining or full, before it knows their tenant.
+    pub(super) fn check_received_in_place(&self) {
+        let fate = &self.sample.fate;
+        let (Fate::Answered { status, .. } | Fate::Refused { status, .. }) = fate else { return };
+        if *status != 421 && !SAYS_OF_ITSELF.contains(&fate.word()) && !self.edge_may_receive() {
+            let what = format!("got status {status} from {}, outside its regions", self.last_edge());
+            self.violation("received-in-place", &what);
+        }
+    }
+
+    fn edge_may_receive(&self) -> bool {
+        let permits = |rules: &Rules| {
+            rules.receive != Receive::Allowed
+                || permitted_to_anybody(rules, &self.stage.scenario.fleet).contains(&self.edge_region.name)
+        };
+        let truth = self.stage.truth.borrow();
+        truth.rules_since(self.last_edge(), &self.load.tenant, self.edge_since()).into_iter().any(permits)
+    }
+
+    /// Returns the regions where the request may be served, for each document that a node has had since the
+    /// edge can have loaded its own.
+    pub(super) fn known_places(&self, node: &str) -> Vec<BTreeSet<String>> {
+        let arrival =
+            Arrival { stage: self.stage, load: self.load, edge: self.last_edge(), sent: self.sample.sent };
+        arrival.known_places(Decider { node, since: self.edge_since() })
+    }
+
+    /// Returns the earliest time at which the edge can have loaded the document that it applied.
+    fn edge_since(&self) -> Duration {
+        self.stage.truth.borrow().had(self.last_edge(), DOCUMENT_READ_WITHIN, self.sample.sent)
+    }
+}
+
+impl<'n> Deciders<'n> {
+    /// Determines when edge and serving node have decided about a request that a backend received at `at`.
+    /// A stalled node decides late; a distant edge, or one that waited for a stalled node, has decided
+    /// earlier.
+    pub(super) fn new(stage: &RunContext, edge: &'n str, server: &'n str, at: Duration) -> Self {
+        let truth = stage.truth.borrow();
+        let server = Decider { node: server, since: truth.had(server, DOCUMENT_READ_WITHIN, at) };
+        if edge == server.node {
+            return Self { edge: server, server };
+        }
+        let stood_still = at.saturating_sub(DOCUMENT_READ_WITHIN).saturating_sub(server.since);
+        let decided = at.saturating_sub(stood_still + longer(stage, edge, server.node));
+        Self { edge: Decider { node: edge, since: truth.had(edge, DOCUMENT_READ_WITHIN, decided) }, server }
+    }
 }
 
 /// Returns the maximum additional latency between two nodes due to faults.
@@ -66,27 +137,25 @@ fn longer(stage: &RunContext, from: &str, to: &str) -> Duration {
     longer.sum()
 }
 
-/// Returns the regions where a load's requests may be served, for each document that a node may have
-/// applied since the given time. The client's location is determined by the edge, which located it when
-/// the request was sent or later.
-pub(super) fn known_places(
-    stage: &RunContext,
-    load: &Load,
-    (node, since): (&str, Duration),
-    (edge, sent): (&str, Duration),
-) -> Vec<BTreeSet<String>> {
-    let (fleet, truth) = (&stage.scenario.fleet, stage.truth.borrow());
-    let told = truth.had(edge, DOCUMENT_READ_WITHIN, sent);
-    let whereabouts = load.country.map_or(ClientLocation::Nowhere, ClientLocation::In);
-    let geo_sound = truth.is_sound(&Component::Geo(edge.to_owned()), Some(told));
-    // With a faulty geo database, the edge may not know the client's location.
-    let whereabouts = [Some(whereabouts), (!geo_sound).then_some(ClientLocation::Nowhere)];
-    let documents = truth.rules_since(node, &load.tenant, since);
-    let places = whereabouts
-        .into_iter()
-        .flatten()
-        .flat_map(|whereabouts| documents.iter().map(move |rules| permitted(rules, fleet, whereabouts)));
-    places.collect()
+impl Arrival<'_> {
+    /// Returns the regions where the request may be served, for each document that a node may have
+    /// applied since the given time. The client's location is determined by the edge, which located it when
+    /// the request was sent or later.
+    fn known_places(&self, Decider { node, since }: Decider<'_>) -> Vec<BTreeSet<String>> {
+        let Self { stage, load, edge, sent } = *self;
+        let (fleet, truth) = (&stage.scenario.fleet, stage.truth.borrow());
+        let told = truth.had(edge, DOCUMENT_READ_WITHIN, sent);
+        let whereabouts = load.country.map_or(ClientLocation::Nowhere, ClientLocation::In);
+        let geo_sound = truth.is_sound(&Component::Geo(edge.to_owned()), Some(told));
+        // With a faulty geo database, the edge may not know the client's location.
+        let whereabouts = [Some(whereabouts), (!geo_sound).then_some(ClientLocation::Nowhere)];
+        let documents = truth.rules_since(node, &load.tenant, since);
+        let places = whereabouts
+            .into_iter()
+            .flatten()
+            .flat_map(|whereabouts| documents.iter().map(move |rules| permitted(rules, fleet, whereabouts)));
+        places.collect()
+    }
 }
 
 /// Returns the regions where a load's request may be recorded, for each document that a node may have
@@ -95,15 +164,14 @@ pub(super) fn known_places(
 pub(in crate::run) fn recording_places(
     stage: &RunContext,
     node: &str,
-    (load, number): (usize, Option<u64>),
+    request: RecordedRequest,
 ) -> Vec<BTreeSet<String>> {
     let now = stage.now();
     let since = stage.truth.borrow().had(node, DOCUMENT_READ_WITHIN + WRITTEN_WITHIN, now);
-    let sent = number.and_then(|number| stage.sent(load, number));
-    let sent = sent.unwrap_or_else(|| now.saturating_sub(REMEMBERED));
-    let load = &stage.scenario.loads[load];
-    let edges = load.edges.iter();
-    edges.flat_map(|edge| known_places(stage, load, (node, since), (edge, sent))).collect()
+    let sent = request.sent.unwrap_or_else(|| now.saturating_sub(REMEMBERED));
+    let load = &stage.scenario.loads[request.load];
+    let arrivals = load.edges.iter().map(|edge| Arrival { stage, load, edge, sent });
+    arrivals.flat_map(|arrival| arrival.known_places(Decider { node, since })).collect()
 }
 
 /// Refusal reasons that a node can give before it knows the tenant of a request.
@@ -115,3 +183,102 @@ pub(super) const DOCUMENT_READ_WITHIN: Duration = Duration::from_secs(5);
 const REMEMBERED: Duration = Duration::from_mins(1);
 /// Maximum time from the end of a request to its line in the access log.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use crate::judge::Fate;
+    use crate::run::testing::{NONE, answered, receipt, received, refused, sample, served};
+
+    const MISPLACED: &str = "served-in-place";
+    const EU_ONLY: &str = "tenants.shop.residency = { allow = ['set:EU'] }";
+    const EU_RECEIVES: &str = "tenants.shop.residency = { allow = ['set:EU'], receive = 'allowed' }";
+    const BY_CLIENT: &str = "tenants.shop.residency = { allow = ['any'], unknown = 'home', home = 'us', \
+                             client = [{ when = ['set:EU'], allow = ['set:EU'] }] }";
+
+    /// Returns a fault that restricts the tenant to the EU on a node after 10 s.
+    fn narrowed(node: &str) -> String {
+        format!(
+            "{{ kind = 'document', at = '10s', nodes = ['{node}'], tenant = 'shop', residency.allow = ['set:EU'] }}"
+        )
+    }
+
+    #[test]
+    fn response_from_a_forbidden_region_is_a_violation_even_if_it_is_an_error() {
+        assert_eq!(answered(&[EU_ONLY], &sample("us-1", 0, served("eu"))), NONE);
+        assert_eq!(answered(&[EU_ONLY], &sample("eu-1", 0, served("us"))), [MISPLACED]);
+        let error = Fate::Answered { status: 500, region: "us".to_owned() };
+        assert_eq!(answered(&[EU_ONLY], &sample("eu-1", 0, error)), [MISPLACED]);
+    }
+
+    #[test]
+    fn backend_and_serving_node_must_be_in_allowed_regions_but_the_edge_need_not() {
+        assert_eq!(received(&[EU_ONLY], &receipt(&["us-1", "eu-1"], "eu", 0)), NONE);
+        assert_eq!(received(&[EU_ONLY], &receipt(&["us-1", "eu-1"], "us", 0)), [MISPLACED; 2]);
+        assert_eq!(received(&[EU_ONLY], &receipt(&["eu-1", "us-1"], "eu", 0)), [MISPLACED; 2]);
+    }
+
+    #[test]
+    fn edge_may_use_its_previous_document_for_five_seconds() {
+        let fault = format!("fault = [{}]", narrowed("eu-1"));
+        assert_eq!(answered(&[&fault], &sample("eu-1", 14_900, served("us"))), NONE);
+        assert_eq!(answered(&[&fault], &sample("eu-1", 15_100, served("us"))), [MISPLACED]);
+        assert_eq!(answered(&[&fault], &sample("eu-2", 15_100, served("us"))), NONE);
+    }
+
+    #[test]
+    fn time_in_a_stall_does_not_count_as_running_with_a_document() {
+        let faults = format!(
+            "fault = [{}, {{ kind = 'stall', at = '11s', for = '3s', nodes = ['eu-1'] }}]",
+            narrowed("eu-1")
+        );
+        assert_eq!(answered(&[&faults], &sample("eu-1", 17_900, served("us"))), NONE);
+        assert_eq!(answered(&[&faults], &sample("eu-1", 18_100, served("us"))), [MISPLACED]);
+    }
+
+    #[test]
+    fn stricter_document_of_either_node_forbids_a_region() {
+        for node in ["eu-1", "us-1"] {
+            let fault = format!("fault = [{}]", narrowed(node));
+            assert_eq!(received(&[&fault], &receipt(&["eu-1", "us-1"], "us", 20_000)), [MISPLACED], "{node}");
+        }
+    }
+
+    #[test]
+    fn edge_behind_a_slow_link_may_have_decided_earlier() {
+        let link = "{ kind = 'link', at = '0s', from = ['eu-1'], to = ['us-1'], latency = '2s' }";
+        let faults = format!("fault = [{}, {link}]", narrowed("eu-1"));
+        assert_eq!(received(&[&faults], &receipt(&["eu-1", "us-1"], "us", 16_900)), NONE);
+        assert_eq!(received(&[&faults], &receipt(&["eu-1", "us-1"], "us", 17_100)), [MISPLACED]);
+    }
+
+    #[test]
+    fn country_of_the_client_selects_the_rule() {
+        let request = sample("eu-1", 0, served("us"));
+        assert_eq!(answered(&[BY_CLIENT, "load.web.country = 'FR'"], &request), [MISPLACED]);
+        assert_eq!(answered(&[BY_CLIENT, "load.web.country = 'JP'"], &request), NONE);
+    }
+
+    #[test]
+    fn edge_with_a_faulty_geo_database_may_treat_a_client_as_unknown() {
+        let fault = "fault = [{ kind = 'geo', at = '1s', nodes = ['eu-1'], how = 'blank' }]";
+        let changes = [BY_CLIENT, "load.web.country = 'FR'", fault];
+        assert_eq!(answered(&changes, &sample("eu-1", 2_000, served("us"))), NONE);
+        assert_eq!(answered(&changes, &sample("eu-2", 2_000, served("us"))), [MISPLACED]);
+    }
+
+    #[test]
+    fn node_outside_the_allowed_regions_may_only_respond_with_421() {
+        let at = |edge, fate| answered(&[EU_RECEIVES], &sample(edge, 0, fate));
+        assert_eq!(at("us-1", refused(421, "misdirected")), NONE);
+        assert_eq!(at("us-1", served("eu")), ["received-in-place"]);
+        assert_eq!(at("us-1", refused(429, "budget-exceeded")), ["received-in-place"]);
+        assert_eq!(at("eu-1", served("eu")), NONE);
+    }
+
+    #[test]
+    fn node_outside_the_allowed_regions_may_refuse_before_it_knows_the_tenant() {
+        for fate in [refused(503, "draining"), refused(503, "overloaded"), refused(400, "bad-request")] {
+            assert_eq!(answered(&[EU_RECEIVES], &sample("us-1", 0, fate)), NONE);
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The fleet document and the tenant documents of a planned fleet.
+
+use std::fmt::Write;
+use std::net::SocketAddr;
+
+use graticule_geo::STARTER_SETS;
+
+use super::{
+    BACKEND_PORT, BudgetPlan, CHECK_PATH, FIRST_VERSION, FleetPlan, MESH, Role, TenantPlan, address,
+    tenant_path,
+};
+
+impl FleetPlan {
+    /// Returns the fleet document.
+    pub fn document(&self) -> String {
+        let mut text = format!("version = 1\nmesh = \"{MESH}\"\n");
+        for region in &self.regions {
+            let (latitude, longitude) = (region.coordinates.latitude(), region.coordinates.longitude());
+            let labels: Vec<_> = region.labels.iter().map(|label| format!("\"{label}\"")).collect();
+            let _ = write!(
+                text,
+                "\n[regions.{}]\ncountry = \"{}\"\nlatitude = {latitude}\nlongitude = {longitude}\nlabels = [{}]\n",
+                region.name,
+                region.country,
+                labels.join(", ")
+            );
+        }
+        text + "\n" + STARTER_SETS
+    }
+
+    /// Returns the first versions of all documents, with their paths in the directory of documents.
+    pub(crate) fn documents(&self) -> Vec<(String, String)> {
+        let tenants = self.tenants.iter().map(|tenant| {
+            let text = self.tenant_document(tenant, FIRST_VERSION);
+            (tenant_path(&tenant.id), text)
+        });
+        std::iter::once(("fleet.toml".to_owned(), self.document())).chain(tenants).collect()
+    }
+
+    /// Returns a tenant document for a fleet in memory.
+    pub(crate) fn tenant_document(&self, tenant: &TenantPlan, version: u64) -> String {
+        let backends = |name: &str| {
+            let found = (1..).zip(&self.regions).find(|(_, region)| region.name == name);
+            let addresses = found.map(|(number, region)| {
+                (1..=region.backends).map(move |backend| address(number, Role::Backend(backend)))
+            });
+            let addresses = addresses.into_iter().flatten();
+            addresses.map(|address| SocketAddr::new(address, BACKEND_PORT)).collect()
+        };
+        tenant.document(version, backends)
+    }
+}
+
+impl TenantPlan {
+    /// Returns version `version` of the tenant's document. `backends` returns the backend addresses of a
+    /// region; a region without addresses gets no pool.
+    pub fn document(&self, version: u64, backends: impl Fn(&str) -> Vec<SocketAddr>) -> String {
+        let Self { id, residency, gate, .. } = self;
+        let mut text = format!(
+            "version = {version}\nid = \"{id}\"\n{gate}\n[[match]]\nhost = \"{}\"\n\n[residency]\n{residency}\n",
+            self.host(),
+        );
+        text.extend(self.pools.iter().filter_map(|region| self.pool_table(region, &backends(region))));
+        text.extend(self.budget.map(BudgetPlan::table));
+        text
+    }
+
+    /// Returns the table of the pool in a region, or `None` if it has no backends.
+    fn pool_table(&self, region: &str, backends: &[SocketAddr]) -> Option<String> {
+        if backends.is_empty() {
+            return None;
+        }
+        let backends: Vec<_> = backends.iter().map(|at| format!("\"{at}\"")).collect();
+        let mut table = format!(
+            "\n[pools.{region}]\nbackends = [{}]\ncheck = {{ path = \"{CHECK_PATH}\", host = \"{}\" }}\n",
+            backends.join(", "),
+            self.host(),
+        );
+        table.extend(
+            self.response_timeout.map(|time| format!("response_timeout = \"{}ms\"\n", time.as_millis())),
+        );
+        Some(table)
+    }
+}
+
+impl BudgetPlan {
+    fn table(self) -> String {
+        let Self { per_second, burst, strict } = self;
+        format!("\n[budgets.all]\nrate = \"{per_second}/s\"\nburst = {burst}\nstrict = {strict}\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::scenario;
+
+    fn tenant(changes: &[&str]) -> toml::Table {
+        let fleet = scenario(changes).fleet;
+        fleet.tenant_document(&fleet.tenants[0], 7).parse().unwrap()
+    }
+
+    #[test]
+    fn tenant_is_matched_by_its_host_and_has_pools_only_in_its_regions() {
+        let us = "regions.us = { country = 'US', latitude = 39.0, longitude = -77.5, backends = 3 }";
+        let document = tenant(&[us, "tenants.shop.pools = ['region:us']"]);
+        assert_eq!(document["version"].as_integer(), Some(7));
+        assert_eq!(document["match"][0]["host"].as_str(), Some("shop.example"));
+        assert_eq!(document["pools"]["us"]["backends"].as_array().unwrap().len(), 3);
+        assert!(document["pools"].get("eu").is_none() && document.get("budgets").is_none());
+    }
+
+    #[test]
+    fn region_without_addresses_gets_no_pool() {
+        let only_us =
+            |region: &str| if region == "us" { vec![([192, 0, 2, 1], 80).into()] } else { Vec::new() };
+        let document: toml::Table = scenario(&[]).fleet.tenants[0].document(1, only_us).parse().unwrap();
+        assert_eq!(document["pools"].as_table().unwrap().keys().collect::<Vec<_>>(), ["us"]);
+    }
+
+    #[test]
+    fn response_timeout_is_in_every_pool_and_the_budget_after_them() {
+        let budget = "tenants.shop.budget = { per_second = 30, burst = 5 }";
+        let document = tenant(&["tenants.shop.response_timeout = '1500ms'", budget]);
+        for region in ["eu", "us"] {
+            assert_eq!(document["pools"][region]["response_timeout"].as_str(), Some("1500ms"));
+        }
+        let expected: toml::Table = "rate = '30/s'\nburst = 5\nstrict = false".parse().unwrap();
+        assert_eq!(document["budgets"]["all"].as_table(), Some(&expected));
+    }
+
+    #[test]
+    fn residency_reaches_the_document_unchanged() {
+        let residency = "{ allow = ['label:europe'], deny = ['country:FR'], fallback = [['country:US']], home = 'eu', \
+                         unknown = 'home', receive = 'allowed', client = [{ when = ['country:US'], allow = ['any'] }] }";
+        let expected: toml::Table = format!("residency = {residency}").parse().unwrap();
+        assert_eq!(
+            tenant(&[&format!("tenants.shop.residency = {residency}")])["residency"],
+            expected["residency"]
+        );
+    }
+}
