@@ -67,17 +67,7 @@ impl Access {
         if self.tokens.is_empty() {
             return Ok(());
         }
-        let Some(token) = token else {
-            let detail =
-                "send `Authorization: Bearer TOKEN`; commands take --token or GRATICULE_TOKEN".to_owned();
-            return Err(problem(401, "no-token", "Token required", detail));
-        };
-        let Some(known) = self.known(token) else {
-            let detail =
-                "this node does not know the token; `[[admin.tokens]]` in its node.toml lists the valid ones"
-                    .to_owned();
-            return Err(problem(401, "unknown-token", "Unknown token", detail));
-        };
+        let known = self.authenticate(token)?;
         if known.role < role {
             let detail = format!(
                 "the token of `{}` is a {}'s, and this needs an {}'s",
@@ -88,6 +78,16 @@ impl Access {
             return Err(problem(403, "role", "Insufficient role", detail));
         }
         Ok(())
+    }
+
+    fn authenticate(&self, token: Option<&str>) -> Result<&AdminToken, Problem> {
+        let Some(token) = token else {
+            let detail = "send `Authorization: Bearer TOKEN`; commands take --token or GRATICULE_TOKEN";
+            return Err(problem(401, "no-token", "Token required", detail.to_owned()));
+        };
+        let detail =
+            "this node does not know the token; `[[admin.tokens]]` in its node.toml lists the valid ones";
+        self.known(token).ok_or_else(|| problem(401, "unknown-token", "Unknown token", detail.to_owned()))
     }
 
     /// Returns the name and role of a token. If the API has no tokens, every caller is an operator.
@@ -134,20 +134,18 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
         .and_then(|()| access.admit(state.clock.now()));
     match admitted {
         Ok(()) => next.run(request).await,
-        Err(problem) => {
-            let status = problem.status;
-            let mut response = problems::problem(problem).into_response();
-            let hint = match status {
-                401 => Some((header::WWW_AUTHENTICATE, "Bearer")),
-                429 => Some((header::RETRY_AFTER, "1")),
-                _ => None,
-            };
-            if let Some((name, value)) = hint {
-                response.headers_mut().insert(name, axum::http::HeaderValue::from_static(value));
-            }
-            response
-        }
+        Err(problem) => refusal(problem),
     }
+}
+
+/// Returns the response to a refused call, with the header that tells clients how to proceed.
+fn refusal(problem: Problem) -> Response {
+    let hint = match problem.status {
+        401 => Some([(header::WWW_AUTHENTICATE, "Bearer")]),
+        429 => Some([(header::RETRY_AFTER, "1")]),
+        _ => None,
+    };
+    (hint, problems::problem(problem)).into_response()
 }
 
 /// Returns the bearer token of a call.

@@ -33,7 +33,8 @@ pub(super) async fn answer(
         results.push(if *node == state.node {
             here(state, input)
         } else {
-            there(state, node.clone(), (uri.path(), token)).await
+            let call = AdminCall { path: uri.path().to_owned(), token: token.map(str::to_owned) };
+            there(state, node.clone(), call).await
         });
     }
     let answered = results.iter_mut().rev().find(|result| result.error.is_none());
@@ -50,8 +51,7 @@ pub(super) fn here(state: &AdminState, input: ShutdownInput) -> Drained {
     Drained { node: state.node.clone(), stage: Some(label), error, warning: None }
 }
 
-async fn there(state: &AdminState, node: NodeName, (path, token): (&str, Option<&str>)) -> Drained {
-    let call = AdminCall { path: path.to_owned(), token: token.map(str::to_owned) };
+async fn there(state: &AdminState, node: NodeName, call: AdminCall) -> Drained {
     let reply = remote::ask(state, &node, call).await;
     let drained = reply.and_then(|answer| match answer.status {
         200 => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),

@@ -128,27 +128,31 @@ async fn follow(
     let mut told = Arc::clone(&samples.borrow_and_update());
     // The response head is sent with the first bytes.
     let mut text = Bytes::from_static(b": from now on\n\n");
-    loop {
-        // There is nothing to report if a change was reverted.
-        if !text.is_empty() && events.send(text).await.is_err() {
-            return;
-        }
+    // There is nothing to report if a change was reverted.
+    while text.is_empty() || events.send(text).await.is_ok() {
         let changed = tokio::select! {
             () = events.closed() => return,
             changed = timeout(KEEP_ALIVE_INTERVAL, samples.changed()) => changed,
         };
-        text = match changed {
-            Ok(Ok(())) => {
-                let now = Arc::clone(&samples.borrow_and_update());
-                let Some(text) = now.since(told, background).await else { return };
-                told = now;
-                text
-            }
-            Ok(Err(_)) => return,
+        let next = match changed {
+            Ok(Ok(())) => catch_up(&mut samples, &mut told, background).await,
+            Ok(Err(_)) => None,
             // A lost connection is detected only by writing to it.
-            Err(_) => Bytes::from_static(b": still here\n\n"),
+            Err(_) => Some(Bytes::from_static(b": still here\n\n")),
         };
+        let Some(next) = next else { return };
+        text = next;
     }
+}
+
+/// Advances `told` to the newest sample. Returns the changes in between, or `None` after a panic.
+async fn catch_up(
+    samples: &mut watch::Receiver<Arc<Sample>>,
+    told: &mut Arc<Sample>,
+    background: &Background,
+) -> Option<Bytes> {
+    let before = std::mem::replace(told, Arc::clone(&samples.borrow_and_update()));
+    told.since(before, background).await
 }
 
 /// The maximum number of subscribers.

@@ -33,7 +33,7 @@ pub(super) async fn answer(
     // Rates that are unknown by then are left out of the forecast.
     let _ = timeout(RATES_TIMEOUT, rates_are_known(state, &status, &traffic)).await;
     let (background, state) = (Arc::clone(&state.background), Arc::clone(state));
-    let forecast = background.run(move || estimate(&state, &leaving, (&status, &traffic)));
+    let forecast = background.run(move || estimate(&state, &leaving, &status.items(), &traffic.items()));
     forecast.await.ok_or_else(|| {
         problem(500, "panicked", "Internal error", "the forecast failed; see the log of this node".to_owned())
     })
@@ -65,14 +65,14 @@ fn leaving(state: &AdminState, query: &ForecastQuery) -> Result<BTreeSet<NodeNam
     let mut leaving = BTreeSet::new();
     for name in names(query.nodes.as_deref()) {
         let member = name.parse().ok().and_then(|name: NodeName| view.members.get_key_value(&name));
-        let (node, _) = member.ok_or_else(|| unknown(("node", "Unknown node"), &format!("node `{name}`")))?;
+        let (node, _) = member.ok_or_else(|| unknown("node", &format!("node `{name}`")))?;
         leaving.insert(node.clone());
     }
     for name in names(query.regions.as_deref()) {
         let region: Option<RegionName> = name.parse().ok();
         let nodes: Vec<_> = region.iter().flat_map(|region| view.live_in(region)).collect();
         if nodes.is_empty() {
-            return Err(unknown(("region", "Unknown region"), &format!("live node of region `{name}`")));
+            return Err(unknown("region", &format!("live node of region `{name}`")));
         }
         leaving.extend(nodes.into_iter().map(|announcement| announcement.node.clone()));
     }
@@ -86,14 +86,18 @@ fn names(list: Option<&str>) -> impl Iterator<Item = &str> {
     list.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty())
 }
 
-fn unknown((kind, title): (&str, &str), what: &str) -> Problem {
+fn unknown(kind: &str, what: &str) -> Problem {
     let detail = format!("this node knows no {what}; run `graticule status` to list the known ones");
-    problem(404, &format!("unknown-{kind}"), title, detail)
+    problem(404, &format!("unknown-{kind}"), &format!("Unknown {kind}"), detail)
 }
 
-fn estimate(state: &AdminState, leaving: &BTreeSet<NodeName>, lists: (&FleetList, &FleetList)) -> Forecast {
+fn estimate(
+    state: &AdminState,
+    leaving: &BTreeSet<NodeName>,
+    status: &[Reported<Status>],
+    traffic: &[Reported<Traffic>],
+) -> Forecast {
     let snapshot = state.shared.snapshot();
-    let (status, traffic) = (lists.0.items::<Status>(), lists.1.items::<Traffic>());
     let answering = status.iter().filter(|status| status.item.error.is_none());
     let status: BTreeMap<_, _> = answering.map(|status| (&status.reporter, &status.item)).collect();
     let nodes = nodes_by_region(&snapshot, &state.view.borrow(), leaving, &status);
@@ -135,11 +139,6 @@ fn nodes_by_region(
 /// Converts a forecast to the API's type, with names instead of indexes.
 fn described(snapshot: &Snapshot, nodes: &[RegionNodes], forecast: &forecast::Forecast) -> Forecast {
     let fleet = &snapshot.policy.fleet;
-    let name = |region: RegionIndex| fleet.region(region).map(|region| region.name.clone());
-    let one_move = |((from, to), requests_per_s): (&(RegionIndex, RegionIndex), &f64)| {
-        let requests_per_s = *requests_per_s;
-        (requests_per_s > 0.0).then_some(ForecastMove { from: name(*from)?, to: name(*to)?, requests_per_s })
-    };
     let one_region = |(region, (now, after)): (&Region, (&RegionNodes, &f32))| ForecastRegion {
         region: region.name.clone(),
         load: now.load,
@@ -152,13 +151,24 @@ fn described(snapshot: &Snapshot, nodes: &[RegionNodes], forecast: &forecast::Fo
     let refused = forecast.refused.iter().filter_map(|tenant| snapshot.policy.tenant(*tenant));
     Forecast {
         nodes: Vec::new(),
-        moves: forecast.moves.iter().filter_map(one_move).collect(),
+        moves: moves(snapshot, forecast),
         regions: fleet.regions.iter().zip(nodes.iter().zip(&forecast.loads)).map(one_region).collect(),
         emptied: emptied.collect(),
         refused: refused.take(REFUSED_MAX).map(|tenant| tenant.id.to_string()).collect(),
         refused_count: forecast.refused.len(),
         unknown: Vec::new(),
     }
+}
+
+/// Returns the moves of requests between regions, without those of no requests.
+fn moves(snapshot: &Snapshot, forecast: &forecast::Forecast) -> Vec<ForecastMove> {
+    let name = |region| snapshot.policy.fleet.region(region).map(|region| region.name.clone());
+    let moves = forecast.moves.iter().filter(|(_, requests_per_s)| **requests_per_s > 0.0);
+    moves
+        .filter_map(|(&(from, to), &requests_per_s)| {
+            Some(ForecastMove { from: name(from)?, to: name(to)?, requests_per_s })
+        })
+        .collect()
 }
 
 fn served(snapshot: &Snapshot, traffic: &Reported<Traffic>) -> Option<ServedRate> {

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api as api;
 use graticule_node_core::metrics::Exposition;
 
-use super::problems::{by_a_page, in_background, problem};
+use super::problems::{by_a_page, in_background, parameters, problem};
 use super::{
     AdminState, access, drain as leave, events, forecast as forecasts, lists, responses, why as explain,
 };
@@ -60,9 +60,11 @@ pub(super) async fn watch(
     query: Result<Query<api::WatchQuery>, QueryRejection>,
 ) -> Response {
     let last_event = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let asked = query.map_err(|rejection| bad_query(&rejection));
-    let watched =
-        asked.and_then(|Query(query)| lists::watch(&state, &query, (access::bearer(&headers), last_event)));
+    let watched = parameters(query).and_then(|mut query| {
+        // A browser that reconnects repeats the query with its old position.
+        query.after = last_event.map(str::to_owned).or(query.after);
+        lists::watch(&state, &query, access::bearer(&headers))
+    });
     watched.unwrap_or_else(problem)
 }
 
@@ -71,11 +73,8 @@ pub(super) async fn forecast(
     headers: HeaderMap,
     query: Result<Query<api::ForecastQuery>, QueryRejection>,
 ) -> Response {
-    let forecast = match query {
-        Err(rejection) => Err(bad_query(&rejection)),
-        Ok(Query(query)) => forecasts::answer(&state, &query, access::bearer(&headers)).await,
-    };
-    forecast.map_or_else(problem, |forecast| Json(forecast).into_response())
+    let forecast = async { forecasts::answer(&state, &parameters(query)?, access::bearer(&headers)).await };
+    forecast.await.map_or_else(problem, |forecast| Json(forecast).into_response())
 }
 
 pub(super) async fn budgets(
@@ -83,11 +82,9 @@ pub(super) async fn budgets(
     headers: HeaderMap,
     query: Result<Query<api::BudgetQuery>, QueryRejection>,
 ) -> Response {
-    let collected = match query {
-        Err(rejection) => Err(bad_query(&rejection)),
-        Ok(Query(query)) => super::budgets::collect(&state, query, access::bearer(&headers)).await,
-    };
-    match collected {
+    let collected =
+        async { super::budgets::collect(&state, parameters(query)?, access::bearer(&headers)).await };
+    match collected.await {
         Ok(list) => in_background(state, move |_| Json(list.items::<api::Budget>()).into_response()).await,
         Err(error) => problem(error),
     }
@@ -95,10 +92,6 @@ pub(super) async fn budgets(
 
 pub(super) async fn session(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Json<api::Session> {
     Json(state.access.session(access::bearer(&headers)))
-}
-
-fn bad_query(rejection: &QueryRejection) -> api::Problem {
-    super::problem(400, "bad-query", "Bad query", super::rejection_reason(rejection))
 }
 
 pub(super) async fn openapi() -> Json<&'static serde_json::Value> {
@@ -121,8 +114,7 @@ pub(super) async fn why(
     let answered = match query {
         Err(rejection) => Err(explain::bad_query(&super::rejection_reason(&rejection))),
         Ok(Query(query)) => {
-            let (raw, token) = (raw.as_deref().unwrap_or_default(), access::bearer(&headers));
-            explain::answer(&state, query, (raw, token)).await
+            explain::answer(&state, &query, &raw.unwrap_or_default(), access::bearer(&headers)).await
         }
     };
     answered.map_or_else(problem, |why| Json(why).into_response())

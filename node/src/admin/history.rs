@@ -16,8 +16,8 @@ use graticule_node_core::history::{
 };
 use serde::de::DeserializeOwned;
 
-use super::problems::{by_a_page, in_background, problem};
-use super::{AdminState, rejection_reason};
+use super::AdminState;
+use super::problems::{bad_query, by_a_page, in_background, parameters, problem};
 use crate::history::{HistoryHandle, HistoryState};
 
 /// The limit for the documents in one call.
@@ -28,27 +28,32 @@ pub(super) fn body_limit() -> DefaultBodyLimit {
 pub(super) async fn overview(State(state): State<Arc<AdminState>>) -> Response {
     let Some(history) = &state.history else { return Json(api::History::default()).into_response() };
     let mesh = state.shared.snapshot().policy.fleet.mesh.to_string();
-    let history = history.state();
-    let HistoryState { catalogue, leader, rejected, .. } = &*history;
-    let voters = catalogue.voters().filter(|voter| voter.is_voter).map(|voter| voter.node.to_string());
-    let mut voters: Vec<_> = voters.collect();
-    voters.sort_unstable();
-    let rejected = rejected.iter().map(|rejected| api::RejectedDocument {
+    Json(describe(&history.state(), mesh)).into_response()
+}
+
+fn describe(history: &HistoryState, mesh: String) -> api::History {
+    let rejected = history.rejected.iter().map(|rejected| api::RejectedDocument {
         path: rejected.path.to_string(),
         version: rejected.version,
         reason: rejected.problem.clone(),
     });
-    Json(api::History {
-        index: catalogue.index(),
+    api::History {
+        index: history.catalogue.index(),
         mesh,
         silent_voters: history.silent_voters.clone(),
-        recoveries: catalogue.recoveries(),
-        leader: leader.as_ref().map(ToString::to_string),
-        voters,
-        changes: changes(&history),
+        recoveries: history.catalogue.recoveries(),
+        leader: history.leader.as_ref().map(ToString::to_string),
+        voters: voter_names(history),
+        changes: changes(history),
         rejected: rejected.collect(),
-    })
-    .into_response()
+    }
+}
+
+fn voter_names(history: &HistoryState) -> Vec<String> {
+    let voters = history.catalogue.voters().filter(|voter| voter.is_voter);
+    let mut names: Vec<_> = voters.map(|voter| voter.node.to_string()).collect();
+    names.sort_unstable();
+    names
 }
 
 /// Returns the latest changes, the newest first.
@@ -61,12 +66,7 @@ fn signer_name(state: &HistoryState, key: &SignerKey) -> String {
 }
 
 fn shown_change(change: &ChangeRecord, history: &HistoryState) -> api::HistoryChange {
-    let (state, reason) = match &change.state {
-        ChangeState::Rolling { .. } => ("rolling", None),
-        ChangeState::Active => ("active", None),
-        ChangeState::RolledBack { reason } => ("rolled-back", Some(reason.clone())),
-        ChangeState::Halted { reason, .. } => ("halted", Some(reason.clone())),
-    };
+    let (state, reason) = label_and_reason(&change.state);
     let documents = change.documents.iter().map(|document| api::ChangedDocument {
         path: document.path.to_string(),
         version: document.version,
@@ -78,10 +78,19 @@ fn shown_change(change: &ChangeRecord, history: &HistoryState) -> api::HistoryCh
         accepted_ms: change.accepted_ms,
         note: change.note.clone(),
         state: state.to_owned(),
-        reason,
+        reason: reason.map(str::to_owned),
         requests: change.requests,
         nodes: history.catalogue.nodes(change).iter().map(ToString::to_string).collect(),
         documents: documents.collect(),
+    }
+}
+
+fn label_and_reason(state: &ChangeState) -> (&'static str, Option<&str>) {
+    match state {
+        ChangeState::Rolling { .. } => ("rolling", None),
+        ChangeState::Active => ("active", None),
+        ChangeState::RolledBack { reason } => ("rolled-back", Some(reason)),
+        ChangeState::Halted { reason, .. } => ("halted", Some(reason)),
     }
 }
 
@@ -147,7 +156,7 @@ pub(super) async fn voters(
 ) -> Response {
     let changing = async {
         let history = changeable(&state, &headers)?;
-        let Query(query) = query.map_err(|rejection| bad_query(&rejection_reason(&rejection)))?;
+        let query = parameters(query)?;
         let (node, is_voter) = match (query.add, query.remove) {
             (Some(node), None) => (node, true),
             (None, Some(node)) => (node, false),
@@ -165,7 +174,7 @@ pub(super) async fn halt(
 ) -> Response {
     let halting = async {
         let history = changeable(&state, &headers)?;
-        let Query(query) = query.map_err(|rejection| bad_query(&rejection_reason(&rejection)))?;
+        let query = parameters(query)?;
         let change = query.change.parse().map_err(|_| bad_query("expected change=NUMBER"))?;
         let halt = Halt { change, reason: "halted by an operator".to_owned(), is_kept: false };
         committed(history.request(Request::Submit(Entry::Halt(halt))).await)
@@ -237,10 +246,6 @@ fn committed(reply: Reply) -> Result<api::Committed, Problem> {
 
 fn respond(result: Result<api::Committed, Problem>) -> Response {
     result.map_or_else(problem, |committed| Json(committed).into_response())
-}
-
-fn bad_query(what: &str) -> Problem {
-    super::problem(400, "bad-query", "Bad query", what.to_owned())
 }
 
 const BODY_BYTES_MAX: usize = 64 << 20;

@@ -4,6 +4,7 @@
 mod collector;
 mod fleet;
 mod own;
+mod part;
 mod rates;
 mod registry;
 mod report;

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use graticule_node_api::Problem;
+use graticule_gossip_core::NodeName;
 use graticule_node_core::config::AdminRole;
 use graticule_node_core::framing::{AdminAnswer, AdminCall};
+use serde::Serialize;
 
+use super::problems::for_peer;
 use super::remote::send;
 use super::{AdminState, drain, lists, problem, why};
 
@@ -15,29 +17,31 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         Some((node, call)) => (Some(node), call),
         None => (None, call),
     };
-    let path = call.path.split('?').next().unwrap_or_default();
-    let input = drain::input(path);
+    let input = drain::input(call.path.split('?').next().unwrap_or_default());
     let role = if input.is_some() { AdminRole::Operator } else { AdminRole::Viewer };
-    let failed = |problem: &Problem| AdminAnswer {
-        status: problem.status,
-        body: serde_json::to_vec(problem).unwrap_or_default().into(),
-    };
     // Membership in the mesh does not give a node the permissions of an operator.
     if let Err(problem) = state.access.check(call.token.as_deref(), role) {
-        return failed(&problem);
+        return for_peer(&problem);
     }
     if let Some(node) = target.filter(|node| *node != state.node) {
-        let answered = send(state, &node, call, false).await;
-        return answered.unwrap_or_else(|error| {
-            failed(&problem(502, "edge-unreachable", "The node is unreachable", error))
-        });
+        return forward(state, &node, call).await;
     }
     if let Some(report) = lists::answer_remote(state, &call.path).await {
         return report;
     }
-    let (status, body) = match input {
-        Some(input) => (200, serde_json::to_vec(&drain::here(state, input)).unwrap_or_default()),
-        None => why::answer_remote(state, &call.path),
-    };
-    AdminAnswer { status, body: body.into() }
+    match input {
+        Some(input) => success(&drain::here(state, input)),
+        None => why::answer_remote(state, &call.path)
+            .map_or_else(|problem| for_peer(&problem), |why| success(&why)),
+    }
+}
+
+async fn forward(state: &AdminState, node: &NodeName, call: AdminCall) -> AdminAnswer {
+    let answered = send(state, node, call, false).await;
+    answered
+        .unwrap_or_else(|error| for_peer(&problem(502, "edge-unreachable", "The node is unreachable", error)))
+}
+
+fn success(body: &impl Serialize) -> AdminAnswer {
+    AdminAnswer { status: 200, body: serde_json::to_vec(body).unwrap_or_default().into() }
 }

@@ -1,11 +1,15 @@
 //! Responses that describe a problem, in the format of RFC 9457, and problems that several calls have.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use axum::Json;
+use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api as api;
+use graticule_node_core::framing::AdminAnswer;
 
 use super::AdminState;
 
@@ -13,6 +17,21 @@ use super::AdminState;
 pub(super) fn problem(problem: api::Problem) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     (status, [(header::CONTENT_TYPE, "application/problem+json")], Json(problem)).into_response()
+}
+
+/// Converts a problem into the response to another node.
+pub(super) fn for_peer(problem: &api::Problem) -> AdminAnswer {
+    AdminAnswer { status: problem.status, body: serde_json::to_vec(problem).unwrap_or_default().into() }
+}
+
+/// Returns the error for an invalid query.
+pub(super) fn bad_query(detail: impl Display) -> api::Problem {
+    super::problem(400, "bad-query", "Bad query", detail.to_string())
+}
+
+/// Returns the parameters of a query, or the reason why they cannot be read.
+pub(super) fn parameters<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, api::Problem> {
+    query.map(|Query(query)| query).map_err(|rejection| bad_query(super::rejection_reason(&rejection)))
 }
 
 /// Computes a response on the background thread. Used for responses whose size grows with the number of

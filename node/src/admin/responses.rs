@@ -1,10 +1,11 @@
 //! Builds the responses of the admin API from the node's state.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use graticule_node_api as api;
 use graticule_node_core::mesh::{self, Cost, PeerId};
-use graticule_node_core::policy::{Pool, PoolIndex, Receive, Tenant, TenantId, TenantIndex};
+use graticule_node_core::policy::{PoolIndex, Receive, Tenant, TenantId, TenantIndex};
 use graticule_node_core::pool::{Condition, Fault, Member, PoolState};
 use graticule_node_core::{Moment, Snapshot};
 
@@ -32,29 +33,31 @@ pub(super) fn ready(state: &AdminState) -> api::Ready {
 }
 
 pub(super) fn nodes(state: &AdminState) -> Vec<api::Node> {
-    let view = state.view.borrow().clone();
-    let node = |member: &graticule_gossip_core::Member| {
-        let said = &member.announcement;
-        api::Node {
-            name: said.node.clone(),
-            region: said.region.clone(),
-            state: member.state().label().to_owned(),
-            alive: member.alive,
-            this: said.node == state.node,
-            draining: said.draining,
-            generation: said.generation.0,
-            http: (said.node == state.node).then_some(state.http),
-            https: state.https.filter(|_| said.node == state.node),
-            mesh: said.mesh.base,
-            workers: said.mesh.workers,
-            software: said.software.clone(),
-            fleet_version: said.fleet_version,
-            policy_digest: said.policy_digest.clone(),
-            documents_refused: said.refused.count(),
-            refused: said.refused.named().to_vec(),
-        }
-    };
-    view.members.values().map(node).collect()
+    let view = Arc::clone(&state.view.borrow());
+    view.members.values().map(|member| node(state, member)).collect()
+}
+
+fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node {
+    let said = &member.announcement;
+    let this = said.node == state.node;
+    api::Node {
+        name: said.node.clone(),
+        region: said.region.clone(),
+        state: member.state().label().to_owned(),
+        alive: member.alive,
+        this,
+        draining: said.draining,
+        generation: said.generation.0,
+        http: this.then_some(state.http),
+        https: state.https.filter(|_| this),
+        mesh: said.mesh.base,
+        workers: said.mesh.workers,
+        software: said.software.clone(),
+        fleet_version: said.fleet_version,
+        policy_digest: said.policy_digest.clone(),
+        documents_refused: said.refused.count(),
+        refused: said.refused.named().to_vec(),
+    }
 }
 
 pub(super) fn regions(state: &AdminState) -> Vec<api::Region> {
@@ -120,7 +123,7 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
     let names = |regions: graticule_node_core::RegionSet| {
         regions.iter().filter_map(|region| Some(fleet.region(region)?.name.clone())).collect::<Vec<_>>()
     };
-    let tenant = |tenant: &std::sync::Arc<graticule_node_core::policy::Tenant>| api::Tenant {
+    let tenant = |tenant: &Arc<Tenant>| api::Tenant {
         id: tenant.id.to_string(),
         version: tenant.version.0,
         kept: kept.contains(&tenant.id),
@@ -136,22 +139,34 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
 }
 
 pub(super) fn pools(snapshot: &Snapshot, now: Moment) -> Vec<api::Pool> {
-    let tenants = snapshot.policy.tenants.iter().enumerate();
+    let tenants = (0..).map(TenantIndex).zip(&snapshot.policy.tenants);
     let pools = tenants.flat_map(|(at, tenant)| {
-        tenant.pool_indexes().filter_map(move |index| {
-            let document = tenant.pool_at(snapshot.here.region, index)?;
-            let state = snapshot.pools.pool(TenantIndex(at as u32), index)?;
-            Some(pool(tenant, index, (document, state), now))
-        })
+        tenant.pool_indexes().filter_map(move |index| pool(snapshot, at, index, now))
     });
     pools.collect()
 }
 
-fn pool(tenant: &Tenant, index: PoolIndex, (document, state): (&Pool, &PoolState), now: Moment) -> api::Pool {
+/// Describes a pool of a tenant, if this node's region has it.
+fn pool(snapshot: &Snapshot, tenant: TenantIndex, index: PoolIndex, now: Moment) -> Option<api::Pool> {
+    let (state, tenant) = (snapshot.pools.pool(tenant, index)?, snapshot.policy.tenant(tenant)?);
+    let document = tenant.pool_at(snapshot.here.region, index)?;
+    Some(api::Pool {
+        tenant: tenant.id.to_string(),
+        name: tenant.pool_name(index).map(ToString::to_string),
+        panic: state.is_panic(),
+        requests: state.counts().requests.in_flight(),
+        requests_max: document.limits.requests_max,
+        connecting: state.counts().connecting.in_flight(),
+        connecting_max: document.limits.connecting_max,
+        backends: backends(state, now),
+    })
+}
+
+fn backends(pool: &PoolState, now: Moment) -> Vec<api::PoolBackend> {
     let backend = |(at, member): (usize, &Member)| api::PoolBackend {
         address: member.address,
         weight: member.weight,
-        healthy: state.is_usable(at),
+        healthy: pool.is_usable(at),
         condition: backend_condition(member).to_owned(),
         ejected_for_ms: match member.condition {
             Condition::Ejected(until) => Some(until.since(now).as_millis() as u64),
@@ -160,16 +175,7 @@ fn pool(tenant: &Tenant, index: PoolIndex, (document, state): (&Pool, &PoolState
         failures: member.streak.failures(),
         last_failure: Fault::from_number(member.streak.last()).map(|fault| fault.to_string()),
     };
-    api::Pool {
-        tenant: tenant.id.to_string(),
-        name: tenant.pool_name(index).map(ToString::to_string),
-        panic: state.is_panic(),
-        requests: state.counts().requests.in_flight(),
-        requests_max: document.limits.requests_max,
-        connecting: state.counts().connecting.in_flight(),
-        connecting_max: document.limits.connecting_max,
-        backends: state.members().iter().enumerate().map(backend).collect(),
-    }
+    pool.members().iter().enumerate().map(backend).collect()
 }
 
 /// Returns the condition of a backend in one word.
@@ -184,7 +190,7 @@ pub(super) fn backend_condition(member: &Member) -> &'static str {
 
 pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
     let snapshot = state.shared.snapshot();
-    let known = state.tunnels.borrow().clone();
+    let known = Arc::clone(&state.tunnels.borrow());
     known
         .iter()
         .map(|tunnel| api::Tunnel {

@@ -12,9 +12,10 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::server::Limits;
 use super::*;
 use crate::node_state::{ReloadRefusal, Reloadable};
-use crate::task::{Task, Threads};
+use crate::task::{self, Task, Threads};
 use crate::testing::{LOOPBACK, policy, raw, run, snapshot, target, tenant};
 use crate::world::World;
 
@@ -119,7 +120,8 @@ fn start_secured(
     let state = Arc::new(state);
     let listener = World::system().net.listen(LOOPBACK, false).unwrap();
     let address = listener.local_address().unwrap();
-    let task = task::spawn("admin", serve(listener, tls, Arc::clone(&state), limits));
+    let server = server::Server::new(router(Arc::clone(&state)), tls, limits);
+    let task = task::spawn("admin", server.serve(listener));
     Server { address, state, calls, _task: task }
 }
 

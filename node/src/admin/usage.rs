@@ -13,7 +13,8 @@ use graticule_node_core::policy::TenantId;
 use graticule_node_core::usage::{is_month, month_of};
 use serde::Serialize;
 
-use super::{AdminState, problem, problems, rejection_reason};
+use super::problems::{self, bad_query, parameters};
+use super::{AdminState, problem};
 use crate::usage::{Cursor, UsageError, UsageLog, UsageStore};
 
 pub(super) async fn totals(
@@ -21,7 +22,7 @@ pub(super) async fn totals(
     query: Result<Query<UsageQuery>, QueryRejection>,
 ) -> Response {
     let totals = async {
-        let (log, UsageQuery { month, tenant }) = (enabled(&state)?, read(query)?);
+        let (log, UsageQuery { month, tenant }) = (enabled(&state)?, parameters(query)?);
         let month = month.unwrap_or_else(|| month_of(log.queue().now_s()));
         if !is_month(&month) {
             return Err(bad_query("invalid month; expected a year and a month such as `2026-12`"));
@@ -37,7 +38,7 @@ pub(super) async fn records(
     query: Result<Query<UsagePageQuery>, QueryRejection>,
 ) -> Response {
     let page = async {
-        let (log, UsagePageQuery { after }) = (enabled(&state)?, read(query)?);
+        let (log, UsagePageQuery { after }) = (enabled(&state)?, parameters(query)?);
         let after = after.map(|cursor| cursor.parse::<Cursor>()).transpose().map_err(bad_query)?;
         respond(log, move |store| store.page(after.as_ref())).await
     };
@@ -53,7 +54,7 @@ pub(super) async fn acknowledge(
         return problems::problem(problems::by_a_page());
     }
     let acknowledged = async {
-        let (log, UsageAcknowledgeQuery { cursor }) = (enabled(&state)?, read(query)?);
+        let (log, UsageAcknowledgeQuery { cursor }) = (enabled(&state)?, parameters(query)?);
         let cursor = cursor.parse::<Cursor>().map_err(bad_query)?;
         respond(log, move |store| Ok(UsageAcknowledged { removed: store.acknowledge(&cursor)? })).await
     };
@@ -83,13 +84,4 @@ fn enabled(state: &AdminState) -> Result<&UsageLog, Problem> {
             format!("`{}` does not record usage; add `[usage]` to its node.toml and restart it", state.node);
         problem(409, "no-usage", "No usage records", detail)
     })
-}
-
-fn read<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
-    query.map(|Query(query)| query).map_err(|rejection| bad_query(rejection_reason(&rejection)))
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
-fn bad_query(detail: impl ToString) -> Problem {
-    problem(400, "bad-query", "Bad query", detail.to_string())
 }

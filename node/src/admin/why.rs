@@ -1,41 +1,35 @@
 //! Explains how this node, or another one, would route a request, without sending one.
 
-use std::net::IpAddr;
-
 use axum::extract::Query;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, Problem, Why, WhyQuery};
-use graticule_node_core::decide::{ClientCountry, Decision, ExplainedDecision, explain};
+use graticule_node_core::decide::{self, ClientCountry, Decision, ExplainedDecision, explain};
 use graticule_node_core::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
-use graticule_node_core::{RegionIndex, Snapshot, path as paths};
-use http::Method;
+use graticule_node_core::{RegionIndex, Snapshot};
 
-use super::{AdminState, budget_states, problem, remote, responses, why_gate};
+use super::why_gate::{self, Request};
+use super::{AdminState, budget_states, problem, problems, remote, responses};
 
-/// Explains the decision of this node, or of the edge that the query names.
+/// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
+/// client has sent it.
 pub(super) async fn answer(
     state: &AdminState,
-    query: WhyQuery,
-    (raw, token): (&str, Option<&str>),
+    query: &WhyQuery,
+    raw: &str,
+    token: Option<&str>,
 ) -> Result<Why, Problem> {
-    match &query.edge {
-        Some(edge) if *edge != state.node => ask(state, edge.clone(), (raw, token)).await,
-        _ => here(state, &query),
-    }
+    let Some(edge) = query.edge.as_ref().filter(|edge| **edge != state.node) else {
+        return here(state, query);
+    };
+    ask(state, edge, AdminCall { path: format!("{PATH}?{raw}"), token: token.map(str::to_owned) }).await
 }
 
 /// Responds to a call from another node. Never forwards it to a third one.
-pub(super) fn answer_remote(state: &AdminState, path: &str) -> (u16, Vec<u8>) {
-    let answered = path
-        .parse::<http::Uri>()
-        .ok()
-        .filter(|uri| uri.path() == PATH)
-        .and_then(|uri| Query::<WhyQuery>::try_from_uri(&uri).ok())
-        .map_or_else(|| Err(bad_query("not a call that nodes forward")), |Query(query)| here(state, &query));
-    match answered {
-        Ok(why) => (200, serde_json::to_vec(&why).unwrap_or_default()),
-        Err(problem) => (problem.status, serde_json::to_vec(&problem).unwrap_or_default()),
-    }
+pub(super) fn answer_remote(state: &AdminState, path: &str) -> Result<Why, Problem> {
+    let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == PATH);
+    let query = uri.and_then(|uri| Query::<WhyQuery>::try_from_uri(&uri).ok());
+    let Query(query) = query.ok_or_else(|| bad_query("not a call that nodes forward"))?;
+    here(state, &query)
 }
 
 /// Returns the error for an invalid query.
@@ -44,17 +38,16 @@ pub(super) fn bad_query(what: &str) -> Problem {
     problem(400, "bad-query", "Bad query", detail)
 }
 
-async fn ask(state: &AdminState, edge: NodeName, (raw, token): (&str, Option<&str>)) -> Result<Why, Problem> {
+async fn ask(state: &AdminState, edge: &NodeName, call: AdminCall) -> Result<Why, Problem> {
     let unreachable = |detail: String| problem(502, "edge-unreachable", "The edge is unreachable", detail);
-    let call = AdminCall { path: format!("{PATH}?{raw}"), token: token.map(str::to_owned) };
-    let bytes = call.path.len() + token.map_or(0, |token| token.len() + 1);
+    let bytes = call.path.len() + call.token.as_ref().map_or(0, |token| token.len() + 1);
     if bytes > ADMIN_PATH_BYTES_MAX {
         return Err(bad_query(&format!(
             "the query is too long to be passed on to `{edge}`: {bytes} bytes with the token, of {ADMIN_PATH_BYTES_MAX}; \
              shorten `path`, or call the admin API of that node"
         )));
     }
-    let answered = remote::ask(state, &edge, call).await.map_err(unreachable)?;
+    let answered = remote::ask(state, edge, call).await.map_err(unreachable)?;
     if answered.status == 200 {
         return serde_json::from_slice(&answered.body).map_err(|error| unreachable(error.to_string()));
     }
@@ -65,74 +58,83 @@ async fn ask(state: &AdminState, edge: NodeName, (raw, token): (&str, Option<&st
 fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let snapshot = state.shared.snapshot();
     let tenant = responses::find_tenant(&snapshot, &query.tenant)?;
-    let path = query.path.clone().unwrap_or_else(|| "/".to_owned());
-    let matched = paths::read(path.split('?').next().unwrap_or_default()).map_err(|_| {
-        bad_query("a path must begin with `/` and must not have dot segments or malformed escapes")
-    })?;
-    let client: Option<IpAddr> = query.ip;
-    let query_of = |path: &str| path.split_once('?').map_or(String::new(), |(_, query)| query.to_owned());
-    let method =
-        query.method.as_deref().map_or(Ok(Method::GET), |method| method.to_ascii_uppercase().parse());
-    let method = method.map_err(|_| bad_query("`method` is not the name of a method"))?;
-    let mut decided = explain(&snapshot, tenant, &method, &matched, &query_of(&path), client);
+    let request = Request::read(query).map_err(bad_query)?;
+    let mut decided =
+        explain(&snapshot, tenant, &request.method, &request.path, request.query_string(), query.ip);
     let gate = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref());
-    let gate = why_gate::explain(gate, &state.shared.issuers, query, &method, &matched.path)
-        .map_err(|detail| problem(400, "bad-query", "Bad query", detail))?;
+    let gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
     if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal, decided.decision)
     {
         decided.decision = Decision::Refuse(reason);
     }
     let (limiters, leases) = (snapshot.budgets.of(tenant).iter(), state.shared.leases.status());
     let limiters =
-        limiters.filter(|limiter| limiter.budget.covers_path(&matched.path, &matched.alternatives));
+        limiters.filter(|limiter| limiter.budget.covers_path(&request.path.path, &request.path.alternatives));
     let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).collect();
-    Ok(Why {
-        budgets,
-        stages: gate.stages,
-        ..describe((&snapshot, &state.region), &decided, &query.tenant, path)
-    })
+    let names = RegionNames { snapshot: &snapshot, own: &state.region };
+    Ok(Why { budgets, stages: gate.stages, ..describe(&names, &decided, &request) })
 }
 
-fn describe(
-    (snapshot, own): (&Snapshot, &RegionName),
-    decided: &ExplainedDecision,
-    tenant: &str,
-    path: String,
-) -> Why {
-    let fleet = &snapshot.policy.fleet;
-    let name = |region: RegionIndex| fleet.region(region).map_or(own, |region| &region.name).clone();
-    let here = name(snapshot.here.region);
-    let (region, reason) = match decided.decision {
-        Decision::Local { .. } => (Some(here.clone()), None),
-        Decision::Relay { region, .. } => (Some(name(region)), None),
-        // The query assumes a request over TLS, which is not redirected.
-        Decision::Redirect { .. } | Decision::Respond { .. } => (None, None),
-        Decision::Refuse(reason) => (None, Some(reason.row())),
-    };
-    let candidate = |candidate: &graticule_node_core::decide::Candidate| Candidate {
-        region: name(candidate.region),
-        tier: candidate.tier,
-        cost_ms: responses::cost_ms(candidate.cost),
-        verdict: candidate.verdict.label().to_owned(),
-    };
+/// Finds the names of regions. An index that is not in the fleet stands for the node's own region.
+struct RegionNames<'a> {
+    snapshot: &'a Snapshot,
+    own: &'a RegionName,
+}
+
+impl RegionNames<'_> {
+    fn name(&self, region: RegionIndex) -> RegionName {
+        self.snapshot.policy.fleet.region(region).map_or(self.own, |region| &region.name).clone()
+    }
+
+    fn here(&self) -> RegionName {
+        self.name(self.snapshot.here.region)
+    }
+
+    /// Returns the region that serves the request, if one does.
+    fn serving(&self, decision: Decision) -> Option<RegionName> {
+        match decision {
+            Decision::Local { .. } => Some(self.here()),
+            Decision::Relay { region, .. } => Some(self.name(region)),
+            // The query assumes a request over TLS, which is not redirected.
+            Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => None,
+        }
+    }
+
+    fn candidate(&self, candidate: decide::Candidate) -> Candidate {
+        Candidate {
+            region: self.name(candidate.region),
+            tier: candidate.tier,
+            cost_ms: responses::cost_ms(candidate.cost),
+            verdict: candidate.verdict.label().to_owned(),
+        }
+    }
+}
+
+fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Request<'_>) -> Why {
+    let ExplainedDecision { decision, rationale, .. } = decided;
+    let refusal = if let Decision::Refuse(reason) = decision { Some(reason.row()) } else { None };
     Why {
-        edge: snapshot.here.node.clone(),
-        edge_region: here,
-        tenant: tenant.to_owned(),
-        path,
-        client_country: match decided.rationale.client {
-            ClientCountry::NotAsked => "not-asked".to_owned(),
-            ClientCountry::Unknown => "unknown".to_owned(),
-            ClientCountry::Known(country) => country.to_string(),
-        },
-        decision: decided.decision.label().to_owned(),
-        region,
-        reason: reason.map(|row| row.label.to_owned()),
-        status: reason.map(|row| row.status),
-        record_here: decided.rationale.record_here,
-        candidates: decided.rationale.candidates.iter().map(candidate).collect(),
+        edge: names.snapshot.here.node.clone(),
+        edge_region: names.here(),
+        tenant: request.query.tenant.clone(),
+        path: request.target.to_owned(),
+        client_country: country_label(rationale.client),
+        decision: decision.label().to_owned(),
+        region: names.serving(*decision),
+        reason: refusal.map(|row| row.label.to_owned()),
+        status: refusal.map(|row| row.status),
+        record_here: rationale.record_here,
+        candidates: rationale.candidates.iter().map(|candidate| names.candidate(*candidate)).collect(),
         budgets: Vec::new(),
         stages: Vec::new(),
+    }
+}
+
+fn country_label(country: ClientCountry) -> String {
+    match country {
+        ClientCountry::NotAsked => "not-asked".to_owned(),
+        ClientCountry::Unknown => "unknown".to_owned(),
+        ClientCountry::Known(country) => country.to_string(),
     }
 }
 

@@ -3,13 +3,64 @@
 use graticule_node_api::{WhyQuery, WhyStage};
 use graticule_node_core::Reason;
 use graticule_node_core::document::reading::listed;
-use graticule_node_core::gate::{Hypothesis, explain_access, explain_stages};
+use graticule_node_core::gate::{Hypothesis, Stage, explain_access, explain_stages};
+use graticule_node_core::path::{self, NormalizedPath};
 use graticule_node_core::policy::{Consumer, Gate, TokenKeys};
 use http::Method;
 use http::uri::PathAndQuery;
 use serde_json::Value;
 
 use crate::node_state::IssuerKeys;
+
+/// The hypothetical request that a query describes.
+#[derive(Debug)]
+pub(super) struct Request<'q> {
+    pub(super) query: &'q WhyQuery,
+    pub(super) method: Method,
+    /// The path with its query string, as it was given.
+    pub(super) target: &'q str,
+    pub(super) path: NormalizedPath<'q>,
+}
+
+impl<'q> Request<'q> {
+    /// Reads the path and the method of `query`. The error says which of them is invalid.
+    pub(super) fn read(query: &'q WhyQuery) -> Result<Self, &'static str> {
+        let target = query.path.as_deref().unwrap_or("/");
+        let path = path::read(target.split('?').next().unwrap_or_default())
+            .map_err(|_| "a path must begin with `/` and must not have dot segments or malformed escapes")?;
+        let method =
+            query.method.as_deref().map_or(Ok(Method::GET), |method| method.to_ascii_uppercase().parse());
+        let method = method.map_err(|_| "`method` is not the name of a method")?;
+        Ok(Self { query, method, target, path })
+    }
+
+    /// Returns the part of the target after the first `?`.
+    pub(super) fn query_string(&self) -> &str {
+        self.target.split_once('?').map_or("", |(_, query)| query)
+    }
+}
+
+/// The valid credentials that a hypothetical request has.
+#[derive(Debug)]
+struct Credentials<'g> {
+    consumer: Option<&'g Consumer>,
+    scopes: Vec<Box<str>>,
+    claims: Vec<(Box<str>, Value)>,
+}
+
+impl<'g> Credentials<'g> {
+    fn read(gate: Option<&'g Gate>, query: &WhyQuery) -> Result<Self, String> {
+        let consumer = query.consumer.as_deref().map(|name| consumer(gate, name)).transpose()?;
+        let scopes: Vec<_> =
+            query.scope.iter().flat_map(|all| all.split_whitespace()).map(Into::into).collect();
+        let claims = query.claims.as_deref().map_or(Ok(Vec::new()), claims)?;
+        let has_token = consumer.is_some_and(|consumer| consumer.credential.token().is_some());
+        if has_token || (scopes.is_empty() && claims.is_empty()) {
+            return Ok(Self { consumer, scopes, claims });
+        }
+        Err("scopes and claims belong to tokens, so they need a consumer with an issuer".to_owned())
+    }
+}
 
 /// The stages of a gate for a hypothetical request.
 #[derive(Debug, Default)]
@@ -19,42 +70,29 @@ pub(super) struct GateExplanation {
     pub(super) refusal: Option<Reason>,
 }
 
-/// Explains the request that `query` describes; `path` is its normalized path. The error says what is wrong with
-/// the query.
+/// Explains what `gate` does with a request. The error says what is wrong with the request's credentials.
 pub(super) fn explain(
     gate: Option<&Gate>,
     issuers: &IssuerKeys,
-    query: &WhyQuery,
-    method: &Method,
-    path: &str,
+    request: &Request<'_>,
 ) -> Result<GateExplanation, String> {
-    let consumer = query.consumer.as_deref().map(|name| consumer(gate, name)).transpose()?;
-    let scopes: Vec<Box<str>> =
-        query.scope.iter().flat_map(|all| all.split_whitespace()).map(Into::into).collect();
-    let claims = query.claims.as_deref().map_or(Ok(Vec::new()), claims)?;
-    if consumer.is_none_or(|consumer| consumer.credential.token().is_none())
-        && !(scopes.is_empty() && claims.is_empty())
-    {
-        return Err("scopes and claims belong to tokens, so they need a consumer with an issuer".to_owned());
-    }
+    let Credentials { consumer, scopes, claims } = Credentials::read(gate, request.query)?;
     let Some(gate) = gate else { return Ok(GateExplanation::default()) };
-    let target =
-        query.path.as_deref().and_then(|path| path.parse().ok()).unwrap_or(PathAndQuery::from_static("/"));
-    let request =
-        Hypothesis { method, target: &target, client: query.ip, consumer, scopes: &scopes, claims: &claims };
-    let routes = gate.match_routes(path);
-    let stages = explain_stages(gate, &routes, &request).into_iter().map(|stage| WhyStage {
-        stage: stage.name.to_owned(),
-        route: stage.route,
-        result: stage.result.to_owned(),
-        detail: stage.detail,
-    });
+    let routes = gate.match_routes(&request.path.path);
+    let target = request.target.parse().unwrap_or(PathAndQuery::from_static("/"));
+    let (method, client) = (&request.method, request.query.ip);
+    let request = Hypothesis { method, target: &target, client, consumer, scopes: &scopes, claims: &claims };
+    let stages = explain_stages(gate, &routes, &request).into_iter().map(describe);
     let unavailable = consumer.and_then(|consumer| lack_of_keys(consumer, issuers));
     let needs_keys = unavailable.is_some()
         && explain_access(gate, &routes, &Hypothesis { consumer: None, ..request }).is_some();
     let refusal =
         if needs_keys { Some(Reason::IssuerUnavailable) } else { explain_access(gate, &routes, &request) };
     Ok(GateExplanation { stages: unavailable.into_iter().chain(stages).collect(), refusal })
+}
+
+fn describe(Stage { name, route, result, detail }: Stage) -> WhyStage {
+    WhyStage { stage: name.to_owned(), route, result: result.to_owned(), detail }
 }
 
 /// Returns a stage that says so if this node has no keys to verify the tokens of a consumer with.

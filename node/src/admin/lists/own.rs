@@ -79,22 +79,30 @@ impl OwnLists {
     ) -> Delta {
         // A panic leaves lists that the next sample corrects.
         let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Lists { lists, rates } = &mut *lists;
         let now = state.clock.now();
-        lists.retain(|_, list| now.since(list.asked) < LIST_AGE_MAX);
-        if !lists.contains_key(key) && lists.len() >= LISTS_MAX {
-            let oldest = lists.iter().min_by_key(|(_, list)| list.asked).map(|(key, _)| key.clone());
-            oldest.map(|key| lists.remove(&key));
-        }
+        lists.make_room(key, now);
+        let Lists { lists, rates } = &mut *lists;
         let list = lists.entry(key.clone()).or_insert_with(|| OwnList::new(state, key, now));
         list.asked = now;
         if list.sampled.is_none() || now >= list.due {
             list.sample(state, key, rates);
-            list.sampled = Some(now);
-            let cost = state.clock.now().since(now);
-            list.due = now + PAUSE_MIN.max(cost * PAUSE_BY_COST);
+            list.schedule(now, state.clock.now().since(now));
         }
         list.log.since(after, bytes_max)
+    }
+}
+
+impl Lists {
+    /// Drops expired lists, and the least recently requested one if there is no room for `key`.
+    fn make_room(&mut self, key: &ListKey, now: Moment) {
+        self.lists.retain(|_, list| now.since(list.asked) < LIST_AGE_MAX);
+        if self.lists.contains_key(key) || self.lists.len() < LISTS_MAX {
+            return;
+        }
+        let oldest = self.lists.iter().min_by_key(|(_, list)| list.asked).map(|(key, _)| key.clone());
+        if let Some(oldest) = oldest {
+            self.lists.remove(&oldest);
+        }
     }
 }
 
@@ -110,40 +118,48 @@ impl OwnList {
     }
 
     fn sample(&mut self, state: &AdminState, key: &ListKey, rates: &mut RateSampler) {
-        let now = state.clock.now();
-        match &mut self.source {
-            Source::Whole => {
-                self.log.replace("", &items(state, key, rates));
-                return;
-            }
-            Source::Events(before, number) => {
-                let observed = ObservedState::now(state);
-                if observed.is_same(before) {
-                    return;
-                }
-                let time_ms =
-                    state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-                // Other nodes detect by themselves which nodes are alive.
-                let is_told = |change: &api::Change| key.audience == Audience::Own || change.topic != "node";
-                for change in observed.changes_since(before).into_iter().filter(is_told) {
-                    *number += 1;
-                    self.log.set(&number.to_string(), &json(&api::Event { time_ms, change }));
-                }
-                **before = observed;
-            }
-            Source::Requests(reader, number) => {
-                for record in reader.keep(&state.shared.request_tails, now) {
-                    *number += 1;
-                    let record = match key.audience {
-                        Audience::Own => record.own,
-                        Audience::Mesh => record.shared,
-                    };
-                    self.log.set(&number.to_string(), &record);
-                }
-            }
+        let (records, number) = match &mut self.source {
+            Source::Whole => return self.log.replace("", &items(state, key, rates)),
+            Source::Events(before, number) => (new_events(state, before, key.audience), number),
+            Source::Requests(reader, number) => (new_requests(state, reader, key.audience), number),
+        };
+        for record in records {
+            *number += 1;
+            self.log.set(&number.to_string(), &record);
         }
         self.log.trim(RECORDS_MAX);
     }
+
+    /// Sets the time of the next sample, after one that began at `now` and took `cost`.
+    fn schedule(&mut self, now: Moment, cost: Duration) {
+        self.sampled = Some(now);
+        self.due = now + PAUSE_MIN.max(cost * PAUSE_BY_COST);
+    }
+}
+
+/// Returns the changes since `before` as JSON, and replaces it with the current state.
+fn new_events(state: &AdminState, before: &mut ObservedState, audience: Audience) -> Vec<String> {
+    let observed = ObservedState::now(state);
+    if observed.is_same(before) {
+        return Vec::new();
+    }
+    let time_ms = state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let changes = observed.changes_since(before).into_iter();
+    *before = observed;
+    // Other nodes detect by themselves which nodes are alive.
+    let changes = changes.filter(|change| audience == Audience::Own || change.topic != "node");
+    changes.map(|change| json(&api::Event { time_ms, change })).collect()
+}
+
+/// Returns the requests that have finished since the last call, as JSON.
+fn new_requests(state: &AdminState, reader: &mut TailReader, audience: Audience) -> Vec<String> {
+    let records = reader.keep(&state.shared.request_tails, state.clock.now()).into_iter();
+    records
+        .map(|record| match audience {
+            Audience::Own => record.own,
+            Audience::Mesh => record.shared,
+        })
+        .collect()
 }
 
 /// Returns all items of a list, by key.

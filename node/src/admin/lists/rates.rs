@@ -80,34 +80,46 @@ impl Counted {
 
     fn since(&self, before: &Self) -> NodeRates {
         let elapsed = self.at.since(before.at);
-        let [edge, serving] = difference(&self.all, &before.all);
-        let received = Rates::of(&edge, elapsed);
-        let total = TotalRates {
-            received,
-            served: received.served + Rates::of(&serving, elapsed).served,
-            p50_ms: quantile_ms(&edge, 0.5),
-            p99_ms: quantile_ms(&edge, 0.99),
-        };
         let nothing = <[Totals; 2]>::default();
-        let traffic = |(tenant, counted): (&TenantId, &[Totals; 2])| {
-            let [edge, serving] = difference(counted, before.tenants.get(tenant).unwrap_or(&nothing));
-            let received = Rates::of(&edge, elapsed);
-            api::Traffic {
-                tenant: tenant.to_string(),
-                received_per_s: received.requests,
-                errors_per_s: received.errors,
-                served_per_s: received.served + Rates::of(&serving, elapsed).served,
-            }
-        };
-        let is_busy = |traffic: &api::Traffic| traffic.received_per_s + traffic.served_per_s > 0.0;
-        let mut tenants: Vec<_> = self.tenants.iter().map(traffic).filter(is_busy).collect();
-        if tenants.len() > TENANTS_MAX {
-            let requests = |traffic: &api::Traffic| traffic.received_per_s + traffic.served_per_s;
-            tenants.select_nth_unstable_by(TENANTS_MAX, |a, b| requests(b).total_cmp(&requests(a)));
-            tenants.truncate(TENANTS_MAX);
-        }
-        NodeRates { total: Some(total), tenants }
+        let tenants = self.tenants.iter().map(|(tenant, counted)| {
+            traffic(tenant, &difference(counted, before.tenants.get(tenant).unwrap_or(&nothing)), elapsed)
+        });
+        let total = TotalRates::of(&difference(&self.all, &before.all), elapsed);
+        NodeRates { total: Some(total), tenants: busiest(tenants) }
     }
+}
+
+impl TotalRates {
+    fn of([edge, serving]: &[Totals; 2], elapsed: Duration) -> Self {
+        let received = Rates::of(edge, elapsed);
+        Self {
+            received,
+            served: received.served + Rates::of(serving, elapsed).served,
+            p50_ms: quantile_ms(edge, 0.5),
+            p99_ms: quantile_ms(edge, 0.99),
+        }
+    }
+}
+
+fn traffic(tenant: &TenantId, [edge, serving]: &[Totals; 2], elapsed: Duration) -> api::Traffic {
+    let received = Rates::of(edge, elapsed);
+    api::Traffic {
+        tenant: tenant.to_string(),
+        received_per_s: received.requests,
+        errors_per_s: received.errors,
+        served_per_s: received.served + Rates::of(serving, elapsed).served,
+    }
+}
+
+/// Returns the tenants with the most requests, in no particular order, and none without requests.
+fn busiest(tenants: impl Iterator<Item = api::Traffic>) -> Vec<api::Traffic> {
+    let requests = |traffic: &api::Traffic| traffic.received_per_s + traffic.served_per_s;
+    let mut tenants: Vec<_> = tenants.filter(|traffic| requests(traffic) > 0.0).collect();
+    if tenants.len() > TENANTS_MAX {
+        tenants.select_nth_unstable_by(TENANTS_MAX, |a, b| requests(b).total_cmp(&requests(a)));
+        tenants.truncate(TENANTS_MAX);
+    }
+    tenants
 }
 
 fn difference(now: &[Totals; 2], before: &[Totals; 2]) -> [Totals; 2] {

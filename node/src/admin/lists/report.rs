@@ -11,6 +11,7 @@ use graticule_node_core::framing::{AdminAnswer, AdminCall};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::super::problems::{bad_query, for_peer, parameters};
 use super::super::{AdminState, problem};
 use super::{Audience, ListKey};
 
@@ -30,7 +31,7 @@ pub(super) fn read_query(query: &WatchQuery) -> Result<(Vec<List>, EntryFilter),
     for name in query.lists.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         let list = List::find(name).ok_or_else(|| {
             let names: Vec<_> = List::ALL.iter().map(|list| list.name()).collect();
-            bad_query(&format!("there is no list `{name}`; there are {}", names.join(", ")))
+            bad_query(format!("there is no list `{name}`; there are {}", names.join(", ")))
         })?;
         if !lists.contains(&list) {
             lists.push(list);
@@ -41,15 +42,11 @@ pub(super) fn read_query(query: &WatchQuery) -> Result<(Vec<List>, EntryFilter),
     }
     let WatchQuery { tenant, region, outcome, .. } = query.clone();
     if let Some(outcome) = outcome.as_deref().filter(|outcome| !EntryFilter::is_outcome(outcome)) {
-        return Err(bad_query(&format!(
+        return Err(bad_query(format!(
             "no request has the outcome `{outcome}`; expected 2xx, 3xx, 4xx, 5xx, gone, local, relay, serve, refused or a refusal reason"
         )));
     }
     Ok((lists, EntryFilter { tenant, region, outcome }))
-}
-
-pub(super) fn bad_query(what: &str) -> Problem {
-    problem(400, "bad-query", "Bad query", what.to_owned())
 }
 
 /// Returns the call that reads another node's part of a list.
@@ -64,20 +61,19 @@ pub(super) fn call(key: &ListKey, after: Option<&str>, token: Option<&str>) -> A
 /// Responds to a call from another node. Returns `None` if the call is not for a list.
 pub(in crate::admin) async fn answer_remote(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
     let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == REPORT_PATH)?;
-    let query = Query::<WatchQuery>::try_from_uri(&uri);
-    let query = query.map_err(|rejection| bad_query(&super::super::rejection_reason(&rejection)));
-    let asked = query.and_then(|Query(query)| Ok((read_query(&query)?, query.after)));
-    let failed = |problem: &Problem| AdminAnswer {
-        status: problem.status,
-        body: serde_json::to_vec(problem).unwrap_or_default().into(),
-    };
-    let ((lists, filter), after) = match asked {
-        Ok(asked) => asked,
-        Err(problem) => return Some(failed(&problem)),
-    };
+    Some(match read_own(state, &uri).await {
+        Ok(report) => AdminAnswer { status: 200, body: Bytes::from(report) },
+        Err(problem) => for_peer(&problem),
+    })
+}
+
+/// Returns the [`Report`] of this node that `uri` asks for, as JSON.
+async fn read_own(state: &Arc<AdminState>, uri: &http::Uri) -> Result<String, Problem> {
+    let query = parameters(Query::<WatchQuery>::try_from_uri(uri))?;
+    let (lists, filter) = read_query(&query)?;
     let key = ListKey { list: lists[0], filter, audience: Audience::Mesh };
     // Without a position in this log, the whole list is returned.
-    let after = after.and_then(|after| after.parse::<LogPosition>().ok());
+    let after = query.after.and_then(|after| after.parse::<LogPosition>().ok());
     let reading = Arc::clone(state);
     let report = state.background.run(move || {
         let delta = reading.own_lists.read(&reading, &key, after, REPORT_BYTES_MAX);
@@ -88,10 +84,9 @@ pub(in crate::admin) async fn answer_remote(state: &Arc<AdminState>, path: &str)
             written(&delta)
         )
     });
-    Some(match report.await {
-        Some(report) => AdminAnswer { status: 200, body: Bytes::from(report) },
-        None => failed(&problem(500, "panicked", "Internal error", "the list could not be read".to_owned())),
-    })
+    report
+        .await
+        .ok_or_else(|| problem(500, "panicked", "Internal error", "the list could not be read".to_owned()))
 }
 
 /// Serializes a delta as an [`Update`]. Its values are JSON already.
