@@ -22,10 +22,13 @@ mod descriptors;
 mod drain;
 mod history;
 mod init;
+mod local_documents;
 pub mod output;
+mod plan;
 mod published;
 pub(crate) mod run;
 mod signer;
+mod signing;
 mod status;
 mod token;
 mod usage;
@@ -160,14 +163,19 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Consumer(command) => consumer::run(&command),
         Command::Token(options) => token::run(&options),
         Command::Completions { shell } => {
-            // Generated in memory first, because the generator panics if standard output is closed.
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Arguments::command(), "graticule", &mut script);
-            output::print(String::from_utf8_lossy(&script).trim_end());
+            output::print(completions(shell));
             Ok(())
         }
         Command::DemoBackend(options) => demo::run_backend(&options),
     }
+}
+
+/// Returns the script that completes commands in `shell`.
+fn completions(shell: Shell) -> String {
+    // Generated in memory, because the generator panics if standard output is closed.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Arguments::command(), "graticule", &mut script);
+    String::from_utf8_lossy(&script).trim_end().to_owned()
 }
 
 /// The version, and the attribution of the embedded data.

@@ -1,19 +1,22 @@
 //! `graticule plan`, `graticule apply` and `graticule verify`: compare a directory of documents with the
 //! fleet, and publish it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use graticule_node_api::client;
-use graticule_node_api::history::{HistoryChange, NewChange, NewRevision};
+use graticule_node_api::history::{History, HistoryChange, NewChange, NewRevision};
 use graticule_node_core::document::LoadedDocuments;
 use graticule_node_core::history::Entry;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::client::{Caller, block_on, call_as};
+use super::local_documents::LocalDocuments;
 use super::output::{print, print_error, print_json};
-use super::published::{LocalDocuments, Plan, PublishOptions, PublishedDocuments};
+use super::plan::Plan;
+use super::published::PublishedDocuments;
+use super::signing::PublishOptions;
 use super::status::voter_warning;
 use super::{AdminOptions, Failure};
 
@@ -80,14 +83,19 @@ pub(super) fn apply(options: ApplyOptions) -> Result<(), Failure> {
         if differences.is_empty() {
             return Ok(());
         }
-        if now && plan.widens {
-            let why = "the documents permit something new, so they cannot change all nodes at once";
-            return Err(Failure::Failed(format!("{why}; publish them without --now")));
-        }
-        let revisions = differences.iter().map(|difference| published.revision(&key, difference));
-        let revisions = revisions.collect::<Result<_, _>>()?;
+        check_immediate(now, &plan)?;
+        let revisions = published.revisions(&key, &differences)?;
         self::publish(&admin, Publication { note: publish.note, now, revisions }).await
     })?
+}
+
+/// Fails if a plan that permits something new is to change all nodes at once.
+fn check_immediate(now: bool, plan: &Plan) -> Result<(), Failure> {
+    if now && plan.widens {
+        let why = "the documents permit something new, so they cannot change all nodes at once";
+        return Err(Failure::Failed(format!("{why}; publish them without --now")));
+    }
+    Ok(())
 }
 
 /// Publishes documents, and reports the rollout until it has ended.
@@ -104,15 +112,18 @@ pub(super) async fn publish(admin: &AdminOptions, publication: Publication) -> R
             return Err(Failure::Found);
         }
     }
-    let published = PublishedDocuments::get(admin.at()).await?.load()?;
-    match &nodes_behind(admin.at(), &published, ACTIVATION_TIME_MAX).await?[..] {
-        [] => Ok(()),
-        nodes => {
-            let nodes = nodes.join(", ");
-            print_error(format!("not in use on {nodes}; see their logs, and whether they have `[history]`"));
-            Err(Failure::Found)
-        }
+    until_in_use(admin.at()).await
+}
+
+/// Waits until all live nodes use the published documents. Prints those that do not, and fails.
+async fn until_in_use(admin: Caller<'_>) -> Result<(), Failure> {
+    let published = PublishedDocuments::get(admin).await?.load()?;
+    let nodes = nodes_behind(admin, &published, ACTIVATION_TIME_MAX).await?.join(", ");
+    if nodes.is_empty() {
+        return Ok(());
     }
+    print_error(format!("not in use on {nodes}; see their logs, and whether they have `[history]`"));
+    Err(Failure::Found)
 }
 
 /// Returns the live nodes that use other documents than the published ones. Waits for them up to `time`,
@@ -204,30 +215,40 @@ struct Drift {
 /// Reports differences between a directory, the published documents, and what the nodes use.
 pub(super) fn verify(options: &CompareOptions) -> Result<(), Failure> {
     let local = LocalDocuments::read(&options.directory)?;
-    let (drift, history) = block_on(async {
-        let admin = options.admin.at();
-        let (published, history) =
-            (PublishedDocuments::get(admin).await?, call_as(admin, &client::history()).await?);
-        let loaded = published.load()?;
-        let plan = Plan::of(&loaded, &local.loaded, published.differences(&local).len());
-        let nodes = nodes_behind(admin, &loaded, GOSSIP_TIME_MAX).await?;
-        Ok::<_, Failure>((Drift { plan, nodes, leader: history.leader.clone() }, history))
-    })??;
-    let is_equal = drift.plan.documents == 0 && drift.nodes.is_empty() && drift.leader.is_some();
+    let (drift, history) = block_on(Drift::find(options.admin.at(), &local))??;
     if options.admin.json {
         print_json(&drift)?;
     } else {
-        print(drift.plan.text());
-        match drift.nodes.as_slice() {
-            [] => print("all live nodes use the published documents"),
-            nodes => print(format_args!("other documents are in use on {}", nodes.join(", "))),
-        }
-        if drift.plan.documents > 0 {
-            print(format_args!("{} differs from the published documents", options.directory.display()));
-        }
+        print(drift.text(&options.directory));
         voter_warning(&history).iter().for_each(print);
     }
-    if is_equal { Ok(()) } else { Err(Failure::Found) }
+    if drift.is_none() { Ok(()) } else { Err(Failure::Found) }
+}
+
+impl Drift {
+    async fn find(admin: Caller<'_>, local: &LocalDocuments) -> Result<(Self, History), Failure> {
+        let published = PublishedDocuments::get(admin).await?;
+        let history = call_as(admin, &client::history()).await?;
+        let loaded = published.load()?;
+        let plan = Plan::of(&loaded, &local.loaded, published.differences(local).len());
+        let nodes = nodes_behind(admin, &loaded, GOSSIP_TIME_MAX).await?;
+        Ok((Self { plan, nodes, leader: history.leader.clone() }, history))
+    }
+
+    /// Returns whether all nodes use the directory's documents, and those can still be changed.
+    fn is_none(&self) -> bool {
+        self.plan.documents == 0 && self.nodes.is_empty() && self.leader.is_some()
+    }
+
+    fn text(&self, directory: &Path) -> String {
+        let nodes = match self.nodes.as_slice() {
+            [] => "all live nodes use the published documents".to_owned(),
+            nodes => format!("other documents are in use on {}", nodes.join(", ")),
+        };
+        let differs = (self.plan.documents > 0)
+            .then(|| format!("\n{} differs from the published documents", directory.display()));
+        format!("{}\n{nodes}{}", self.plan.text(), differs.unwrap_or_default())
+    }
 }
 
 /// The state of a change that is being rolled out.

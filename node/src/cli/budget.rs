@@ -32,11 +32,18 @@ pub(super) fn run(BudgetOptions { tenant, admin }: BudgetOptions) -> Result<(), 
         states.sort_by(|one, other| one.item.name.cmp(&other.item.name));
         print(format_args!("\n{}", by_node(&states)));
     }
-    let problems = states.iter().filter_map(|state| Some((&state.reporter, state.item.warning()?)));
-    for (node, problem) in problems.collect::<BTreeSet<_>>() {
-        print_error(format_args!("warning: {node}: {}", problem.replace(char::is_control, " ")));
-    }
+    warnings(&states).iter().for_each(print_error);
     Ok(())
+}
+
+/// Returns each warning of each node once, in the order of the nodes' names.
+fn warnings(states: &[Reported<Budget>]) -> Vec<String> {
+    let problems: BTreeSet<_> =
+        states.iter().filter_map(|state| Some((&state.reporter, state.item.warning()?))).collect();
+    problems
+        .iter()
+        .map(|(node, problem)| format!("warning: {node}: {}", problem.replace(char::is_control, " ")))
+        .collect()
 }
 
 /// Returns a table with one row for each budget.

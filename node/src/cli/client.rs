@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_api::{self as api, Call};
-use http::{HeaderName, Method, Request, Response, header};
+use http::{HeaderName, Method, Request, Response, header, request};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -45,31 +45,42 @@ pub(crate) async fn call<T: DeserializeOwned>(admin: &str, call: &Call<T>) -> Re
 
 /// Calls an admin API.
 pub(super) async fn call_as<T: DeserializeOwned>(caller: Caller<'_>, call: &Call<T>) -> Result<T, Failure> {
-    let Caller { admin, token, .. } = caller;
-    let (address, tls) = match admin.strip_prefix("https://") {
-        Some(address) => (address, Some(tls(caller.authorities)?)),
-        None => (admin.trim_start_matches("http://"), None),
-    };
-    let address = address.trim_end_matches('/');
+    let server = caller.server()?;
+    let bearer = caller.authorization()?;
+    let authorization = bearer.as_deref().map(|bearer| (header::AUTHORIZATION, bearer));
+    let headers: Vec<_> = [(header::HOST, server.address)].into_iter().chain(authorization).collect();
     let method = match call.method() {
         api::Method::Get => Method::GET,
         api::Method::Post => Method::POST,
     };
-    let bearer = token.map(trim_token).transpose()?.filter(|token| !token.is_empty());
-    let bearer = bearer.map(|token| format!("Bearer {token}"));
-    let authorization = bearer.as_deref().map(|bearer| (header::AUTHORIZATION, bearer));
-    let headers: Vec<_> = [(header::HOST, address)].into_iter().chain(authorization).collect();
-    let body = Bytes::copy_from_slice(call.body());
-    let asked = ask((address, tls), (method, call.path(), body), &headers);
+    let asked = server.send(head(method, call.path(), &headers), Bytes::copy_from_slice(call.body()));
     let answer = timeout(CALL_TIMEOUT, asked)
         .await
-        .map_err(|_| Failure::with_cause(admin, "the admin API did not answer in time"))?
-        .map_err(|error| {
-            let usual = "is the node running, and is this its admin address (--admin)?";
-            let advice = api::connection_advice(&error.to_string()).unwrap_or(usual);
-            Failure::Failed(format!("cannot reach the admin API at {admin}: {error}; {advice}"))
-        })?;
+        .map_err(|_| Failure::with_cause(caller.admin, "the admin API did not answer in time"))?
+        .map_err(|error| caller.unreachable(&error.to_string()))?;
     call.read(answer.status().as_u16(), answer.body()).map_err(|error| Failure::Failed(error.to_string()))
+}
+
+impl<'a> Caller<'a> {
+    fn server(&self) -> Result<Server<'a>, Failure> {
+        let (address, tls) = match self.admin.strip_prefix("https://") {
+            Some(address) => (address, Some(tls(self.authorities)?)),
+            None => (self.admin.trim_start_matches("http://"), None),
+        };
+        Ok(Server { address: address.trim_end_matches('/'), tls })
+    }
+
+    /// Returns the value of the `Authorization` header. An empty token counts as none.
+    fn authorization(&self) -> Result<Option<String>, Failure> {
+        let token = self.token.map(trim_token).transpose()?.filter(|token| !token.is_empty());
+        Ok(token.map(|token| format!("Bearer {token}")))
+    }
+
+    fn unreachable(&self, error: &str) -> Failure {
+        let usual = "is the node running, and is this its admin address (--admin)?";
+        let advice = api::connection_advice(error).unwrap_or(usual);
+        Failure::Failed(format!("cannot reach the admin API at {}: {error}; {advice}", self.admin))
+    }
 }
 
 fn tls(authorities: Option<&Path>) -> Result<Arc<ClientConfig>, Failure> {
@@ -108,33 +119,43 @@ pub(crate) async fn get(
     path: &str,
     headers: &[(HeaderName, &str)],
 ) -> Result<Response<Bytes>, BodyError> {
-    ask((address, None), (Method::GET, path, Bytes::new()), headers).await
+    Server { address, tls: None }.send(head(Method::GET, path, headers), Bytes::new()).await
 }
 
-async fn connect(address: &str, tls: Option<Arc<ClientConfig>>) -> Result<Stream, BodyError> {
-    let stream = TcpStream::connect(address).await?;
-    let Some(tls) = tls else { return Ok(Box::new(stream)) };
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    let name = ServerName::try_from(host.to_owned())?;
-    Ok(Box::new(TlsConnector::from(tls).connect(name, stream).await?))
+fn head(method: Method, path: &str, headers: &[(HeaderName, &str)]) -> request::Builder {
+    let head = Request::builder().method(method).uri(path);
+    headers.iter().fold(head, |head, (name, value)| head.header(name, *value))
 }
 
-async fn ask(
-    (address, tls): (&str, Option<Arc<ClientConfig>>),
-    (method, path, body): (Method, &str, Bytes),
-    headers: &[(HeaderName, &str)],
-) -> Result<Response<Bytes>, BodyError> {
-    let stream = connect(address, tls).await?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let _connection = task::spawn("client connection", async move {
-        // A connection error also fails the request below.
-        let _ = connection.await;
-    });
-    let request = Request::builder().method(method).uri(path);
-    let request = headers.iter().fold(request, |request, (name, value)| request.header(name, *value));
-    let (parts, body) = sender.send_request(request.body(Full::new(body))?).await?.into_parts();
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
-    Ok(Response::from_parts(parts, body.to_bytes()))
+/// An HTTP server.
+#[derive(Debug)]
+struct Server<'a> {
+    /// A host and a port.
+    address: &'a str,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Server<'_> {
+    /// Sends a request on a new connection, and returns the complete response.
+    async fn send(self, head: request::Builder, body: Bytes) -> Result<Response<Bytes>, BodyError> {
+        let stream = self.connect().await?;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        let _connection = task::spawn("client connection", async move {
+            // A connection error also fails the request below.
+            let _ = connection.await;
+        });
+        let (parts, body) = sender.send_request(head.body(Full::new(body))?).await?.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
+        Ok(Response::from_parts(parts, body.to_bytes()))
+    }
+
+    async fn connect(self) -> Result<Stream, BodyError> {
+        let stream = TcpStream::connect(self.address).await?;
+        let Some(tls) = self.tls else { return Ok(Box::new(stream)) };
+        let host = self.address.rsplit_once(':').map_or(self.address, |(host, _)| host);
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
+        Ok(Box::new(TlsConnector::from(tls).connect(name, stream).await?))
+    }
 }
 
 /// A call that is forwarded to all nodes of a region can take long.

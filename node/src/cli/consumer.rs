@@ -25,12 +25,17 @@ pub(super) fn run(ConsumerCommand::Key { name, json }: &ConsumerCommand) -> Resu
         return output::print_json(&serde_json::json!({ "key": key, "sha256": sha256 }));
     }
     output::print_error(format_args!("the key, which is shown only once: {key}"));
-    output::print(match name.as_ref().map(ConsumerName::as_str) {
+    output::print(entry(name.as_ref(), &sha256));
+    Ok(())
+}
+
+/// Returns the table of a consumer with one key. Without a name, returns a line for a list of keys.
+fn entry(name: Option<&ConsumerName>, sha256: &str) -> String {
+    match name.map(ConsumerName::as_str) {
         Some(name) if name.contains('.') => format!("[consumers.\"{name}\"]\nkeys = [\"{sha256}\"]"),
         Some(name) => format!("[consumers.{name}]\nkeys = [\"{sha256}\"]"),
-        None => sha256,
-    });
-    Ok(())
+        None => sha256.to_owned(),
+    }
 }
 
 const KEY_BYTES: usize = 24;

@@ -78,30 +78,32 @@ async fn demo(options: &DemoOptions) -> Result<(), Failure> {
     let (mut terminate, mut interrupt) =
         (signals(SignalKind::terminate())?, signals(SignalKind::interrupt())?);
     let mut hangup = signals(SignalKind::hangup())?;
-    let running = async {
-        let fleet = fleet::Fleet::start(options).await;
-        let fleet = fleet.map_err(|error| Failure::with_cause("cannot start the fleet", error))?;
-        if options.json {
-            print(show::ready_line(&fleet)?);
-        } else {
-            print(show::introduction(&fleet));
-            samples::show(&fleet).await?;
-            print(show::suggestions(&fleet));
-        }
-        match options.for_time {
-            Some(time) => tokio::time::sleep(time).await,
-            None => std::future::pending().await,
-        }
-        Ok(())
-    };
     // The future owns the fleet, so dropping it ends the processes and removes the files.
     tokio::select! {
-        ended = running => ended,
+        ended = run_fleet(options) => ended,
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
         // The terminal was closed.
         _ = hangup.recv() => Ok(()),
     }
+}
+
+/// Starts the fleet, describes it, and keeps it running for the given time.
+async fn run_fleet(options: &DemoOptions) -> Result<(), Failure> {
+    let fleet = fleet::Fleet::start(options).await;
+    let fleet = fleet.map_err(|error| Failure::with_cause("cannot start the fleet", error))?;
+    if options.json {
+        print(show::ready_line(&fleet)?);
+    } else {
+        print(show::introduction(&fleet));
+        samples::show(&fleet).await?;
+        print(show::suggestions(&fleet));
+    }
+    match options.for_time {
+        Some(time) => tokio::time::sleep(time).await,
+        None => std::future::pending().await,
+    }
+    Ok(())
 }
 
 /// Parses a duration such as `30s`, `5m` or `30`, which is in seconds.

@@ -86,18 +86,21 @@ fn run(
         Ok::<_, Failure>((told, consequences))
     })??;
     consequences.iter().for_each(print_error);
-    told.iter()
-        .filter_map(|told| told.warning.as_ref())
-        .for_each(|warning| print_error(format_args!("warning: {warning}")));
+    report(&told, json)?;
+    Ok(told.into_iter().map(|told| told.node).collect())
+}
+
+/// Prints the results with their warnings. Fails if one of them is an error.
+fn report(told: &[Drained], json: bool) -> Result<(), Failure> {
+    for warning in told.iter().filter_map(|told| told.warning.as_ref()) {
+        print_error(format_args!("warning: {warning}"));
+    }
     if json {
         print_json(&told)?;
     } else {
-        print(shown(&told));
+        print(shown(told));
     }
-    if told.iter().any(|told| told.error.is_some()) {
-        return Err(Failure::Found);
-    }
-    Ok(told.into_iter().map(|told| told.node).collect())
+    if told.iter().any(|told| told.error.is_some()) { Err(Failure::Found) } else { Ok(()) }
 }
 
 /// Returns the consequences of a drain, with a text for each kind.

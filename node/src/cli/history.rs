@@ -1,6 +1,6 @@
 //! `graticule history`: the history of the fleet's documents.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Subcommand;
@@ -12,8 +12,10 @@ use graticule_node_core::policy::TenantId;
 use super::apply::{self, Publication};
 use super::client::{block_on, call_as};
 use super::init::write_new;
+use super::local_documents::LocalDocuments;
 use super::output::{print, print_error, print_json, table};
-use super::published::{KeyOption, LocalDocuments, PublishOptions, PublishedDocuments, sign};
+use super::published::PublishedDocuments;
+use super::signing::{KeyOption, PublishOptions, Signer};
 use super::{AdminOptions, Failure};
 
 /// Begin, show and roll back the history of the fleet's documents.
@@ -83,36 +85,8 @@ enum HistoryCommand {
 
 pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
     match &options.command {
-        HistoryCommand::Found { directory, publish, admin } => {
-            let local = LocalDocuments::read(directory)?;
-            let history = NewHistory { documents: local.signed(&publish.key()?)? };
-            let committed = block_on(call_as(admin.at(), &client::found_history(&history)))??;
-            if admin.json {
-                return print_json(&committed);
-            }
-            print(format_args!("began the history with {} documents", history.documents.len()));
-            print_error(
-                "the node at --admin is its only voter; add two more with `graticule voter add NODE`",
-            );
-            Ok(())
-        }
-        HistoryCommand::Recover { others_are_gone: _, key, admin } => {
-            let key = key.read()?;
-            let committed = block_on(async {
-                let history = call_as(admin.at(), &client::history()).await?;
-                let mesh = history
-                    .mesh
-                    .parse()
-                    .map_err(|error| Failure::with_cause("unexpected response", error))?;
-                let proof = sign(&key, &mesh, &DocumentPath::recovery(), (history.recoveries + 1, None))?;
-                call_as(admin.at(), &client::recover_history(&proof)).await
-            })??;
-            if admin.json {
-                return print_json(&committed);
-            }
-            print("the history continues; add voters with `graticule voter add NODE`");
-            Ok(())
-        }
+        HistoryCommand::Found { directory, publish, admin } => found(directory, publish, admin),
+        HistoryCommand::Recover { others_are_gone: _, key, admin } => block_on(recover(key, admin))?,
         HistoryCommand::Halt { change, admin } => {
             let committed = block_on(halt(*change, admin))??;
             if admin.json { print_json(&committed) } else { show(None, admin) }
@@ -122,33 +96,63 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             write_new(directory, &published.files())
         }
         HistoryCommand::Show { tenant, admin } => show(tenant.as_ref(), admin),
-        HistoryCommand::Rollback { tenant, publish, admin } => block_on(async {
-            let (published, key) = (PublishedDocuments::get(admin.at()).await?, publish.key()?);
-            let revisions = published.rollback(tenant)?;
-            print_error(format_args!(
-                "publishing the text that `{tenant}` had before its last change, which may have been a rollback"
-            ));
-            let revisions = revisions.iter().map(|difference| published.revision(&key, difference));
-            let revisions = revisions.collect::<Result<_, _>>()?;
-            let note = if publish.note.is_empty() { "rollback".to_owned() } else { publish.note.clone() };
-            apply::publish(admin, Publication { note, now: false, revisions }).await
-        })?,
+        HistoryCommand::Rollback { tenant, publish, admin } => block_on(rollback(tenant, publish, admin))?,
     }
 }
 
+fn found(directory: &Path, publish: &PublishOptions, admin: &AdminOptions) -> Result<(), Failure> {
+    let local = LocalDocuments::read(directory)?;
+    let history = NewHistory { documents: local.signed(&publish.key()?)? };
+    let committed = block_on(call_as(admin.at(), &client::found_history(&history)))??;
+    if admin.json {
+        return print_json(&committed);
+    }
+    print(format_args!("began the history with {} documents", history.documents.len()));
+    print_error("the node at --admin is its only voter; add two more with `graticule voter add NODE`");
+    Ok(())
+}
+
+async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<(), Failure> {
+    let key = key.read()?;
+    let history = call_as(admin.at(), &client::history()).await?;
+    let mesh = history.mesh.parse().map_err(|error| Failure::with_cause("unexpected response", error))?;
+    let proof =
+        Signer { key: &key, mesh: &mesh }.sign(&DocumentPath::recovery(), history.recoveries + 1, None)?;
+    let committed = call_as(admin.at(), &client::recover_history(&proof)).await?;
+    if admin.json {
+        return print_json(&committed);
+    }
+    print("the history continues; add voters with `graticule voter add NODE`");
+    Ok(())
+}
+
+async fn rollback(tenant: &TenantId, publish: &PublishOptions, admin: &AdminOptions) -> Result<(), Failure> {
+    let (published, key) = (PublishedDocuments::get(admin.at()).await?, publish.key()?);
+    let differences = published.rollback(tenant)?;
+    print_error(format_args!(
+        "publishing the text that `{tenant}` had before its last change, which may have been a rollback"
+    ));
+    let revisions = published.revisions(&key, &differences)?;
+    let note = if publish.note.is_empty() { "rollback" } else { &publish.note };
+    apply::publish(admin, Publication { note: note.to_owned(), now: false, revisions }).await
+}
+
 async fn halt(change: Option<u64>, admin: &AdminOptions) -> Result<Committed, Failure> {
-    let change = if let Some(change) = change {
-        change
-    } else {
-        let history = call_as(admin.at(), &client::history()).await?;
-        let rolling = history.changes.iter().filter(|change| change.state == apply::ROLLING);
-        match rolling.map(|change| change.index).collect::<Vec<_>>()[..] {
-            [change] => change,
-            [] => return Err(Failure::Failed("no change is being rolled out".to_owned())),
-            _ => return Err(Failure::Failed("several changes are being rolled out: name one".to_owned())),
-        }
+    let change = match change {
+        Some(change) => change,
+        None => only_rolling(&call_as(admin.at(), &client::history()).await?.changes)?,
     };
     call_as(admin.at(), &client::halt_change(&HaltQuery { change: change.to_string() })).await
+}
+
+/// Returns the number of the change that is being rolled out. Fails unless there is exactly one.
+fn only_rolling(changes: &[HistoryChange]) -> Result<u64, Failure> {
+    let mut rolling = changes.iter().filter(|change| change.state == apply::ROLLING);
+    match (rolling.next(), rolling.next()) {
+        (Some(change), None) => Ok(change.index),
+        (None, _) => Err(Failure::Failed("no change is being rolled out".to_owned())),
+        _ => Err(Failure::Failed("several changes are being rolled out: name one".to_owned())),
+    }
 }
 
 fn show(tenant: Option<&TenantId>, admin: &AdminOptions) -> Result<(), Failure> {

@@ -33,26 +33,15 @@ pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
 }
 
 fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(), Failure> {
-    let fleet = directory.join(starter::FLEET);
-    let starters = starter::files();
-    let (mut files, source) = if fleet.exists() {
-        (Vec::new(), super::source(&fleet)?)
-    } else {
-        let documents: Vec<_> = starters.iter().filter(|(name, _)| *name != starter::NODE).cloned().collect();
-        let text = starters.iter().find(|(name, _)| *name == starter::FLEET).map_or("", |(_, text)| text);
-        let source = Source::new(shown(&fleet), text);
-        (documents, source)
-    };
-    check_region(&source, region)?;
-
+    let (mut files, fleet) = documents(directory)?;
+    check_region(&fleet, region)?;
     let name = format!("{node}.toml");
     if name == starter::FLEET {
         return Err(Failure::Failed(format!(
             "a node cannot be named `{node}`: {name} is the fleet document"
         )));
     }
-    let template = starters.iter().find(|(name, _)| *name == starter::NODE).map_or("", |(_, text)| text);
-    files.push((&name, configuration(template, node)));
+    files.push((&name, configuration(&starter_text(starter::NODE), node)));
     write_new(directory, &files)?;
     let certificates = directory.join("certificates");
     print_error(format_args!(
@@ -60,6 +49,23 @@ fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(
         shown(&certificates)
     ));
     Ok(())
+}
+
+/// Paths in a directory, each with its contents.
+type Files<'p> = Vec<(&'p str, String)>;
+
+/// Returns the starter documents if `directory` has no fleet document, and the fleet document that applies.
+fn documents<'p>(directory: &Path) -> Result<(Files<'p>, Source), Failure> {
+    let fleet = directory.join(starter::FLEET);
+    if fleet.exists() {
+        return Ok((Vec::new(), super::source(&fleet)?));
+    }
+    let documents = starter::files().into_iter().filter(|(name, _)| *name != starter::NODE).collect();
+    Ok((documents, Source::new(shown(&fleet), starter_text(starter::FLEET))))
+}
+
+fn starter_text(file: &str) -> String {
+    starter::files().into_iter().find(|(name, _)| *name == file).map(|(_, text)| text).unwrap_or_default()
 }
 
 /// Fails unless the fleet document is valid and defines the region.

@@ -1,32 +1,22 @@
-//! Compares a directory of documents with those that the fleet has published.
+//! The documents that the fleet has published, and the revisions that change them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use graticule_gossip_core::MeshName;
 use graticule_node_api::client;
-use graticule_node_api::history::{HistoryDocument, NewRevision, SignedDocument as Signed};
-use graticule_node_core::document::changes::{Change, Changed, Effect, changes};
+use graticule_node_api::history::{HistoryDocument, NewRevision};
 use graticule_node_core::document::{LoadedDocuments, Source, check_tenant, load_with_files, with_version};
-use graticule_node_core::history::{Contents, DocumentKind, DocumentPath};
+use graticule_node_core::history::{DocumentKind, DocumentPath};
 use graticule_node_core::policy::TenantId;
-use serde::Serialize;
 
+use super::Failure;
 use super::client::{Caller, call_as};
+use super::local_documents::LocalDocuments;
 use super::output::print_error;
-use super::{Failure, shown};
-use crate::documents::Documents;
+use super::signing::Signer;
 use crate::history::signing_key::SigningKey;
-use crate::world::World;
-
-/// The valid documents of a directory, and the files that they refer to.
-#[derive(Debug)]
-pub(super) struct LocalDocuments {
-    pub(super) loaded: LoadedDocuments,
-    texts: BTreeMap<DocumentPath, String>,
-}
 
 /// The documents that the fleet has published.
 #[derive(Debug)]
@@ -43,100 +33,6 @@ pub(super) struct Difference {
     path: DocumentPath,
     /// The new text; `None` if the document is to be removed.
     text: Option<String>,
-}
-
-/// What would change if a directory of documents were published.
-#[derive(Debug, Serialize)]
-pub(super) struct Plan {
-    /// The number of documents that differ.
-    pub(super) documents: usize,
-    /// Whether the new documents permit something that the published ones do not.
-    pub(super) widens: bool,
-    /// The differences by meaning.
-    pub(super) changes: Vec<PlannedChange>,
-}
-
-/// A difference by meaning.
-#[derive(Debug, Serialize)]
-pub(super) struct PlannedChange {
-    /// `fleet`, or the id of a tenant.
-    subject: String,
-    text: String,
-    /// `widens`, `narrows` or `neutral`.
-    effect: &'static str,
-}
-
-impl LocalDocuments {
-    /// Reads and checks a directory. Prints errors and warnings.
-    pub(super) fn read(directory: &Path) -> Result<Self, Failure> {
-        let World { disk, .. } = World::system();
-        let documents = Documents::new(directory.to_owned(), disk);
-        let loaded = documents.load().map_err(|found| {
-            found.iter().for_each(print_error);
-            Failure::Found
-        })?;
-        loaded.warnings.iter().for_each(print_error);
-        let mut texts = BTreeMap::from([(DocumentPath::fleet(), text_of(&documents.fleet())?)]);
-        for tenant in &loaded.documents.tenants {
-            texts.insert(DocumentPath::tenant(tenant.id()), text_of(Path::new(tenant.file()))?);
-            for file in tenant.authority_files() {
-                let path = file.path.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
-                texts.insert(path, file_text(&directory.join(&*file.path))?);
-            }
-            for file in tenant.gate_files() {
-                let path = file.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
-                texts.insert(path, text_of(&directory.join(&**file))?);
-            }
-        }
-        Ok(Self { loaded, texts })
-    }
-
-    /// Returns the documents, signed in their current versions, with which a history can begin.
-    pub(super) fn signed(&self, key: &SigningKey) -> Result<Vec<Signed>, Failure> {
-        let mesh = &self.loaded.policy.fleet.mesh;
-        let versions = self.loaded.documents.tenants.iter();
-        let versions: BTreeMap<_, _> =
-            versions.map(|tenant| (DocumentPath::tenant(tenant.id()), tenant.version().0)).collect();
-        let version = |path: &DocumentPath| match path.kind() {
-            DocumentKind::Fleet => self.loaded.policy.fleet.version.0,
-            _ => versions.get(path).copied().unwrap_or(1),
-        };
-        let sign =
-            |(path, text): (&DocumentPath, &String)| sign(key, mesh, path, (version(path), Some(text)));
-        self.texts.iter().map(sign).collect()
-    }
-}
-
-/// Returns the text of a document in UTF-8.
-fn text_of(path: &Path) -> Result<String, Failure> {
-    let source = super::source(path)?;
-    // Only the encoding changes: the version stays what it is until the document is published.
-    source.decoded().ok_or_else(|| Failure::Failed(format!("{} is not text", shown(path))))
-}
-
-fn file_text(path: &Path) -> Result<String, Failure> {
-    let text = std::fs::read_to_string(path);
-    text.map_err(|error| {
-        Failure::with_cause(format!("{} cannot be published, which needs PEM files", shown(path)), error)
-    })
-}
-
-/// Signs one version of a document.
-pub(super) fn sign(
-    key: &SigningKey,
-    mesh: &MeshName,
-    path: &DocumentPath,
-    (version, text): (u64, Option<&String>),
-) -> Result<Signed, Failure> {
-    let contents = text.map(|text| Contents(text.clone().into()));
-    let signed = key.sign(mesh, path.clone(), version, contents).map_err(Failure::Failed)?;
-    Ok(Signed {
-        path: path.to_string(),
-        version,
-        text: text.cloned(),
-        key: signed.key.to_string(),
-        signature: signed.signature.to_string(),
-    })
 }
 
 impl PublishedDocuments {
@@ -192,21 +88,22 @@ impl PublishedDocuments {
         let in_force =
             self.by_path.iter().filter(|(_, document)| document.text.is_some()).map(|(path, _)| path);
         let paths: BTreeSet<_> = local.texts.keys().chain(in_force).collect();
-        let differs = |path: &&DocumentPath| {
-            let old = self
-                .by_path
-                .get(*path)
-                .and_then(|document| Some((document.version, document.text.as_ref()?)));
-            match (old, local.texts.get(*path)) {
-                // The nodes have different versions, so it has to be published again.
-                _ if self.is_halted(path) => true,
-                (Some((version, old)), Some(new)) => in_version(path, new, version).as_ref() != Some(old),
-                (old, new) => old.is_some() || new.is_some(),
-            }
-        };
-        let difference =
-            |path: &DocumentPath| Difference { path: path.clone(), text: local.texts.get(path).cloned() };
-        paths.into_iter().filter(differs).map(difference).collect()
+        let differing = paths.into_iter().filter(|path| self.differs(path, local.texts.get(*path)));
+        differing
+            .map(|path| Difference { path: path.clone(), text: local.texts.get(path).cloned() })
+            .collect()
+    }
+
+    /// Returns whether the document at `path` has to be published to get the text `new`.
+    fn differs(&self, path: &DocumentPath, new: Option<&String>) -> bool {
+        let old =
+            self.by_path.get(path).and_then(|document| Some((document.version, document.text.as_ref()?)));
+        match (old, new) {
+            // The nodes have different versions, so it has to be published again.
+            _ if self.is_halted(path) => true,
+            (Some((version, old)), Some(new)) => in_version(path, new, version).as_ref() != Some(old),
+            (old, new) => old.is_some() || new.is_some(),
+        }
     }
 
     /// Returns documents that are in force but signed with another key, without those that change anyway.
@@ -258,8 +155,18 @@ impl PublishedDocuments {
         Ok(texts.into_iter().map(|(path, text)| Difference { path, text }).collect())
     }
 
+    /// Returns the signed revisions that publish `differences`.
+    pub(super) fn revisions(
+        &self,
+        key: &SigningKey,
+        differences: &[Difference],
+    ) -> Result<Vec<NewRevision>, Failure> {
+        let signer = Signer { key, mesh: &self.mesh };
+        differences.iter().map(|difference| self.revision(&signer, difference)).collect()
+    }
+
     /// Signs the next version of a document, and the one after it with the current text.
-    pub(super) fn revision(&self, key: &SigningKey, difference: &Difference) -> Result<NewRevision, Failure> {
+    fn revision(&self, signer: &Signer<'_>, difference: &Difference) -> Result<NewRevision, Failure> {
         let Difference { path, text } = difference;
         let known = self.by_path.get(path);
         let next = known.map_or(0, |known| known.latest) + 1;
@@ -268,8 +175,8 @@ impl PublishedDocuments {
         let (new, old) = (in_version(text.as_ref(), next), known.and_then(|known| known.text.as_ref()));
         let old = in_version(old, next + 1);
         Ok(NewRevision {
-            document: sign(key, &self.mesh, path, (next, new.as_ref()))?,
-            fallback: sign(key, &self.mesh, path, (next + 1, old.as_ref()))?,
+            document: signer.sign(path, next, new)?,
+            fallback: signer.sign(path, next + 1, old)?,
         })
     }
 }
@@ -281,81 +188,6 @@ fn in_version(path: &DocumentPath, text: &str, version: u64) -> Option<String> {
     }
     with_version(&Source::new(path.as_str(), text), version).ok()
 }
-
-impl Plan {
-    /// Compares two sets of documents, of which this many differ in their text.
-    pub(super) fn of(before: &LoadedDocuments, after: &LoadedDocuments, documents: usize) -> Self {
-        let changes = changes(before, after);
-        let widens = changes.iter().any(|change| change.effect == Effect::Widens);
-        Self { documents, widens, changes: changes.into_iter().map(PlannedChange::of).collect() }
-    }
-
-    /// Returns the changes as lines of text.
-    pub(super) fn text(&self) -> String {
-        let line = |change: &PlannedChange| {
-            let subject =
-                if change.subject == FLEET { FLEET.to_owned() } else { format!("tenant {}", change.subject) };
-            format!("{subject}: {}", change.text)
-        };
-        let mut lines: Vec<_> = self.changes.iter().map(line).collect();
-        let documents = self.documents;
-        lines.push(match (documents, lines.is_empty()) {
-            (0, _) => "nothing changes: the fleet has these documents".to_owned(),
-            (_, true) => format!("documents that differ only in comments and layout, or on the nodes of a halted change: {documents}"),
-            (1, false) => "1 document changes".to_owned(),
-            (_, false) => format!("{documents} documents change"),
-        });
-        lines.join("\n")
-    }
-}
-
-impl PlannedChange {
-    fn of(change: Change) -> Self {
-        let subject = match change.subject {
-            Changed::Fleet => FLEET.to_owned(),
-            Changed::Tenant(id) => id.to_string(),
-        };
-        let effect = match change.effect {
-            Effect::Widens => "widens",
-            Effect::Narrows => "narrows",
-            Effect::Neutral => "neutral",
-        };
-        Self { subject, text: change.text, effect }
-    }
-}
-
-/// The options of commands that publish documents.
-#[derive(Debug, clap::Args)]
-pub(super) struct PublishOptions {
-    #[command(flatten)]
-    key: KeyOption,
-    /// Why the documents change, for the record
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    pub(super) note: String,
-}
-
-/// The option for a signer's private key.
-#[derive(Debug, clap::Args)]
-pub(super) struct KeyOption {
-    /// The private key of the signer
-    #[arg(long, env = "GRATICULE_KEY", value_name = "FILE")]
-    key: PathBuf,
-}
-
-impl PublishOptions {
-    pub(super) fn key(&self) -> Result<SigningKey, Failure> {
-        self.key.read()
-    }
-}
-
-impl KeyOption {
-    /// Reads the key.
-    pub(super) fn read(&self) -> Result<SigningKey, Failure> {
-        SigningKey::read(&self.key).map_err(Failure::Failed)
-    }
-}
-
-const FLEET: &str = "fleet";
 
 #[cfg(test)]
 mod tests {

@@ -61,7 +61,15 @@ async fn run_node(options: NodeOptions, sockets: InheritedSockets) -> Result<(),
         telemetry::start(&config).map_err(|error| Failure::with_cause("cannot set up logging", error))?;
     descriptors::raise(&config);
     let settings = ConfigWatcher::new(settings, config.clone(), log);
-    serve(config, sockets, settings, signals, options.until_input_closes).await
+    let supervisor = Supervisor::from_environment().map_err(|error| {
+        Failure::with_cause("cannot use NOTIFY_SOCKET; unset it if there is no supervisor", error)
+    })?;
+    let mut daemon =
+        Daemon { config, settings, signals, supervisor, until_input_closes: options.until_input_closes };
+    if let Some(node) = daemon.start(sockets).await? {
+        daemon.serve(node).await;
+    }
+    Ok(())
 }
 
 /// Fails if the node would not accept connections from one of the sockets: its clients would wait forever.
@@ -89,37 +97,43 @@ fn overrides(flags: &[String]) -> Result<Vec<(String, String)>, Failure> {
     Ok(overrides)
 }
 
-async fn serve(
+/// The process around a node: its configuration, and what can stop it.
+struct Daemon {
     config: NodeConfig,
-    sockets: InheritedSockets,
-    mut settings: ConfigWatcher,
-    mut signals: Signals,
+    settings: ConfigWatcher,
+    signals: Signals,
+    supervisor: Supervisor,
     until_input_closes: bool,
-) -> Result<(), Failure> {
-    let supervisor = Supervisor::from_environment().map_err(|error| {
-        Failure::with_cause("cannot use NOTIFY_SOCKET; unset it if there is no supervisor", error)
-    })?;
-    let node = tokio::select! {
-        started = Node::start_with(config.clone(), sockets) => {
-            started.map_err(|error| cannot_start(&error, &config))?
+}
+
+impl Daemon {
+    /// Starts the node. Returns `None` if a signal comes first.
+    async fn start(&mut self, sockets: InheritedSockets) -> Result<Option<Node>, Failure> {
+        tokio::select! {
+            started = Node::start_with(self.config.clone(), sockets) => {
+                started.map(Some).map_err(|error| cannot_start(&error, &self.config))
+            }
+            // A node without documents may wait for them for a long time.
+            () = self.signals.stop() => {
+                tracing::info!("stopped before it had started");
+                Ok(None)
+            }
         }
-        // A node without documents may wait for them for a long time.
-        () = signals.stop() => {
-            tracing::info!("stopped before it had started");
-            return Ok(());
-        }
-    };
-    let addresses = node.addresses();
-    tracing::info!(node = %config.name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, "started");
-    let shutdown_reason = tokio::select! {
-        shutdown_reason = node.left() => shutdown_reason,
-        () = signals.handle(&node, &supervisor, &mut settings) => ShutdownReason::Stopped,
-        () = supervise::run(&node, &supervisor) => ShutdownReason::Stopped,
-        () = input_closed(), if until_input_closes => ShutdownReason::Stopped,
-    };
-    tracing::info!(node = %config.name, "stopping");
-    node.stop(shutdown_reason).await;
-    Ok(())
+    }
+
+    /// Runs the node until it has left or is told to stop, and stops it.
+    async fn serve(&mut self, node: Node) {
+        let (name, addresses) = (&self.config.name, node.addresses());
+        tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, "started");
+        let shutdown_reason = tokio::select! {
+            shutdown_reason = node.left() => shutdown_reason,
+            () = self.signals.handle(&node, &self.supervisor, &mut self.settings) => ShutdownReason::Stopped,
+            () = supervise::run(&node, &self.supervisor) => ShutdownReason::Stopped,
+            () = input_closed(), if self.until_input_closes => ShutdownReason::Stopped,
+        };
+        tracing::info!(node = %name, "stopping");
+        node.stop(shutdown_reason).await;
+    }
 }
 
 /// Describes why the node cannot start, with the location of the cause in its configuration.

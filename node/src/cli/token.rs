@@ -29,17 +29,21 @@ enum Role {
 /// Writes the table for node.toml to standard output, and the token itself, which is stored nowhere, to
 /// standard error.
 pub(super) fn run(options: &TokenOptions) -> Result<(), Failure> {
-    let Secret { text: token, sha256: hash } = Secret::generate::<TOKEN_BYTES>("graticule_")?;
-    let role = match options.role {
-        Role::Viewer => "viewer",
-        Role::Operator => "operator",
-    };
+    let Secret { text: token, sha256 } = Secret::generate::<TOKEN_BYTES>("graticule_")?;
     output::print_error(format_args!("the token, which is shown only once: {token}"));
-    output::print(format_args!(
-        "[[admin.tokens]]\nname = {:?}\nrole = \"{role}\"\nsha256 = \"{hash}\"",
-        options.name
-    ));
+    output::print(options.entry(&sha256));
     Ok(())
+}
+
+impl TokenOptions {
+    /// Returns the table for node.toml.
+    fn entry(&self, sha256: &str) -> String {
+        let role = match self.role {
+            Role::Viewer => "viewer",
+            Role::Operator => "operator",
+        };
+        format!("[[admin.tokens]]\nname = {:?}\nrole = \"{role}\"\nsha256 = \"{sha256}\"", self.name)
+    }
 }
 
 /// A random secret, with its digest in hexadecimal digits.

@@ -67,30 +67,42 @@ pub(super) fn run(options: UsageOptions) -> Result<(), Failure> {
     }
 }
 
-async fn show(mut query: UsageQuery, options: &NodesOptions) -> Result<(), Failure> {
+async fn show(query: UsageQuery, options: &NodesOptions) -> Result<(), Failure> {
     let (nodes, mut failures) = options.connect().await;
     // Totals without one of the nodes would look complete.
     failures.pop().map_or(Ok(()), Err)?;
-    let mut parts = Vec::new();
-    for caller in nodes.values() {
-        let part = call_as(*caller, &client::usage(&query)).await?;
-        // The clocks of the nodes may disagree about the current month.
-        query.month = Some(part.month.clone());
-        parts.push(part);
-    }
-    let report = Report { nodes: nodes.keys().map(String::as_str).collect(), usage: sum(parts) };
+    let report = Report::collect(&nodes, query).await?;
     if report.usage.truncated {
         print_error("warning: a node has more totals than it can report; select a tenant with --tenant");
     }
     if options.json {
         return print_json(&report);
     }
-    let UsageTotals { month, totals, unexported, .. } = &report.usage;
-    print(format_args!("usage in {month} (UTC) at {}\n", report.nodes.join(", ")));
-    let rows: Vec<_> = totals.iter().map(row).collect();
-    print(table(&["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"], &rows));
-    print(format_args!("\nrecords that wait for `graticule usage export`: {unexported}"));
+    print(report.text());
     Ok(())
+}
+
+impl<'a> Report<'a> {
+    async fn collect(nodes: &'a Nodes<'_>, mut query: UsageQuery) -> Result<Self, Failure> {
+        let mut parts = Vec::new();
+        for caller in nodes.values() {
+            let part = call_as(*caller, &client::usage(&query)).await?;
+            // The clocks of the nodes may disagree about the current month.
+            query.month = Some(part.month.clone());
+            parts.push(part);
+        }
+        Ok(Self { nodes: nodes.keys().map(String::as_str).collect(), usage: sum(parts) })
+    }
+
+    fn text(&self) -> String {
+        let UsageTotals { month, totals, unexported, .. } = &self.usage;
+        let rows: Vec<_> = totals.iter().map(row).collect();
+        format!(
+            "usage in {month} (UTC) at {}\n\n{}\n\nrecords that wait for `graticule usage export`: {unexported}",
+            self.nodes.join(", "),
+            table(&["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"], &rows)
+        )
+    }
 }
 
 impl NodesOptions {
@@ -110,15 +122,18 @@ impl NodesOptions {
                 Err(failure) => failures.push(failure),
             }
         }
-        let missing: Vec<_> = known.into_iter().filter(|name| !nodes.contains_key(name)).collect();
-        if !missing.is_empty() {
-            let missing = missing.join(", ");
-            print_error(format_args!(
-                "warning: each node has its own records; --admin does not include {missing}"
-            ));
-        }
+        missing_warning(&known, &nodes).iter().for_each(print_error);
         (nodes, failures)
     }
+}
+
+/// Returns a warning if some of the `known` nodes are not among those that are called.
+fn missing_warning(known: &BTreeSet<String>, called: &Nodes<'_>) -> Option<String> {
+    let missing: Vec<_> =
+        known.iter().filter(|name| !called.contains_key(*name)).map(String::as_str).collect();
+    (!missing.is_empty()).then(|| {
+        format!("warning: each node has its own records; --admin does not include {}", missing.join(", "))
+    })
 }
 
 /// Adds up the totals of several nodes, in the order of tenants and consumers.

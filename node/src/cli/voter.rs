@@ -5,10 +5,10 @@ use std::time::Duration;
 use clap::Subcommand;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::client;
-use graticule_node_api::history::VoterQuery;
+use graticule_node_api::history::{History, VoterQuery};
 use tokio::time::Instant;
 
-use super::client::{block_on, call_as};
+use super::client::{Caller, block_on, call_as};
 use super::output::{print, print_error, print_json};
 use super::{AdminOptions, Failure};
 
@@ -54,31 +54,43 @@ pub(super) fn run(options: VoterOptions) -> Result<(), Failure> {
 
 /// Prints the voters once the called node has applied the entry at `index`.
 fn list(admin: &AdminOptions, index: u64) -> Result<(), Failure> {
-    let history = block_on(async {
-        let begun = Instant::now();
-        loop {
-            let history = call_as(admin.at(), &client::history()).await?;
-            if history.index >= index || begun.elapsed() >= APPLY_TIME_MAX {
-                return Ok::<_, Failure>(history);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    })??;
+    let history = block_on(history_at(admin.at(), index))??;
     if admin.json {
         return print_json(&history.voters);
     }
-    if history.voters.is_empty() {
-        print("the fleet has no history; begin one with `graticule history found DIR`");
-    }
-    if history.voters.len().is_multiple_of(2) && !history.voters.is_empty() {
-        print_error("an even number of voters tolerates no more losses than one voter less: use 1, 3 or 5");
-    }
-    for voter in &history.voters {
-        let is_leader = history.leader.as_ref() == Some(voter);
-        print(format_args!("{voter}{}", if is_leader { " (leader)" } else { "" }));
-    }
+    parity_warning(history.voters.len()).iter().for_each(print_error);
+    print(voters(&history));
     super::status::voter_warning(&history).filter(|_| history.index > 0).iter().for_each(print_error);
     Ok(())
+}
+
+/// Returns the history once it has the entry at `index`, or as it is after [`APPLY_TIME_MAX`].
+async fn history_at(admin: Caller<'_>, index: u64) -> Result<History, Failure> {
+    let begun = Instant::now();
+    loop {
+        let history = call_as(admin, &client::history()).await?;
+        if history.index >= index || begun.elapsed() >= APPLY_TIME_MAX {
+            return Ok(history);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns a line for each voter.
+fn voters(history: &History) -> String {
+    if history.voters.is_empty() {
+        return "the fleet has no history; begin one with `graticule history found DIR`".to_owned();
+    }
+    let line = |voter: &String| {
+        let is_leader = history.leader.as_ref() == Some(voter);
+        format!("{voter}{}", if is_leader { " (leader)" } else { "" })
+    };
+    history.voters.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+fn parity_warning(voters: usize) -> Option<&'static str> {
+    (voters > 0 && voters.is_multiple_of(2))
+        .then_some("an even number of voters tolerates no more losses than one voter less: use 1, 3 or 5")
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

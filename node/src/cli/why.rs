@@ -62,19 +62,38 @@ fn claim(written: &str) -> Result<(String, Value), &'static str> {
 
 /// Describes a decision in sentences and a table.
 pub(crate) fn explain(why: &Why) -> String {
-    let outcome = match (&why.region, &why.reason) {
+    let Why { tenant, path, edge, edge_region, .. } = why;
+    let record = if why.record_here { "may" } else { "may not" };
+    format!(
+        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request\n\n{}{}{}",
+        outcome(why),
+        country(why),
+        stages(why),
+        candidates(why),
+        budgets(why)
+    )
+}
+
+fn outcome(why: &Why) -> String {
+    match (&why.region, &why.reason) {
         (Some(region), _) if *region == why.edge_region => format!("served here, in {region}"),
         (Some(region), _) => format!("relayed to {region}"),
         (None, Some(reason)) => format!("refused: {reason} (status {})", why.status.unwrap_or_default()),
         (None, None) if why.decision == "respond" => "answered by the edge".to_owned(),
         (None, None) => "refused".to_owned(),
-    };
-    let country = match why.client_country.as_str() {
+    }
+}
+
+fn country(why: &Why) -> String {
+    match why.client_country.as_str() {
         "not-asked" => "no rule asks for the client's country".to_owned(),
         "unknown" => "the client's country is unknown".to_owned(),
         country => format!("the client is in {country}"),
-    };
-    let record = if why.record_here { "may" } else { "may not" };
+    }
+}
+
+/// Returns the table of regions, with tiers counted from 1.
+fn candidates(why: &Why) -> String {
     let row = |candidate: &graticule_node_api::Candidate| {
         vec![
             candidate.region.to_string(),
@@ -83,26 +102,19 @@ pub(crate) fn explain(why: &Why) -> String {
             candidate.verdict.clone(),
         ]
     };
-    let rows: Vec<_> = why.candidates.iter().map(row).collect();
-    let budgets = if why.budgets.is_empty() {
-        String::new()
-    } else {
-        let warning = why.budgets.iter().find_map(|budget| Some(format!("\nwarning: {}", budget.warning()?)));
-        format!(
-            "\n\nbudgets at this edge, which may reject the request:\n{}{}",
-            budget::totals(&why.budgets),
-            warning.unwrap_or_default()
-        )
-    };
+    table(&["REGION", "TIER", "COST MS", "VERDICT"], &why.candidates.iter().map(row).collect::<Vec<_>>())
+}
+
+/// Returns the table of budgets after an empty line, with their first warning; nothing if there are none.
+fn budgets(why: &Why) -> String {
+    if why.budgets.is_empty() {
+        return String::new();
+    }
+    let warning = why.budgets.iter().find_map(|budget| Some(format!("\nwarning: {}", budget.warning()?)));
     format!(
-        "{} {} at {} ({}): {outcome}\n{country}; {} {record} record the request\n\n{}{}{budgets}",
-        why.tenant,
-        why.path,
-        why.edge,
-        why.edge_region,
-        why.edge,
-        stages(why),
-        table(&["REGION", "TIER", "COST MS", "VERDICT"], &rows)
+        "\n\nbudgets at this edge, which may reject the request:\n{}{}",
+        budget::totals(&why.budgets),
+        warning.unwrap_or_default()
     )
 }
 

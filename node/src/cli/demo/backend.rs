@@ -85,11 +85,8 @@ async fn answer(
     backend: SocketAddr,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
-    let (parts, mut body) = request.into_parts();
-    let mut body_bytes = 0;
-    while let Some(Ok(frame)) = body.frame().await {
-        body_bytes += frame.data_ref().map_or(0, Bytes::len);
-    }
+    let (parts, body) = request.into_parts();
+    let body_bytes = length(body).await;
     let echo = Echo {
         region,
         backend,
@@ -103,6 +100,15 @@ async fn answer(
     let mut response = Response::new(Full::new(Bytes::from(json)));
     response.headers_mut().insert(header::CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
     Ok(response)
+}
+
+/// Reads a body until it ends or fails, and returns the number of its bytes.
+async fn length(mut body: Incoming) -> usize {
+    let mut bytes = 0;
+    while let Some(Ok(frame)) = body.frame().await {
+        bytes += frame.data_ref().map_or(0, Bytes::len);
+    }
+    bytes
 }
 
 /// Returns all values of a header, joined by commas.

@@ -15,7 +15,7 @@ use super::super::output::print_error;
 pub(super) async fn until_left(admin: Caller<'_>, nodes: Vec<NodeName>) -> Result<(), Failure> {
     let own = call_as(admin, &client::health()).await.ok().map(|health| health.node);
     let is_leaving = own.as_ref().is_none_or(|own| nodes.contains(own));
-    let (mut watch, mut said) = (DrainProgress::default(), String::new());
+    let mut watch = DrainProgress::default();
     loop {
         match call_as(admin, &client::nodes()).await {
             Ok(known) => {
@@ -23,11 +23,7 @@ pub(super) async fn until_left(admin: Caller<'_>, nodes: Vec<NodeName>) -> Resul
                 if there.is_empty() {
                     return Ok(());
                 }
-                let waiting = format!("waiting for {}", there.join(", "));
-                if waiting != said {
-                    print_error(&waiting);
-                    said = waiting;
-                }
+                watch.news(&there).iter().for_each(print_error);
             }
             // The node that responds may be one of them. It has left when nothing listens at its
             // address.
@@ -55,6 +51,8 @@ struct DrainProgress {
     looks: u32,
     /// Calls that have failed since the last successful one.
     failures: u32,
+    /// The last message about the nodes that are left.
+    said: String,
 }
 
 impl DrainProgress {
@@ -71,6 +69,12 @@ impl DrainProgress {
             there.push(node.name.as_str());
         }
         Ok(there)
+    }
+
+    /// Returns a message about the nodes that are left, unless it repeats the last one.
+    fn news(&mut self, there: &[&str]) -> Option<&str> {
+        let before = std::mem::replace(&mut self.said, format!("waiting for {}", there.join(", ")));
+        (before != self.said).then_some(&self.said)
     }
 
     /// Counts a failed call. Fails after [`FAILURES_MAX`] in succession.

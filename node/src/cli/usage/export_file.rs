@@ -39,31 +39,27 @@ impl ExportFile {
     /// with other contents is refused and not changed. Must be called before the first append.
     pub(super) fn scan(&mut self, mut found: impl FnMut(&str)) -> Result<(), Failure> {
         let length = self.file.length().map_err(|error| self.failed(&error))?;
-        let (mut rest, mut position, mut number) = (Vec::new(), 0, 1);
-        while position < length {
-            let (kept, more) = (rest.len(), (length - position).min(READ_BYTES as u64));
-            rest.resize(kept + more as usize, 0);
-            self.file.read_exact_at(&mut rest[kept..], position).map_err(|error| self.failed(&error))?;
-            position += more;
-            let complete = rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
-            for line in rest[..complete].split_inclusive(|byte| *byte == b'\n') {
-                found(id(line).map_err(|error| self.invalid(number, error.column()))?);
-                number += 1;
-            }
-            rest.drain(..complete);
-            if rest.len() > LINE_BYTES_MAX && !is_cut_off(&rest) || rest.len() > READ_BYTES {
-                return Err(self.invalid(number, 1));
-            }
+        let mut rest = Unscanned { text: Vec::new(), line: 1 };
+        for position in (0..length).step_by(READ_BYTES) {
+            let kept = rest.text.len();
+            rest.text.resize(kept + (length - position).min(READ_BYTES as u64) as usize, 0);
+            self.file.read_exact_at(&mut rest.text[kept..], position).map_err(|error| self.failed(&error))?;
+            rest.scan_lines(&mut found).map_err(|column| self.invalid(rest.line, column))?;
         }
-        let repaired = match id(&rest) {
-            _ if rest.is_empty() => Ok(()),
+        self.repair_end(&rest, length, found)
+    }
+
+    /// Ends or removes a last line without a line end. `length` is that of the file.
+    fn repair_end(&mut self, rest: &Unscanned, length: u64, found: impl FnOnce(&str)) -> Result<(), Failure> {
+        let repaired = match id(&rest.text) {
+            _ if rest.text.is_empty() => Ok(()),
             // It may be acknowledged already, if an editor has removed the last line end.
             Ok(id) => {
                 found(id);
                 self.file.write_all_at(b"\n", length)
             }
-            Err(_) if is_cut_off(&rest) => self.file.set_length(length - rest.len() as u64),
-            Err(error) => return Err(self.invalid(number, error.column())),
+            Err(_) if is_cut_off(&rest.text) => self.file.set_length(length - rest.text.len() as u64),
+            Err(error) => return Err(self.invalid(rest.line, error.column())),
         };
         repaired.map_err(|error| self.failed(&error))
     }
@@ -97,6 +93,27 @@ impl ExportFile {
         let place = format!("{}:{line}:{}", self.name, column.max(1));
         let advice = "remove the line if it is damaged, or export to a file that contains only records";
         Failure::Failed(format!("{place}: expected a usage record; {advice}"))
+    }
+}
+
+/// The bytes that have been read and not yet scanned.
+struct Unscanned {
+    text: Vec<u8>,
+    /// The number of the line that comes next, counted from 1.
+    line: u64,
+}
+
+impl Unscanned {
+    /// Consumes all complete lines, and calls `found` with their ids. The error is a column in `self.line`.
+    fn scan_lines(&mut self, mut found: impl FnMut(&str)) -> Result<(), usize> {
+        let complete = self.text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+        for line in self.text[..complete].split_inclusive(|byte| *byte == b'\n') {
+            found(id(line).map_err(|error| error.column())?);
+            self.line += 1;
+        }
+        self.text.drain(..complete);
+        let is_too_long = self.text.len() > LINE_BYTES_MAX && !is_cut_off(&self.text);
+        if is_too_long || self.text.len() > READ_BYTES { Err(1) } else { Ok(()) }
     }
 }
 

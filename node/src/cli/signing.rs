@@ -1,0 +1,62 @@
+//! Signs documents, with the key that the options of a command name.
+
+use std::path::PathBuf;
+
+use graticule_gossip_core::MeshName;
+use graticule_node_api::history::SignedDocument;
+use graticule_node_core::history::{Contents, DocumentPath};
+
+use super::Failure;
+use crate::history::signing_key::SigningKey;
+
+/// The options of commands that publish documents.
+#[derive(Debug, clap::Args)]
+pub(super) struct PublishOptions {
+    #[command(flatten)]
+    key: KeyOption,
+    /// Why the documents change, for the record
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    pub(super) note: String,
+}
+
+/// The option for a signer's private key.
+#[derive(Debug, clap::Args)]
+pub(super) struct KeyOption {
+    /// The private key of the signer
+    #[arg(long, env = "GRATICULE_KEY", value_name = "FILE")]
+    key: PathBuf,
+}
+
+impl PublishOptions {
+    pub(super) fn key(&self) -> Result<SigningKey, Failure> {
+        self.key.read()
+    }
+}
+
+impl KeyOption {
+    /// Reads the key.
+    pub(super) fn read(&self) -> Result<SigningKey, Failure> {
+        SigningKey::read(&self.key).map_err(Failure::Failed)
+    }
+}
+
+/// Signs the documents of one mesh.
+pub(super) struct Signer<'a> {
+    pub(super) key: &'a SigningKey,
+    pub(super) mesh: &'a MeshName,
+}
+
+impl Signer<'_> {
+    /// Signs one version of a document. A version without text removes the document.
+    pub(super) fn sign(
+        &self,
+        path: &DocumentPath,
+        version: u64,
+        text: Option<String>,
+    ) -> Result<SignedDocument, Failure> {
+        let contents = text.clone().map(|text| Contents(text.into()));
+        let signed = self.key.sign(self.mesh, path.clone(), version, contents).map_err(Failure::Failed)?;
+        let (key, signature) = (signed.key.to_string(), signed.signature.to_string());
+        Ok(SignedDocument { path: path.to_string(), version, text, key, signature })
+    }
+}
