@@ -97,23 +97,26 @@ impl Documents {
         previous: &document::Documents,
         cache: &mut DocumentCache,
     ) -> ReloadedDocuments {
-        match tenants {
-            Ok(tenants) => {
-                let tenants: Vec<_> = tenants.iter().map(|path| self.source(path)).collect();
-                let fleet = self.source(&self.fleet());
-                cache.set_file_reader(self.file_reader());
-                let mut reloaded = document::load_or_keep_previous(Some(previous), &fleet, &tenants, cache);
-                // Without this warning, a document that was renamed by mistake would disappear silently.
-                let files = self.disk.list(&self.tenants()).unwrap_or_default();
-                reloaded.diagnostics.extend(document::misnamed(&files));
-                reloaded
-            }
-            Err(fault) => ReloadedDocuments {
-                loaded: None,
-                kept: previous.tenants.iter().map(|tenant| tenant.id().clone()).collect(),
-                absent: Vec::new(),
-                diagnostics: vec![self.listing_error(fault)],
-            },
+        let tenants: Vec<_> = match tenants {
+            Ok(tenants) => tenants.iter().map(|path| self.source(path)).collect(),
+            Err(fault) => return self.keep_all(previous, fault),
+        };
+        let fleet = self.source(&self.fleet());
+        cache.set_file_reader(self.file_reader());
+        let mut reloaded = document::load_or_keep_previous(Some(previous), &fleet, &tenants, cache);
+        // Without this warning, a document that was renamed by mistake would disappear silently.
+        let files = self.disk.list(&self.tenants()).unwrap_or_default();
+        reloaded.diagnostics.extend(document::misnamed(&files));
+        reloaded
+    }
+
+    /// Returns the result of a reload if the tenant documents cannot be listed.
+    fn keep_all(&self, previous: &document::Documents, fault: &str) -> ReloadedDocuments {
+        ReloadedDocuments {
+            loaded: None,
+            kept: previous.tenants.iter().map(|tenant| tenant.id().clone()).collect(),
+            absent: Vec::new(),
+            diagnostics: vec![self.listing_error(fault)],
         }
     }
 

@@ -1,26 +1,22 @@
 //! Assembles a node from its parts, and starts and stops it.
 
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use graticule_gossip::{Codec, GossipError, LoopbackCodec};
+use graticule_gossip::{Codec, LoopbackCodec};
 use graticule_gossip_core::View;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Diagnostic;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use crate::identity::IdentityError;
 use crate::node_state::{DrainControl, NodeState, Phase};
 use crate::task::Task;
 pub use crate::task::Threads;
 use crate::telemetry::AccessLog;
-use crate::tunnel::{EndpointError, EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
+use crate::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 use crate::usage::UsageLog;
 use crate::world::{InheritedSockets, World};
 
@@ -36,6 +32,8 @@ mod shutdown;
 mod start;
 mod warnings;
 mod worker;
+
+pub use fault::StartError;
 
 /// The encoding of gossip messages between nodes.
 pub enum GossipCodec {
@@ -68,7 +66,10 @@ pub struct Node {
 #[derive(Debug)]
 enum Worker {
     Thread(Option<JoinHandle<()>>),
-    Here(#[expect(dead_code, reason = "held to keep it running")] Task),
+    /// A worker on this thread, which runs until its task is dropped.
+    Here {
+        _task: Task,
+    },
 }
 
 /// The listen addresses of a node.
@@ -82,63 +83,6 @@ pub struct Addresses {
     pub mesh: SocketAddr,
     /// The listener of the admin API.
     pub admin: SocketAddr,
-}
-
-/// An error that prevents the start of a node. The message contains advice for the operator.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub enum StartError {
-    /// The documents are invalid.
-    #[error(fmt = write_diagnostics)]
-    Documents(Vec<Diagnostic>),
-    /// The certificate's region is not in the fleet document.
-    Region(String),
-    /// The certificate and the configuration name different nodes.
-    Name(String),
-    /// The certificates cannot be used.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// A TCP listener cannot be bound.
-    #[error(fmt = write_listen_error)]
-    Listen(SocketAddr, io::Error),
-    /// A QUIC endpoint cannot be bound.
-    #[error(transparent)]
-    Endpoint(#[from] EndpointError),
-    /// The certificates for clients cannot be used.
-    Certificates(String),
-    /// The certificates of the admin API cannot be used.
-    AdminCertificates(String),
-    /// A geo database cannot be used.
-    Geo(String),
-    /// The access log cannot be opened.
-    #[error(
-        "cannot write the access log at {path}: {1}; set `access_log.path` to a file in an existing directory, or \
-         to `-` for standard output", path = .0.display()
-    )]
-    AccessLog(PathBuf, io::Error),
-    /// The history of documents cannot be opened.
-    #[error("cannot open the history of the fleet's documents: {0}")]
-    History(String),
-    /// Gossip cannot be started.
-    #[error("cannot start gossip: {0}")]
-    Gossip(GossipError),
-    /// A thread cannot be started, or ended before it was ready.
-    Thread(String),
-}
-
-fn write_diagnostics(diagnostics: &[Diagnostic], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    writeln!(f, "invalid documents; fix them and run `graticule check`:")?;
-    diagnostics.iter().try_for_each(|diagnostic| writeln!(f, "{diagnostic}"))
-}
-
-fn write_listen_error(address: &SocketAddr, error: &io::Error, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    write!(f, "cannot listen on {address}: ")?;
-    if error.kind() == io::ErrorKind::AddrNotAvailable {
-        let advice = "start the node once the address is configured, or choose another one";
-        write!(f, "no interface of this machine has this address; {advice}")
-    } else {
-        write!(f, "{error}; choose another address or stop what uses it")
-    }
 }
 
 impl Node {

@@ -30,36 +30,44 @@ pub(super) async fn run(activation: Activation, mut checked: watch::Receiver<Che
     let mut replaced = DropQueue::default();
     loop {
         tokio::select! {
-            changed = checked.changed() => if changed.is_err() { return },
-            // Requests keep the snapshot they were routed by until they have finished.
-            () = sleep(DROP_INTERVAL), if !replaced.is_empty() => {
-                let drop_unused = move || {
-                    replaced.drop_unused();
-                    replaced
-                };
-                replaced = activation.background.run(drop_unused).await.unwrap_or_default();
-                continue;
+            changed = checked.changed() => {
+                let Ok(()) = changed else { return };
+                let new = checked.borrow_and_update().clone();
+                activation.publish(new, &mut replaced).await;
             }
-        }
-        let new = checked.borrow_and_update().clone();
-        let Activation { shared, region, .. } = &activation;
-        if Arc::ptr_eq(&new.policy, &shared.snapshot().policy) {
-            shared.update(|snapshot| snapshot.pools = new.pools);
-            continue;
-        }
-        let Some(region) = new.policy.fleet.region_by_name(region) else {
-            tracing::error!(%region, "the fleet document no longer has this node's region; not activated");
-            continue;
-        };
-        if activation.activate(new, region, &mut replaced).await.is_none() {
-            tracing::error!(
-                "cannot carry over tenant counters: computation panicked; documents not activated"
-            );
+            // Requests keep the snapshot they were routed by until they have finished.
+            () = sleep(DROP_INTERVAL), if !replaced.is_empty() => replaced = activation.drop_unused(replaced).await,
         }
     }
 }
 
 impl Activation {
+    /// Publishes the state of the pools, and their policy if it is new.
+    async fn publish(&self, new: CheckedPolicy, replaced: &mut DropQueue) {
+        if Arc::ptr_eq(&new.policy, &self.shared.snapshot().policy) {
+            self.shared.update(|snapshot| snapshot.pools = new.pools);
+            return;
+        }
+        let Some(region) = new.policy.fleet.region_by_name(&self.region) else {
+            tracing::error!(region = %self.region, "the fleet document no longer has this node's region; not activated");
+            return;
+        };
+        if self.activate(new, region, replaced).await.is_none() {
+            tracing::error!(
+                "cannot carry over tenant counters: computation panicked; documents not activated"
+            );
+        }
+    }
+
+    /// Frees the unused values of `replaced` in the background, and returns the others.
+    async fn drop_unused(&self, mut replaced: DropQueue) -> DropQueue {
+        let dropping = self.background.run(move || {
+            replaced.drop_unused();
+            replaced
+        });
+        dropping.await.unwrap_or_default()
+    }
+
     /// Atomically replaces the policy and all state that is indexed by it. Returns `None` if a
     /// computation panicked.
     async fn activate(

@@ -12,18 +12,18 @@ use crate::identity::PeerIdentity;
 use crate::node_state::NodeState;
 use crate::peers::Tracking;
 
-/// Returns the announcement for gossip.
+/// Returns the first announcement for gossip.
 pub(super) fn announcement(
     snapshot: &Snapshot,
     own: &PeerIdentity,
-    (generation, mesh): (Generation, MeshAddress),
-    draining: bool,
+    generation: Generation,
+    mesh: MeshAddress,
 ) -> Announcement {
     Announcement {
         software: env!("CARGO_PKG_VERSION").to_owned(),
         fleet_version: snapshot.policy.fleet.version.0,
         policy_digest: snapshot.policy.digest.to_string(),
-        draining,
+        draining: false,
         ..Announcement::new(own.node.clone(), own.region.clone(), generation, mesh)
     }
 }

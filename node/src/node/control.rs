@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use graticule_gossip::Codec;
-use graticule_gossip_core::View;
+use graticule_gossip::{Codec, Gossip};
+use graticule_gossip_core::{Announcement, View};
 use graticule_node_core::Policy;
 use graticule_node_core::pool::MemberId;
 use graticule_node_core::shared::StreakEvent;
@@ -14,7 +14,7 @@ use super::activate::{self, Activation};
 use super::reload::{self, Publisher, ReloadRequests};
 use super::resources::Resources;
 use super::{Addresses, StartError, announce};
-use crate::admin;
+use crate::admin::{self, AdminState, RemoteCall};
 use crate::certificates::Certificates;
 use crate::history::{HistoryCall, HistoryHandle, HistoryState};
 use crate::issuers;
@@ -29,7 +29,7 @@ use crate::usage::UsageLog;
 mod mesh;
 mod observability;
 
-use mesh::GossipHandles;
+use mesh::{GossipHandles, MeshQueues};
 use observability::{admin_state, export, measure_polls, metrics};
 
 /// The components that the control runtime needs to start.
@@ -64,6 +64,8 @@ struct FleetState {
     view: watch::Receiver<Arc<View>>,
     /// The history of documents, if this node takes part in it.
     history: Option<HistoryHandle>,
+    /// Carries admin calls to other nodes.
+    remote: mpsc::Sender<RemoteCall>,
 }
 
 /// Starts all tasks of the control runtime.
@@ -73,51 +75,83 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let (background, responses) = (background("pools", threads)?, background("responses", threads)?);
     let tracking = mesh::tracking(&setup.resources);
     let seeds = mesh::seeds(&setup.resources.config);
-    let started = mesh::start_gossip(&setup.resources, codec, &seeds).await?;
-    let GossipHandles { gossip, said, outbound, inbound } = started;
+    let GossipHandles { gossip, said, outbound, inbound } =
+        mesh::start_gossip(&setup.resources, codec, &seeds).await?;
     let (history, channel) = history_handle(setup.resources.history.as_deref());
-    let fleet = FleetState { tracking, view: gossip.view(), history };
+    let (remote, remote_calls) = mpsc::channel(REMOTE_CALLS_MAX);
+    let fleet = FleetState { tracking, view: gossip.view(), history, remote };
 
     let metrics = metrics(&setup, &fleet, polls);
     let exporting = export(&mut setup, &metrics, &responses);
-    let (remote, remote_calls) = mpsc::channel(REMOTE_CALLS_MAX);
-    let admin = admin_state(&setup, &fleet, metrics, (remote, responses));
-    let mesh = mesh::create(&setup.resources, &fleet, inbound, (seeds, Arc::clone(&admin)));
+    let admin = admin_state(&setup, &fleet, metrics, responses);
+    let mesh = Mesh::new(
+        mesh::parts(&setup.resources, &fleet, inbound, Arc::clone(&admin)),
+        mesh::settings(&setup.resources.config, seeds),
+    );
     let history = start_history(&mut setup, &mesh, channel);
-    let FleetState { tracking, view, history: handle } = fleet;
-    let queues = (outbound, remote_calls);
-    let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&tracking), mesh, queues));
+    let queues = MeshQueues { gossip: outbound, calls: remote_calls };
+    let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
 
-    let resources = setup.resources;
-    let tls = resources.admin_certificates.as_ref().map(Certificates::http1_server_config).transpose();
-    let tls = tls.map_err(|error| StartError::Certificates(format!("the TLS library refused: {error}")))?;
-    let shared = resources.shared;
-    let (policies, policy) = watch::channel(Arc::clone(&shared.snapshot().policy));
-    let checking = HealthCheckerConfig {
-        world: resources.world.clone(),
-        region: admin.region.clone(),
-        trust: resources.pools.trust,
-        events: Arc::clone(&shared.pool_events),
-        background: Arc::clone(&background),
-    };
-    let activation = Activation {
-        shared: Arc::clone(&shared),
-        tracking: Rc::clone(&tracking),
-        region: admin.region.clone(),
-        background,
-    };
-    tasks.extend(start_pool_tasks(checking, resources.failing, policy, activation));
-    tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), resources.world.clone())));
-    let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: resources.world.clock };
-    let reloading = reload::start(resources.files, &publisher, setup.reloads, threads);
-    tasks.extend(reloading.map_err(|error| StartError::Thread(error.to_string()))?);
-    tasks.extend([
-        task::spawn("tracker", peers::track(Rc::clone(&tracking), Arc::clone(&shared), resources.refusals)),
-        task::spawn("announcements", announce::run(shared, gossip, said, tracking)),
-        task::spawn("admin", admin::run(resources.admin.0, tls, admin)),
-    ]);
+    let local = LocalTasks { tracking: fleet.tracking, gossip, said, admin, background };
+    tasks.extend(local.start(setup.resources, setup.reloads)?);
     tasks.extend(exporting.into_iter().chain(history));
-    Ok(Control { tasks, view, history: handle })
+    Ok(Control { tasks, view: fleet.view, history: fleet.history })
+}
+
+/// What the tasks need that maintain and publish this node's own state.
+struct LocalTasks {
+    tracking: Rc<Tracking>,
+    gossip: Gossip,
+    /// The first announcement.
+    said: Announcement,
+    admin: Arc<AdminState>,
+    /// The thread for computations about pools.
+    background: Arc<Background>,
+}
+
+impl LocalTasks {
+    fn start(self, resources: Resources, reloads: ReloadRequests) -> Result<Vec<Task>, StartError> {
+        let tls = resources.admin_certificates.as_ref().map(Certificates::http1_server_config).transpose();
+        let tls = tls.map_err(StartError::tls)?;
+        let (checking, activation) = (self.health_checker(&resources), self.activation(&resources));
+        let Resources { world, shared, sockets, .. } = resources;
+        let (policies, policy) = watch::channel(Arc::clone(&shared.snapshot().policy));
+        let mut tasks = Vec::from(start_pool_tasks(checking, resources.failing, policy, activation));
+        let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: Arc::clone(&world.clock) };
+        tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), world)));
+        tasks.extend(
+            reload::start(resources.files, &publisher, reloads, resources.threads)
+                .map_err(StartError::thread)?,
+        );
+        tasks.extend([
+            task::spawn(
+                "tracker",
+                peers::track(Rc::clone(&self.tracking), Arc::clone(&shared), resources.refusals),
+            ),
+            task::spawn("announcements", announce::run(shared, self.gossip, self.said, self.tracking)),
+            task::spawn("admin", admin::run(sockets.admin, tls, self.admin)),
+        ]);
+        Ok(tasks)
+    }
+
+    fn health_checker(&self, resources: &Resources) -> HealthCheckerConfig {
+        HealthCheckerConfig {
+            world: resources.world.clone(),
+            region: self.admin.region.clone(),
+            trust: resources.pools.trust.clone(),
+            events: Arc::clone(&resources.shared.pool_events),
+            background: Arc::clone(&self.background),
+        }
+    }
+
+    fn activation(&self, resources: &Resources) -> Activation {
+        Activation {
+            shared: Arc::clone(&resources.shared),
+            tracking: Rc::clone(&self.tracking),
+            region: self.admin.region.clone(),
+            background: Arc::clone(&self.background),
+        }
+    }
 }
 
 /// Starts the tasks that check the region's backends and activate each policy once the state of its
@@ -138,7 +172,7 @@ fn start_pool_tasks(
 }
 
 fn background(name: &'static str, threads: Threads) -> Result<Arc<Background>, StartError> {
-    Background::start(name, threads).map(Arc::new).map_err(|error| StartError::Thread(error.to_string()))
+    Background::start(name, threads).map(Arc::new).map_err(StartError::thread)
 }
 
 /// What the task of the history needs to receive messages and to publish its state.

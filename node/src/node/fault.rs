@@ -1,12 +1,84 @@
-//! Locates start errors in the configuration file.
+//! The errors that prevent the start of a node, and their locations in its configuration.
 
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
+
+use graticule_gossip::GossipError;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Diagnostic;
 
-use super::StartError;
 use crate::identity::IdentityError;
+use crate::tunnel::EndpointError;
+
+/// An error that prevents the start of a node. The message contains advice for the operator.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub enum StartError {
+    /// The documents are invalid.
+    #[error(fmt = write_diagnostics)]
+    Documents(Vec<Diagnostic>),
+    /// The certificate's region is not in the fleet document.
+    Region(String),
+    /// The certificate and the configuration name different nodes.
+    Name(String),
+    /// The certificates cannot be used.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// A TCP listener cannot be bound.
+    #[error(fmt = write_listen_error)]
+    Listen(SocketAddr, io::Error),
+    /// A QUIC endpoint cannot be bound.
+    #[error(transparent)]
+    Endpoint(#[from] EndpointError),
+    /// The certificates for clients cannot be used.
+    Certificates(String),
+    /// The certificates of the admin API cannot be used.
+    AdminCertificates(String),
+    /// A geo database cannot be used.
+    Geo(String),
+    /// The access log cannot be opened.
+    #[error(
+        "cannot write the access log at {path}: {1}; set `access_log.path` to a file in an existing directory, or \
+         to `-` for standard output", path = .0.display()
+    )]
+    AccessLog(PathBuf, io::Error),
+    /// The history of documents cannot be opened.
+    #[error("cannot open the history of the fleet's documents: {0}")]
+    History(String),
+    /// Gossip cannot be started.
+    #[error("cannot start gossip: {0}")]
+    Gossip(GossipError),
+    /// A thread cannot be started, or ended before it was ready.
+    Thread(String),
+}
+
+fn write_diagnostics(diagnostics: &[Diagnostic], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    writeln!(f, "invalid documents; fix them and run `graticule check`:")?;
+    diagnostics.iter().try_for_each(|diagnostic| writeln!(f, "{diagnostic}"))
+}
+
+fn write_listen_error(address: &SocketAddr, error: &io::Error, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    write!(f, "cannot listen on {address}: ")?;
+    if error.kind() == io::ErrorKind::AddrNotAvailable {
+        let advice = "start the node once the address is configured, or choose another one";
+        write!(f, "no interface of this machine has this address; {advice}")
+    } else {
+        write!(f, "{error}; choose another address or stop what uses it")
+    }
+}
 
 impl StartError {
+    /// Returns the error for a thread that cannot be started.
+    pub(super) fn thread(error: impl fmt::Display) -> Self {
+        Self::Thread(error.to_string())
+    }
+
+    /// Returns the error for certificates from which no TLS configuration can be made.
+    pub(super) fn tls(error: impl fmt::Display) -> Self {
+        Self::Certificates(format!("the TLS library refused: {error}"))
+    }
+
     /// Returns the errors with their locations: in the documents, or for other errors at the key in the
     /// configuration.
     pub fn diagnostics(&self, config: &NodeConfig) -> Vec<Diagnostic> {
@@ -18,34 +90,37 @@ impl StartError {
 
     /// Returns the configuration key that the error is about, if there is one.
     fn key(&self, config: &NodeConfig) -> Option<&'static str> {
-        let ingress = &config.ingress;
         match self {
             Self::Name(_) => Some("name"),
             Self::Region(_) => Some("mesh.certificate"),
-            Self::Identity(IdentityError::File { path, .. }) => {
-                let mesh = &config.mesh;
-                let files = [
-                    (&mesh.certificate, "mesh.certificate"),
-                    (&mesh.key, "mesh.key"),
-                    (&mesh.authorities, "mesh.authorities"),
-                ];
-                files.into_iter().find(|(file, _)| *file == path).map(|(_, key)| key)
-            }
-            Self::Listen(address, _) if *address == ingress.http => Some("ingress.http"),
-            Self::Listen(address, _) if ingress.https.as_ref().is_some_and(|(https, _)| https == address) => {
-                Some("ingress.https")
-            }
-            Self::Listen(address, _) if *address == config.admin.listen => Some("admin.listen"),
-            Self::Listen(address, _) if *address == config.mesh.listen => Some("mesh.listen"),
+            Self::Identity(IdentityError::File { path, .. }) => key_of_file(config, path),
+            Self::Listen(address, _) => key_of_address(config, *address),
             Self::Endpoint(_) => Some("mesh.listen"),
             Self::Certificates(_) => Some("ingress.certificates"),
             Self::AdminCertificates(_) => Some("admin.certificates"),
             Self::History(_) => Some("history"),
             Self::Geo(_) => Some("geo.databases"),
             Self::AccessLog(..) => Some("access_log.path"),
-            Self::Documents(_) | Self::Identity(_) | Self::Listen(..) | Self::Gossip(_) | Self::Thread(_) => {
-                None
-            }
+            Self::Documents(_) | Self::Identity(_) | Self::Gossip(_) | Self::Thread(_) => None,
         }
     }
+}
+
+fn key_of_file(NodeConfig { mesh, .. }: &NodeConfig, path: &Path) -> Option<&'static str> {
+    let files = [
+        (&mesh.certificate, "mesh.certificate"),
+        (&mesh.key, "mesh.key"),
+        (&mesh.authorities, "mesh.authorities"),
+    ];
+    files.into_iter().find(|(file, _)| *file == path).map(|(_, key)| key)
+}
+
+fn key_of_address(config: &NodeConfig, address: SocketAddr) -> Option<&'static str> {
+    let listeners = [
+        (Some(config.ingress.http), "ingress.http"),
+        (config.ingress.https.as_ref().map(|(https, _)| *https), "ingress.https"),
+        (Some(config.admin.listen), "admin.listen"),
+        (Some(config.mesh.listen), "mesh.listen"),
+    ];
+    listeners.into_iter().find(|(listen, _)| *listen == Some(address)).map(|(_, key)| key)
 }

@@ -68,13 +68,7 @@ async fn watch(
             _ = ticks.tick() => None,
             Some(done) = requests.recv() => Some(done),
         };
-        let is_requested = done.is_some();
-        let polled = background.run(move || {
-            let mut updates = Updates::default();
-            poll(is_requested, &mut updates);
-            (poll, updates)
-        });
-        let Some((returned, updates)) = polled.await else {
+        let Some((returned, updates)) = poll_once(poll, done.is_some(), &background).await else {
             tracing::error!("file watcher panicked; changed files are no longer reloaded");
             return;
         };
@@ -83,6 +77,19 @@ async fn watch(
         // Sending fails if the node is stopping and the receiver is gone.
         done.map(|done| done.send(()));
     }
+}
+
+/// Runs `poll` in the background, and returns it with its results. Returns `None` if it has panicked.
+async fn poll_once<P>(mut poll: P, is_requested: bool, background: &Background) -> Option<(P, Updates)>
+where
+    P: FnMut(bool, &mut Updates) + Send + 'static,
+{
+    let polled = background.run(move || {
+        let mut updates = Updates::default();
+        poll(is_requested, &mut updates);
+        (poll, updates)
+    });
+    polled.await
 }
 
 impl Publisher {

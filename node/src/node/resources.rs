@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_gossip_core::Generation;
-use graticule_node_core::Snapshot;
+use graticule_node_core::Policy;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::mesh::PeerId;
 use graticule_node_core::policy::TenantId;
@@ -13,13 +13,12 @@ use graticule_node_core::shared::StreakEvent;
 use quinn::Endpoint;
 use tokio::sync::mpsc;
 
-use super::reload::{LoadedFiles, ReloadSetup};
+use super::reload::ReloadSetup;
 use super::{StartError, Threads, generation, worker};
 use crate::certificates::Certificates;
 use crate::identity::Identity;
 use crate::node_state::NodeState;
 use crate::replication::{self, DriverParts};
-use crate::task::Background;
 use crate::tunnel::{self, TunnelPurpose};
 use crate::upstream::{ClientCertificateStore, PoolContext, Trust};
 use crate::world::{Listener, World};
@@ -28,6 +27,7 @@ pub(super) mod certificates;
 mod files;
 
 use certificates::{load_admin_certificates, load_certificates, load_identity};
+use files::ReadFiles;
 
 /// The files and sockets of a node, and the state that its runtimes share.
 pub(super) struct Resources {
@@ -44,10 +44,7 @@ pub(super) struct Resources {
     /// The certificates for clients, if there is an HTTPS listener.
     pub(super) certificates: Option<Certificates>,
     pub(super) admin_certificates: Option<Certificates>,
-    /// The control endpoint.
-    pub(super) endpoint: Endpoint,
-    /// The listener of the admin API, with its address.
-    pub(super) admin: (Box<dyn Listener>, SocketAddr),
+    pub(super) sockets: ControlSockets,
     pub(super) generation: Generation,
     pub(super) pools: PoolContext,
     /// The backends at which requests fail.
@@ -56,49 +53,57 @@ pub(super) struct Resources {
     pub(super) history: Option<Box<DriverParts>>,
 }
 
+/// The sockets of the control runtime.
+pub(super) struct ControlSockets {
+    /// The control endpoint.
+    pub(super) endpoint: Endpoint,
+    /// The listener of the admin API.
+    pub(super) admin: Box<dyn Listener>,
+    pub(super) admin_address: SocketAddr,
+}
+
 impl Resources {
     /// Reads all files, and binds the sockets of the control runtime.
     pub(super) async fn open(world: World, config: NodeConfig, threads: Threads) -> Result<Self, StartError> {
-        let config = Arc::new(config);
         let identity = load_identity(&world, &config)?;
-        let (world, mut history) = open_history(world, &config, &identity, threads).await?;
-        let reading = read_files((&world, &config, &identity), threads, history.as_deref_mut());
-        let (snapshot, files, file_thread) = reading.await?;
-        let (shared, refusals) = NodeState::new(snapshot, worker::workers(&config));
-        let generation = generation::next(&world, &config.data);
+        let mut loader = Loader { world, config: Arc::new(config), identity, threads };
+        let mut history = loader.open_history().await?;
+        let files = loader.read_files(history.as_deref_mut()).await?;
+        Self::bind(loader, files, history)
+    }
 
-        let server = (identity.server_config()?, &identity.tunnel_secret());
-        let endpoint = tunnel::bind(&world, config.mesh.listen, server, TunnelPurpose::Control)?;
-        let admin = worker::listen(&world, config.admin.listen, false)?;
-        let certificates = load_certificates(&world, &config, &files.loaded)?;
-        let admin_certificates = load_admin_certificates(&world, &config, certificates.as_ref())?;
+    /// Completes the resources of a node whose documents have been read.
+    fn bind(loader: Loader, read: ReadFiles, history: Option<Box<DriverParts>>) -> Result<Self, StartError> {
+        let Loader { world, config, .. } = &loader;
+        let (shared, refusals) = NodeState::new(read.snapshot, worker::workers(config));
+        let generation = generation::next(world, &config.data);
+        let sockets = loader.bind_sockets()?;
+        let certificates = load_certificates(world, config, &read.files.loaded)?;
+        let admin_certificates = load_admin_certificates(world, config, certificates.as_ref())?;
         let (reports, failing) = mpsc::channel(FAILING_MAX);
-        let directory = config.client_certificates.clone();
-        let trust = Trust::new(ClientCertificateStore { directory, region: identity.own().region });
-        let pools = PoolContext { failing: reports, trust };
-        // An unusable client certificate affects only its tenant. The first reload logs it.
-        pools.trust.adopt(&world, &config.documents, &[&files.loaded.policy]);
+        let pools = PoolContext { failing: reports, trust: loader.trust(&read.files.loaded.policy) };
+        let Loader { world, config, identity, threads } = loader;
         let files = ReloadSetup {
             world: world.clone(),
             identity: identity.clone(),
-            files,
-            file_thread,
+            files: read.files,
+            file_thread: read.thread,
             certificates: certificates.iter().chain(&admin_certificates).cloned().collect(),
             trust: pools.trust.clone(),
             geo: config.geo.clone(),
         };
+        let shared = Arc::new(shared);
         Ok(Self {
             world,
             config,
             threads,
             identity,
-            shared: Arc::new(shared),
+            shared,
             refusals,
             files,
             certificates,
             admin_certificates,
-            endpoint,
-            admin,
+            sockets,
             generation,
             pools,
             failing,
@@ -107,39 +112,56 @@ impl Resources {
     }
 }
 
-/// Opens the history of documents, if it is configured. Returns the world in which its documents are files.
-async fn open_history(
+/// Opens the resources of a node whose identity is known.
+#[derive(Clone)]
+struct Loader {
     world: World,
-    config: &NodeConfig,
-    identity: &Identity,
+    config: Arc<NodeConfig>,
+    identity: Identity,
     threads: Threads,
-) -> Result<(World, Option<Box<DriverParts>>), StartError> {
-    let Some(history) = &config.history else { return Ok((world, None)) };
-    // Boxed, because few nodes need this large future, and only once.
-    let opening = Box::pin(replication::open(&world, (config, history), identity, threads));
-    let opened = opening.await.map_err(StartError::History)?;
-    Ok((opened.world, Some(opened.parts)))
 }
 
-/// Reads the documents and geo databases. If documents of the history cannot be loaded, others take their place,
-/// so that all other tenants are served.
-async fn read_files(
-    (world, config, identity): (&World, &Arc<NodeConfig>, &Identity),
-    threads: Threads,
-    mut history: Option<&mut DriverParts>,
-) -> Result<(Snapshot, LoadedFiles, Background), StartError> {
-    loop {
-        let found = match files::read(world, config, identity, threads).await {
-            Err(StartError::Documents(found)) => found,
-            read => return read,
-        };
-        let is_replaced = match &mut history {
-            Some(parts) => Box::pin(parts.replace_failed(config, identity, &found)).await,
-            None => false,
-        };
-        if !is_replaced {
-            return Err(StartError::Documents(found));
+impl Loader {
+    /// Opens the history of documents, if it is configured. From then on, its documents are files of the world.
+    async fn open_history(&mut self) -> Result<Option<Box<DriverParts>>, StartError> {
+        let Some(history) = &self.config.history else { return Ok(None) };
+        // Boxed, because few nodes need this large future, and only once.
+        let opening =
+            Box::pin(replication::open(&self.world, (&self.config, history), &self.identity, self.threads));
+        let opened = opening.await.map_err(StartError::History)?;
+        self.world = opened.world;
+        Ok(Some(opened.parts))
+    }
+
+    /// Reads the documents and geo databases. If documents of the history cannot be loaded, others take their
+    /// place, so that all other tenants are served.
+    async fn read_files(&self, history: Option<&mut DriverParts>) -> Result<ReadFiles, StartError> {
+        let Some(history) = history else { return self.clone().read_in_background().await };
+        loop {
+            let found = match self.clone().read_in_background().await {
+                Err(StartError::Documents(found)) => found,
+                read => return read,
+            };
+            if !Box::pin(history.replace_failed(&self.config, &self.identity, &found)).await {
+                return Err(StartError::Documents(found));
+            }
         }
+    }
+
+    fn bind_sockets(&self) -> Result<ControlSockets, StartError> {
+        let server = (self.identity.server_config()?, &self.identity.tunnel_secret());
+        let endpoint = tunnel::bind(&self.world, self.config.mesh.listen, server, TunnelPurpose::Control)?;
+        let (admin, admin_address) = worker::listen(&self.world, self.config.admin.listen, false)?;
+        Ok(ControlSockets { endpoint, admin, admin_address })
+    }
+
+    /// Loads the TLS files of the pools of `policy`.
+    fn trust(&self, policy: &Policy) -> Trust {
+        let directory = self.config.client_certificates.clone();
+        let trust = Trust::new(ClientCertificateStore { directory, region: self.identity.own().region });
+        // An unusable client certificate affects only its tenant. The first reload logs it.
+        trust.adopt(&self.world, &self.config.documents, &[policy]);
+        trust
     }
 }
 

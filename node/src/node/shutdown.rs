@@ -22,37 +22,42 @@ pub(super) async fn run(
     phase: watch::Sender<Phase>,
     ended: watch::Sender<Option<ShutdownReason>>,
 ) {
-    loop {
+    let ending = loop {
         match drain_control.next().await {
-            ShutdownOutput::Announce => {
-                shared.drain.begin();
-                shared.republish();
-                tracing::info!("draining: reporting not ready, still accepting requests");
-                if is_last(&shared.snapshot()) {
-                    tracing::warn!(
-                        "this is the last usable node of its region; the region's backends will receive no requests"
-                    );
-                }
-            }
-            ShutdownOutput::Retract => {
-                shared.drain.end();
-                shared.republish();
-                tracing::info!("no longer draining");
-            }
-            ShutdownOutput::Close => {
-                shared.drain.close();
-                phase.send_replace(Phase::Closing);
-                tracing::info!("closing: no longer accepting, finishing requests in flight");
-            }
-            ShutdownOutput::End(ending) => {
-                if ending == ShutdownOutcome::Finished {
-                    shared.leases.return_leases().await;
-                }
-                ended.send_replace(Some(shutdown_reason(ending)));
-                return std::future::pending().await;
-            }
+            ShutdownOutput::Announce => announce(&shared),
+            ShutdownOutput::Retract => retract(&shared),
+            ShutdownOutput::Close => close(&shared, &phase),
+            ShutdownOutput::End(ending) => break ending,
         }
+    };
+    if ending == ShutdownOutcome::Finished {
+        shared.leases.return_leases().await;
     }
+    ended.send_replace(Some(shutdown_reason(ending)));
+    std::future::pending::<()>().await;
+}
+
+fn announce(shared: &NodeState) {
+    shared.drain.begin();
+    shared.republish();
+    tracing::info!("draining: reporting not ready, still accepting requests");
+    if is_last(&shared.snapshot()) {
+        tracing::warn!(
+            "this is the last usable node of its region; the region's backends will receive no requests"
+        );
+    }
+}
+
+fn retract(shared: &NodeState) {
+    shared.drain.end();
+    shared.republish();
+    tracing::info!("no longer draining");
+}
+
+fn close(shared: &NodeState, phase: &watch::Sender<Phase>) {
+    shared.drain.close();
+    phase.send_replace(Phase::Closing);
+    tracing::info!("closing: no longer accepting, finishing requests in flight");
 }
 
 fn shutdown_reason(ending: ShutdownOutcome) -> ShutdownReason {

@@ -5,20 +5,25 @@ use std::sync::Arc;
 
 use graticule_node_core::config::{NodeConfig, OtlpConfig};
 use graticule_node_core::metrics::ConsumerSeries;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::control::{self, Control, ControlSetup};
+use super::reload::ReloadRequests;
 use super::resources::Resources;
+use super::worker::ClientAddresses;
 use super::{Addresses, GossipCodec, Node, StartError, Threads, shutdown};
 use crate::gateway::Recorders;
+use crate::history::HistoryHandle;
 use crate::node_state::{DrainControl, Phase, Span, SpanSender};
 use crate::task;
 use crate::telemetry::AccessLog;
-use crate::tunnel::EndpointGuard;
+use crate::tunnel::{EndpointGuard, ShutdownReason};
 use crate::usage::{Origin, UsageLog};
 use crate::world::World;
 
 mod workers;
+
+use workers::StartedWorkers;
 
 pub(super) async fn start(
     world: World,
@@ -27,52 +32,114 @@ pub(super) async fn start(
     codec: GossipCodec,
 ) -> Result<Node, StartError> {
     let resources = Resources::open(world, config, threads).await?;
-    let (config, shared) = (Arc::clone(&resources.config), Arc::clone(&resources.shared));
-    let access_log = open_access_log(&resources)?;
-    let usage = start_accounting(&resources)?;
-    let (traces, spans) = config.otlp.as_ref().map(span_sender).unzip();
-    let recorders =
-        || Recorders { access_log: access_log.as_ref().map(AccessLog::buffer), traces: traces.clone() };
+    let recording = Recording::start(&resources)?;
     let (phase, phases) = watch::channel(Phase::Serving);
-    shared.joining.send_replace(!config.mesh.seeds.is_empty());
-    let workers = workers::start(&resources, recorders, phases).await?;
+    resources.shared.joining.send_replace(!resources.config.mesh.seeds.is_empty());
+    let workers = workers::start(&resources, || recording.recorders(), phases).await?;
+    Started { workers, phase, recording, resources }.start_control(codec).await
+}
 
-    let drain_control = Arc::new(DrainControl::new(&resources.world, Arc::clone(&shared), config.drain));
-    let (reload, reloads) = mpsc::channel(RELOADS_MAX);
-    let (reload_databases, reloads_of_databases) = mpsc::channel(RELOADS_MAX);
-    let parting = Some(EndpointGuard::new(resources.endpoint.clone()));
-    let (http, https) = workers.clients;
-    let addresses = Addresses { http, https, mesh: config.mesh.listen, admin: resources.admin.1 };
-    let setup = ControlSetup {
-        resources,
-        addresses,
-        drain_control: Arc::clone(&drain_control),
-        reload: reload.clone(),
-        reloads: [reloads, reloads_of_databases],
-        access_log: access_log.as_ref().map(AccessLog::counts),
-        spans: traces.map(|traces| Arc::clone(traces.counts())).zip(spans),
-        usage: usage.clone(),
-    };
-    let Control { tasks: mut control, view, history } = control::start(setup, codec.open().await?).await?;
-    let (ending, ended) = watch::channel(None);
-    let leaving = shutdown::run(Arc::clone(&drain_control), Arc::clone(&shared), phase.clone(), ending);
-    let joining = shutdown::join(Arc::clone(&shared), history);
-    control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
-    control.extend(usage.clone().map(|usage| task::spawn("usage", usage.run())));
-    Ok(Node {
-        addresses,
-        shared,
-        drain_control,
-        view,
-        ended,
-        reload: [reload, reload_databases],
-        phase,
-        parting,
-        control,
-        workers: workers.running,
-        access_log,
-        usage,
-    })
+/// A node whose workers run, and whose control runtime does not yet.
+struct Started {
+    workers: StartedWorkers,
+    phase: watch::Sender<Phase>,
+    recording: Recording,
+    resources: Resources,
+}
+
+impl Started {
+    async fn start_control(self, codec: GossipCodec) -> Result<Node, StartError> {
+        let (addresses, drain_control) = (self.addresses(), self.drain_control());
+        let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
+        let Recording { access_log, usage, traces } = recording;
+        let shared = Arc::clone(&resources.shared);
+        let (reload, reloads) = reload_channels();
+        let parting = Some(EndpointGuard::new(resources.sockets.endpoint.clone()));
+        let setup = ControlSetup {
+            resources,
+            addresses,
+            drain_control: Arc::clone(&drain_control),
+            reload: reload[0].clone(),
+            reloads,
+            access_log: access_log.as_ref().map(AccessLog::counts),
+            spans: traces.map(|(sender, spans)| (Arc::clone(sender.counts()), spans)),
+            usage: usage.clone(),
+        };
+        let Control { tasks: control, view, history } = control::start(setup, codec.open().await?).await?;
+        let (ending, ended) = watch::channel(None);
+        let mut node = Node {
+            addresses,
+            shared,
+            drain_control,
+            view,
+            ended,
+            reload,
+            phase,
+            parting,
+            control,
+            workers,
+            access_log,
+            usage,
+        };
+        node.start_lifecycle(ending, history);
+        Ok(node)
+    }
+
+    fn drain_control(&self) -> Arc<DrainControl> {
+        let Resources { world, shared, config, .. } = &self.resources;
+        Arc::new(DrainControl::new(world, Arc::clone(shared), config.drain))
+    }
+
+    fn addresses(&self) -> Addresses {
+        let ClientAddresses { http, https } = self.workers.clients;
+        let Resources { config, sockets, .. } = &self.resources;
+        Addresses { http, https, mesh: config.mesh.listen, admin: sockets.admin_address }
+    }
+}
+
+impl Node {
+    /// Starts the tasks that leave and join the mesh, and the one that saves usage.
+    fn start_lifecycle(
+        &mut self,
+        ending: watch::Sender<Option<ShutdownReason>>,
+        history: Option<HistoryHandle>,
+    ) {
+        let (drain_control, shared) = (Arc::clone(&self.drain_control), Arc::clone(&self.shared));
+        let leaving = shutdown::run(drain_control, Arc::clone(&shared), self.phase.clone(), ending);
+        let joining = shutdown::join(shared, history);
+        self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
+        self.control.extend(self.usage.clone().map(|usage| task::spawn("usage", usage.run())));
+    }
+}
+
+/// Returns both ends of the queues for requests to reload, in the order of [`ReloadRequests`].
+fn reload_channels() -> ([mpsc::Sender<oneshot::Sender<()>>; 2], ReloadRequests) {
+    let (documents, document_requests) = mpsc::channel(RELOADS_MAX);
+    let (databases, database_requests) = mpsc::channel(RELOADS_MAX);
+    ([documents, databases], [document_requests, database_requests])
+}
+
+/// The records of requests that are enabled.
+struct Recording {
+    access_log: Option<AccessLog>,
+    usage: Option<UsageLog>,
+    traces: Option<(SpanSender, mpsc::Receiver<Span>)>,
+}
+
+impl Recording {
+    fn start(resources: &Resources) -> Result<Self, StartError> {
+        Ok(Self {
+            access_log: open_access_log(resources)?,
+            usage: start_accounting(resources)?,
+            traces: resources.config.otlp.as_ref().map(span_sender),
+        })
+    }
+
+    /// Returns the recorders of one worker.
+    fn recorders(&self) -> Recorders {
+        let traces = self.traces.as_ref().map(|(sender, _)| sender.clone());
+        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces }
+    }
 }
 
 fn open_access_log(resources: &Resources) -> Result<Option<AccessLog>, StartError> {
@@ -88,7 +155,7 @@ fn start_accounting(resources: &Resources) -> Result<Option<UsageLog>, StartErro
     let Some(settings) = config.usage else { return Ok(None) };
     let origin = Origin { node: config.name.to_string(), region: identity.own().region.to_string() };
     let log = UsageLog::new(world, &config.data, settings, origin, *threads);
-    let log = log.map_err(|error| StartError::Thread(error.to_string()))?;
+    let log = log.map_err(StartError::thread)?;
     shared.accounting.usage.get_or_init(|| Arc::clone(log.queue()));
     Ok(Some(log))
 }

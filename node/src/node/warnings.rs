@@ -13,8 +13,8 @@ use crate::world::World;
 /// Returns the warnings about the mesh's authorities, and about the node's own certificate if
 /// `is_usable`: an unusable one is reported as an error.
 pub(super) fn of_mesh(world: &World, config: &NodeConfig, is_usable: bool) -> Vec<Diagnostic> {
-    let own = is_usable.then(|| of_file(world, config, ("mesh.certificate", &config.mesh.certificate)));
-    let authorities = of_file(world, config, ("mesh.authorities", &config.mesh.authorities));
+    let own = is_usable.then(|| of_file(world, config, "mesh.certificate", &config.mesh.certificate));
+    let authorities = of_file(world, config, "mesh.authorities", &config.mesh.authorities);
     own.into_iter().flatten().chain(authorities).collect()
 }
 
@@ -30,7 +30,7 @@ pub(super) fn of_clients(
         found.push(config.places.warning(CLIENTS, lack, "put NAME.pem and NAME.key there"));
     }
     for shown in certificates.shown() {
-        found.extend(of_file(world, config, (CLIENTS, Path::new(&shown.file))));
+        found.extend(of_file(world, config, CLIENTS, Path::new(&shown.file)));
     }
     found
 }
@@ -43,7 +43,7 @@ pub(super) fn of_admin(config: &NodeConfig, certificates: &Certificates) -> Opti
         .then(|| config.places.warning("admin.certificates", message.to_owned(), help))
 }
 
-fn of_file(world: &World, config: &NodeConfig, (key, path): (&str, &Path)) -> Vec<Diagnostic> {
+fn of_file(world: &World, config: &NodeConfig, key: &str, path: &Path) -> Vec<Diagnostic> {
     let found = inspection::warnings(&*world.disk, path, world.clock.wall());
     found.into_iter().map(|warning| config.places.warning(key, warning, RENEW)).collect()
 }

@@ -5,28 +5,26 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_gossip_core::MeshAddress;
 use graticule_node_core::config::NodeConfig;
-use graticule_node_core::mesh::{Backoff, worker_address};
-use graticule_node_core::shared::InFlightGauges;
+use graticule_node_core::shared::{InFlight, InFlightGauges};
 use ipnet::IpNet;
-use quinn::Endpoint;
-use rand::RngCore;
 use tokio::sync::{oneshot, watch};
-use tokio::time::timeout;
 
 use super::StartError;
 use crate::certificates::ServerConfigs;
 use crate::gateway::{Gateway, GatewaySettings, Meter, Recorders};
-use crate::identity::refusal::PeerRefusal;
-use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
+use crate::identity::Identity;
 use crate::ingress::{self, IngressLimits, ListenerConfig};
 use crate::node_state::{NodeState, Phase};
-use crate::relay::{Tunnel, Tunnels, serve_connection};
+use crate::relay::Tunnels;
 use crate::task::{self, Task};
-use crate::tunnel::{self, Backlog, Dial, EndpointGuard, ShutdownReason, TunnelPurpose};
+use crate::tunnel::{self, Backlog, EndpointGuard, ShutdownReason, TunnelPurpose};
 use crate::upstream::{Connections, PoolContext};
 use crate::world::{Listener, World};
+
+mod endpoint;
+
+use endpoint::WorkerEndpoint;
 
 /// The components that a worker needs to start. They are sent to its thread.
 #[derive(Debug)]
@@ -34,14 +32,21 @@ pub(super) struct WorkerSetup {
     pub(super) world: World,
     pub(super) shared: Arc<NodeState>,
     pub(super) identity: Identity,
-    pub(super) http: SocketAddr,
-    pub(super) https: Option<(SocketAddr, Arc<ServerConfigs>)>,
-    pub(super) announcing: Arc<[IpNet]>,
+    pub(super) listeners: ClientListeners,
     pub(super) mesh: SocketAddr,
     pub(super) limits: IngressLimits,
     pub(super) settings: GatewaySettings,
     pub(super) links: PoolContext,
     pub(super) recorders: Recorders,
+}
+
+/// The listeners for clients that a worker binds.
+#[derive(Debug)]
+pub(super) struct ClientListeners {
+    pub(super) http: SocketAddr,
+    pub(super) https: Option<(SocketAddr, Arc<ServerConfigs>)>,
+    /// The networks whose connections begin with a header of the PROXY protocol.
+    pub(super) announcing: Arc<[IpNet]>,
 }
 
 /// Runs a worker until the node stops or its `phase` is dropped. Sends the listen addresses to `ready`.
@@ -60,18 +65,22 @@ pub(super) async fn run(
     };
     let _ = ready.send(Ok(address));
     let is_well = || !tasks.iter().any(Task::has_ended);
-    let ended = tokio::select! {
-        ended = phase.wait_for(|phase| matches!(phase, Phase::Ended(_))) => ended.map(|phase| *phase),
+    let shutdown_reason = tokio::select! {
+        shutdown_reason = until_ended(&mut phase) => shutdown_reason,
         never = shared.liveness.answer(index, is_well) => match never {},
-    };
-    let shutdown_reason = match ended {
-        Ok(Phase::Ended(shutdown_reason)) => shutdown_reason,
-        // An error means that the node was dropped.
-        _ => ShutdownReason::Stopped,
     };
     parting.close_and_wait(shutdown_reason, tasks).await;
     // Before `phase` is dropped, which tells the node that this worker has stopped.
     meter.flush();
+}
+
+/// Waits until the node stops, and returns the reason for the peers.
+async fn until_ended(phase: &mut watch::Receiver<Phase>) -> ShutdownReason {
+    match phase.wait_for(|phase| matches!(phase, Phase::Ended(_))).await.map(|phase| *phase) {
+        Ok(Phase::Ended(shutdown_reason)) => shutdown_reason,
+        // An error means that the node was dropped.
+        _ => ShutdownReason::Stopped,
+    }
 }
 
 struct Started {
@@ -82,7 +91,24 @@ struct Started {
 }
 
 /// The addresses of the HTTP listener and, if it is configured, of the HTTPS listener.
-pub(super) type ClientAddresses = (SocketAddr, Option<SocketAddr>);
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ClientAddresses {
+    pub(super) http: SocketAddr,
+    pub(super) https: Option<SocketAddr>,
+}
+
+impl ClientListeners {
+    fn bind(self, world: &World) -> Result<(Vec<ListenerConfig>, ClientAddresses), StartError> {
+        let (listener, http) = listen(world, self.http, true)?;
+        let plain = ListenerConfig { listener, announcing: Arc::clone(&self.announcing), tls: None };
+        let Some((https, tls)) = self.https else {
+            return Ok((vec![plain], ClientAddresses { http, https: None }));
+        };
+        let (listener, https) = listen(world, https, true)?;
+        let secured = ListenerConfig { listener, announcing: self.announcing, tls: Some(tls) };
+        Ok((vec![plain, secured], ClientAddresses { http, https: Some(https) }))
+    }
+}
 
 /// Binds a listener and returns its address. Several workers can have the same address if it is `shared`.
 pub(super) fn listen(
@@ -97,70 +123,59 @@ pub(super) fn listen(
 }
 
 fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, StartError> {
-    let WorkerSetup {
-        world,
-        shared,
-        identity,
-        http,
-        https,
-        announcing,
-        mesh,
-        limits,
-        settings,
-        links,
-        recorders,
-    } = setup;
+    let WorkerSetup { world, shared, identity, listeners, mesh, limits, settings, links, recorders } = setup;
     let index = settings.worker;
-    let (plain, http) = listen(&world, http, true)?;
-    let mut listeners =
-        vec![ListenerConfig { listener: plain, announcing: Arc::clone(&announcing), tls: None }];
-    let mut address = (http, None);
-    if let Some((https, tls)) = https {
-        let (secured, https) = listen(&world, https, true)?;
-        listeners.push(ListenerConfig { listener: secured, announcing, tls: Some(tls) });
-        address.1 = Some(https);
-    }
+    let (listeners, address) = listeners.bind(&world)?;
     let server = (identity.server_config()?, &identity.tunnel_secret());
     let endpoint = tunnel::bind(&world, mesh, server, TunnelPurpose::Requests)?;
     let backlog = Backlog::new(Arc::clone(&shared.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
-    let backends = Connections::new(&world, links);
-    let gauge = |gauges: &Arc<InFlightGauges>| {
-        gauges.worker(index).ok_or_else(|| StartError::Thread(format!("no gauge of worker {index}")))
-    };
-    let (in_flight, open) = (gauge(&shared.in_flight)?, gauge(&shared.connections)?);
-    let gateway = Gateway::new(
+    let upstreams = (Connections::new(&world, links), Rc::clone(&tunnels));
+    let (in_flight, open) = (gauge(&shared.in_flight, index)?, gauge(&shared.connections, index)?);
+    let gateway = Rc::new(Gateway::new(
         Arc::clone(&shared),
         world.clone(),
-        (backends, Rc::clone(&tunnels)),
+        upstreams,
         settings,
         (in_flight, recorders),
-    );
-    let gateway = Rc::new(gateway);
-    let dialler = Rc::new(Dialler { world, shared, identity, endpoint: endpoint.clone(), index });
-    let parting = EndpointGuard::new(endpoint.clone());
-    let accepting = {
-        let (admitting, gateway) = (Rc::clone(&dialler), Rc::clone(&gateway));
-        tunnel::accept(
-            endpoint,
-            move |peer| admit(&admitting.shared, &admitting.world, peer),
-            move |connection, _| serve_connection(connection, Rc::clone(&gateway), backlog.clone()),
-        )
-    };
-    let flushing = gateway.is_logging().then(|| task::spawn("access log", flush(Rc::clone(&gateway))));
+    ));
     let is_inherited = listeners.iter().any(|config| config.listener.is_inherited());
-    let joining = is_inherited.then(|| dialler.shared.joining.subscribe());
+    let joining = is_inherited.then(|| shared.joining.subscribe());
     let serving = ingress::run(listeners, limits, Rc::clone(&gateway), (open, phase.clone()));
-    let meter = Rc::clone(&gateway.meter);
-    let mut tasks = vec![
-        task::spawn("meter", Rc::clone(&meter).run()),
-        task::spawn("snapshots", refresh(Arc::clone(&dialler.shared), Rc::clone(&tunnels), gateway)),
-        task::spawn("ingress", after_joining(joining, serving)),
-        task::spawn("tunnel acceptor", accepting),
-        task::spawn("tunnel targets", retarget(dialler, tunnels)),
-    ];
-    tasks.extend(flushing);
+    let (parting, meter) = (EndpointGuard::new(endpoint.clone()), Rc::clone(&gateway.meter));
+    let endpoint = Rc::new(WorkerEndpoint { world, shared, identity, endpoint, index });
+    let tasks = Parts { gateway, endpoint, tunnels, backlog }.spawn(after_joining(joining, serving));
     Ok(Started { tasks, parting, address, meter })
+}
+
+fn gauge(gauges: &Arc<InFlightGauges>, worker: usize) -> Result<InFlight, StartError> {
+    gauges.worker(worker).ok_or_else(|| StartError::Thread(format!("no gauge of worker {worker}")))
+}
+
+/// What the tasks of a worker share.
+struct Parts {
+    gateway: Rc<Gateway>,
+    endpoint: Rc<WorkerEndpoint>,
+    tunnels: Rc<Tunnels>,
+    backlog: Backlog,
+}
+
+impl Parts {
+    /// Starts all tasks of the worker. `ingress` is the one that serves clients.
+    fn spawn(self, ingress: impl Future<Output = ()> + 'static) -> Vec<Task> {
+        let Self { gateway, endpoint, tunnels, backlog } = self;
+        let flushing = gateway.is_logging().then(|| task::spawn("access log", flush(Rc::clone(&gateway))));
+        let refreshing = refresh(Arc::clone(&endpoint.shared), Rc::clone(&tunnels), Rc::clone(&gateway));
+        let mut tasks = vec![
+            task::spawn("meter", Rc::clone(&gateway.meter).run()),
+            task::spawn("snapshots", refreshing),
+            task::spawn("ingress", ingress),
+            task::spawn("tunnel acceptor", Rc::clone(&endpoint).accept(gateway, backlog)),
+            task::spawn("tunnel targets", endpoint.retarget(tunnels)),
+        ];
+        tasks.extend(flushing);
+        tasks
+    }
 }
 
 /// Delays `serving` until the node has joined the mesh. Clients that have queued in an inherited socket
@@ -171,11 +186,6 @@ async fn after_joining(joining: Option<watch::Receiver<bool>>, serving: impl Fut
         let _ = joining.wait_for(|joining| !joining).await;
     }
     serving.await;
-}
-
-fn admit(shared: &NodeState, world: &World, peer: &PeerIdentity) -> Result<(), PeerRefusal> {
-    let snapshot = shared.snapshot();
-    tunnel::admit(&snapshot.policy.fleet, &snapshot.here.node, peer, world.clock.wall())
 }
 
 /// Periodically sends buffered lines of the access log to its writer.
@@ -192,66 +202,6 @@ async fn refresh(shared: Arc<NodeState>, tunnels: Rc<Tunnels>, gateway: Rc<Gatew
     while published.changed().await.is_ok() {
         tunnels.refresh(&shared.snapshot());
         gateway.refresh();
-    }
-}
-
-/// Maintains a tunnel to each target.
-async fn retarget(dialler: Rc<Dialler>, tunnels: Rc<Tunnels>) {
-    let mut targets = dialler.shared.targets();
-    loop {
-        let wanted = Arc::clone(&targets.borrow_and_update());
-        tunnels.retarget(&wanted, |tunnel| task::spawn("tunnel", Rc::clone(&dialler).keep(tunnel)));
-        if targets.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-#[derive(Debug)]
-struct Dialler {
-    world: World,
-    shared: Arc<NodeState>,
-    identity: Identity,
-    endpoint: Endpoint,
-    index: usize,
-}
-
-impl Dialler {
-    /// Maintains the tunnel to one peer: dials it, with exponential backoff after failures, until the
-    /// task is dropped.
-    async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>) {
-        let mut backoff = Backoff::default();
-        let mut chance = self.world.chance.generator();
-        loop {
-            let admit = |peer: &_| admit(&self.shared, &self.world, peer);
-            let dial = || tunnel::dial(&self.endpoint, &self.identity, self.target(&tunnel), admit);
-            let expected_rtt = tunnel.target.expected_rtt;
-            match tunnel::dial_with_restart(dial, || tunnel.reachable_again(), expected_rtt).await {
-                Ok((connection, peer)) => {
-                    let begun = self.world.clock.now();
-                    tunnel.set_connection(Some(connection.clone()));
-                    let reason = tunnel::until_closed(&connection, &peer, admit).await;
-                    tunnel.set_connection(None);
-                    backoff.ended(self.world.clock.now().since(begun));
-                    let node = &tunnel.target.node;
-                    tracing::debug!(%node, worker = self.index, reason, "worker tunnel closed");
-                }
-                Err(error) => {
-                    let node = &tunnel.target.node;
-                    tracing::debug!(%node, worker = self.index, %error, "cannot dial a worker");
-                }
-            }
-            let _ = timeout(backoff.next(chance.next_u32()), tunnel.reachable_again()).await;
-        }
-    }
-
-    fn target(&self, tunnel: &Tunnel) -> Dial {
-        let target = &tunnel.target;
-        let own = self.shared.snapshot().here.node.clone();
-        let mesh = MeshAddress { base: target.base, workers: target.workers };
-        let address = worker_address(&own, self.index as u16, mesh).unwrap_or(target.base);
-        let expect = ExpectedPeer::node(target.node.clone(), target.region.clone());
-        Dial { address, expect, expected_rtt: target.expected_rtt, carries: TunnelPurpose::Requests }
     }
 }
 

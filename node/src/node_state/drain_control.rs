@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use graticule_node_core::Moment;
 use graticule_node_core::shutdown::{
     Occupancy, ShutdownInput, ShutdownMachine, ShutdownOutput, ShutdownSettings, ShutdownStage, UndrainError,
 };
@@ -50,17 +51,19 @@ impl DrainControl {
             if let Some(output) = output {
                 return output;
             }
-            let passed = async {
-                match timeout {
-                    Some(timeout) => tokio::time::sleep(timeout.since(self.clock.now())).await,
-                    None => std::future::pending().await,
-                }
-            };
             tokio::select! {
                 biased;
                 () = self.told.notified() => {}
-                () = passed => self.leaving().handle_timeout(self.occupancy(), self.clock.now()),
+                () = self.sleep_until(timeout) => self.leaving().handle_timeout(self.occupancy(), self.clock.now()),
             }
+        }
+    }
+
+    /// Waits until `deadline`, or forever if there is none.
+    async fn sleep_until(&self, deadline: Option<Moment>) {
+        match deadline {
+            Some(deadline) => tokio::time::sleep(deadline.since(self.clock.now())).await,
+            None => std::future::pending().await,
         }
     }
 

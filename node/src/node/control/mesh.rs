@@ -25,6 +25,12 @@ pub(super) struct GossipHandles {
     pub(super) inbound: mpsc::Sender<Inbound>,
 }
 
+/// The messages that wait to be sent to other nodes.
+pub(super) struct MeshQueues {
+    pub(super) gossip: mpsc::Receiver<Outbound>,
+    pub(super) calls: mpsc::Receiver<RemoteCall>,
+}
+
 /// Creates the record of the peers' state.
 pub(super) fn tracking(resources: &Resources) -> Rc<Tracking> {
     let snapshot = resources.shared.snapshot();
@@ -43,7 +49,7 @@ pub(super) async fn start_gossip(
 ) -> Result<GossipHandles, StartError> {
     let (own, config) = (resources.identity.own(), &resources.config);
     let advertised = MeshAddress { base: config.mesh.advertise, workers: worker::workers(config) as u16 };
-    let said = announcement(&resources.shared.snapshot(), &own, (resources.generation, advertised), false);
+    let said = announcement(&resources.shared.snapshot(), &own, resources.generation, advertised);
     let (to_mesh, outbound) = mpsc::channel(GOSSIP_QUEUE_MAX);
     let (inbound, from_mesh) = mpsc::channel(GOSSIP_QUEUE_MAX);
     let (world, data) = (resources.world.clone(), config.data.clone());
@@ -59,31 +65,32 @@ pub(super) async fn start_gossip(
     Ok(GossipHandles { gossip, said, outbound, inbound })
 }
 
-/// Creates the mesh. Other nodes can call the admin API through it.
-pub(super) fn create(
+/// Returns the parts of the mesh. Other nodes can call the admin API through it.
+pub(super) fn parts(
     resources: &Resources,
     fleet: &FleetState,
     gossip_in: mpsc::Sender<Inbound>,
-    (seeds, admin): (Vec<Seed>, Arc<AdminState>),
-) -> Rc<Mesh> {
-    let parts = MeshParts {
+    admin: Arc<AdminState>,
+) -> MeshParts {
+    MeshParts {
         world: resources.world.clone(),
         shared: Arc::clone(&resources.shared),
         identity: resources.identity.clone(),
-        endpoint: resources.endpoint.clone(),
+        endpoint: resources.sockets.endpoint.clone(),
         tracking: Rc::clone(&fleet.tracking),
         view: fleet.view.clone(),
         gossip_in,
         admin: AdminHandler::new(move |call| admin::answer_remote(Arc::clone(&admin), call)),
         history: fleet.history.clone(),
-    };
-    let mesh = &resources.config.mesh;
-    let settings = MeshSettings {
+    }
+}
+
+pub(super) fn settings(NodeConfig { mesh, .. }: &NodeConfig, seeds: Vec<Seed>) -> MeshSettings {
+    MeshSettings {
         seeds,
         dial: mesh.dial.clone(),
         tunnels_per_region_max: mesh.tunnels_per_region_max as usize,
-    };
-    Mesh::new(parts, settings)
+    }
 }
 
 /// Starts the tasks that exchange messages with other nodes.
@@ -91,7 +98,7 @@ pub(super) fn start(
     resources: &Resources,
     tracking: Rc<Tracking>,
     mesh: Rc<Mesh>,
-    (gossip, calls): (mpsc::Receiver<Outbound>, mpsc::Receiver<RemoteCall>),
+    MeshQueues { gossip, calls }: MeshQueues,
 ) -> [Task; 5] {
     let Resources { world, config, shared, .. } = resources;
     let (cores, in_flight_max) = (worker::workers(config) as f64, config.requests_in_flight_max);

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use tokio::sync::mpsc;
-
 use super::{ControlSetup, FleetState};
-use crate::admin::{self, Access, AdminState, MetricsPage, RemoteCall};
+use crate::admin::{self, Access, AdminState, MetricsPage};
 use crate::node::resources::Resources;
 use crate::task::{self, Background, Polls, Task, Threads};
 use crate::telemetry::{self, Export, Metrics, MetricsSources, Resource};
@@ -55,7 +53,7 @@ pub(super) fn admin_state(
     setup: &ControlSetup,
     fleet: &FleetState,
     metrics: Arc<Metrics>,
-    (remote, background): (mpsc::Sender<RemoteCall>, Arc<Background>),
+    background: Arc<Background>,
 ) -> Arc<AdminState> {
     let Resources { world, config, shared, identity, .. } = &setup.resources;
     let own = identity.own();
@@ -64,7 +62,7 @@ pub(super) fn admin_state(
         drain_control: Arc::clone(&setup.drain_control),
         view: fleet.view.clone(),
         tunnels: fleet.tracking.tunnels(),
-        remote,
+        remote: fleet.remote.clone(),
         node: own.node,
         region: own.region,
         clock: Arc::clone(&world.clock),

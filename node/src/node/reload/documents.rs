@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use graticule_gossip_core::RefusedDocuments;
 use graticule_node_core::Policy;
-use graticule_node_core::document::{self, DocumentCache, ReloadedDocuments, Severity};
+use graticule_node_core::document::{self, Diagnostic, DocumentCache, ReloadedDocuments, Severity};
 
 use super::{DropQueue, FileWatcher, LogDedup, Updates, place, removed};
 use crate::documents::Documents;
@@ -55,6 +55,11 @@ impl DocumentFiles {
             return;
         }
         self.log(&reloaded);
+        self.apply(reloaded, updates);
+    }
+
+    /// Adds the new policy to `updates`, and what is refused.
+    fn apply(&mut self, reloaded: ReloadedDocuments, updates: &mut Updates) {
         let (policy, mut refusal) = self.accept(reloaded);
         let authorities = self.read_authorities(policy.as_deref());
         self.log_dedup.finish_pass();
@@ -75,17 +80,12 @@ impl DocumentFiles {
     /// Accepts the valid documents. Returns the new policy, if it differs, and which documents are
     /// refused, if any are.
     fn accept(&mut self, reloaded: ReloadedDocuments) -> (Option<Arc<Policy>>, Option<ReloadRefusal>) {
-        let errors: Vec<_> = reloaded.diagnostics.iter().filter(|diagnostic| diagnostic.is_error()).collect();
-        let is_refused = !(errors.is_empty() && reloaded.kept.is_empty() && reloaded.absent.is_empty());
-        let files: BTreeSet<_> =
-            errors.iter().map(|error| self.documents.relative_name(&error.file)).collect();
-        let files = RefusedDocuments::new(files);
         let refusal = ReloadRefusal {
             kept: reloaded.kept,
             absent: reloaded.absent,
-            files,
-            ..ReloadRefusal::of(errors)
+            ..self.refusal_of(&reloaded.diagnostics)
         };
+        let is_refused = !(refusal.errors.is_empty() && refusal.kept.is_empty() && refusal.absent.is_empty());
         let Some(loaded) = reloaded.loaded else {
             if self.log_dedup.is_new("documents not reloaded") {
                 tracing::error!("documents not reloaded; the old ones stay");
@@ -93,17 +93,28 @@ impl DocumentFiles {
             return (None, Some(refusal));
         };
         if let Err(reason) = place(&loaded.policy, &self.identity.own()) {
-            if self.log_dedup.is_new(&reason) {
-                tracing::error!(%reason, "documents not reloaded; the old ones stay");
-            }
-            let kept = self.loaded.tenants.iter().map(|tenant| tenant.id().clone()).collect();
-            let files = RefusedDocuments::new(["fleet.toml"]);
-            return (None, Some(ReloadRefusal { kept, files, ..ReloadRefusal::of([reason]) }));
+            return (None, Some(self.refuse_fleet(&reason)));
         }
         removed::log(&self.policy, &loaded.policy);
         self.loaded = loaded.documents;
         let policy = (loaded.policy.digest != self.policy.digest).then(|| Arc::new(loaded.policy));
         (policy, is_refused.then_some(refusal))
+    }
+
+    /// Returns the errors among `diagnostics`, with the names of their files.
+    fn refusal_of(&self, diagnostics: &[Diagnostic]) -> ReloadRefusal {
+        let errors = || diagnostics.iter().filter(|diagnostic| diagnostic.is_error());
+        let files: BTreeSet<_> = errors().map(|error| self.documents.relative_name(&error.file)).collect();
+        ReloadRefusal { files: RefusedDocuments::new(files), ..ReloadRefusal::of(errors()) }
+    }
+
+    /// Refuses a fleet document that has no place for this node, which keeps the documents of all tenants.
+    fn refuse_fleet(&mut self, reason: &str) -> ReloadRefusal {
+        if self.log_dedup.is_new(reason) {
+            tracing::error!(%reason, "documents not reloaded; the old ones stay");
+        }
+        let kept = self.loaded.tenants.iter().map(|tenant| tenant.id().clone()).collect();
+        ReloadRefusal { kept, files: RefusedDocuments::new(["fleet.toml"]), ..ReloadRefusal::of([reason]) }
     }
 
     /// Reads the authority files that pools name, so that requests need not. Returns an error for each

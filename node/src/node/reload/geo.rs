@@ -63,22 +63,27 @@ impl DatabaseFiles {
             self.watcher.retry_soon();
         }
         self.contents = Some(contents);
-        match loaded {
-            None => {}
-            Some(Ok(locator)) => {
-                let locator = Arc::new(locator);
+        if let Some(loaded) = loaded {
+            self.report(loaded, updates);
+        }
+        self.log_dedup.finish_pass();
+    }
+
+    /// Adds a new locator to `updates`, or the reason why there is none.
+    fn report(&mut self, loaded: Result<Locator, String>, updates: &mut Updates) {
+        match loaded.map(Arc::new) {
+            Ok(locator) => {
                 self.drop_queue.push(locator.clone());
                 updates.locator = Some(locator);
                 updates.results.push((Reloadable::Geo, None));
             }
-            Some(Err(error)) => {
+            Err(error) => {
                 if self.log_dedup.is_new(&error) {
                     tracing::error!(%error, "cannot reload geo databases; keeping the previous ones");
                 }
                 updates.results.push((Reloadable::Geo, Some(ReloadRefusal::of([error]))));
             }
         }
-        self.log_dedup.finish_pass();
     }
 
     fn digest(&self, path: &Path) -> Result<[u8; 32], io::ErrorKind> {

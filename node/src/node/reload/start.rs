@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use graticule_node_core::Snapshot;
 use graticule_node_core::config::GeoConfig;
 use graticule_node_core::document::{DocumentCache, LoadedDocuments};
 use tokio::sync::{mpsc, oneshot};
@@ -55,26 +56,8 @@ pub(in crate::node) fn start(
     [requests, database_requests]: ReloadRequests,
     threads: Threads,
 ) -> io::Result<[Task; 2]> {
-    let ReloadSetup { world, identity, files, file_thread, certificates, trust, geo } = setup;
-    let LoadedFiles { documents, loaded, cache, databases } = files;
-    let snapshot = publisher.shared.snapshot();
-    let mut clients = ClientCertificates::new(&world, certificates);
-    let mut databases = DatabaseFiles::new(&world, geo, databases, Arc::clone(&snapshot.locator));
-    let mut drop_queue = DropQueue::default();
-    drop_queue.push(snapshot.policy.clone());
-    let mut documents = DocumentFiles {
-        world: world.clone(),
-        identity: identity.clone(),
-        watcher: DocumentFiles::watcher(&documents, &world),
-        documents,
-        cache,
-        loaded: loaded.documents,
-        policy: Arc::clone(&snapshot.policy),
-        trust,
-        log_dedup: LogDedup::default(),
-        drop_queue,
-    };
-    let mut own = OwnCertificate::new(&world, identity);
+    let Reloaders { mut own, mut clients, mut documents, mut databases, file_thread } =
+        setup.into_reloaders(&publisher.shared.snapshot());
     let poll_files = move |is_requested: bool, updates: &mut Updates| {
         own.poll(is_requested, updates);
         clients.poll(is_requested, updates);
@@ -83,11 +66,47 @@ pub(in crate::node) fn start(
     let poll_databases =
         move |is_requested: bool, updates: &mut Updates| databases.poll(is_requested, updates);
     let large_files = Background::start("geo-files", threads)?;
-    Ok([
-        task::spawn("reloads", watch(poll_files, file_thread, publisher.clone(), requests)),
-        task::spawn(
-            "geo databases",
-            watch(poll_databases, large_files, publisher.clone(), database_requests),
-        ),
-    ])
+    let files = watch(poll_files, file_thread, publisher.clone(), requests);
+    let databases = watch(poll_databases, large_files, publisher.clone(), database_requests);
+    Ok([task::spawn("reloads", files), task::spawn("geo databases", databases)])
+}
+
+/// The reloader of each kind of file.
+struct Reloaders {
+    own: OwnCertificate,
+    clients: ClientCertificates,
+    documents: DocumentFiles,
+    databases: DatabaseFiles,
+    /// The thread for all of them except `databases`.
+    file_thread: Background,
+}
+
+impl ReloadSetup {
+    /// Starts to watch the files from which `snapshot` was made.
+    fn into_reloaders(self, snapshot: &Snapshot) -> Reloaders {
+        let Self { world, identity, files, file_thread, certificates, trust, geo } = self;
+        let clients = ClientCertificates::new(&world, certificates);
+        let databases = DatabaseFiles::new(&world, geo, files.databases, Arc::clone(&snapshot.locator));
+        let mut drop_queue = DropQueue::default();
+        drop_queue.push(snapshot.policy.clone());
+        let documents = DocumentFiles {
+            watcher: DocumentFiles::watcher(&files.documents, &world),
+            world,
+            identity: identity.clone(),
+            documents: files.documents,
+            cache: files.cache,
+            loaded: files.loaded.documents,
+            policy: Arc::clone(&snapshot.policy),
+            trust,
+            log_dedup: LogDedup::default(),
+            drop_queue,
+        };
+        Reloaders {
+            own: OwnCertificate::new(&documents.world, identity),
+            clients,
+            documents,
+            databases,
+            file_thread,
+        }
+    }
 }

@@ -11,7 +11,7 @@ use crate::certificates::Certificates;
 use crate::gateway::{GatewaySettings, Recorders};
 use crate::ingress::IngressLimits;
 use crate::node::resources::Resources;
-use crate::node::worker::{self, ClientAddresses, WorkerSetup, workers};
+use crate::node::worker::{self, ClientAddresses, ClientListeners, WorkerSetup, workers};
 use crate::node::{StartError, Threads, Worker};
 use crate::node_state::Phase;
 use crate::task;
@@ -28,36 +28,56 @@ pub(super) async fn start(
     recorders: impl Fn() -> Recorders,
     phases: watch::Receiver<Phase>,
 ) -> Result<StartedWorkers, StartError> {
-    let Resources { world, config, .. } = resources;
-    let tls = resources.certificates.as_ref().map(Certificates::server_configs).transpose();
-    let tls = tls.map_err(|error| StartError::Certificates(format!("the TLS library refused: {error}")))?;
-    let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
-    // Workers bind with `SO_REUSEPORT`, so another such process could take some clients. A bind without
-    // it fails then.
-    for address in std::iter::once(config.ingress.http).chain(https) {
-        drop(worker::listen(world, address, false)?);
-    }
-    let mut started = StartedWorkers { running: Vec::new(), clients: (config.ingress.http, https) };
-    for index in 0..workers(config) {
-        let (http, https) = started.clients;
-        let setup = WorkerSetup {
-            world: world.clone(),
-            shared: Arc::clone(&resources.shared),
-            identity: resources.identity.clone(),
-            http,
-            https: https.zip(tls.clone()),
-            announcing: config.ingress.proxy_protocol.as_slice().into(),
-            mesh: worker_address(config.mesh.listen, index)?,
-            limits: limits(config),
-            settings: settings(config, index),
-            links: resources.pools.clone(),
-            recorders: recorders(),
+    let tls = resources
+        .certificates
+        .as_ref()
+        .map(Certificates::server_configs)
+        .transpose()
+        .map_err(StartError::tls)?;
+    let mut started = StartedWorkers { running: Vec::new(), clients: exclusive_addresses(resources)? };
+    for index in 0..workers(&resources.config) {
+        let listeners = ClientListeners {
+            http: started.clients.http,
+            https: started.clients.https.zip(tls.clone()),
+            announcing: resources.config.ingress.proxy_protocol.as_slice().into(),
         };
+        let setup = setup(resources, index, listeners, recorders())?;
         let (ready, is_ready) = oneshot::channel();
         started.running.push(spawn(setup, ready, phases.clone(), resources.threads)?);
         started.clients = bound(index, is_ready).await?;
     }
     Ok(started)
+}
+
+/// Returns the configured addresses for clients. Fails if another process listens on one of them.
+fn exclusive_addresses(Resources { world, config, .. }: &Resources) -> Result<ClientAddresses, StartError> {
+    let (http, https) = (config.ingress.http, config.ingress.https.as_ref().map(|(listen, _)| *listen));
+    // Workers bind with `SO_REUSEPORT`, so another such process could take some clients. A bind without
+    // it fails then.
+    for address in std::iter::once(http).chain(https) {
+        drop(worker::listen(world, address, false)?);
+    }
+    Ok(ClientAddresses { http, https })
+}
+
+fn setup(
+    resources: &Resources,
+    index: usize,
+    listeners: ClientListeners,
+    recorders: Recorders,
+) -> Result<WorkerSetup, StartError> {
+    let config = &resources.config;
+    Ok(WorkerSetup {
+        world: resources.world.clone(),
+        shared: Arc::clone(&resources.shared),
+        identity: resources.identity.clone(),
+        listeners,
+        mesh: worker_address(config.mesh.listen, index)?,
+        limits: limits(config),
+        settings: settings(config, index),
+        links: resources.pools.clone(),
+        recorders,
+    })
 }
 
 /// Waits until a worker has bound its sockets, and returns its addresses for clients.
@@ -87,14 +107,14 @@ fn spawn(
     threads: Threads,
 ) -> Result<Worker, StartError> {
     if threads == Threads::This {
-        return Ok(Worker::Here(task::spawn("worker", worker::run(setup, ready, phases))));
+        return Ok(Worker::Here { _task: task::spawn("worker", worker::run(setup, ready, phases)) });
     }
     let name = format!("worker-{}", setup.settings.worker);
     let thread = std::thread::Builder::new().name(name).spawn(move || match task::local_runtime() {
         Ok(runtime) => runtime.block_on(worker::run(setup, ready, phases)),
         Err(error) => tracing::error!(%error, "cannot create the runtime of a worker"),
     });
-    thread.map(|thread| Worker::Thread(Some(thread))).map_err(|error| StartError::Thread(error.to_string()))
+    thread.map(|thread| Worker::Thread(Some(thread))).map_err(StartError::thread)
 }
 
 pub(super) fn limits(config: &NodeConfig) -> IngressLimits {

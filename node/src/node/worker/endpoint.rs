@@ -1,0 +1,96 @@
+//! The QUIC endpoint of a worker, which accepts tunnels from peers and maintains one to each of them.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_gossip_core::MeshAddress;
+use graticule_node_core::mesh::{Backoff, worker_address};
+use quinn::Endpoint;
+use rand::RngCore;
+use tokio::time::timeout;
+
+use crate::gateway::Gateway;
+use crate::identity::refusal::PeerRefusal;
+use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
+use crate::node_state::NodeState;
+use crate::relay::{Tunnel, Tunnels, serve_connection};
+use crate::task;
+use crate::tunnel::{self, Backlog, Dial, TunnelPurpose};
+use crate::world::World;
+
+/// The endpoint of the worker with this `index`.
+#[derive(Debug)]
+pub(super) struct WorkerEndpoint {
+    pub(super) world: World,
+    pub(super) shared: Arc<NodeState>,
+    pub(super) identity: Identity,
+    pub(super) endpoint: Endpoint,
+    pub(super) index: usize,
+}
+
+impl WorkerEndpoint {
+    /// Accepts tunnels, and serves their requests with `gateway`.
+    pub(super) async fn accept(self: Rc<Self>, gateway: Rc<Gateway>, backlog: Backlog) {
+        let endpoint = self.endpoint.clone();
+        let serve = move |connection, _| serve_connection(connection, Rc::clone(&gateway), backlog.clone());
+        tunnel::accept(endpoint, move |peer| self.admit(peer), serve).await;
+    }
+
+    /// Maintains a tunnel to each target.
+    pub(super) async fn retarget(self: Rc<Self>, tunnels: Rc<Tunnels>) {
+        let mut targets = self.shared.targets();
+        loop {
+            let wanted = Arc::clone(&targets.borrow_and_update());
+            tunnels.retarget(&wanted, |tunnel| task::spawn("tunnel", Rc::clone(&self).keep(tunnel)));
+            if targets.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Maintains the tunnel to one peer: dials it, with exponential backoff after failures, until the
+    /// task is dropped.
+    async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>) {
+        let mut backoff = Backoff::default();
+        let mut chance = self.world.chance.generator();
+        loop {
+            if let Some(lifetime) = self.connect_until_closed(&tunnel).await {
+                backoff.ended(lifetime);
+            }
+            let _ = timeout(backoff.next(chance.next_u32()), tunnel.reachable_again()).await;
+        }
+    }
+
+    /// Dials the peer once. Returns how long the connection has lasted, or `None` if there was none.
+    async fn connect_until_closed(&self, tunnel: &Tunnel) -> Option<Duration> {
+        let (node, worker) = (&tunnel.target.node, self.index);
+        let admit = |peer: &_| self.admit(peer);
+        let dial = || tunnel::dial(&self.endpoint, &self.identity, self.target(tunnel), admit);
+        let dialled =
+            tunnel::dial_with_restart(dial, || tunnel.reachable_again(), tunnel.target.expected_rtt).await;
+        let (connection, peer) = dialled
+            .inspect_err(|error| tracing::debug!(%node, worker, %error, "cannot dial a worker"))
+            .ok()?;
+        let begun = self.world.clock.now();
+        tunnel.set_connection(Some(connection.clone()));
+        let reason = tunnel::until_closed(&connection, &peer, admit).await;
+        tunnel.set_connection(None);
+        tracing::debug!(%node, worker, reason, "worker tunnel closed");
+        Some(self.world.clock.now().since(begun))
+    }
+
+    fn admit(&self, peer: &PeerIdentity) -> Result<(), PeerRefusal> {
+        let snapshot = self.shared.snapshot();
+        tunnel::admit(&snapshot.policy.fleet, &snapshot.here.node, peer, self.world.clock.wall())
+    }
+
+    fn target(&self, tunnel: &Tunnel) -> Dial {
+        let target = &tunnel.target;
+        let snapshot = self.shared.snapshot();
+        let mesh = MeshAddress { base: target.base, workers: target.workers };
+        let address = worker_address(&snapshot.here.node, self.index as u16, mesh).unwrap_or(target.base);
+        let expect = ExpectedPeer::node(target.node.clone(), target.region.clone());
+        Dial { address, expect, expected_rtt: target.expected_rtt, carries: TunnelPurpose::Requests }
+    }
+}
