@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::sync::mpsc::{self, Sender};
+use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -49,35 +49,17 @@ impl AccessLog {
     /// block. A full or read-only disk is not an error: the writer opens the file as soon as that is
     /// possible.
     pub fn start(world: &World, path: PathBuf, threads: Threads) -> io::Result<Self> {
-        let (file, failing) = match world.disk.append(&path) {
-            Err(error) if is_temporary(&error) => {
-                tracing::error!(path = %path.display(), %error, "cannot open the access log; dropping lines");
-                (Box::new(io::Cursor::new([])) as Box<dyn Write + Send>, true)
-            }
-            opened => (opened?, false),
-        };
-        let (batches, mut received) = mpsc::channel(BATCHES_MAX);
+        let writer = Writer::open(Arc::clone(&world.disk), path)?;
+        let counts = Arc::clone(&writer.counts);
+        let (batches, received) = mpsc::channel(BATCHES_MAX);
         let (ending, ended) = oneshot::channel();
-        let counts = Arc::<LogCounts>::default();
-        let disk = Arc::clone(&world.disk);
-        let counted = Arc::clone(&counts);
-        let mut writer = Writer { disk, path, file, counts: counted, failing, torn: false };
         let task = match threads {
             Threads::Own => {
-                std::thread::Builder::new().name("access-log".to_owned()).spawn(move || {
-                    while let Some(message) = received.blocking_recv() {
-                        writer.take(message);
-                    }
-                    let _ = ending.send(());
-                })?;
+                let thread = std::thread::Builder::new().name("access-log".to_owned());
+                thread.spawn(move || writer.run_blocking(received, ending))?;
                 None
             }
-            Threads::This => Some(task::spawn("access log", async move {
-                while let Some(message) = received.recv().await {
-                    writer.take(message);
-                }
-                let _ = ending.send(());
-            })),
+            Threads::This => Some(task::spawn("access log", writer.run(received, ending))),
         };
         Ok(Self { batches, counts, ended, _task: task })
     }
@@ -121,6 +103,33 @@ struct Writer {
 }
 
 impl Writer {
+    fn open(disk: Arc<dyn Disk>, path: PathBuf) -> io::Result<Self> {
+        let (file, failing) = match disk.append(&path) {
+            Err(error) if is_temporary(&error) => {
+                tracing::error!(path = %path.display(), %error, "cannot open the access log; dropping lines");
+                (Box::new(io::Cursor::new([])) as Box<dyn Write + Send>, true)
+            }
+            opened => (opened?, false),
+        };
+        Ok(Self { disk, path, file, counts: Arc::default(), failing, torn: false })
+    }
+
+    /// Handles messages until all senders are gone, and then notifies `ending`.
+    async fn run(mut self, mut messages: Receiver<LogMessage>, ending: oneshot::Sender<()>) {
+        while let Some(message) = messages.recv().await {
+            self.take(message);
+        }
+        let _ = ending.send(());
+    }
+
+    /// Like [`run`](Self::run), for a thread without a runtime.
+    fn run_blocking(mut self, mut messages: Receiver<LogMessage>, ending: oneshot::Sender<()>) {
+        while let Some(message) = messages.blocking_recv() {
+            self.take(message);
+        }
+        let _ = ending.send(());
+    }
+
     fn take(&mut self, message: LogMessage) {
         match message {
             LogMessage::Lines { text, count } => self.write(&text, count),
@@ -142,6 +151,11 @@ impl Writer {
         let failed = rest.split(|byte| *byte == b'\n').skip(1).count() as u64;
         self.counts.written.fetch_add(u64::from(count).saturating_sub(failed), Ordering::Relaxed);
         self.counts.failed.fetch_add(failed, Ordering::Relaxed);
+        self.note_result(written);
+    }
+
+    /// Logs when writes begin to fail, and when they succeed again.
+    fn note_result(&mut self, written: io::Result<()>) {
         match written {
             Err(error) if !self.failing => {
                 tracing::error!(path = %self.path.display(), %error, "cannot write the access log; lines are lost");

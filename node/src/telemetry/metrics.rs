@@ -24,6 +24,7 @@ mod accounting;
 mod budgets;
 mod certificates;
 mod control;
+mod events;
 mod history;
 mod issuers;
 mod reloads;
@@ -85,99 +86,84 @@ impl Metrics {
         self.node(&snapshot, &mut page);
         self.process(&mut page);
         self.records(&mut page);
-        {
-            // Counters only increase, so the state is usable even if a holder of the lock has panicked.
-            let mut series = self.series.lock().unwrap_or_else(PoisonError::into_inner);
-            let Series { tenants, pools } = &mut *series;
-            let by_role =
-                |at| Role::ALL.map(|role| snapshot.request_counters.totals(Some(TenantIndex(at)), role));
-            let totals = snapshot.policy.tenants.iter().zip(0..);
-            let totals = totals.map(|(tenant, at)| (tenant.id.clone(), by_role(at)));
-            tenants.collect(totals, self.sources.clock.now());
-            let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
-            write_requests(tenants, &unknown_tenant, &mut page);
-            write_pools(&snapshot, tenants, pools, &mut page);
-            budgets::write(&snapshot, tenants, &self.sources.shared.leases, &mut page);
-        }
-        page.family(
-            "graticule_backend_events_total",
-            Kind::Counter,
-            "Events at backends of this region, by kind.",
-        );
-        page.samples("event", self.sources.shared.pool_events.counts());
-        page.family(
-            "graticule_client_floods_total",
-            Kind::Counter,
-            "Client connections that were closed because of a flood of HTTP/2 frames, by limit.",
-        );
-        page.samples("limit", self.sources.shared.floods.counts());
-        page.family(
-            "graticule_client_connections_rejected_total",
-            Kind::Counter,
-            "Client connections that were closed before their first request, by reason.",
-        );
-        page.samples("reason", self.sources.shared.rejections.counts());
-        page.family(
-            "graticule_requests_evicted_total",
-            Kind::Counter,
-            "Stalled requests that were evicted to free their slots, by what they were waiting for.",
-        );
-        page.samples("stalled", self.sources.shared.slots.evictions.counts());
-        page.single(
-            "graticule_tunnel_streams_cut_total",
-            Kind::Counter,
-            "Streams of relayed bodies that were cancelled because their readers were the slowest of a full tunnel.",
-            self.sources.shared.streams_cut.count() as f64,
-        );
-        let (view, tunnels) = (self.sources.view.borrow().clone(), self.sources.tunnels.borrow().clone());
-        write_mesh(&snapshot, &view, &tunnels, &mut page);
-        certificates::write(self.sources.certificates.as_ref(), &mut page);
-        reloads::write(&self.sources.shared.reloads, &mut page);
-        issuers::write(&self.sources.shared.issuers, self.sources.clock.now(), &mut page);
-        accounting::write(&self.sources.shared.accounting, self.sources.clock.now(), &mut page);
-        control::write(&self.sources.polls, &mut page);
-        if let Some(history) = &self.sources.history {
-            history::write(&history.state(), &self.sources.shared, &mut page);
-        }
+        self.tenants(&snapshot, &mut page);
+        events::write(&self.sources.shared, &mut page);
+        self.mesh(&snapshot, &mut page);
+        self.components(&mut page);
         page
+    }
+
+    /// Adds the metrics that are labelled by tenant.
+    fn tenants(&self, snapshot: &Snapshot, page: &mut Exposition) {
+        // Counters only increase, so the state is usable even if a holder of the lock has panicked.
+        let mut series = self.series.lock().unwrap_or_else(PoisonError::into_inner);
+        let Series { tenants, pools } = &mut *series;
+        let by_role =
+            |at| Role::ALL.map(|role| snapshot.request_counters.totals(Some(TenantIndex(at)), role));
+        let totals = snapshot.policy.tenants.iter().zip(0..);
+        let totals = totals.map(|(tenant, at)| (tenant.id.clone(), by_role(at)));
+        tenants.collect(totals, self.sources.clock.now());
+        let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
+        write_requests(tenants, &unknown_tenant, page);
+        write_pools(snapshot, tenants, pools, page);
+        budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
+    }
+
+    fn mesh(&self, snapshot: &Snapshot, page: &mut Exposition) {
+        let view = Arc::clone(&self.sources.view.borrow());
+        let tunnels = Arc::clone(&self.sources.tunnels.borrow());
+        write_mesh(snapshot, &view, &tunnels, page);
+    }
+
+    /// Adds the metrics of the components beside the path of requests.
+    fn components(&self, page: &mut Exposition) {
+        let MetricsSources { shared, clock, .. } = &self.sources;
+        certificates::write(self.sources.certificates.as_ref(), page);
+        reloads::write(&shared.reloads, page);
+        issuers::write(&shared.issuers, clock.now(), page);
+        accounting::write(&shared.accounting, clock.now(), page);
+        control::write(&self.sources.polls, page);
+        if let Some(history) = &self.sources.history {
+            history::write(&history.state(), shared, page);
+        }
     }
 
     /// Adds the metrics of the node as a whole.
     fn node(&self, snapshot: &Snapshot, page: &mut Exposition) {
-        let MetricsSources { shared, identity, .. } = &self.sources;
         page.family("graticule_build_info", Kind::Gauge, "1; the label has the version of the node.");
         page.sample(&[("version", env!("CARGO_PKG_VERSION"))], 1.0);
-        let draining = shared.drain.is_draining();
-        let gauges: [(_, _, u64); 6] = [
-            ("graticule_ready", "Whether the node is ready for requests: 1 or 0.", shared.is_ready().into()),
-            ("graticule_draining", "Whether the node is draining: 1 or 0.", draining.into()),
-            (
-                "graticule_requests_in_flight",
-                "Requests in flight, including relayed ones.",
-                shared.in_flight.total(),
-            ),
-            (
-                "graticule_client_connections",
-                "Client connections, and one for each listener that accepts.",
-                shared.connections.total(),
-            ),
-            ("graticule_tenants", "Tenants in the documents in force.", snapshot.policy.tenants.len() as u64),
-            (
-                "graticule_fleet_document_version",
-                "Version of the fleet document in force.",
-                snapshot.policy.fleet.version.0,
-            ),
-        ];
-        for (name, help, value) in gauges {
-            page.single(name, Kind::Gauge, help, value as f64);
-        }
-        let expiry = identity.not_after().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        self.activity(page);
+        let help = "Tenants in the documents in force.";
+        page.single("graticule_tenants", Kind::Gauge, help, snapshot.policy.tenants.len() as f64);
+        let help = "Version of the fleet document in force.";
+        page.single(
+            "graticule_fleet_document_version",
+            Kind::Gauge,
+            help,
+            snapshot.policy.fleet.version.0 as f64,
+        );
+        let help = "When the node's certificate expires, in seconds since 1970.";
+        let expiry =
+            self.sources.identity.not_after().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         page.single(
             "graticule_certificate_expiry_timestamp_seconds",
             Kind::Gauge,
-            "When the node's certificate expires, in seconds since 1970.",
+            help,
             expiry.as_secs_f64(),
         );
+    }
+
+    /// Adds whether the node accepts requests, and how many it has.
+    fn activity(&self, page: &mut Exposition) {
+        let shared = &self.sources.shared;
+        let help = "Whether the node is ready for requests: 1 or 0.";
+        page.single("graticule_ready", Kind::Gauge, help, shared.is_ready().into());
+        let help = "Whether the node is draining: 1 or 0.";
+        page.single("graticule_draining", Kind::Gauge, help, shared.drain.is_draining().into());
+        let help = "Requests in flight, including relayed ones.";
+        page.single("graticule_requests_in_flight", Kind::Gauge, help, shared.in_flight.total() as f64);
+        let help = "Client connections, and one for each listener that accepts.";
+        page.single("graticule_client_connections", Kind::Gauge, help, shared.connections.total() as f64);
     }
 
     /// Adds the metrics of the process.

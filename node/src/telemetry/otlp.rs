@@ -51,23 +51,16 @@ pub async fn export(world: World, export: Export) {
     let Export { endpoint, resource, spans, counts, metrics, background } = export;
     let sender = || Sender {
         world: world.clone(),
+        resource: resource.clone(),
         endpoint: endpoint.to_string(),
         authority: endpoint.authority(),
         addresses: Vec::new(),
         failing: false,
     };
-    tokio::join!(
-        export_traces(sender(), &resource, spans, &counts),
-        export_metrics(sender(), &resource, &metrics, &background),
-    );
+    tokio::join!(export_traces(sender(), spans, &counts), export_metrics(sender(), &metrics, &background),);
 }
 
-async fn export_traces(
-    mut sender: Sender,
-    resource: &Resource,
-    mut waiting: mpsc::Receiver<Span>,
-    counts: &SpanCounts,
-) {
+async fn export_traces(mut sender: Sender, mut waiting: mpsc::Receiver<Span>, counts: &SpanCounts) {
     let mut ticks = interval(TRACES_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -75,32 +68,21 @@ async fn export_traces(
         for _ in 0..BATCHES_PER_TICK_MAX {
             let spans: Vec<_> =
                 std::iter::from_fn(|| waiting.try_recv().ok()).take(BATCH_SPANS_MAX).collect();
-            if spans.is_empty() {
-                break;
-            }
-            let sent = sender.send("/v1/traces", json(&otlp::traces(resource, &spans))).await;
-            let counter = if sent { &counts.exported } else { &counts.failed };
-            counter.fetch_add(spans.len() as u64, Ordering::Relaxed);
-            if !sent {
-                // The collector may accept the remaining spans later.
+            // After a failure, the collector may accept the remaining spans later.
+            if spans.is_empty() || !sender.send_spans(&spans, counts).await {
                 break;
             }
         }
     }
 }
 
-async fn export_metrics(
-    mut sender: Sender,
-    resource: &Resource,
-    metrics: &Arc<Metrics>,
-    background: &Background,
-) {
+async fn export_metrics(mut sender: Sender, metrics: &Arc<Metrics>, background: &Background) {
     let begun = since_1970(&*sender.world.clock);
     let mut ticks = interval(METRICS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let (resource, metrics) = (resource.clone(), Arc::clone(metrics));
+        let (resource, metrics) = (sender.resource.clone(), Arc::clone(metrics));
         let times = (begun, since_1970(&*sender.world.clock));
         let collected =
             background.run(move || json(&otlp::metrics(&resource, metrics.now().families(), times)));
@@ -118,6 +100,8 @@ fn json(content: &Value) -> Bytes {
 
 struct Sender {
     world: World,
+    /// The node that the data describes.
+    resource: Resource,
     endpoint: String,
     /// The endpoint's addresses by the last successful lookup, beginning with the one that last accepted
     /// a connection.
@@ -128,6 +112,15 @@ struct Sender {
 }
 
 impl Sender {
+    /// Sends spans and counts them by result. Returns whether the collector has accepted them.
+    async fn send_spans(&mut self, spans: &[Span], counts: &SpanCounts) -> bool {
+        let content = json(&otlp::traces(&self.resource, spans));
+        let sent = self.send("/v1/traces", content).await;
+        let counter = if sent { &counts.exported } else { &counts.failed };
+        counter.fetch_add(spans.len() as u64, Ordering::Relaxed);
+        sent
+    }
+
     /// Returns whether the collector has accepted `content`.
     async fn send(&mut self, path: &str, content: Bytes) -> bool {
         let sent = timeout(SEND_TIMEOUT, self.post(path, content)).await;

@@ -1,5 +1,6 @@
 //! Metrics of budgets and their leases.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use graticule_node_core::Snapshot;
@@ -20,29 +21,29 @@ pub(super) fn write(
     if all.is_empty() {
         return;
     }
-    let enforced = all.iter().filter(|limiter| !limiter.budget.shadow);
-    let count =
-        |how| enforced.clone().filter(|limiter| limiter.meter.reading().enforcement == how).count() as u64;
-    page.family(
-        "graticule_budgets",
-        Kind::Gauge,
-        "Budgets that reject requests, by how this node enforces them.",
-    );
-    page.samples("enforcement", Enforcement::ALL.map(|how| (how.label(), count(how))));
+    write_enforcement(all, page);
     let labelled = (0..)
         .zip(&snapshot.policy.tenants)
         .filter(|(_, tenant)| tenants.label(&tenant.id) == tenant.id.as_str());
     let limiters = labelled.flat_map(|(at, _)| snapshot.budgets.of(TenantIndex(at)));
-    write_each(&limiters.map(AsRef::as_ref).collect::<Vec<_>>(), page);
+    let limiters: Vec<_> = limiters.map(AsRef::as_ref).collect();
+    write_requests(&limiters, page);
+    write_shares(&limiters, page);
     write_leases(leases, page);
 }
 
-fn write_each(limiters: &[&Limiter], page: &mut Exposition) {
-    page.family(
-        "graticule_budget_requests_total",
-        Kind::Counter,
-        "Requests that a budget has counted, by result.",
-    );
+fn write_enforcement(all: &[Arc<Limiter>], page: &mut Exposition) {
+    let enforced = all.iter().filter(|limiter| !limiter.budget.shadow);
+    let count =
+        |how| enforced.clone().filter(|limiter| limiter.meter.reading().enforcement == how).count() as u64;
+    let help = "Budgets that reject requests, by how this node enforces them.";
+    page.family("graticule_budgets", Kind::Gauge, help);
+    page.samples("enforcement", Enforcement::ALL.map(|how| (how.label(), count(how))));
+}
+
+fn write_requests(limiters: &[&Limiter], page: &mut Exposition) {
+    let help = "Requests that a budget has counted, by result.";
+    page.family("graticule_budget_requests_total", Kind::Counter, help);
     for Limiter { key, budget, meter, .. } in limiters {
         for (result, count) in [("admitted", meter.admitted()), ("exceeded", meter.exceeded())] {
             page.sample(
@@ -51,11 +52,11 @@ fn write_each(limiters: &[&Limiter], page: &mut Exposition) {
             );
         }
     }
-    page.family(
-        "graticule_budget_share",
-        Kind::Gauge,
-        "This node's part of a fleet-wide budget, from 0 to 1.",
-    );
+}
+
+fn write_shares(limiters: &[&Limiter], page: &mut Exposition) {
+    let help = "This node's part of a fleet-wide budget, from 0 to 1.";
+    page.family("graticule_budget_share", Kind::Gauge, help);
     for Limiter { key, budget, meter, .. } in limiters {
         let reading = meter.reading();
         if reading.enforcement != Enforcement::Local {
@@ -69,11 +70,8 @@ fn write_leases(leases: &LeaseControl, page: &mut Exposition) {
     if !status.needs_steward {
         return;
     }
-    page.family(
-        "graticule_lease_steward",
-        Kind::Gauge,
-        "1 with the name of the steward, or 0 if none answers.",
-    );
+    let help = "1 with the name of the steward, or 0 if none answers.";
+    page.family("graticule_lease_steward", Kind::Gauge, help);
     let steward = status.steward.as_ref().map_or("", |steward| steward.as_str());
     page.sample(&[("steward", steward)], status.steward.is_some().into());
     let help = "Whether clocks drift or two processes use this node's name: 1 or 0.";

@@ -9,43 +9,35 @@ use crate::history::HistoryState;
 use crate::node_state::NodeState;
 
 /// Adds the metric families if there is a history.
-pub(super) fn write(
-    HistoryState { catalogue, leader, silent_voters, .. }: &HistoryState,
-    shared: &NodeState,
-    page: &mut Exposition,
-) {
+pub(super) fn write(history: &HistoryState, shared: &NodeState, page: &mut Exposition) {
+    let catalogue = &history.catalogue;
     if catalogue.index() == 0 {
         return;
     }
-    page.single(
-        "graticule_history_index",
-        Kind::Gauge,
-        "Index of the last entry of the history of documents that this node has.",
-        catalogue.index() as f64,
-    );
+    let help = "Index of the last entry of the history of documents that this node has.";
+    page.single("graticule_history_index", Kind::Gauge, help, catalogue.index() as f64);
     let own = &shared.snapshot().here.node;
     if catalogue.voters().any(|voter| voter.is_voter && voter.node == *own) {
-        page.single(
-            "graticule_history_has_leader",
-            Kind::Gauge,
-            "Whether the history has a leader as this voter sees it: 1 or 0.",
-            f64::from(u8::from(leader.is_some())),
-        );
-        let help = "Voters that do not respond to the leader.";
-        page.single("graticule_history_voters_silent", Kind::Gauge, help, silent_voters.len() as f64);
+        write_voter(history, page);
     }
-    page.family(
-        "graticule_history_changes",
-        Kind::Gauge,
-        "Changes of documents that are being rolled out, halted on some nodes, or rolled back.",
-    );
+    let help = "Changes of documents that are being rolled out, halted on some nodes, or rolled back.";
+    page.family("graticule_history_changes", Kind::Gauge, help);
     page.samples("state", changes(catalogue));
+    let help = "Documents that were rejected because of their signatures.";
     page.single(
         "graticule_history_documents_rejected_total",
         Kind::Counter,
-        "Documents that were rejected because of their signatures.",
+        help,
         shared.documents_rejected.load(Ordering::Relaxed) as f64,
     );
+}
+
+/// Adds the metrics that only voters have.
+fn write_voter(HistoryState { leader, silent_voters, .. }: &HistoryState, page: &mut Exposition) {
+    let help = "Whether the history has a leader as this voter sees it: 1 or 0.";
+    page.single("graticule_history_has_leader", Kind::Gauge, help, leader.is_some().into());
+    let help = "Voters that do not respond to the leader.";
+    page.single("graticule_history_voters_silent", Kind::Gauge, help, silent_voters.len() as f64);
 }
 
 /// Returns the number of changes in each state other than being in force everywhere.

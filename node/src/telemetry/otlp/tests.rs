@@ -144,6 +144,7 @@ fn every_collector_address_is_tried_and_kept_when_lookup_fails() {
         let names = Arc::new(Addresses(vec![closed(), closed(), collector.address].into()));
         let mut sender = Sender {
             world: World { names: Arc::clone(&names) as Arc<dyn Names>, ..World::system() },
+            resource: Resource { node: "node-1".parse().unwrap(), region: "eu".parse().unwrap() },
             endpoint: "collector.example:4318".to_owned(),
             authority: "collector.example:4318".to_owned(),
             addresses: Vec::new(),
