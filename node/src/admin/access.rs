@@ -229,4 +229,22 @@ mod tests {
         let admitted = (0..5_000).filter(|_| access.admit(later).is_ok()).count();
         assert!((99..=101).contains(&admitted), "{admitted}");
     }
+
+    #[test]
+    fn refusal_tells_clients_how_to_proceed() {
+        let hints = |status| {
+            let response = refusal(problem(status, "kind", "Title", String::new()));
+            assert_eq!(response.status().as_u16(), status);
+            [header::WWW_AUTHENTICATE, header::RETRY_AFTER].map(|name| response.headers().contains_key(name))
+        };
+        assert_eq!([401, 429, 403].map(hints), [[true, false], [false, true], [false, false]]);
+    }
+
+    #[test]
+    fn session_has_the_name_and_role_of_the_token() {
+        let Session { name, role } = access().session(Some("see"));
+        assert_eq!((name.as_deref(), role.as_str()), (Some("eve"), "viewer"));
+        let Session { name, role } = access_without_tokens("127.0.0.1").session(Some("see"));
+        assert_eq!((name, role.as_str()), (None, "operator"));
+    }
 }

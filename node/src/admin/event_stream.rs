@@ -20,3 +20,20 @@ pub(super) fn event_stream(mut sent: mpsc::Receiver<Bytes>, end: Arc<OnceLock<By
     let kind = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
     (kind, Body::from_stream(events.chain(last).map(Ok::<_, Infallible>))).into_response()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::collect;
+
+    #[tokio::test]
+    async fn last_event_follows_the_queued_ones_even_if_it_is_set_later() {
+        let ((events, sent), end) = (mpsc::channel(1), Arc::new(OnceLock::new()));
+        let response = event_stream(sent, Arc::clone(&end));
+        assert_eq!(response.headers()[header::CONTENT_TYPE], "text/event-stream");
+        events.try_send(Bytes::from_static(b"first,")).unwrap();
+        end.set(Bytes::from_static(b"last")).unwrap();
+        drop(events);
+        assert_eq!(collect(&mut response.into_body()).await.unwrap().0, b"first,last");
+    }
+}

@@ -190,3 +190,6 @@ fn has_backend(snapshot: &Snapshot, tenant: TenantIndex, region: RegionIndex) ->
 const RATES_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of refused tenants that are listed.
 const REFUSED_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests;

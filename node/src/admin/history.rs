@@ -249,3 +249,6 @@ fn respond(result: Result<api::Committed, Problem>) -> Response {
 }
 
 const BODY_BYTES_MAX: usize = 64 << 20;
+
+#[cfg(test)]
+mod tests;

@@ -22,3 +22,32 @@ pub(super) async fn send(
     sent.map_err(|_| "too many calls to other nodes are under way; try again".to_owned())?;
     answered.await.map_err(|_| format!("the call to `{node}` was dropped"))?
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::admin::tests::state;
+
+    fn call() -> AdminCall {
+        AdminCall { path: "/v1/drain".to_owned(), token: None }
+    }
+
+    #[test]
+    fn call_fails_at_once_if_the_queue_is_full() {
+        let ((state, calls), node) = (state(), "edge-1".parse().unwrap());
+        for _ in 0..calls.max_capacity() {
+            assert!(ask(&state, &node, call()).now_or_never().is_none());
+        }
+        let error = ask(&state, &node, call()).now_or_never().unwrap().unwrap_err();
+        assert!(error.contains("try again"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn dropped_call_fails_with_the_name_of_its_node() {
+        let ((state, mut calls), node) = (state(), "edge-1".parse().unwrap());
+        let (answer, ()) = tokio::join!(ask(&state, &node, call()), calls.recv().map(drop));
+        assert!(answer.unwrap_err().contains("`edge-1`"));
+    }
+}

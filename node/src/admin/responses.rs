@@ -221,3 +221,37 @@ fn condition(snapshot: &Snapshot, peer: PeerId) -> &'static str {
         Some(mesh::Condition::Unreachable) | None => "unreachable",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::tests::state;
+
+    fn peer(condition: mesh::Condition, down: &[&str]) -> mesh::PeerState {
+        let exceptions = mesh::Exceptions::new(down.iter().map(|id| id.parse().unwrap()));
+        mesh::PeerState {
+            id: PeerId(0),
+            node: "us-1".parse().unwrap(),
+            condition,
+            exceptions: Arc::new(exceptions.into()),
+            load: None,
+            rtt: None,
+            acceptance_timeout: std::time::Duration::ZERO,
+        }
+    }
+
+    #[test]
+    fn tenant_is_down_in_a_region_if_every_usable_peer_says_so() {
+        use mesh::Condition::{Suspect, Usable};
+        assert_eq!(tenants_down(&[peer(Usable, &["a", "b"]), peer(Usable, &["b", "c"])]), 1);
+        assert_eq!(tenants_down(&[peer(Suspect, &[]), peer(Usable, &["a", "b"])]), 2);
+        assert_eq!(tenants_down(&[peer(Suspect, &["a"])]), 0);
+    }
+
+    #[test]
+    fn addresses_for_clients_are_known_only_of_this_node() {
+        for node in nodes(&state().0) {
+            assert_eq!((node.http.is_some(), node.https.is_some()), (node.this, node.this), "{}", node.name);
+        }
+    }
+}

@@ -139,3 +139,6 @@ fn country_label(country: ClientCountry) -> String {
 }
 
 const PATH: &str = "/v1/why";
+
+#[cfg(test)]
+mod tests;

@@ -202,3 +202,67 @@ const REPORTS_MAX: usize = 100;
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 /// How long an unused list is kept, for clients that only lost their connection.
 const UNUSED_TIME_MAX: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::tests::{member, state};
+
+    fn names(reporters: Vec<Reporter>) -> Vec<String> {
+        reporters.into_iter().map(|reporter| reporter.node.to_string()).collect()
+    }
+
+    #[test]
+    fn only_live_nodes_are_queried_and_only_for_lists_of_the_fleet() {
+        let (state, _calls) = state();
+        assert_eq!(names(reporters(&state, List::Status)), ["node-1", "edge-1"]);
+        for list in [List::Nodes, List::Regions, List::Tenants, List::Rollouts] {
+            assert_eq!(names(reporters(&state, list)), ["node-1"], "{list:?}");
+        }
+    }
+
+    #[test]
+    fn pools_come_from_this_node_and_one_serving_node_of_each_other_region() {
+        let mut draining = member("us-1", "us", true);
+        draining.announcement.draining = true;
+        let members = [
+            member("ap-1", "asia", false),
+            member("eu-1", "eu", true),
+            draining,
+            member("us-2", "us", true),
+            member("us-3", "us", true),
+        ];
+        let view = View { members: members.map(|member| (member.announcement.node.clone(), member)).into() };
+        let own = Reporter { node: "eu-2".parse().unwrap(), region: "eu".parse().unwrap() };
+        assert_eq!(names(one_of_each_region(&view, own)), ["eu-2", "us-2"]);
+    }
+
+    #[test]
+    fn fleet_is_queried_every_second_and_less_often_above_100_nodes() {
+        let pauses = [1, 100, 101, 1_000].map(|nodes| pause(List::Status, nodes, 1).as_millis());
+        assert_eq!(pauses, [1_000, 1_000, 1_010, 10_000]);
+        assert!(pause(List::Status, 1_000, 0) < INTERVAL, "rates need a second sample soon");
+    }
+
+    #[test]
+    fn only_a_node_with_a_failed_tunnel_is_known_to_be_unreachable() {
+        let (state, _calls) = state();
+        let reason = |node: &str| unreachable_reason(&state, &node.parse().unwrap());
+        assert_eq!(reason("edge-2").as_deref(), Some("no answer"));
+        assert_eq!(reason("edge-1"), None);
+        assert_eq!(reason("edge-9"), None, "another node may forward the call");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn responses_are_published_while_a_slow_node_is_waited_for() {
+        let list = FleetList::new(&state().0);
+        let answers = stream::iter([("us-1", 0), ("us-2", 2)]).then(|(node, seconds)| async move {
+            sleep(Duration::from_secs(seconds)).await;
+            (node.parse().unwrap(), (seconds == 0).then(|| "1-1".to_owned()))
+        });
+        let mut gathering = pin!(gather(answers, &list));
+        assert!(timeout(Duration::from_secs(1), &mut gathering).await.is_err());
+        assert!(*list.published().borrow());
+        assert_eq!(gathering.await, Positions::from([("us-1".parse().unwrap(), "1-1".to_owned())]));
+    }
+}

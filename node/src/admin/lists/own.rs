@@ -253,3 +253,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_BY_COST: u32 = 100;
 /// The maximum length of [`api::Status::others`].
 const OTHERS_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests;

@@ -146,3 +146,6 @@ pub(super) fn is_record(list: List) -> bool {
 const OLD_RELEASE: &str = "its release does not report this";
 /// Longer keys are ignored. A tenant, a pool and an address have fewer bytes.
 const KEY_BYTES_MAX: usize = 512;
+
+#[cfg(test)]
+mod tests;

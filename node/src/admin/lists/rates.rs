@@ -179,4 +179,22 @@ mod tests {
         assert!(sampler.sample(&snapshot, at(13_000)).tenants.is_empty());
         assert!(sampler.sample(&snapshot, at(60_000)).total.is_none(), "the last sample is too old");
     }
+
+    #[test]
+    fn the_busiest_200_tenants_are_listed() {
+        let traffic = |number: u32| api::Traffic {
+            tenant: number.to_string(),
+            received_per_s: f64::from(number % 2 * number),
+            errors_per_s: 0.0,
+            served_per_s: f64::from((1 - number % 2) * number),
+        };
+        let listed = |count| {
+            let tenants = busiest((0..count).map(traffic)).into_iter();
+            let mut numbers: Vec<u32> = tenants.map(|traffic| traffic.tenant.parse().unwrap()).collect();
+            numbers.sort_unstable();
+            numbers
+        };
+        assert_eq!(listed(3), [1, 2], "a tenant without requests is left out");
+        assert_eq!(listed(202), (2..202).collect::<Vec<_>>());
+    }
 }

@@ -33,3 +33,33 @@ impl FleetLists {
         list
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_api::List;
+    use graticule_node_core::access_log::EntryFilter;
+
+    use super::*;
+    use crate::admin::lists::Audience;
+    use crate::admin::tests::state;
+    use crate::testing::run;
+
+    #[test]
+    fn list_is_shared_only_by_clients_with_the_same_token() {
+        run(async {
+            let state = Arc::new(state().0);
+            let open = |list, token| {
+                let key = ListKey { list, filter: EntryFilter::default(), audience: Audience::Own };
+                state.fleet_lists.open(&state, key, token)
+            };
+            let first = open(List::Status, Some("secret"));
+            assert!(Arc::ptr_eq(&first, &open(List::Status, Some("secret"))));
+            for (list, token) in
+                [(List::Status, Some("other")), (List::Status, None), (List::Pools, Some("secret"))]
+            {
+                assert!(!Arc::ptr_eq(&first, &open(list, token)), "{list:?} {token:?}");
+            }
+            assert!(!format!("{:?}", state.fleet_lists).contains("secret"));
+        });
+    }
+}

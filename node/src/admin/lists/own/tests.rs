@@ -1,0 +1,86 @@
+//! Tests of the lists of a node's own state.
+
+use std::sync::Arc;
+
+use graticule_gossip_core::View;
+use tokio::sync::watch;
+
+use super::*;
+use crate::admin::tests::{member, state};
+
+fn key(list: List, tenant: usize) -> ListKey {
+    let filter = EntryFilter { tenant: Some(format!("t{tenant}")), ..EntryFilter::default() };
+    ListKey { list, filter, audience: Audience::Own }
+}
+
+/// Returns lists that were requested at 0 ms, 1 ms, and so on.
+fn lists(state: &AdminState, count: usize) -> Lists {
+    let list = |at: usize| {
+        let key = key(List::Budgets, at);
+        let list = OwnList::new(state, &key, Moment::from_millis(at as u64));
+        (key, list)
+    };
+    Lists { lists: (0..count).map(list).collect(), ..Lists::default() }
+}
+
+fn set_view(state: &mut AdminState, members: impl Iterator<Item = graticule_gossip_core::Member>) {
+    let members = members.map(|member| (member.announcement.node.clone(), member)).collect();
+    state.view = watch::channel(Arc::new(View { members })).1;
+}
+
+#[test]
+fn new_list_replaces_the_least_recently_requested_one_if_there_is_no_room() {
+    let (mut lists, now) = (lists(&state().0, LISTS_MAX), Moment::from_millis(100));
+    lists.make_room(&key(List::Budgets, 5), now);
+    assert_eq!(lists.lists.len(), LISTS_MAX, "an existing list needs no room");
+    lists.make_room(&key(List::Status, 0), now);
+    assert_eq!(lists.lists.len(), LISTS_MAX - 1);
+    assert!(!lists.lists.contains_key(&key(List::Budgets, 0)));
+}
+
+#[test]
+fn list_expires_when_it_is_not_requested() {
+    let mut lists = lists(&state().0, 2);
+    lists.make_room(&key(List::Status, 0), Moment::default() + LIST_AGE_MAX);
+    assert_eq!(lists.lists.into_keys().collect::<Vec<_>>(), [key(List::Budgets, 1)]);
+}
+
+#[test]
+fn sampling_takes_at_most_one_percent_of_the_time() {
+    let now = Moment::from_millis(1_000);
+    let mut list = OwnList::new(&state().0, &key(List::Pools, 0), now);
+    list.schedule(now, Duration::from_millis(50));
+    assert_eq!(list.due.since(now), Duration::from_secs(5));
+    list.schedule(now, Duration::ZERO);
+    assert_eq!(list.due.since(now), PAUSE_MIN);
+}
+
+#[test]
+fn events_about_membership_are_not_reported_to_other_nodes() {
+    for (audience, expected) in [(Audience::Own, &["node", "ready"][..]), (Audience::Mesh, &["ready"])] {
+        let (mut state, _calls) = state();
+        set_view(&mut state, [member("us-1", "us", true)].into_iter());
+        let mut before = ObservedState::now(&state);
+        set_view(&mut state, [member("us-1", "us", false)].into_iter());
+        state.shared.drain.begin();
+        let topic = |event: &String| serde_json::from_str::<api::Event>(event).unwrap().change.topic;
+        let topics: Vec<_> = new_events(&state, &mut before, audience).iter().map(topic).collect();
+        assert_eq!(topics, expected);
+        assert!(new_events(&state, &mut before, audience).is_empty(), "a change is reported once");
+    }
+}
+
+#[test]
+fn status_counts_live_nodes_and_names_the_others() {
+    let status = status(&state().0, &NodeRates::default());
+    let others: Vec<_> = status.others.iter().map(|(node, state)| (node.as_str(), state.as_str())).collect();
+    assert_eq!((status.alive, others), (2, vec![("left-1", "left"), ("old-1", "dead")]));
+    assert_eq!((status.received_per_s, status.p99_ms), (None, None), "rates are unknown, not zero");
+}
+
+#[test]
+fn status_names_a_limited_number_of_dead_nodes() {
+    let (mut state, _calls) = state();
+    set_view(&mut state, (0..=OTHERS_MAX).map(|at| member(&format!("us-{at}"), "us", false)));
+    assert_eq!(status(&state, &NodeRates::default()).others.len(), OTHERS_MAX);
+}
