@@ -268,6 +268,7 @@ const SIGNATURE_BYTES_MAX: usize = 512;
 #[cfg(test)]
 mod tests {
     use graticule_node_api::history::SignedDocument;
+    use serde_json::json;
 
     use super::*;
 
@@ -284,5 +285,62 @@ mod tests {
         let batches = batches(all.clone());
         assert_eq!(batches.iter().map(Vec::len).collect::<Vec<_>>(), [3, 1, 1, 2]);
         assert_eq!(batches.concat(), all);
+    }
+
+    fn change(index: u64, state: &str, nodes: &[&str]) -> HistoryChange {
+        let document =
+            json!({"path": "tenants/acme.toml", "version": 2, "removed": false, "signer": "alice"});
+        let change = json!({
+            "index": index, "accepted_ms": 0, "note": "", "state": state, "reason": null, "requests": 1,
+            "nodes": nodes, "documents": [document],
+        });
+        serde_json::from_value(change).unwrap()
+    }
+
+    fn plan(documents: usize, widens: bool) -> Plan {
+        Plan { documents, widens, changes: Vec::new() }
+    }
+
+    #[test]
+    fn progress_names_the_nodes_on_which_a_change_is_in_force() {
+        let said = |state, nodes| {
+            progress(&HistoryChange { reason: Some("5xx".to_owned()), ..change(4, state, nodes) }, false)
+        };
+        assert_eq!(said("rolling", &[]), "change 4 is published");
+        assert_eq!(said("rolling", &["eu-1", "us-1"]), "change 4 is in force on eu-1, us-1");
+        assert_eq!(said("halted", &["eu-1"]), "change 4 was halted and stays in force on eu-1: 5xx");
+        assert_eq!(said("rolled-back", &[]), "change 4 was rolled back: 5xx");
+    }
+
+    #[test]
+    fn change_is_untested_if_requests_could_have_used_it_and_none_did() {
+        let mut change = change(4, "active", &[]);
+        assert!(!progress(&change, false).contains("untested"));
+        change.requests = 0;
+        assert!(progress(&change, false).contains("untested"));
+        assert!(!progress(&change, true).contains("untested"), "--now observes nothing");
+        change.documents[0].removed = true;
+        assert!(!progress(&change, false).contains("untested"), "no request can use a removed tenant");
+    }
+
+    #[test]
+    fn only_a_plan_that_permits_nothing_new_may_change_all_nodes_at_once() {
+        assert!(check_immediate(true, &plan(1, true)).is_err());
+        assert!(check_immediate(true, &plan(1, false)).is_ok());
+        assert!(check_immediate(false, &plan(1, true)).is_ok());
+    }
+
+    #[test]
+    fn verification_needs_equal_documents_on_all_nodes_and_a_leader() {
+        let none = || Drift { plan: plan(0, false), nodes: Vec::new(), leader: Some("eu-1".to_owned()) };
+        assert!(none().is_none());
+        assert!(!Drift { leader: None, ..none() }.is_none());
+        for (drift, said) in [
+            (Drift { plan: plan(1, false), ..none() }, "\ndocs differs from the published documents"),
+            (Drift { nodes: vec!["us-1".to_owned()], ..none() }, "\nother documents are in use on us-1"),
+        ] {
+            assert!(!drift.is_none());
+            assert!(drift.text(Path::new("docs")).ends_with(said), "{drift:?}");
+        }
     }
 }

@@ -89,3 +89,42 @@ fn rate(per_second: f64) -> String {
 fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(node: &str, item: Budget) -> Reported<Budget> {
+        Reported { reporter: node.parse().unwrap(), reporter_region: "eu".parse().unwrap(), item }
+    }
+
+    fn budget(name: &str, enforcement: &str) -> Budget {
+        let [tenant, name, enforcement] = ["acme", name, enforcement].map(str::to_owned);
+        Budget { tenant, name, enforcement, ..Budget::default() }
+    }
+
+    #[test]
+    fn node_has_a_share_or_requests_in_flight_depending_on_the_budget() {
+        let all =
+            Budget { share: Some(0.25), demand_per_s: 12.34, used_per_s: 10.0, ..budget("all", "exact") };
+        let exports = Budget { in_flight: Some(0), ..budget("exports", "local") };
+        let expected = "\
+BUDGET        NODE  SHARE   DEMAND/S  USED/S  IN FLIGHT  ENFORCEMENT
+acme/all      eu-1  25.0 %  12.3      10.0    -          exact
+acme/exports  eu-1  -       0.0       0.0     0          local";
+        assert_eq!(by_node(&[at("eu-1", all), at("eu-1", exports)]), expected);
+    }
+
+    #[test]
+    fn warning_is_printed_once_for_each_node_without_control_characters() {
+        let drifting =
+            |name| Budget { problem: Some("clocks\u{1b}drift".to_owned()), ..budget(name, "approximate") };
+        let states = [
+            at("us-1", drifting("a")),
+            at("eu-1", drifting("a")),
+            at("us-1", drifting("b")),
+            at("ap-1", budget("a", "exact")),
+        ];
+        assert_eq!(warnings(&states), ["warning: eu-1: clocks drift", "warning: us-1: clocks drift"]);
+    }
+}

@@ -181,4 +181,41 @@ mod tests {
             assert!(message.contains("GRATICULE_TOKEN") && !message.contains(written), "{message}");
         }
     }
+
+    fn caller(admin: &str) -> Caller<'_> {
+        Caller { admin, token: None, authorities: None }
+    }
+
+    #[test]
+    fn address_may_be_a_url_and_only_https_uses_tls() {
+        for (admin, has_tls) in
+            [("[::1]:9901", false), ("http://[::1]:9901/", false), ("https://[::1]:9901/", true)]
+        {
+            let server = caller(admin).server().unwrap();
+            assert_eq!((server.address, server.tls.is_some()), ("[::1]:9901", has_tls), "{admin}");
+        }
+    }
+
+    #[test]
+    fn unusable_authorities_are_named_and_matter_only_with_tls() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("empty.pem"), "").unwrap();
+        for name in ["empty.pem", "missing.pem"] {
+            let path = directory.path().join(name);
+            let server = |admin| Caller { authorities: Some(&path), ..caller(admin) }.server();
+            assert!(
+                matches!(server("https://localhost:1"), Err(Failure::Failed(text)) if text.contains(name))
+            );
+            assert!(server("localhost:1").is_ok());
+        }
+    }
+
+    #[test]
+    fn empty_token_is_not_sent() {
+        let sent = |token| Caller { token, ..caller("") }.authorization().unwrap();
+        assert_eq!(
+            [None, Some("\"\"\n"), Some("abc\n")].map(sent),
+            [None, None, Some("Bearer abc".to_owned())]
+        );
+    }
 }

@@ -39,3 +39,23 @@ fn entry(name: Option<&ConsumerName>, sha256: &str) -> String {
 }
 
 const KEY_BYTES: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::document::{Source, check_tenant};
+
+    use super::*;
+    use crate::testing::tenant;
+
+    #[test]
+    fn entry_can_be_appended_to_a_document_even_if_the_name_has_a_dot() {
+        let document = tenant("acme", &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())]);
+        for name in ["mobile-app", "app.v2"] {
+            let entry = entry(Some(&name.parse().unwrap()), &"ab".repeat(32));
+            let source = Source::new("acme.toml", format!("access = \"consumers\"\n{document}{entry}"));
+            let (checked, found) = check_tenant(&source, None);
+            assert!(checked.is_some(), "{name}: {found:?}");
+        }
+        assert_eq!(entry(None, "abcd"), "abcd");
+    }
+}

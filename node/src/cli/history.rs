@@ -212,6 +212,8 @@ fn date(days: u64) -> (u64, u64, u64) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -221,5 +223,34 @@ mod tests {
         assert_eq!(shown(951_782_399), "2000-02-28 23:59:59");
         assert_eq!(shown(951_782_400), "2000-02-29 00:00:00");
         assert_eq!(shown(1_798_137_000), "2026-12-24 18:30:00");
+    }
+
+    fn change(index: u64, state: &str, nodes: &[&str]) -> HistoryChange {
+        let document =
+            json!({"path": "tenants/acme.toml", "version": 2, "removed": false, "signer": "alice"});
+        let change = json!({
+            "index": index, "accepted_ms": 0, "note": "", "state": state, "reason": null, "requests": 1,
+            "nodes": nodes, "documents": [document],
+        });
+        serde_json::from_value(change).unwrap()
+    }
+
+    #[test]
+    fn change_to_halt_may_be_omitted_only_if_one_is_being_rolled_out() {
+        let changes = [change(9, "rolling", &[]), change(8, "halted", &["eu-1"]), change(7, "rolling", &[])];
+        assert_eq!(only_rolling(&changes[1..]).unwrap(), 7);
+        assert!(matches!(only_rolling(&changes), Err(Failure::Failed(text)) if text.contains("several")));
+        assert!(
+            matches!(only_rolling(&changes[1..2]), Err(Failure::Failed(text)) if text.contains("no change"))
+        );
+    }
+
+    #[test]
+    fn state_has_the_first_line_of_its_reason() {
+        let reason = || Some("invalid document\nhelp: correct it".to_owned());
+        let state =
+            |state, nodes| row(HistoryChange { reason: reason(), ..change(9, state, nodes) }).remove(3);
+        assert_eq!(state("rolled-back", &[]), "rolled-back: invalid document");
+        assert_eq!(state("halted", &["eu-1", "us-1"]), "halted, in force on eu-1 us-1: invalid document");
     }
 }

@@ -114,3 +114,65 @@ pub(super) fn write_new(directory: &Path, files: &[(impl AsRef<Path>, String)]) 
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::config::NodeConfig;
+
+    use super::*;
+    use crate::testing::FLEET;
+
+    fn init(directory: &Path, node: &str, region: &str) -> Result<(), Failure> {
+        init_node(directory, &node.parse().unwrap(), &region.parse().unwrap())
+    }
+
+    fn names(directory: &Path) -> Vec<String> {
+        let entries = fs::read_dir(directory).unwrap();
+        let mut names: Vec<_> =
+            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn nodes_share_the_documents_and_have_their_own_data_and_certificate() {
+        let home = tempfile::tempdir().unwrap();
+        init(home.path(), "eu-7", "eu-central").unwrap();
+        init(home.path(), "us-7", "us-east").unwrap();
+        assert_eq!(names(home.path()), ["eu-7.toml", "fleet.toml", "tenants", "us-7.toml"]);
+        let config =
+            NodeConfig::parse(&crate::cli::source(&home.path().join("us-7.toml")).unwrap(), &[]).0.unwrap();
+        assert_eq!((config.name.as_str(), &*config.data), ("us-7", Path::new("data/us-7")));
+        assert_eq!(
+            [config.mesh.certificate, config.mesh.key],
+            ["certificates/us-7.pem", "certificates/us-7.key"].map(PathBuf::from)
+        );
+    }
+
+    #[test]
+    fn region_must_be_in_the_existing_fleet_document() {
+        let home = tempfile::tempdir().unwrap();
+        fs::write(home.path().join("fleet.toml"), FLEET).unwrap();
+        let Err(Failure::Failed(message)) = init(home.path(), "eu-1", "eu-central") else { panic!() };
+        assert!(message.contains("only asia, eu, us"), "{message}");
+        fs::write(home.path().join("fleet.toml"), "version = ").unwrap();
+        assert!(matches!(init(home.path(), "eu-1", "eu"), Err(Failure::Found)));
+        assert_eq!(names(home.path()), ["fleet.toml"]);
+    }
+
+    #[test]
+    fn node_cannot_be_named_like_the_fleet_document() {
+        let home = tempfile::tempdir().unwrap();
+        assert!(init(home.path(), "fleet", "eu-central").is_err());
+        assert!(names(home.path()).is_empty());
+    }
+
+    #[test]
+    fn no_file_is_written_if_the_last_one_exists() {
+        let home = tempfile::tempdir().unwrap();
+        fs::write(home.path().join("b"), "old").unwrap();
+        assert!(write_new(home.path(), &[("a", String::new()), ("b", String::new())]).is_err());
+        assert_eq!(names(home.path()), ["b"]);
+        assert_eq!(fs::read_to_string(home.path().join("b")).unwrap(), "old");
+    }
+}

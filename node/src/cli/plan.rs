@@ -68,3 +68,50 @@ impl PlannedChange {
 }
 
 const FLEET: &str = "fleet";
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::document::{Source, load};
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{FLEET, LOOPBACK, tenant};
+
+    /// Returns documents with these tenants, each allowed in its countries.
+    fn documents(tenants: &[(&str, &[&str])]) -> LoadedDocuments {
+        let pools = [("eu", std::net::SocketAddr::new(LOOPBACK.ip(), 1))];
+        let source = |(id, countries): &(&str, &[&str])| {
+            Source::new(format!("{id}.toml"), tenant(id, countries, &pools))
+        };
+        load(&Source::new("fleet.toml", FLEET), &tenants.iter().map(source).collect::<Vec<_>>()).unwrap()
+    }
+
+    #[test]
+    fn changes_are_described_by_their_meaning_and_counted() {
+        let before = documents(&[("acme", &["DE", "US"])]);
+        let after = documents(&[("acme", &["DE"]), ("beta", &["DE"])]);
+        assert_eq!(
+            Plan::of(&before, &after, 2).text(),
+            "tenant acme: us no longer allowed\ntenant beta: added\n2 documents change"
+        );
+        assert_eq!(Plan::of(&before, &documents(&[]), 1).text(), "tenant acme: removed\n1 document changes");
+    }
+
+    #[test]
+    fn plan_widens_only_if_it_permits_something_new() {
+        let (narrow, wide) = (documents(&[("acme", &["DE"])]), documents(&[("acme", &["DE", "US"])]));
+        for (plan, widens, effect) in
+            [(Plan::of(&narrow, &wide, 1), true, "widens"), (Plan::of(&wide, &narrow, 1), false, "narrows")]
+        {
+            let plan = json!(plan);
+            assert_eq!((&plan["widens"], &plan["changes"][0]["effect"]), (&json!(widens), &json!(effect)));
+        }
+    }
+
+    #[test]
+    fn documents_with_the_same_meaning_are_distinguished_from_equal_ones() {
+        let same = documents(&[("acme", &["DE"])]);
+        assert!(Plan::of(&same, &same, 0).text().starts_with("nothing changes"));
+        assert!(Plan::of(&same, &same, 1).text().contains("only in comments and layout"));
+    }
+}

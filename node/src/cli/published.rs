@@ -190,40 +190,4 @@ fn in_version(path: &DocumentPath, text: &str, version: u64) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn document(path: &str, text: Option<&str>, previous: Option<&str>) -> (DocumentPath, HistoryDocument) {
-        let [text, previous] = [text, previous].map(|text| text.map(str::to_owned));
-        let (key, latest, version) = (String::new(), 4, 3);
-        (
-            path.parse().unwrap(),
-            HistoryDocument { path: path.to_owned(), latest, version, text, previous, key },
-        )
-    }
-
-    #[test]
-    fn rollback_restores_the_previous_text_and_its_files() {
-        let old = "version = 1\nid = \"acme\"\n[[match]]\nhost = \"acme.example\"\n[residency]\nallow = [\"any\"]\n\
-                   [pools.eu]\nbackends = [\"backend.example:443\"]\ntls = { ca = \"acme/ca.pem\", name = \"backend.example\" }\n";
-        let by_path = [
-            document("acme/ca.pem", None, Some("PEM")),
-            document("tenants/acme.toml", Some("new"), Some(old)),
-            document("tenants/beta.toml", Some("only"), None),
-            document("tenants/gamma.toml", Some("on most nodes"), Some("older")),
-        ];
-        let halted = vec![("tenants/gamma.toml".to_owned(), 3), ("tenants/acme.toml".to_owned(), 1)];
-        let published =
-            PublishedDocuments { mesh: "atlas".parse().unwrap(), by_path: by_path.into(), halted };
-        let rollback = |tenant: &str| {
-            let differences = published.rollback(&tenant.parse().unwrap()).ok()?;
-            let texts = differences.into_iter().map(|new| (new.path.to_string(), new.text.unwrap()));
-            Some(texts.collect::<Vec<_>>())
-        };
-        let restored = |path: &str, text: &str| (path.to_owned(), text.to_owned());
-        let files = vec![restored("acme/ca.pem", "PEM"), restored("tenants/acme.toml", old)];
-        assert_eq!(rollback("acme"), Some(files));
-        assert_eq!(rollback("beta"), None, "it does not remove a tenant");
-        assert_eq!(rollback("gamma"), Some(vec![restored("tenants/gamma.toml", "on most nodes")]));
-    }
-}
+mod tests;

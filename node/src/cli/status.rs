@@ -137,3 +137,98 @@ fn clients(node: &Node) -> String {
 
 /// Enough to tell two digests apart.
 const DIGEST_CHARS: usize = 12;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn node(name: &str) -> Node {
+        serde_json::from_value(json!({
+            "name": name, "region": "eu", "state": "alive", "alive": true, "this": false, "draining": false,
+            "generation": 1, "http": null, "https": null, "mesh": "192.0.2.1:7400", "workers": 1,
+            "software": "0.2.0", "fleet_version": 3, "policy_digest": "0123456789abcdef",
+        }))
+        .unwrap()
+    }
+
+    /// Returns the cells of each row of the table of nodes, separated by `|`.
+    fn rows(nodes: Vec<Node>, tunnels: Vec<Tunnel>) -> Vec<String> {
+        let status = Status {
+            nodes,
+            tunnels,
+            regions: Vec::new(),
+            reloads: Vec::new(),
+            pools: Vec::new(),
+            history: None,
+        };
+        let cells = |line: &str| {
+            line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect::<Vec<_>>().join("|")
+        };
+        super::nodes(&status).lines().skip(1).map(cells).collect()
+    }
+
+    #[test]
+    fn each_node_is_shown_with_its_own_tunnel() {
+        let tunnel = json!({
+            "node": "eu-2", "region": "eu", "address": "192.0.2.1:7400", "condition": "suspect",
+            "reason": "no answer", "rtt_ms": 1.26, "load": 0.0,
+        });
+        let expected =
+            ["eu-1|eu|alive|-|-|-|3|0123456789ab", "eu-2|eu|alive|suspect|1.3|-|3|0123456789ab|no answer"];
+        assert_eq!(
+            rows(vec![node("eu-1"), node("eu-2")], vec![serde_json::from_value(tunnel).unwrap()]),
+            expected
+        );
+    }
+
+    #[test]
+    fn responding_node_is_marked_unless_it_is_draining() {
+        let this = Node {
+            this: true,
+            http: "127.0.0.1:80".parse().ok(),
+            https: "127.0.0.1:443".parse().ok(),
+            ..node("eu-1")
+        };
+        let draining = Node { draining: true, state: "draining".to_owned(), ..this.clone() };
+        let rows = rows(vec![this, draining], Vec::new());
+        assert!(
+            rows[0].starts_with("eu-1|eu|this node|-|-|http 127.0.0.1:80, https 127.0.0.1:443|"),
+            "{rows:?}"
+        );
+        assert!(rows[1].starts_with("eu-1|eu|draining|"), "{rows:?}");
+    }
+
+    #[test]
+    fn documents_that_a_live_peer_refuses_are_named_or_counted() {
+        let refusing = |documents_refused| Node {
+            documents_refused,
+            refused: vec!["a.toml".to_owned(), "b.toml".to_owned()],
+            ..node("eu-2")
+        };
+        assert!(refused_by_peer(&refusing(5)).unwrap().contains("eu-2: refuses a.toml, b.toml and 3 more;"));
+        for count in [1, 2] {
+            assert!(refused_by_peer(&refusing(count)).unwrap().contains("b.toml;"), "{count}");
+        }
+        for silent in [node("eu-2"), Node { alive: false, ..refusing(2) }, Node { this: true, ..refusing(2) }]
+        {
+            assert_eq!(refused_by_peer(&silent), None);
+        }
+    }
+
+    #[test]
+    fn refused_files_are_shown_with_their_age_and_errors() {
+        let reload = |refused_for_ms: Option<u64>| Reload {
+            what: "geo".to_owned(),
+            successful: refused_for_ms.is_none(),
+            refused_for_ms,
+            errors: vec!["first".to_owned(), "second".to_owned()],
+            kept: Vec::new(),
+            absent: Vec::new(),
+        };
+        assert_eq!(refused(&reload(None)), None);
+        let text = refused(&reload(Some(61_999))).unwrap();
+        assert!(text.contains("geo: refused for 61 s") && text.ends_with("\nfirst\nsecond"), "{text}");
+    }
+}

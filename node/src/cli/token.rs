@@ -71,3 +71,32 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 const TOKEN_BYTES: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::config::{AdminRole, NodeConfig};
+    use graticule_node_core::document::Source;
+
+    use super::*;
+
+    #[test]
+    fn entry_configures_the_digest_of_the_token_with_its_name_and_role() {
+        let node = "name = 'n'\ndata = 'd'\ndocuments = '.'\n[mesh]\nlisten = '127.0.0.1:7400'\ncertificate = 'c'\nkey = 'k'\nauthorities = 'a'\n";
+        for (role, expected) in [(Role::Viewer, AdminRole::Viewer), (Role::Operator, AdminRole::Operator)] {
+            let secret = Secret::generate::<TOKEN_BYTES>("graticule_").unwrap();
+            let entry = TokenOptions { name: "olga".to_owned(), role }.entry(&secret.sha256);
+            let (config, found) = NodeConfig::parse(&Source::new("node.toml", format!("{node}{entry}")), &[]);
+            let token = config.unwrap_or_else(|| panic!("{found:?}")).admin.tokens.remove(0);
+            assert_eq!((token.name.as_str(), token.role), ("olga", expected));
+            assert_eq!(token.sha256, digest(&SHA256, secret.text.as_bytes()).as_ref());
+        }
+    }
+
+    #[test]
+    fn secrets_differ_and_have_two_digits_for_each_byte() {
+        let [one, other] = [(); 2].map(|()| Secret::generate::<24>("gk_").unwrap().text);
+        assert_ne!(one, other);
+        assert_eq!(one.strip_prefix("gk_").unwrap().len(), 48);
+        assert_eq!(hex(&[0, 10, 255]), "000aff");
+    }
+}

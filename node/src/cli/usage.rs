@@ -163,3 +163,56 @@ fn row(usage: &Usage) -> Vec<String> {
     let numbers = [usage.requests, usage.bytes_up, usage.bytes_down].map(|number| number.to_string());
     names.into_iter().chain(numbers).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn usage(tenant: &str, consumer: Option<&str>, [requests, bytes_up, bytes_down]: [u64; 3]) -> Usage {
+        Usage {
+            tenant: tenant.to_owned(),
+            consumer: consumer.map(str::to_owned),
+            requests,
+            bytes_up,
+            bytes_down,
+        }
+    }
+
+    fn part(totals: Vec<Usage>) -> UsageTotals {
+        UsageTotals { month: "2026-12".to_owned(), totals, truncated: false, unexported: 1 }
+    }
+
+    #[test]
+    fn totals_of_nodes_are_added_up_as_in_the_documentation() {
+        let app = |amounts| usage("acme", Some("mobile-app"), amounts);
+        let eu = part(vec![app([5_000, 48_000, 9_000_000])]);
+        let us = part(vec![usage("acme", None, [120, 0, 30_720]), app([210, 113, 921_740])]);
+        let text = Report { nodes: vec!["eu-central-1", "us-east-1"], usage: sum(vec![eu, us]) }.text();
+        assert!(
+            include_str!("../../../docs/usage.md").contains(&format!("$ graticule usage\n{text}\n```")),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn consumers_of_different_tenants_are_kept_apart() {
+        let [acme, beta] = ["acme", "beta"].map(|tenant| usage(tenant, Some("app"), [1, 2, 3]));
+        assert_eq!(sum(vec![part(vec![beta.clone()]), part(vec![acme.clone()])]).totals, [acme, beta]);
+    }
+
+    #[test]
+    fn sum_saturates_and_is_truncated_if_any_part_is() {
+        let full = || usage("acme", None, [u64::MAX; 3]);
+        let first = UsageTotals { truncated: true, unexported: u64::MAX, ..part(vec![full()]) };
+        assert_eq!(sum(vec![first.clone(), part(vec![full()])]), first);
+    }
+
+    #[test]
+    fn warning_names_the_nodes_that_are_not_called() {
+        let called = Nodes::from([("eu-1".to_owned(), Caller { admin: "", token: None, authorities: None })]);
+        let warning =
+            |known: &[&str]| missing_warning(&known.iter().map(ToString::to_string).collect(), &called);
+        assert_eq!(warning(&["eu-1"]), None);
+        assert!(warning(&["us-1", "eu-1", "ap-1"]).unwrap().ends_with("does not include ap-1, us-1"));
+    }
+}

@@ -96,3 +96,21 @@ fn parity_warning(voters: usize) -> Option<&'static str> {
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a node may take to apply an entry that the voters have committed.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leader_is_marked_and_missing_history_is_explained() {
+        let names = ["eu-1", "eu-10"].map(str::to_owned).to_vec();
+        let history = History { voters: names, leader: Some("eu-1".to_owned()), ..History::default() };
+        assert_eq!(voters(&history), "eu-1 (leader)\neu-10");
+        assert!(voters(&History::default()).contains("graticule history found"));
+    }
+
+    #[test]
+    fn even_number_of_voters_causes_a_warning() {
+        assert_eq!((0..=5).filter(|voters| parity_warning(*voters).is_some()).collect::<Vec<_>>(), [2, 4]);
+    }
+}

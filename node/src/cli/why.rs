@@ -131,3 +131,52 @@ fn stages(why: &Why) -> String {
         format!("{}\n\n", table(&["STAGE", "ROUTE", "RESULT", "RULE"], &rows))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn responded(stages: &Value) -> Why {
+        serde_json::from_value(json!({
+            "edge": "eu-1", "edge_region": "eu", "tenant": "acme", "path": "/", "client_country": "DE",
+            "decision": "respond", "record_here": true, "candidates": [], "stages": stages,
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn value_of_a_claim_is_json_or_else_a_string() {
+        for (written, value) in
+            [("a=7", json!(7)), ("a=[\"x\"]", json!(["x"])), ("a=b=c", json!("b=c")), ("a=", json!(""))]
+        {
+            assert_eq!(claim(written), Ok(("a".to_owned(), value)));
+        }
+        assert!(claim("a").is_err());
+    }
+
+    #[test]
+    fn stages_precede_the_regions_and_name_their_route() {
+        let stage = |route: Option<&str>| json!({"stage": "access", "route": route, "result": "passes", "detail": "public"});
+        let expected = "\
+acme / at eu-1 (eu): answered by the edge
+the client is in DE; eu-1 may record the request
+
+STAGE   ROUTE     RESULT  RULE
+access  (tenant)  passes  public
+access  /docs     passes  public
+
+REGION  TIER  COST MS  VERDICT";
+        assert_eq!(explain(&responded(&json!([stage(None), stage(Some("/docs"))]))), expected);
+    }
+
+    #[test]
+    fn budgets_are_followed_by_one_warning() {
+        let mut why = responded(&json!([]));
+        let blocked = graticule_node_api::Budget { enforcement: "no-lease".to_owned(), ..Default::default() };
+        why.budgets = vec![blocked.clone(), blocked];
+        let text = explain(&why);
+        assert_eq!((text.matches("no-lease").count(), text.matches("\nwarning: ").count()), (2, 1), "{text}");
+    }
+}

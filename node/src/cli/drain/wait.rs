@@ -141,4 +141,12 @@ mod tests {
         assert!((1..FAILURES_MAX).all(|_| fail(&mut watch)));
         assert!(!fail(&mut watch));
     }
+
+    #[test]
+    fn remaining_nodes_are_printed_only_when_they_change() {
+        let mut watch = DrainProgress::default();
+        assert_eq!(watch.news(&["a", "b"]), Some("waiting for a, b"));
+        assert_eq!(watch.news(&["a", "b"]), None);
+        assert_eq!(watch.news(&["b"]), Some("waiting for b"));
+    }
 }

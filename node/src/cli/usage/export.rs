@@ -202,3 +202,50 @@ fn store_failure(error: impl std::fmt::Display) -> Failure {
 
 const CONCURRENT: &str = "another export has acknowledged the same records, so its file contains them too; remove \
                           the duplicates by `id`, and run one export at a time";
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn fetched(ids: &[&str]) -> Fetched<'static> {
+        let record = |id: &&str| {
+            let record = json!({
+                "id": id, "start": "", "end": "", "node": "eu-1", "region": "eu", "tenant": "acme",
+                "requests": 1, "bytes_up": 0, "bytes_down": 0,
+            });
+            serde_json::from_value(record).unwrap()
+        };
+        let page = UsagePage { records: ids.iter().map(record).collect(), ..UsagePage::default() };
+        Fetched {
+            name: "eu-1".to_owned(),
+            source: Source::Node(Caller { admin: "", token: None, authorities: None }),
+            page,
+        }
+    }
+
+    #[test]
+    fn record_is_appended_once_even_if_the_file_or_another_page_has_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut file =
+            ExportFile::open(&*World::system().disk, &directory.path().join("usage.jsonl")).unwrap();
+        assert!(!Export::default().append(&mut file, &[fetched(&["a"])], true).unwrap());
+        let mut export = Export::default();
+        assert!(export.append(&mut file, &[fetched(&["a", "b"]), fetched(&["b", "c"])], true).unwrap());
+        assert_eq!(json!(export), json!({"exported": 2, "skipped": 2}));
+        let mut ids = String::new();
+        file.scan(|id| ids.push_str(id)).unwrap();
+        assert_eq!(ids, "abc");
+    }
+
+    #[test]
+    fn wrong_data_directory_is_refused_and_gets_no_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let Err(Failure::Failed(message)) = open_stopped(&*World::system().disk, directory.path()) else {
+            panic!()
+        };
+        assert!(message.contains("expected the `data` directory"), "{message}");
+        assert!(!directory.path().join(UsageStore::FILE).exists());
+    }
+}

@@ -1,0 +1,172 @@
+//! Tests of the comparison with published documents, and of their revisions.
+
+use super::*;
+use crate::testing::{FLEET, tenant};
+
+fn document(path: &str, text: Option<&str>, previous: Option<&str>) -> (DocumentPath, HistoryDocument) {
+    let [text, previous] = [text, previous].map(|text| text.map(str::to_owned));
+    let (key, latest, version) = (String::new(), 4, 3);
+    (path.parse().unwrap(), HistoryDocument { path: path.to_owned(), latest, version, text, previous, key })
+}
+
+#[test]
+fn rollback_restores_the_previous_text_and_its_files() {
+    let old = "version = 1\nid = \"acme\"\n[[match]]\nhost = \"acme.example\"\n[residency]\nallow = [\"any\"]\n\
+               [pools.eu]\nbackends = [\"backend.example:443\"]\ntls = { ca = \"acme/ca.pem\", name = \"backend.example\" }\n";
+    let by_path = [
+        document("acme/ca.pem", None, Some("PEM")),
+        document("tenants/acme.toml", Some("new"), Some(old)),
+        document("tenants/beta.toml", Some("only"), None),
+        document("tenants/gamma.toml", Some("on most nodes"), Some("older")),
+    ];
+    let halted = vec![("tenants/gamma.toml".to_owned(), 3), ("tenants/acme.toml".to_owned(), 1)];
+    let published = PublishedDocuments { mesh: "atlas".parse().unwrap(), by_path: by_path.into(), halted };
+    let rollback = |tenant: &str| {
+        let differences = published.rollback(&tenant.parse().unwrap()).ok()?;
+        let texts = differences.into_iter().map(|new| (new.path.to_string(), new.text.unwrap()));
+        Some(texts.collect::<Vec<_>>())
+    };
+    let restored = |path: &str, text: &str| (path.to_owned(), text.to_owned());
+    let files = vec![restored("acme/ca.pem", "PEM"), restored("tenants/acme.toml", old)];
+    assert_eq!(rollback("acme"), Some(files));
+    assert_eq!(rollback("beta"), None, "it does not remove a tenant");
+    assert_eq!(rollback("gamma"), Some(vec![restored("tenants/gamma.toml", "on most nodes")]));
+}
+
+/// A directory with documents and a signer's key.
+struct Directory {
+    home: tempfile::TempDir,
+    key: SigningKey,
+}
+
+impl Directory {
+    fn new() -> Self {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join("tenants")).unwrap();
+        let directory = Self { key: SigningKey::create(&home.path().join("root.key")).unwrap(), home };
+        directory.write("fleet.toml", FLEET);
+        directory.write(ACME, &text("acme"));
+        directory
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.home.path().join(name), text).unwrap();
+    }
+
+    fn read(&self) -> LocalDocuments {
+        LocalDocuments::read(self.home.path()).unwrap()
+    }
+
+    /// Returns the documents of a history that has begun with this directory.
+    fn found(&self) -> PublishedDocuments {
+        let by_path = self.read().signed(&self.key).unwrap().into_iter().map(|signed| {
+            let (path, document) = document(&signed.path, signed.text.as_deref(), None);
+            (
+                path,
+                HistoryDocument {
+                    latest: signed.version,
+                    version: signed.version,
+                    key: signed.key,
+                    ..document
+                },
+            )
+        });
+        PublishedDocuments { mesh: "atlas".parse().unwrap(), by_path: by_path.collect(), halted: Vec::new() }
+    }
+
+    fn revisions(&self, published: &PublishedDocuments) -> Vec<NewRevision> {
+        published.revisions(&self.key, &published.differences(&self.read())).unwrap()
+    }
+}
+
+const ACME: &str = "tenants/acme.toml";
+
+/// Returns a tenant's document in version 5.
+fn text(id: &str) -> String {
+    tenant(id, &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())])
+}
+
+fn paths(differences: &[Difference]) -> Vec<&str> {
+    differences.iter().map(|difference| difference.path.as_str()).collect()
+}
+
+#[test]
+fn history_begins_with_the_versions_and_the_meaning_of_the_directory() {
+    let directory = Directory::new();
+    let published = directory.found();
+    assert_eq!(published.by_path.values().map(|document| document.version).collect::<Vec<_>>(), [3, 5]);
+    assert_eq!(published.load().unwrap().policy.digest, directory.read().loaded.policy.digest);
+}
+
+#[test]
+fn version_and_name_of_a_file_do_not_matter() {
+    let directory = Directory::new();
+    let published = directory.found();
+    std::fs::remove_file(directory.home.path().join(ACME)).unwrap();
+    directory.write("tenants/renamed.toml", &text("acme").replace("version = 5", "version = 99"));
+    assert!(published.differences(&directory.read()).is_empty());
+}
+
+#[test]
+fn revision_has_the_next_version_and_falls_back_to_the_current_text() {
+    let directory = Directory::new();
+    let mut published = directory.found();
+    published.by_path.get_mut(&ACME.parse().unwrap()).unwrap().latest = 7;
+    directory.write(ACME, &(text("acme") + "# A comment.\n"));
+    let [NewRevision { document, fallback }] = &directory.revisions(&published)[..] else { panic!() };
+    let in_version = |version: &str| text("acme").replace("version = 5", version);
+    assert_eq!((document.version, &document.text), (8, &Some(in_version("version = 8") + "# A comment.\n")));
+    assert_eq!((fallback.version, &fallback.text), (9, &Some(in_version("version = 9"))));
+}
+
+#[test]
+fn missing_tenant_is_removed_and_new_tenant_falls_back_to_its_removal() {
+    let directory = Directory::new();
+    let published = directory.found();
+    directory.write(ACME, &text("beta"));
+    let [removed, added] = &directory.revisions(&published)[..] else { panic!() };
+    assert_eq!((removed.document.path.as_str(), &removed.document.text), (ACME, &None));
+    assert!(removed.fallback.text.is_some());
+    assert_eq!((added.document.path.as_str(), added.document.version), ("tenants/beta.toml", 1));
+    assert_eq!(added.fallback.text, None);
+}
+
+#[test]
+fn equal_document_is_published_again_while_its_change_is_halted() {
+    let directory = Directory::new();
+    let mut published = directory.found();
+    published.halted = vec![(ACME.to_owned(), 6)];
+    let mut differing = |latest| {
+        published.by_path.get_mut(&ACME.parse().unwrap()).unwrap().latest = latest;
+        published.differences(&directory.read()).len()
+    };
+    assert_eq!(differing(7), 1);
+    assert_eq!(differing(9), 0, "a later change has replaced it");
+}
+
+#[test]
+fn only_unchanged_documents_of_other_keys_are_signed_again() {
+    let (directory, other) = (Directory::new(), Directory::new());
+    let mut published = directory.found();
+    published.by_path.extend([document("tenants/removed.toml", None, Some("old"))]);
+    assert!(published.signed_by_others(&directory.key, &[]).is_empty());
+    let changing = [Difference { path: DocumentPath::fleet(), text: None }];
+    assert_eq!(paths(&published.signed_by_others(&other.key, &changing)), [ACME]);
+}
+
+#[test]
+fn documents_of_another_mesh_are_refused() {
+    let directory = Directory::new();
+    let published = directory.found();
+    assert!(published.check_mesh(&directory.read()).is_ok());
+    directory.write("fleet.toml", &FLEET.replace("atlas", "other"));
+    let Err(Failure::Failed(message)) = published.check_mesh(&directory.read()) else { panic!() };
+    assert!(message.contains("`other`") && message.contains("`atlas`"), "{message}");
+}
+
+#[test]
+fn invalid_documents_are_a_finding() {
+    let directory = Directory::new();
+    directory.write(ACME, "version = ");
+    assert!(matches!(LocalDocuments::read(directory.home.path()), Err(Failure::Found)));
+}
