@@ -89,3 +89,27 @@ fn filter(level: LogLevel) -> Result<EnvFilter, ParseError> {
     let libraries = if level == "error" { level } else { "warn" };
     EnvFilter::try_new(format!("{libraries},chitchat=error,h2=error,graticule={level}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use tracing::{Level, enabled};
+
+    use super::*;
+
+    fn at<T>(level: LogLevel, check: impl FnOnce() -> T) -> T {
+        let subscriber = tracing_subscriber::fmt().with_env_filter(filter(level).unwrap()).finish();
+        tracing::subscriber::with_default(subscriber, check)
+    }
+
+    #[test]
+    fn libraries_never_log_below_warnings_because_that_can_reveal_requests() {
+        at(LogLevel::Trace, || {
+            assert!(enabled!(target: "graticule::gateway", Level::TRACE));
+            assert!(enabled!(target: "graticule_gossip", Level::TRACE));
+            assert!(enabled!(target: "hyper", Level::WARN));
+            assert!(!enabled!(target: "hyper", Level::INFO));
+            assert!(!enabled!(target: "h2", Level::WARN), "clients can cause these warnings");
+        });
+        at(LogLevel::Error, || assert!(!enabled!(target: "hyper", Level::WARN)));
+    }
+}

@@ -39,3 +39,39 @@ impl FileReader for DirectoryFiles {
 
 /// The end of the first line of every kind of private key in PEM.
 const PRIVATE_KEY_LABEL: &str = "PRIVATE KEY-----";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::world::World;
+
+    fn read(contents: &[u8]) -> Result<Bytes, String> {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("file"), contents).unwrap();
+        DirectoryFiles { directory: directory.path().to_owned(), disk: World::system().disk }
+            .read("file", 1_000)
+    }
+
+    #[test]
+    fn private_key_is_refused_in_every_kind_and_encoding_without_quoting_it() {
+        for kind in ["", "RSA ", "EC ", "ENCRYPTED ", "OPENSSH "] {
+            let text = format!("192.0.2.0/24\n-----BEGIN {kind}PRIVATE KEY-----\nc2VjcmV0\n");
+            let utf16 = |bytes: fn(u16) -> [u8; 2]| {
+                "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(bytes).collect()
+            };
+            for contents in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+                let error = read(&contents).unwrap_err();
+                assert!(error.contains("private key") && !error.contains("c2VjcmV0"), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn other_contents_are_returned_unchanged() {
+        for contents in
+            [&b"-----BEGIN PUBLIC KEY-----"[..], b"<p>Never send your PRIVATE KEY.</p>", b"\xff\0"]
+        {
+            assert_eq!(read(contents).unwrap(), contents);
+        }
+    }
+}

@@ -124,3 +124,49 @@ fn key_of_address(config: &NodeConfig, address: SocketAddr) -> Option<&'static s
     ];
     listeners.into_iter().find(|(listen, _)| *listen == Some(address)).map(|(_, key)| key)
 }
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::document::Source;
+
+    use super::*;
+
+    const CONFIG: &str = "\
+name = 'eu-1'
+data = 'data'
+documents = '.'
+[ingress]
+http = '127.0.0.1:80'
+https = '127.0.0.1:443'
+certificates = 'clients'
+[mesh]
+listen = '127.0.0.1:7400'
+certificate = 'node.pem'
+key = 'node.key'
+authorities = 'ca.pem'
+[admin]
+listen = '127.0.0.1:9901'
+";
+
+    fn config() -> NodeConfig {
+        let (config, found) = NodeConfig::parse(&Source::new("node.toml", CONFIG), &[]);
+        config.unwrap_or_else(|| panic!("{found:?}"))
+    }
+
+    #[test]
+    fn listen_error_points_to_the_line_with_its_address() {
+        let line = |port| {
+            let error = StartError::Listen(([127, 0, 0, 1], port).into(), io::ErrorKind::AddrInUse.into());
+            error.diagnostics(&config())[0].line
+        };
+        assert_eq!([80, 443, 7_400, 9_901].map(line), [5, 6, 9, 14]);
+        assert_eq!(line(1), 0, "no setting has this address");
+    }
+
+    #[test]
+    fn identity_file_is_found_by_its_path() {
+        let keys = ["node.pem", "node.key", "ca.pem", "other.pem"]
+            .map(|path| key_of_file(&config(), Path::new(path)));
+        assert_eq!(keys, [Some("mesh.certificate"), Some("mesh.key"), Some("mesh.authorities"), None]);
+    }
+}

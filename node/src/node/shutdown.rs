@@ -139,3 +139,6 @@ const EVERY_PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which other nodes dial this node's control endpoint and workers after it has dialled
 /// them.
 const DIALLED_BACK_TIME: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests;

@@ -216,3 +216,30 @@ pub(super) fn workers(config: &NodeConfig) -> usize {
     let workers = config.workers.map_or_else(cores, usize::from);
     workers.clamp(1, usize::from(NodeConfig::WORKERS_MAX))
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn worker_runs_while_closing_and_stops_with_the_reason_of_the_node() {
+        let (phase, mut phases) = watch::channel(Phase::Closing);
+        assert_eq!(until_ended(&mut phases).now_or_never(), None);
+        phase.send_replace(Phase::Ended(ShutdownReason::Left));
+        assert_eq!(until_ended(&mut phases).now_or_never(), Some(ShutdownReason::Left));
+        let mut dropped = watch::channel(Phase::Serving).1;
+        assert_eq!(until_ended(&mut dropped).now_or_never(), Some(ShutdownReason::Stopped));
+    }
+
+    #[test]
+    fn clients_of_inherited_sockets_wait_until_the_node_has_joined() {
+        let (joining, is_joining) = watch::channel(true);
+        let serves = |joining| after_joining(joining, async {}).now_or_never().is_some();
+        assert!(serves(None), "the sockets are not inherited");
+        assert!(!serves(Some(is_joining.clone())));
+        joining.send_replace(false);
+        assert!(serves(Some(is_joining)));
+    }
+}

@@ -90,3 +90,42 @@ impl UsageQueue {
         self.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::upstream::testing::MemoryNet;
+
+    /// Returns a queue with periods of a minute, whose clock starts in 1970 and follows the runtime's.
+    fn queue() -> UsageQueue {
+        UsageQueue::new(Arc::<MemoryNet>::default().world().clock, Duration::from_mins(1))
+    }
+
+    fn request(consumer: usize) -> (UsageKey, Amounts) {
+        let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: format!("c{consumer}").parse().ok() };
+        (key, Amounts { requests: 1, bytes_up: 2, bytes_down: 3 })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn usage_belongs_to_the_period_in_which_it_is_added_and_is_taken_once() {
+        let queue = queue();
+        for wait_s in [0, 59, 1] {
+            tokio::time::advance(Duration::from_secs(wait_s)).await;
+            queue.add([request(0)]);
+        }
+        let (usage, now_s) = queue.take();
+        let requests: Vec<_> =
+            usage.entries().map(|(period, _, amounts)| (period.start_s, amounts.requests)).collect();
+        assert_eq!((requests, now_s), (vec![(0, 2), (60, 1)], 60));
+        assert!(queue.take().0.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_usage_that_needs_a_new_entry_in_a_full_table_is_lost() {
+        let queue = queue();
+        queue.add((0..UnsavedUsage::ENTRIES_MAX).chain([0]).map(request));
+        assert_eq!(queue.lost(), Amounts::default());
+        queue.add([request(UnsavedUsage::ENTRIES_MAX)]);
+        assert_eq!(queue.lost(), request(0).1);
+    }
+}

@@ -122,3 +122,66 @@ async fn until(changed: &Notify, is_done: impl Fn() -> bool) {
 }
 
 const WANTED_SLOTS: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use graticule_node_core::policy::KeyLocation;
+
+    use super::*;
+
+    fn table(url: &str) -> IssuerTable {
+        let source = KeySource { location: KeyLocation::KeySet(url.into()), authorities: Arc::default() };
+        [(Arc::new(source), Arc::new(Issuer::new(Moment::default())))].into()
+    }
+
+    fn id(number: usize) -> KeyId {
+        KeyId(NonZeroU64::new(number as u64).unwrap())
+    }
+
+    #[test]
+    fn request_waits_until_a_table_has_its_source() {
+        let (keys, wanted) = (IssuerKeys::default(), table("https://a.example"));
+        let source = Arc::clone(wanted.keys().next().unwrap());
+        let mut added = pin!(keys.added(&source));
+        assert_eq!(added.as_mut().now_or_never(), None);
+        keys.set_table(table("https://b.example"));
+        assert_eq!(added.as_mut().now_or_never(), None);
+        let version = keys.version();
+        keys.set_table(wanted);
+        assert_eq!(added.now_or_never(), Some(()));
+        assert!(keys.version() > version, "the keys of the removed issuer are no longer valid");
+    }
+
+    #[test]
+    fn state_with_the_same_keys_wakes_requests_and_keeps_verified_tokens_valid() {
+        let (keys, issuer) = (IssuerKeys::default(), Issuer::new(Moment::default()));
+        let (seen, version) = (issuer.state(), keys.version());
+        let mut changed = pin!(issuer.changed_from(&seen));
+        assert_eq!(changed.as_mut().now_or_never(), None);
+        keys.publish(&issuer, &IssuerState::new(Moment::from_millis(1)));
+        assert_eq!((changed.now_or_never(), keys.version()), (Some(()), version));
+    }
+
+    #[test]
+    fn missing_key_causes_one_notification_until_it_is_taken() {
+        let issuer = Issuer::new(Moment::default());
+        let notifies = || {
+            issuer.want(id(7));
+            issuer.key_wanted.notified().now_or_never().is_some()
+        };
+        assert_eq!([notifies(), notifies()], [true, false]);
+        assert_eq!(issuer.take_wanted().collect::<Vec<_>>(), [id(7)]);
+        assert_eq!(issuer.take_wanted().count(), 0);
+        assert!(notifies());
+    }
+
+    #[test]
+    fn number_of_wanted_keys_is_limited() {
+        let issuer = Issuer::new(Moment::default());
+        (1..=1_000).for_each(|number| issuer.want(id(number)));
+        let wanted: Vec<_> = issuer.take_wanted().collect();
+        assert_eq!(wanted.len(), WANTED_SLOTS);
+        assert!(wanted.contains(&id(1_000)));
+    }
+}

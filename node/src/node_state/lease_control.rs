@@ -74,3 +74,55 @@ impl LeaseControl {
         let _ = self.status.subscribe().wait_for(holds).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    fn status(needs_steward: bool, steward: Option<&str>) -> LeaseStatus {
+        LeaseStatus { needs_steward, steward: steward.map(|name| name.parse().unwrap()), violation: None }
+    }
+
+    async fn time_to_return(leases: &LeaseControl) -> Duration {
+        let begun = Instant::now();
+        leases.return_leases().await;
+        begun.elapsed()
+    }
+
+    #[test]
+    fn steward_is_waited_for_only_while_it_is_needed_and_missing() {
+        let leases = LeaseControl::default();
+        for (status, is_found) in
+            [(status(false, None), true), (status(true, None), false), (status(true, Some("eu-1")), true)]
+        {
+            leases.publish(status);
+            assert_eq!(leases.steward_found().now_or_never().is_some(), is_found, "{:?}", leases.status());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leaving_node_waits_until_its_leases_are_returned() {
+        let (leases, round_trip) = (LeaseControl::default(), Duration::from_millis(80));
+        leases.publish(status(true, Some("eu-1")));
+        let holder = async {
+            leases.leaving.notified().await;
+            sleep(round_trip).await;
+            leases.publish(status(false, None));
+        };
+        assert_eq!(tokio::join!(time_to_return(&leases), holder).0, round_trip);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_steward_delays_leaving_for_a_limited_time_and_missing_one_not_at_all() {
+        let leases = LeaseControl::default();
+        leases.publish(status(true, Some("eu-1")));
+        assert_eq!(time_to_return(&leases).await, ANSWER_TIMEOUT);
+        leases.publish(status(true, None));
+        assert_eq!(time_to_return(&leases).await, Duration::ZERO);
+    }
+}

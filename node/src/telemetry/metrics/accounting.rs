@@ -34,3 +34,39 @@ fn write_usage(queue: &UsageQueue, page: &mut Exposition) {
     let bytes = lost.bytes_up.saturating_add(lost.bytes_down);
     page.single("graticule_usage_lost_bytes_total", Kind::Counter, help, bytes as f64);
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use graticule_node_core::usage::Amounts;
+
+    use super::*;
+    use crate::world::World;
+
+    fn samples(accounting: &Accounting) -> Vec<String> {
+        let mut page = Exposition::default();
+        write(accounting, Moment::default(), &mut page);
+        page.text().lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn usage_has_metrics_only_if_it_is_recorded() {
+        let accounting = Accounting::default();
+        assert!(samples(&accounting).is_empty());
+        let queue = accounting
+            .usage
+            .get_or_init(|| Arc::new(UsageQueue::new(World::system().clock, Duration::from_hours(1))));
+        queue.unexported.store(7, Ordering::Relaxed);
+        queue.is_failing.store(true, Ordering::Relaxed);
+        queue.lose(Amounts { requests: 1, bytes_up: 20, bytes_down: 300 });
+        let expected = [
+            "graticule_usage_records_unexported 7",
+            "graticule_usage_writable 0",
+            "graticule_usage_lost_requests_total 1",
+            "graticule_usage_lost_bytes_total 320",
+        ];
+        assert_eq!(samples(&accounting), expected);
+    }
+}

@@ -83,3 +83,72 @@ fn write_leases(leases: &LeaseControl, page: &mut Exposition) {
         page.single(name, Kind::Counter, help, counter.load(Ordering::Relaxed) as f64);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::budget::Budgets;
+    use graticule_node_core::lease::Violation;
+    use graticule_node_core::outcome::{Outcome, Role};
+    use graticule_node_core::shared::RequestCounters;
+    use graticule_node_core::{Moment, Reason};
+
+    use super::*;
+    use crate::node_state::LeaseStatus;
+    use crate::testing::{policy, snapshot, tenant};
+
+    /// Returns the metrics of the tenant `acme` with these budgets.
+    fn text(budgets: &str, labels_max: usize, status: LeaseStatus) -> String {
+        let document = tenant("acme", &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())]) + budgets;
+        let mut snapshot = snapshot(policy(&[document]), ("node-1", "eu"), &[]);
+        snapshot.budgets = Arc::new(Budgets::new(&snapshot.policy, 1));
+        let (mut tenants, leases, mut page) =
+            (TenantSeries::new(labels_max), LeaseControl::default(), Exposition::default());
+        // Only tenants with requests get a label.
+        let (counters, acme) = (RequestCounters::new(&snapshot.policy, 1), Some(TenantIndex(0)));
+        counters.count(acme, 0, &Outcome::refused(Role::Edge, Reason::Draining));
+        let totals = Role::ALL.map(|role| counters.totals(acme, role));
+        tenants.collect([("acme".parse().unwrap(), totals)].into_iter(), Moment::default());
+        leases.publish(status);
+        write(&snapshot, &tenants, &leases, &mut page);
+        page.text()
+    }
+
+    #[test]
+    fn node_without_budgets_has_no_metrics_of_them() {
+        assert_eq!(text("", 10, LeaseStatus::default()), "");
+    }
+
+    #[test]
+    fn shadow_budget_counts_requests_and_is_not_enforced() {
+        let text = text("[budgets.trial]\nin_flight_max = 1\nshadow = true\n", 10, LeaseStatus::default());
+        assert!(text.contains("graticule_budgets{enforcement=\"local\"} 0\n"), "{text}");
+        assert!(text.contains("{tenant=\"acme\",budget=\"trial\",result=\"exceeded\"} 0\n"), "{text}");
+        assert!(!text.contains("graticule_budget_share{"), "a local budget has no share: {text}");
+    }
+
+    #[test]
+    fn tenant_without_a_label_has_no_series_and_is_still_counted() {
+        let text = text("[budgets.exports]\nin_flight_max = 4\n", 0, LeaseStatus::default());
+        assert!(
+            text.contains("graticule_budgets{enforcement=\"local\"} 1\n") && !text.contains("tenant="),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn leases_have_metrics_only_if_a_steward_is_needed() {
+        let text = |status| text("[budgets.all]\nrate = '10/s'\n", 10, status);
+        assert!(!text(LeaseStatus::default()).contains("graticule_lease"));
+        let missing = LeaseStatus { needs_steward: true, steward: None, violation: None };
+        let drifting =
+            LeaseStatus { steward: "eu-1".parse().ok(), violation: Some(Violation::ClockDrift), ..missing };
+        for (status, steward, value) in [(missing, "", 0), (drifting, "eu-1", 1)] {
+            let text = text(status);
+            assert!(
+                text.contains(&format!("graticule_lease_steward{{steward=\"{steward}\"}} {value}\n")),
+                "{text}"
+            );
+            assert!(text.contains(&format!("\ngraticule_lease_assumption_violated {value}\n")), "{text}");
+        }
+    }
+}

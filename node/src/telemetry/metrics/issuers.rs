@@ -40,3 +40,46 @@ fn oldest(table: &IssuerTable, now: Moment) -> Vec<(&str, Duration)> {
 }
 
 const SERIES_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use graticule_node_core::policy::{KeyLocation, KeySource};
+
+    use super::*;
+    use crate::node_state::Issuer;
+
+    /// Returns an issuer that a document has named at `second`. Each `second` has other authorities.
+    fn issuer(url: &str, second: u8) -> (Arc<KeySource>, Arc<Issuer>) {
+        let source =
+            KeySource { location: KeyLocation::KeySet(url.into()), authorities: [vec![second]].into() };
+        (Arc::new(source), Arc::new(Issuer::new(Moment::from_millis(u64::from(second) * 1_000))))
+    }
+
+    fn text(table: IssuerTable) -> String {
+        let (issuers, mut page) = (IssuerKeys::default(), Exposition::default());
+        issuers.set_table(table);
+        write(&issuers, Moment::from_millis(200_000), &mut page);
+        page.text()
+    }
+
+    #[test]
+    fn node_without_issuers_has_no_metrics_of_them() {
+        assert_eq!(text(IssuerTable::new()), "");
+    }
+
+    #[test]
+    fn sources_with_the_same_url_have_one_series_with_the_highest_age() {
+        let text = text([issuer("https://a", 50), issuer("https://a", 150)].into());
+        assert_eq!(text.matches("{issuer=").count(), 1, "{text}");
+        assert!(text.contains("graticule_issuer_keys_age_seconds{issuer=\"https://a\"} 150\n"), "{text}");
+    }
+
+    #[test]
+    fn only_the_100_oldest_issuers_have_a_series() {
+        let text = text((0..=100).map(|second| issuer(&format!("https://{second}"), second)).collect());
+        assert_eq!(text.matches("{issuer=").count(), 100);
+        assert!(!text.contains("https://100"), "{text}");
+    }
+}
