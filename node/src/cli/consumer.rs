@@ -25,12 +25,37 @@ pub(super) fn run(ConsumerCommand::Key { name, json }: &ConsumerCommand) -> Resu
         return output::print_json(&serde_json::json!({ "key": key, "sha256": sha256 }));
     }
     output::print_error(format_args!("the key, which is shown only once: {key}"));
-    output::print(match name.as_ref().map(ConsumerName::as_str) {
-        Some(name) if name.contains('.') => format!("[consumers.\"{name}\"]\nkeys = [\"{sha256}\"]"),
-        Some(name) => format!("[consumers.{name}]\nkeys = [\"{sha256}\"]"),
-        None => sha256,
-    });
+    output::print(entry(name.as_ref(), &sha256));
     Ok(())
 }
 
+/// Returns the table of a consumer with one key. Without a name, returns a line for a list of keys.
+fn entry(name: Option<&ConsumerName>, sha256: &str) -> String {
+    match name.map(ConsumerName::as_str) {
+        Some(name) if name.contains('.') => format!("[consumers.\"{name}\"]\nkeys = [\"{sha256}\"]"),
+        Some(name) => format!("[consumers.{name}]\nkeys = [\"{sha256}\"]"),
+        None => sha256.to_owned(),
+    }
+}
+
 const KEY_BYTES: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::document::{Source, check_tenant};
+
+    use super::*;
+    use crate::testing::tenant;
+
+    #[test]
+    fn entry_can_be_appended_to_a_document_even_if_the_name_has_a_dot() {
+        let document = tenant("acme", &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())]);
+        for name in ["mobile-app", "app.v2"] {
+            let entry = entry(Some(&name.parse().unwrap()), &"ab".repeat(32));
+            let source = Source::new("acme.toml", format!("access = \"consumers\"\n{document}{entry}"));
+            let (checked, found) = check_tenant(&source, None);
+            assert!(checked.is_some(), "{name}: {found:?}");
+        }
+        assert_eq!(entry(None, "abcd"), "abcd");
+    }
+}

@@ -33,26 +33,15 @@ pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
 }
 
 fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(), Failure> {
-    let fleet = directory.join(starter::FLEET);
-    let starters = starter::files();
-    let (mut files, source) = if fleet.exists() {
-        (Vec::new(), super::source(&fleet)?)
-    } else {
-        let documents: Vec<_> = starters.iter().filter(|(name, _)| *name != starter::NODE).cloned().collect();
-        let text = starters.iter().find(|(name, _)| *name == starter::FLEET).map_or("", |(_, text)| text);
-        let source = Source::new(shown(&fleet), text);
-        (documents, source)
-    };
-    check_region(&source, region)?;
-
+    let (mut files, fleet) = documents(directory)?;
+    check_region(&fleet, region)?;
     let name = format!("{node}.toml");
     if name == starter::FLEET {
         return Err(Failure::Failed(format!(
             "a node cannot be named `{node}`: {name} is the fleet document"
         )));
     }
-    let template = starters.iter().find(|(name, _)| *name == starter::NODE).map_or("", |(_, text)| text);
-    files.push((&name, configuration(template, node)));
+    files.push((&name, configuration(&starter_text(starter::NODE), node)));
     write_new(directory, &files)?;
     let certificates = directory.join("certificates");
     print_error(format_args!(
@@ -60,6 +49,23 @@ fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(
         shown(&certificates)
     ));
     Ok(())
+}
+
+/// Paths in a directory, each with its contents.
+type Files<'p> = Vec<(&'p str, String)>;
+
+/// Returns the starter documents if `directory` has no fleet document, and the fleet document that applies.
+fn documents<'p>(directory: &Path) -> Result<(Files<'p>, Source), Failure> {
+    let fleet = directory.join(starter::FLEET);
+    if fleet.exists() {
+        return Ok((Vec::new(), super::source(&fleet)?));
+    }
+    let documents = starter::files().into_iter().filter(|(name, _)| *name != starter::NODE).collect();
+    Ok((documents, Source::new(shown(&fleet), starter_text(starter::FLEET))))
+}
+
+fn starter_text(file: &str) -> String {
+    starter::files().into_iter().find(|(name, _)| *name == file).map(|(_, text)| text).unwrap_or_default()
 }
 
 /// Fails unless the fleet document is valid and defines the region.
@@ -107,4 +113,66 @@ pub(super) fn write_new(directory: &Path, files: &[(impl AsRef<Path>, String)]) 
         print(shown(path));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::config::NodeConfig;
+
+    use super::*;
+    use crate::testing::FLEET;
+
+    fn init(directory: &Path, node: &str, region: &str) -> Result<(), Failure> {
+        init_node(directory, &node.parse().unwrap(), &region.parse().unwrap())
+    }
+
+    fn names(directory: &Path) -> Vec<String> {
+        let entries = fs::read_dir(directory).unwrap();
+        let mut names: Vec<_> =
+            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn nodes_share_the_documents_and_have_their_own_data_and_certificate() {
+        let home = tempfile::tempdir().unwrap();
+        init(home.path(), "eu-7", "eu-central").unwrap();
+        init(home.path(), "us-7", "us-east").unwrap();
+        assert_eq!(names(home.path()), ["eu-7.toml", "fleet.toml", "tenants", "us-7.toml"]);
+        let config =
+            NodeConfig::parse(&crate::cli::source(&home.path().join("us-7.toml")).unwrap(), &[]).0.unwrap();
+        assert_eq!((config.name.as_str(), &*config.data), ("us-7", Path::new("data/us-7")));
+        assert_eq!(
+            [config.mesh.certificate, config.mesh.key],
+            ["certificates/us-7.pem", "certificates/us-7.key"].map(PathBuf::from)
+        );
+    }
+
+    #[test]
+    fn region_must_be_in_the_existing_fleet_document() {
+        let home = tempfile::tempdir().unwrap();
+        fs::write(home.path().join("fleet.toml"), FLEET).unwrap();
+        let Err(Failure::Failed(message)) = init(home.path(), "eu-1", "eu-central") else { panic!() };
+        assert!(message.contains("only asia, eu, us"), "{message}");
+        fs::write(home.path().join("fleet.toml"), "version = ").unwrap();
+        assert!(matches!(init(home.path(), "eu-1", "eu"), Err(Failure::Found)));
+        assert_eq!(names(home.path()), ["fleet.toml"]);
+    }
+
+    #[test]
+    fn node_cannot_be_named_like_the_fleet_document() {
+        let home = tempfile::tempdir().unwrap();
+        assert!(init(home.path(), "fleet", "eu-central").is_err());
+        assert!(names(home.path()).is_empty());
+    }
+
+    #[test]
+    fn no_file_is_written_if_the_last_one_exists() {
+        let home = tempfile::tempdir().unwrap();
+        fs::write(home.path().join("b"), "old").unwrap();
+        assert!(write_new(home.path(), &[("a", String::new()), ("b", String::new())]).is_err());
+        assert_eq!(names(home.path()), ["b"]);
+        assert_eq!(fs::read_to_string(home.path().join("b")).unwrap(), "old");
+    }
 }

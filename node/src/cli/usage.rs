@@ -67,30 +67,42 @@ pub(super) fn run(options: UsageOptions) -> Result<(), Failure> {
     }
 }
 
-async fn show(mut query: UsageQuery, options: &NodesOptions) -> Result<(), Failure> {
+async fn show(query: UsageQuery, options: &NodesOptions) -> Result<(), Failure> {
     let (nodes, mut failures) = options.connect().await;
     // Totals without one of the nodes would look complete.
     failures.pop().map_or(Ok(()), Err)?;
-    let mut parts = Vec::new();
-    for caller in nodes.values() {
-        let part = call_as(*caller, &client::usage(&query)).await?;
-        // The clocks of the nodes may disagree about the current month.
-        query.month = Some(part.month.clone());
-        parts.push(part);
-    }
-    let report = Report { nodes: nodes.keys().map(String::as_str).collect(), usage: sum(parts) };
+    let report = Report::collect(&nodes, query).await?;
     if report.usage.truncated {
         print_error("warning: a node has more totals than it can report; select a tenant with --tenant");
     }
     if options.json {
         return print_json(&report);
     }
-    let UsageTotals { month, totals, unexported, .. } = &report.usage;
-    print(format_args!("usage in {month} (UTC) at {}\n", report.nodes.join(", ")));
-    let rows: Vec<_> = totals.iter().map(row).collect();
-    print(table(&["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"], &rows));
-    print(format_args!("\nrecords that wait for `graticule usage export`: {unexported}"));
+    print(report.text());
     Ok(())
+}
+
+impl<'a> Report<'a> {
+    async fn collect(nodes: &'a Nodes<'_>, mut query: UsageQuery) -> Result<Self, Failure> {
+        let mut parts = Vec::new();
+        for caller in nodes.values() {
+            let part = call_as(*caller, &client::usage(&query)).await?;
+            // The clocks of the nodes may disagree about the current month.
+            query.month = Some(part.month.clone());
+            parts.push(part);
+        }
+        Ok(Self { nodes: nodes.keys().map(String::as_str).collect(), usage: sum(parts) })
+    }
+
+    fn text(&self) -> String {
+        let UsageTotals { month, totals, unexported, .. } = &self.usage;
+        let rows: Vec<_> = totals.iter().map(row).collect();
+        format!(
+            "usage in {month} (UTC) at {}\n\n{}\n\nrecords that wait for `graticule usage export`: {unexported}",
+            self.nodes.join(", "),
+            table(&["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"], &rows)
+        )
+    }
 }
 
 impl NodesOptions {
@@ -110,15 +122,18 @@ impl NodesOptions {
                 Err(failure) => failures.push(failure),
             }
         }
-        let missing: Vec<_> = known.into_iter().filter(|name| !nodes.contains_key(name)).collect();
-        if !missing.is_empty() {
-            let missing = missing.join(", ");
-            print_error(format_args!(
-                "warning: each node has its own records; --admin does not include {missing}"
-            ));
-        }
+        missing_warning(&known, &nodes).iter().for_each(print_error);
         (nodes, failures)
     }
+}
+
+/// Returns a warning if some of the `known` nodes are not among those that are called.
+fn missing_warning(known: &BTreeSet<String>, called: &Nodes<'_>) -> Option<String> {
+    let missing: Vec<_> =
+        known.iter().filter(|name| !called.contains_key(*name)).map(String::as_str).collect();
+    (!missing.is_empty()).then(|| {
+        format!("warning: each node has its own records; --admin does not include {}", missing.join(", "))
+    })
 }
 
 /// Adds up the totals of several nodes, in the order of tenants and consumers.
@@ -147,4 +162,57 @@ fn row(usage: &Usage) -> Vec<String> {
     let names = [usage.tenant.clone(), usage.consumer.clone().unwrap_or_else(|| "(anonymous)".to_owned())];
     let numbers = [usage.requests, usage.bytes_up, usage.bytes_down].map(|number| number.to_string());
     names.into_iter().chain(numbers).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn usage(tenant: &str, consumer: Option<&str>, [requests, bytes_up, bytes_down]: [u64; 3]) -> Usage {
+        Usage {
+            tenant: tenant.to_owned(),
+            consumer: consumer.map(str::to_owned),
+            requests,
+            bytes_up,
+            bytes_down,
+        }
+    }
+
+    fn part(totals: Vec<Usage>) -> UsageTotals {
+        UsageTotals { month: "2026-12".to_owned(), totals, truncated: false, unexported: 1 }
+    }
+
+    #[test]
+    fn totals_of_nodes_are_added_up_as_in_the_documentation() {
+        let app = |amounts| usage("acme", Some("mobile-app"), amounts);
+        let eu = part(vec![app([5_000, 48_000, 9_000_000])]);
+        let us = part(vec![usage("acme", None, [120, 0, 30_720]), app([210, 113, 921_740])]);
+        let text = Report { nodes: vec!["eu-central-1", "us-east-1"], usage: sum(vec![eu, us]) }.text();
+        assert!(
+            include_str!("../../../docs/usage.md").contains(&format!("$ graticule usage\n{text}\n```")),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn consumers_of_different_tenants_are_kept_apart() {
+        let [acme, beta] = ["acme", "beta"].map(|tenant| usage(tenant, Some("app"), [1, 2, 3]));
+        assert_eq!(sum(vec![part(vec![beta.clone()]), part(vec![acme.clone()])]).totals, [acme, beta]);
+    }
+
+    #[test]
+    fn sum_saturates_and_is_truncated_if_any_part_is() {
+        let full = || usage("acme", None, [u64::MAX; 3]);
+        let first = UsageTotals { truncated: true, unexported: u64::MAX, ..part(vec![full()]) };
+        assert_eq!(sum(vec![first.clone(), part(vec![full()])]), first);
+    }
+
+    #[test]
+    fn warning_names_the_nodes_that_are_not_called() {
+        let called = Nodes::from([("eu-1".to_owned(), Caller { admin: "", token: None, authorities: None })]);
+        let warning =
+            |known: &[&str]| missing_warning(&known.iter().map(ToString::to_string).collect(), &called);
+        assert_eq!(warning(&["eu-1"]), None);
+        assert!(warning(&["us-1", "eu-1", "ap-1"]).unwrap().ends_with("does not include ap-1, us-1"));
+    }
 }

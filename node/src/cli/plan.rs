@@ -1,0 +1,117 @@
+//! Describes what would change if a directory of documents were published.
+
+use graticule_node_core::document::LoadedDocuments;
+use graticule_node_core::document::changes::{Change, Changed, Effect, changes};
+use serde::Serialize;
+
+/// What would change if a directory of documents were published.
+#[derive(Debug, Serialize)]
+pub(super) struct Plan {
+    /// The number of documents that differ.
+    pub(super) documents: usize,
+    /// Whether the new documents permit something that the published ones do not.
+    pub(super) widens: bool,
+    /// The differences by meaning.
+    pub(super) changes: Vec<PlannedChange>,
+}
+
+/// A difference by meaning.
+#[derive(Debug, Serialize)]
+pub(super) struct PlannedChange {
+    /// `fleet`, or the id of a tenant.
+    subject: String,
+    text: String,
+    /// `widens`, `narrows` or `neutral`.
+    effect: &'static str,
+}
+
+impl Plan {
+    /// Compares two sets of documents, of which this many differ in their text.
+    pub(super) fn of(before: &LoadedDocuments, after: &LoadedDocuments, documents: usize) -> Self {
+        let changes = changes(before, after);
+        let widens = changes.iter().any(|change| change.effect == Effect::Widens);
+        Self { documents, widens, changes: changes.into_iter().map(PlannedChange::of).collect() }
+    }
+
+    /// Returns the changes as lines of text.
+    pub(super) fn text(&self) -> String {
+        let line = |change: &PlannedChange| {
+            let subject =
+                if change.subject == FLEET { FLEET.to_owned() } else { format!("tenant {}", change.subject) };
+            format!("{subject}: {}", change.text)
+        };
+        let mut lines: Vec<_> = self.changes.iter().map(line).collect();
+        let documents = self.documents;
+        lines.push(match (documents, lines.is_empty()) {
+            (0, _) => "nothing changes: the fleet has these documents".to_owned(),
+            (_, true) => format!("documents that differ only in comments and layout, or on the nodes of a halted change: {documents}"),
+            (1, false) => "1 document changes".to_owned(),
+            (_, false) => format!("{documents} documents change"),
+        });
+        lines.join("\n")
+    }
+}
+
+impl PlannedChange {
+    fn of(change: Change) -> Self {
+        let subject = match change.subject {
+            Changed::Fleet => FLEET.to_owned(),
+            Changed::Tenant(id) => id.to_string(),
+        };
+        let effect = match change.effect {
+            Effect::Widens => "widens",
+            Effect::Narrows => "narrows",
+            Effect::Neutral => "neutral",
+        };
+        Self { subject, text: change.text, effect }
+    }
+}
+
+const FLEET: &str = "fleet";
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::document::{Source, load};
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{FLEET, LOOPBACK, tenant};
+
+    /// Returns documents with these tenants, each allowed in its countries.
+    fn documents(tenants: &[(&str, &[&str])]) -> LoadedDocuments {
+        let pools = [("eu", std::net::SocketAddr::new(LOOPBACK.ip(), 1))];
+        let source = |(id, countries): &(&str, &[&str])| {
+            Source::new(format!("{id}.toml"), tenant(id, countries, &pools))
+        };
+        load(&Source::new("fleet.toml", FLEET), &tenants.iter().map(source).collect::<Vec<_>>()).unwrap()
+    }
+
+    #[test]
+    fn changes_are_described_by_their_meaning_and_counted() {
+        let before = documents(&[("acme", &["DE", "US"])]);
+        let after = documents(&[("acme", &["DE"]), ("beta", &["DE"])]);
+        assert_eq!(
+            Plan::of(&before, &after, 2).text(),
+            "tenant acme: us no longer allowed\ntenant beta: added\n2 documents change"
+        );
+        assert_eq!(Plan::of(&before, &documents(&[]), 1).text(), "tenant acme: removed\n1 document changes");
+    }
+
+    #[test]
+    fn plan_widens_only_if_it_permits_something_new() {
+        let (narrow, wide) = (documents(&[("acme", &["DE"])]), documents(&[("acme", &["DE", "US"])]));
+        for (plan, widens, effect) in
+            [(Plan::of(&narrow, &wide, 1), true, "widens"), (Plan::of(&wide, &narrow, 1), false, "narrows")]
+        {
+            let plan = json!(plan);
+            assert_eq!((&plan["widens"], &plan["changes"][0]["effect"]), (&json!(widens), &json!(effect)));
+        }
+    }
+
+    #[test]
+    fn documents_with_the_same_meaning_are_distinguished_from_equal_ones() {
+        let same = documents(&[("acme", &["DE"])]);
+        assert!(Plan::of(&same, &same, 0).text().starts_with("nothing changes"));
+        assert!(Plan::of(&same, &same, 1).text().contains("only in comments and layout"));
+    }
+}
