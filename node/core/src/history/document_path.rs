@@ -60,6 +60,11 @@ impl DocumentPath {
             _ => DocumentKind::File,
         }
     }
+
+    /// Returns whether the path leads to the document of a tenant.
+    pub(super) fn is_tenant(&self) -> bool {
+        matches!(self.kind(), DocumentKind::Tenant(_))
+    }
 }
 
 /// Returns the tenant whose document has this path. Returns an error if no tenant can have the id, and

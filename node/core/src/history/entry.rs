@@ -109,6 +109,13 @@ pub struct VoterChange {
     pub is_voter: bool,
 }
 
+impl Change {
+    /// Returns the new versions, without those to return to.
+    pub(super) fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
+        self.revisions.iter().map(|revision| &revision.document)
+    }
+}
+
 impl Entry {
     /// Maximum size of an encoded entry.
     pub const BYTES_MAX: usize = PAYLOAD_BYTES_MAX;

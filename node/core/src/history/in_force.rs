@@ -7,7 +7,7 @@ use graticule_gossip_core::{MeshName, NodeName};
 use super::catalogue::{Catalogue, DocumentRecord};
 use super::document_path::DocumentPath;
 use super::signature::{Contents, SignedDocument};
-use super::signer_rights::{RejectedDocument, SignerRights};
+use super::signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
 use crate::policy::{Fleet, SignerKey};
 
 /// The documents that are in force on one node, all with valid signatures.
@@ -24,50 +24,48 @@ impl DocumentsInForce {
     pub fn of(
         catalogue: &Catalogue,
         node: &NodeName,
-        (mesh, root): (&MeshName, &[SignerKey]),
+        (mesh, keys): (&MeshName, &[SignerKey]),
         previous: &Self,
     ) -> Self {
+        let (root, fleet) = (RootSigners { mesh, keys }, DocumentPath::fleet());
+        let versions = |record| Versions::of(record, catalogue, node, previous);
         let mut selection = Self::default();
-        let fleet = catalogue.document(&DocumentPath::fleet());
-        let rights_with = |fleet: Option<&Fleet>| SignerRights::new(mesh.clone(), root, fleet);
-        let rights = rights_with(None);
-        selection.add(fleet.map(|fleet| selected(catalogue, fleet, node)).as_ref(), &rights, previous);
-        let rights = rights_with(selection.fleet().as_ref());
-        for record in catalogue.documents().filter(|record| record.path != DocumentPath::fleet()) {
-            selection.add(Some(&selected(catalogue, record, node)), &rights, previous);
+        if let Some(versions) = catalogue.document(&fleet).and_then(versions) {
+            selection.add(&versions, &root.rights(None));
+        }
+        let rights = root.rights(selection.fleet().as_ref());
+        for versions in catalogue.documents().filter(|record| record.path != fleet).filter_map(versions) {
+            selection.add(&versions, &rights);
         }
         selection
     }
 
-    fn add(&mut self, versions: Option<&Selected<'_>>, rights: &SignerRights, previous: &Self) {
-        let Some(Selected(Some(chosen), before)) = versions else { return };
-        let (chosen, before) = (*chosen, *before);
-        let last_good = previous.documents.get(&chosen.path);
-        let checked =
-            if last_good == Some(chosen) { rights.check_permission(chosen) } else { rights.check(chosen) };
-        let accepted = match checked {
-            Ok(()) => Some(chosen),
-            Err(problem) => {
-                // Without the last good version, the node has just started.
-                let accepted = last_good.or(before.filter(|before| rights.check(before).is_ok()));
-                // A removal makes no difference if there is nothing to remove.
-                if accepted.is_some() || chosen.contents.is_some() {
-                    self.rejected.push(RejectedDocument::new(chosen, &problem));
-                }
-                accepted
-            }
-        };
-        if let Some(accepted) = accepted.filter(|accepted| accepted.contents.is_some()) {
-            self.documents.insert(accepted.path.clone(), accepted.clone());
+    fn add(&mut self, versions: &Versions<'_>, rights: &SignerRights) {
+        let Err(problem) = versions.check(rights) else { return self.insert(versions.chosen) };
+        let substitute = versions.substitute(rights);
+        // A removal makes no difference if there is nothing to remove.
+        if substitute.is_some() || versions.chosen.contents.is_some() {
+            self.rejected.push(RejectedDocument::new(versions.chosen, &problem));
+        }
+        if let Some(substitute) = substitute {
+            self.insert(substitute);
+        }
+    }
+
+    /// Puts a document into force, unless it is a removal.
+    fn insert(&mut self, document: &SignedDocument) {
+        if document.contents.is_some() {
+            self.documents.insert(document.path.clone(), document.clone());
         }
     }
 
     /// Replaces a document by the version before it, or removes it if it is in force already or there is none.
     pub fn step_back(&mut self, path: &DocumentPath, catalogue: &Catalogue) {
         let removed = self.documents.remove(path);
-        let previous = catalogue.previous(path).filter(|previous| previous.contents.is_some());
-        if let Some(previous) = previous.filter(|previous| Some(*previous) != removed.as_ref()) {
-            self.documents.insert(path.clone(), previous.clone());
+        if let Some(previous) =
+            catalogue.previous(path).filter(|previous| Some(*previous) != removed.as_ref())
+        {
+            self.insert(previous);
         }
     }
 
@@ -92,17 +90,54 @@ impl DocumentsInForce {
     }
 }
 
-/// The version of a document that is in force on a node, and the one before it.
-struct Selected<'d>(Option<&'d SignedDocument>, Option<&'d SignedDocument>);
+/// The versions of one document that a node can use.
+struct Versions<'d> {
+    /// The version that the history puts into force on the node.
+    chosen: &'d SignedDocument,
+    /// The version that the node has used so far; `None` if it has just started.
+    last_good: Option<&'d SignedDocument>,
+    /// The version before the active one.
+    before: Option<&'d SignedDocument>,
+}
+
+impl<'d> Versions<'d> {
+    fn of(
+        record: &'d DocumentRecord,
+        catalogue: &Catalogue,
+        node: &NodeName,
+        used: &'d DocumentsInForce,
+    ) -> Option<Self> {
+        let chosen = version_on(node, record, catalogue)?;
+        Some(Self { chosen, last_good: used.documents.get(&chosen.path), before: record.previous.as_ref() })
+    }
+
+    /// Checks the chosen version. Its signature is not computed again if the node uses it already.
+    fn check(&self, rights: &SignerRights) -> Result<(), SignatureProblem> {
+        if self.last_good == Some(self.chosen) {
+            rights.check_permission(self.chosen)
+        } else {
+            rights.check(self.chosen)
+        }
+    }
+
+    /// Returns the version to use if the chosen one is not accepted.
+    fn substitute(&self, rights: &SignerRights) -> Option<&'d SignedDocument> {
+        self.last_good.or_else(|| self.before.filter(|before| rights.check(before).is_ok()))
+    }
+}
 
 /// Returns the version of a document that is in force on `node`.
-fn selected<'d>(catalogue: &Catalogue, record: &'d DocumentRecord, node: &NodeName) -> Selected<'d> {
+fn version_on<'d>(
+    node: &NodeName,
+    record: &'d DocumentRecord,
+    catalogue: &Catalogue,
+) -> Option<&'d SignedDocument> {
     let candidate = record.candidate.as_ref().filter(|candidate| {
         let change = catalogue.changes().find(|change| change.index == candidate.change);
         change.is_some_and(|change| change.state.nodes().contains(node))
     });
     let candidate = candidate.map(|candidate| &candidate.revision.document);
-    Selected(candidate.or(record.kept_on(node)).or(record.active.as_ref()), record.previous.as_ref())
+    candidate.or(record.kept_on(node)).or(record.active.as_ref())
 }
 
 #[cfg(test)]

@@ -36,24 +36,49 @@ pub fn rollback_permits_more(catalogue: &Catalogue, change: u64) -> bool {
 
 /// Returns the fleet document and the tenants that a change affects, directly or by their files, before and after it.
 fn versions(catalogue: &Catalogue, revisions: &[Revision]) -> [Option<LoadedDocuments>; 2] {
+    let affected = AffectedPaths::of(catalogue, revisions);
     let changed =
         |path: &DocumentPath| revisions.iter().map(|new| &new.document).find(|new| new.path == *path);
-    let fleet = DocumentPath::fleet();
-    let paths = || revisions.iter().map(|revision| &revision.document.path);
-    let is_tenant = |path: &&DocumentPath| matches!(path.kind(), DocumentKind::Tenant(_));
-    let files: Vec<_> = paths().filter(|path| path.kind() == DocumentKind::File).collect();
-    let users = catalogue.all_active().filter(|active| files.iter().any(|file| may_name(active, file)));
-    let tenants: BTreeSet<_> = paths().chain(users.map(|active| &active.path)).filter(is_tenant).collect();
-    let all_files = catalogue.all_active().map(|active| &active.path).chain(paths());
-    let all_files: Vec<_> = all_files.filter(|path| path.kind() == DocumentKind::File).collect();
-    [false, true].map(|is_after| {
-        let find =
-            |path: &DocumentPath| changed(path).filter(|_| is_after).or_else(|| catalogue.active(path));
-        let sources: Vec<_> = tenants.iter().filter_map(|path| find(path)?.source()).collect();
-        let contents = |path: &&DocumentPath| Some((path.to_string(), find(path)?.contents.clone()?.0));
-        let files: BTreeMap<_, _> = all_files.iter().filter_map(contents).collect();
-        load_with_files(&find(&fleet)?.source()?, &sources, Arc::new(files)).ok()
-    })
+    [
+        affected.load(|path| catalogue.active(path)),
+        affected.load(|path| changed(path).or_else(|| catalogue.active(path))),
+    ]
+}
+
+/// The documents that have to be loaded to judge a change, besides the fleet document.
+struct AffectedPaths<'a> {
+    /// The tenants that change, or that may name a file that changes.
+    tenants: BTreeSet<&'a DocumentPath>,
+    /// All files.
+    files: Vec<&'a DocumentPath>,
+}
+
+impl<'a> AffectedPaths<'a> {
+    fn of(catalogue: &'a Catalogue, revisions: &'a [Revision]) -> Self {
+        let changed = || revisions.iter().map(|revision| &revision.document.path);
+        let is_file = |path: &&DocumentPath| path.kind() == DocumentKind::File;
+        let files: Vec<_> = changed().filter(is_file).collect();
+        let users = catalogue.all_active().filter(|active| files.iter().any(|file| may_name(active, file)));
+        Self {
+            tenants: changed()
+                .chain(users.map(|active| &active.path))
+                .filter(|path| path.is_tenant())
+                .collect(),
+            files: catalogue
+                .all_active()
+                .map(|active| &active.path)
+                .chain(changed())
+                .filter(is_file)
+                .collect(),
+        }
+    }
+
+    /// Loads the versions that `find` returns; `None` if they are invalid.
+    fn load(&self, find: impl Fn(&DocumentPath) -> Option<&'a SignedDocument>) -> Option<LoadedDocuments> {
+        let tenants: Vec<_> = self.tenants.iter().filter_map(|path| find(path)?.source()).collect();
+        let files: BTreeMap<_, _> = self.files.iter().filter_map(|path| find(path)?.file()).collect();
+        load_with_files(&find(&DocumentPath::fleet())?.source()?, &tenants, Arc::new(files)).ok()
+    }
 }
 
 /// Returns whether a document may name a file, without parsing it. An escape can hide any path.

@@ -99,6 +99,11 @@ impl SignedDocument {
         Some(Source::new(self.path.as_str(), self.contents.as_ref()?.to_vec()))
     }
 
+    /// Returns path and contents for documents that name this one as a file, unless it is a removal.
+    pub(super) fn file(&self) -> Option<(String, Bytes)> {
+        Some((self.path.to_string(), self.contents.clone()?.0))
+    }
+
     /// Returns the fleet that the document describes, if it is a valid fleet document.
     pub(super) fn fleet(&self) -> Option<Fleet> {
         let (document, _) = check_fleet(&self.source()?);

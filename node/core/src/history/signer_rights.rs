@@ -16,6 +16,13 @@ pub struct SignerRights {
     signers: BTreeMap<SignerKey, Signer>,
 }
 
+/// The signers in a node's configuration, from whom all other rights derive.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RootSigners<'a> {
+    pub(super) mesh: &'a MeshName,
+    pub(super) keys: &'a [SignerKey],
+}
+
 /// The reason why a document's signature is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureProblem {
@@ -53,6 +60,13 @@ pub struct RejectedDocument {
 impl RejectedDocument {
     pub(super) fn new(document: &SignedDocument, problem: &SignatureProblem) -> Self {
         Self { path: document.path.clone(), version: document.version, problem: problem.to_string() }
+    }
+}
+
+impl RootSigners<'_> {
+    /// Returns the rights of the root signers, and of those that `fleet` lists.
+    pub(super) fn rights(self, fleet: Option<&Fleet>) -> SignerRights {
+        SignerRights::new(self.mesh.clone(), self.keys, fleet)
     }
 }
 

@@ -32,8 +32,7 @@ impl Catalogue {
         let is_document = |key: &RecordKey| matches!(key, RecordKey::Document(_));
         let gone: Vec<_> = self.records.keys().filter(|key| !is_document(key)).cloned().collect();
         for key in gone {
-            self.records.remove(&key);
-            self.unsaved.insert(key);
+            self.remove(key);
         }
     }
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::history::testing::{Author, BOTH, GERMANY, change, fleet, founded, mesh, published, tenant};
-use crate::history::{DocumentsInForce, SignedDocument};
+use crate::history::{DocumentsInForce, Entry, Halt, Scope, SignedDocument, SignerRights, Stage};
 
 fn path(id: &str) -> DocumentPath {
     format!("tenants/{id}.toml").parse().unwrap()

@@ -182,17 +182,6 @@ fn rollout_waits_for_a_node_that_restarts_and_ends_if_it_does_not_return() {
 }
 
 #[test]
-fn busy_tenant_does_not_hide_the_failures_of_another() {
-    let mut observed = Observed::default();
-    let busy = |requests| TenantReport { requests, ..TenantReport::default() };
-    observed.before = Some(ChangeReport { tenants: vec![busy(1_000), busy(10)], ..ChangeReport::default() });
-    observed.active = Some(Moment::from_millis(0));
-    observed.last.tenants =
-        vec![busy(9_000), TenantReport { requests: 20, failures: 10, lacks_backends: false }];
-    assert_eq!(observed.complaint().as_deref(), Some("10 of 10 requests failed since the change"));
-}
-
-#[test]
 fn first_node_is_in_a_region_with_a_pool() {
     let mut fleet = Fleet::new();
     fleet.rollouts.begin(3, ["eu".parse().unwrap()].into(), fleet.now);

@@ -1,0 +1,179 @@
+//! The record of one document: which of its versions are in force where, and which may replace them.
+
+use graticule_gossip_core::NodeName;
+use minicbor::{Decode, Encode};
+
+use crate::codec;
+use crate::history::document_path::DocumentPath;
+use crate::history::entry::Revision;
+use crate::history::signature::SignedDocument;
+use crate::history::signer_rights::{RejectedDocument, SignerRights};
+
+/// All versions of a document that matter.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(in crate::history) struct DocumentRecord {
+    #[cbor(n(0), with = "codec::text")]
+    pub(in crate::history) path: DocumentPath,
+    /// The index of the entry that modified this record last.
+    #[n(1)]
+    pub(super) modified: u64,
+    /// The latest version that was signed, which need not have been in force.
+    #[n(2)]
+    pub(super) latest: u64,
+    /// The version that is in force where no rollout applies. It can be a removal.
+    #[n(3)]
+    pub(in crate::history) active: Option<SignedDocument>,
+    /// The version before the active one.
+    #[n(4)]
+    pub(in crate::history) previous: Option<SignedDocument>,
+    /// The version that is being rolled out.
+    #[n(5)]
+    pub(in crate::history) candidate: Option<Candidate>,
+    /// Versions that halted changes have left in force on some nodes. No node is in two of them.
+    #[n(6)]
+    kept: Vec<KeptVersion>,
+}
+
+/// A version that a halted change has left in force on some nodes, until a later change replaces it on all.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+struct KeptVersion {
+    #[cbor(n(0), with = "codec::texts")]
+    nodes: Vec<NodeName>,
+    #[n(1)]
+    document: SignedDocument,
+}
+
+/// A version that is being rolled out, and the one to return to.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(in crate::history) struct Candidate {
+    /// The index of the change.
+    #[n(0)]
+    pub(in crate::history) change: u64,
+    #[n(1)]
+    pub(in crate::history) revision: Revision,
+}
+
+/// How a rollout ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// The new version is in force everywhere.
+    Accepted,
+    /// The previous contents return everywhere.
+    RolledBack,
+    /// The new version stays on the nodes that use it.
+    Kept,
+}
+
+impl DocumentRecord {
+    /// Returns the record of a document without any version.
+    pub(super) fn unpublished(path: DocumentPath) -> Self {
+        let (active, previous, candidate) = (None, None, None);
+        Self { path, modified: 0, latest: 0, active, previous, candidate, kept: Vec::new() }
+    }
+
+    /// Returns the record of a document with which a history begins.
+    pub(super) fn first(document: SignedDocument, modified: u64) -> Self {
+        let (path, latest) = (document.path.clone(), document.version);
+        Self { modified, latest, active: Some(document), ..Self::unpublished(path) }
+    }
+
+    /// Returns the record after the entry at `index` has published a new version.
+    pub(super) fn with(self, index: u64, revision: &Revision, immediate: bool) -> Self {
+        let latest = revision.fallback.version;
+        if immediate {
+            let active = Some(revision.document.clone());
+            return Self { modified: index, latest, previous: self.active, active, kept: Vec::new(), ..self };
+        }
+        let candidate = Some(Candidate { change: index, revision: revision.clone() });
+        Self { modified: index, latest, candidate, ..self }
+    }
+
+    /// Returns the record after a rollout has ended at the entry `index`. `nodes` are those that used the
+    /// candidate.
+    pub(super) fn settled(mut self, index: u64, nodes: &[NodeName], ending: Ending) -> Self {
+        let Some(Candidate { revision: Revision { document, fallback }, .. }) = self.candidate.take() else {
+            return self;
+        };
+        self.modified = index;
+        for kept in &mut self.kept {
+            kept.nodes.retain(|node| ending != Ending::Accepted && !nodes.contains(node));
+        }
+        self.kept.retain(|kept| !kept.nodes.is_empty());
+        match ending {
+            Ending::Accepted => self.previous = self.active.replace(document),
+            Ending::RolledBack => self.active = Some(fallback),
+            Ending::Kept => self.kept.push(KeptVersion { nodes: nodes.to_vec(), document }),
+        }
+        self
+    }
+
+    /// Returns the version that a halted change has left in force on `node`.
+    pub(in crate::history) fn kept_on(&self, node: &NodeName) -> Option<&SignedDocument> {
+        self.kept.iter().find(|kept| kept.nodes.contains(node)).map(|kept| &kept.document)
+    }
+
+    /// Returns whether halted changes have left different versions in force.
+    pub(in crate::history) fn is_mixed(&self) -> bool {
+        !self.kept.is_empty()
+    }
+
+    /// Returns whether a version is in force on some nodes only.
+    pub(super) fn is_partly_in_force(&self, version: u64) -> bool {
+        let candidate = self.candidate.iter().map(|candidate| &candidate.revision.document);
+        candidate.chain(self.kept.iter().map(|kept| &kept.document)).any(|signed| signed.version == version)
+    }
+
+    /// Returns all signed versions in this record.
+    pub(super) fn versions(&self) -> impl Iterator<Item = &SignedDocument> {
+        self.current_versions().chain(&self.previous)
+    }
+
+    /// Returns the versions that are in force somewhere, or may be soon.
+    fn current_versions(&self) -> impl Iterator<Item = &SignedDocument> {
+        let candidate = self.candidate.iter().map(|candidate| &candidate.revision);
+        let candidate = candidate.flat_map(|revision| [&revision.document, &revision.fallback]);
+        self.active.iter().chain(self.kept.iter().map(|kept| &kept.document)).chain(candidate)
+    }
+
+    /// Returns the version that the record puts into force, for a message about `problem`.
+    pub(super) fn rejected(&self, problem: String) -> RejectedDocument {
+        let candidate = self.candidate.as_ref().map(|candidate| &candidate.revision.document);
+        let version = candidate.or(self.active.as_ref()).map_or(self.latest, |signed| signed.version);
+        RejectedDocument { path: self.path.clone(), version, problem }
+    }
+
+    /// Verifies a record that another node has sent. `known` is the record that it replaces.
+    ///
+    /// The signer of the version before the active one may have lost its rights since. This version is then
+    /// forgotten.
+    pub(super) fn verify(&mut self, known: Option<&Self>, rights: &SignerRights) -> Result<(), String> {
+        self.check_successor_of(known)?;
+        let is_known =
+            |signed: &SignedDocument| known.is_some_and(|known| known.versions().any(|old| old == signed));
+        for signed in self.current_versions().filter(|signed| !is_known(signed)) {
+            rights.check(signed).map_err(|problem| problem.to_string())?;
+        }
+        self.previous.take_if(|previous| !is_known(previous) && rights.check(previous).is_err());
+        Ok(())
+    }
+
+    /// Checks that the record is consistent, that versions do not fall, and that no version has two contents.
+    fn check_successor_of(&self, known: Option<&Self>) -> Result<(), String> {
+        let path = &self.path;
+        if self.versions().any(|signed| signed.path != *path || signed.version > self.latest) {
+            return Err("its record contradicts itself".to_owned());
+        }
+        let Some(known) = known else { return Ok(()) };
+        let version = |record: &Self| record.active.as_ref().map(|active| active.version);
+        if self.latest < known.latest || version(self) < version(known) {
+            return Err("it would return to an earlier version".to_owned());
+        }
+        let differs = |signed: &SignedDocument| {
+            known.versions().any(|known| known.version == signed.version && known.contents != signed.contents)
+        };
+        if self.versions().any(differs) {
+            return Err("one of its versions has other contents here".to_owned());
+        }
+        Ok(())
+    }
+}

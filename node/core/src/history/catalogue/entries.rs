@@ -1,0 +1,164 @@
+//! Applies the entries of the log to the catalogue, and rejects those that contradict it.
+
+use std::collections::BTreeSet;
+
+use super::Catalogue;
+use super::change_record::{ChangeRecord, ChangeState};
+use super::document_record::{DocumentRecord, Ending};
+use super::record::{Record, VoterRecord};
+use crate::history::document_path::DocumentPath;
+use crate::history::entry::{Change, Entry, Halt, Revision, Scope, Stage};
+
+/// The reason why an entry has no effect.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// Another change was published first.
+    #[error("{path} has version {latest} by now; compare your documents with those of the fleet again")]
+    Outdated {
+        /// The document.
+        path: DocumentPath,
+        /// Its latest version.
+        latest: u64,
+    },
+    /// Another change of the document is being rolled out.
+    #[error("change {change} of {path} is still being rolled out; wait until it has ended, or halt it")]
+    InProgress {
+        /// The document.
+        path: DocumentPath,
+        /// The other change.
+        change: u64,
+    },
+    /// The entry contradicts itself.
+    #[error("the change is malformed: {0}")]
+    Malformed(&'static str),
+    /// There is no such rollout.
+    #[error("change {0} is not being rolled out")]
+    NoRollout(u64),
+}
+
+impl Catalogue {
+    /// Applies the entry at `index`. An entry that contradicts the catalogue has no effect.
+    pub fn apply(&mut self, index: u64, entry: &Entry) -> Result<(), Rejection> {
+        self.index = index;
+        match entry {
+            Entry::Change(change) => self.change(change),
+            Entry::Stage(stage) => self.stage(stage),
+            Entry::Halt(halt) => self.halt(halt),
+            Entry::Holders(nodes) => {
+                self.put(Record::Holders { modified: index, nodes: nodes.clone() });
+                Ok(())
+            }
+            Entry::Voter(change) => {
+                self.put(Record::Voter(VoterRecord::of(change, index)));
+                Ok(())
+            }
+        }
+    }
+
+    /// Records that an entry without effect on the catalogue was applied.
+    pub fn skip_to(&mut self, index: u64) {
+        self.index = self.index.max(index);
+    }
+
+    /// Returns the index of a change if it was published already, for example because the response to the first
+    /// attempt was lost.
+    pub fn published(&self, change: &Change) -> Option<u64> {
+        let new = &change.revisions.first()?.document;
+        let is_known = self.document(&new.path)?.versions().any(|known| known == new);
+        let is_of = |change: &&ChangeRecord| {
+            change.documents.iter().any(|known| known.path == new.path && known.version == new.version)
+        };
+        is_known.then(|| self.changes().rev().find(is_of)).flatten().map(|change| change.index)
+    }
+
+    /// Returns why `change` would have no effect, if that is so.
+    pub fn check(&self, change: &Change) -> Result<(), Rejection> {
+        if change.revisions.is_empty() {
+            return Err(Rejection::Malformed("it contains no document"));
+        }
+        let mut paths = BTreeSet::new();
+        for revision in &change.revisions {
+            if !paths.insert(&revision.document.path) {
+                return Err(Rejection::Malformed("it contains a document twice"));
+            }
+            self.check_revision(revision)?;
+        }
+        Ok(())
+    }
+
+    fn check_revision(&self, Revision { document, fallback }: &Revision) -> Result<(), Rejection> {
+        let next = document.version.checked_add(1);
+        if fallback.path != document.path || Some(fallback.version) != next {
+            return Err(Rejection::Malformed("a document lacks the version to return to"));
+        }
+        let Some(known) = self.document(&document.path) else { return Ok(()) };
+        let path = || document.path.clone();
+        if known.latest.checked_add(1) != Some(document.version) {
+            return Err(Rejection::Outdated { path: path(), latest: known.latest });
+        }
+        match &known.candidate {
+            Some(candidate) => Err(Rejection::InProgress { path: path(), change: candidate.change }),
+            None => Ok(()),
+        }
+    }
+
+    fn change(&mut self, change: &Change) -> Result<(), Rejection> {
+        self.check(change)?;
+        for revision in &change.revisions {
+            let record = self.document_or_unpublished(&revision.document.path);
+            self.put_document(record.with(self.index, revision, change.immediate));
+        }
+        self.put(Record::Change(ChangeRecord::published(change, self.index)));
+        self.forget_old_changes();
+        Ok(())
+    }
+
+    fn document_or_unpublished(&self, path: &DocumentPath) -> DocumentRecord {
+        self.document(path).cloned().unwrap_or_else(|| DocumentRecord::unpublished(path.clone()))
+    }
+
+    fn stage(&mut self, stage: &Stage) -> Result<(), Rejection> {
+        let change = self.rolling(stage.change).cloned().ok_or(Rejection::NoRollout(stage.change))?;
+        let reached = match &stage.scope {
+            Scope::Nodes(nodes) => ChangeState::Rolling { nodes: nodes.clone() },
+            Scope::All => {
+                self.settle(&change, Ending::Accepted);
+                ChangeState::Active
+            }
+        };
+        self.put(Record::Change(ChangeRecord {
+            state: reached,
+            modified: self.index,
+            requests: stage.requests,
+            ..change
+        }));
+        Ok(())
+    }
+
+    fn halt(&mut self, halt: &Halt) -> Result<(), Rejection> {
+        let change = self.rolling(halt.change).cloned().ok_or(Rejection::NoRollout(halt.change))?;
+        let (reason, nodes) = (halt.reason.clone(), change.state.nodes());
+        let state = if halt.is_kept && !nodes.is_empty() {
+            self.settle(&change, Ending::Kept);
+            ChangeState::Halted { reason, nodes: nodes.to_vec() }
+        } else {
+            self.settle(&change, Ending::RolledBack);
+            ChangeState::RolledBack { reason }
+        };
+        self.put(Record::Change(ChangeRecord { state, modified: self.index, ..change }));
+        Ok(())
+    }
+
+    /// Ends the rollout of all documents of a change.
+    fn settle(&mut self, change: &ChangeRecord, ending: Ending) {
+        for changed in &change.documents {
+            let Some(record) = self.document(&changed.path).cloned() else { continue };
+            self.put_document(record.settled(self.index, change.state.nodes(), ending));
+        }
+    }
+
+    /// Returns a change if it is being rolled out.
+    fn rolling(&self, change: u64) -> Option<&ChangeRecord> {
+        self.changes().find(|known| known.index == change && known.state.is_rolling())
+    }
+}
