@@ -114,16 +114,25 @@ impl Holder {
         }
         let recipient = self.discovery.recipient(voters, now)?;
         let listed = self.select(waited, now)?;
-        let is_unreported = |account: &&Account| account.holds_from_other_reign(self.reign, now);
-        let reported = listed.iter().map(|at| &self.accounts[*at]).filter(is_unreported).count();
-        let is_whole =
-            !enforced(Rule::WholeMeansAll) || reported == self.accounts.iter().filter(is_unreported).count();
-        let budgets: Vec<_> = listed.into_iter().filter_map(|at| self.accounts[at].list(now)).collect();
+        Some((recipient, self.begin_ask(&listed, now)))
+    }
+
+    /// Returns the ask for the accounts at these positions, which is in flight from now on.
+    fn begin_ask(&mut self, listed: &[usize], now: Moment) -> Ask {
+        let is_whole = !enforced(Rule::WholeMeansAll) || self.covers_other_reigns(listed, now);
+        let budgets: Vec<_> = listed.iter().filter_map(|at| self.accounts[*at].list(now)).collect();
         self.number.sequence += 1;
         self.asked = now;
         self.in_flight = Some(budgets.iter().map(|listing| listing.key.clone()).collect());
         let is_leaving = self.phase == Phase::Leaving;
-        Some((recipient, Ask { number: self.number, reign: self.reign, is_whole, is_leaving, budgets }))
+        Ask { number: self.number, reign: self.reign, is_whole, is_leaving, budgets }
+    }
+
+    /// Returns whether the accounts at these positions include all with a lease of another reign.
+    fn covers_other_reigns(&self, listed: &[usize], now: Moment) -> bool {
+        let is_unreported = |account: &&Account| account.holds_from_other_reign(self.reign, now);
+        let reported = listed.iter().map(|at| &self.accounts[*at]).filter(is_unreported).count();
+        reported == self.accounts.iter().filter(is_unreported).count()
     }
 
     /// Returns the positions of the accounts to list, or `None` if no ask is due.
@@ -168,9 +177,7 @@ impl Holder {
 
     fn accept(&mut self, listed: &[BudgetKey], leases: &Leases, now: Moment) {
         self.discovery.answered(now);
-        self.circumstances.clocks_agree =
-            self.clocks.observe(self.asked..now, Moment::from_micros(leases.clock));
-        self.violation = (!self.circumstances.clocks_agree).then_some(Violation::ClockDrift);
+        self.compare_clocks(Moment::from_micros(leases.clock), now);
         let until = if enforced(Rule::LeaseRunsFromAsk) { self.asked } else { now } + TTL;
         let (reign, circumstances) = (self.reign, self.circumstances);
         for (key, grant) in listed.iter().zip(&leases.grants) {
@@ -185,6 +192,12 @@ impl Holder {
         if self.phase == Phase::Leaving {
             self.phase = Phase::Left;
         }
+    }
+
+    /// Takes the reading of the steward's clock in the answer that has arrived at `now`.
+    fn compare_clocks(&mut self, steward: Moment, now: Moment) {
+        self.circumstances.clocks_agree = self.clocks.observe(self.asked..now, steward);
+        self.violation = (!self.circumstances.clocks_agree).then_some(Violation::ClockDrift);
     }
 
     /// Gives up the ask in flight, if there is one.

@@ -33,7 +33,15 @@ struct Office<R> {
     reign: Reign,
     holders: HolderList,
     /// The answer to the last ask of each node, until it may be sent.
-    unconfirmed: BTreeMap<NodeName, (Round, R, Answer)>,
+    unconfirmed: BTreeMap<NodeName, PendingAnswer<R>>,
+}
+
+/// An answer that waits until a majority has confirmed the steward in `round`.
+#[derive(Debug)]
+struct PendingAnswer<R> {
+    round: Round,
+    reply: R,
+    answer: Answer,
 }
 
 impl<R> Default for Steward<R> {
@@ -55,7 +63,8 @@ impl<R> Steward<R> {
             return self.ready.push((reply, ask.answer(AskOutcome::OtherReign(office.id))));
         }
         if let Some(outcome) = office.reign.decide(&from, ask, now) {
-            office.unconfirmed.insert(from, (replica.begin_round(now), reply, ask.answer(outcome)));
+            let round = replica.begin_round(now);
+            office.unconfirmed.insert(from, PendingAnswer { round, reply, answer: ask.answer(outcome) });
         }
     }
 
@@ -65,24 +74,42 @@ impl<R> Steward<R> {
         let mut answers = std::mem::take(&mut self.ready);
         let id = reign_of(replica);
         if self.office.as_ref().map(|office| office.id) != id {
-            self.office = id.map(|id| Office {
-                id,
-                reign: Reign::begin(holders, now),
-                holders: HolderList::new(holders),
-                unconfirmed: BTreeMap::new(),
-            });
+            self.office = id.map(|id| Office::begin(id, holders, now));
         }
-        let Some(Office { reign, holders, unconfirmed, .. }) = &mut self.office else { return answers };
-        reign.expire(now);
+        if let Some(office) = &mut self.office {
+            office.update_holders(replica, now);
+            answers.extend(office.take_confirmed(replica));
+        }
+        answers
+    }
+}
+
+impl<R> Office<R> {
+    fn begin(id: ReignId, holders: &[NodeName], now: Moment) -> Self {
+        Self {
+            id,
+            reign: Reign::begin(holders, now),
+            holders: HolderList::new(holders),
+            unconfirmed: BTreeMap::new(),
+        }
+    }
+
+    /// Forgets the holders whose leases have ended, and proposes the remaining ones if the log has others.
+    fn update_holders(&mut self, replica: &mut Replica, now: Moment) {
+        self.reign.expire(now);
         if enforced(Rule::HoldersAreLogged) {
-            holders.update(reign.holders(), replica, now);
+            self.holders.update(self.reign.holders(), replica, now);
         }
-        let confirmed = unconfirmed.extract_if(.., |node, (round, ..)| {
-            (!enforced(Rule::AnswerIsConfirmed) || replica.is_confirmed(*round))
+    }
+
+    /// Removes and returns the answers that may be sent.
+    fn take_confirmed(&mut self, replica: &Replica) -> impl Iterator<Item = (R, Answer)> {
+        let holders = &self.holders;
+        let confirmed = self.unconfirmed.extract_if(.., move |node, pending| {
+            (!enforced(Rule::AnswerIsConfirmed) || replica.is_confirmed(pending.round))
                 && (!enforced(Rule::HoldersAreLogged) || holders.contains(node))
         });
-        answers.extend(confirmed.map(|(_, (_, reply, answer))| (reply, answer)));
-        answers
+        confirmed.map(|(_, pending)| (pending.reply, pending.answer))
     }
 }
 

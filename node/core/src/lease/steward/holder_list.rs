@@ -37,9 +37,10 @@ impl HolderList {
             self.committed = nodes;
         }
         if self.proposed.is_none() && wanted.clone().ne(&self.committed) {
-            let entry = Entry::Holders(wanted.clone().cloned().collect());
+            let nodes: BTreeSet<_> = wanted.cloned().collect();
+            let entry = Entry::Holders(nodes.iter().cloned().collect());
             let position = replica.propose(entry.encode().into(), now).ok();
-            self.proposed = position.map(|position| (position.index, wanted.cloned().collect()));
+            self.proposed = position.map(|position| (position.index, nodes));
         }
     }
 }

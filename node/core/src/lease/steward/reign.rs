@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 
-use super::lease_table::{HolderId, LeaseTable};
+use super::lease_table::{GrantContext, HolderId, LeaseTable};
 use crate::Moment;
 use crate::lease::TTL_WITH_DRIFT;
 use crate::lease::messages::{Ask, AskNumber, AskOutcome, Leases};
@@ -70,14 +70,18 @@ impl Reign {
         if ask.is_whole {
             self.unreported.remove(node);
         }
-        let is_frozen = enforced(Rule::Freeze) && now < self.freeze_end && !self.unreported.is_empty();
-        let grants =
-            ask.budgets.iter().map(|listing| self.table.grant(id, listing, is_frozen, now)).collect();
-        Some(AskOutcome::Leases(Leases {
-            grants,
-            outdated: self.table.take_outdated(id),
-            clock: now.as_micros(),
-        }))
+        let context = GrantContext { holder: id, is_frozen: self.is_frozen(now), now };
+        Some(AskOutcome::Leases(self.grant(ask, context)))
+    }
+
+    /// Returns whether leases of earlier reigns may exist that the table does not contain.
+    fn is_frozen(&self, now: Moment) -> bool {
+        enforced(Rule::Freeze) && now < self.freeze_end && !self.unreported.is_empty()
+    }
+
+    fn grant(&mut self, ask: &Ask, context: GrantContext) -> Leases {
+        let grants = ask.budgets.iter().map(|listing| self.table.grant(listing, context)).collect();
+        Leases { grants, outdated: self.table.take_outdated(context.holder), clock: context.now.as_micros() }
     }
 
     /// Forgets the holders and budgets whose leases have all ended.
