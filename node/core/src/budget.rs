@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use crate::policy::{BudgetLimit, Policy, TenantIndex};
+use crate::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
 use crate::shared::ClientBuckets;
 
 mod admission;
@@ -41,28 +41,11 @@ impl Budgets {
 
     /// Returns the limiters for the next policy. Budgets with the same name keep tokens and counters.
     pub fn follow(&self, policy: &Policy) -> Self {
-        let mut next = Self { seed: self.seed, ..Self::default() };
-        for tenant in &policy.tenants {
-            let limiters = tenant.budgets.iter().map(|budget| {
-                let key = BudgetKey::new(&tenant.id, &budget.name);
-                let previous = self.get(&key);
-                let same = previous.filter(|previous| previous.budget == *budget).map(Arc::clone);
-                same.unwrap_or_else(|| {
-                    Arc::new(Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed))
-                })
-            });
-            let mut limiters: Box<[_]> = limiters.collect();
-            // What a node's own limits reject is no demand for a share of the fleet's budget.
-            limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
-            next.all.extend_from_slice(&limiters);
-            next.by_tenant.push(limiters);
-        }
-        next.all.sort_by(|one, other| one.key.cmp(&other.key));
-        if next.all.iter().any(|limiter| limiter.budget.limit.per_client().is_some()) {
-            let new = || Arc::new(ClientBuckets::new(Self::CLIENTS_MAX));
-            next.clients = Some(self.clients.as_ref().map_or_else(new, Arc::clone));
-        }
-        next
+        let by_tenant: Vec<_> = policy.tenants.iter().map(|tenant| self.next_limiters(tenant)).collect();
+        let mut all = by_tenant.iter().flatten().map(Arc::clone).collect::<Vec<_>>();
+        all.sort_by(|one, other| one.key.cmp(&other.key));
+        let has_clients = all.iter().any(|limiter| limiter.budget.limit.per_client().is_some());
+        Self { by_tenant, all, clients: has_clients.then(|| self.next_clients()), seed: self.seed }
     }
 
     /// Returns all limiters, ordered by key.
@@ -73,6 +56,26 @@ impl Budgets {
     /// Returns the limiters of a tenant.
     pub fn of(&self, tenant: TenantIndex) -> &[Arc<Limiter>] {
         self.by_tenant.get(tenant.0 as usize).map_or(&[], |limiters| limiters)
+    }
+
+    /// Returns the limiters for the next document of a tenant, in the order in which requests pass them.
+    fn next_limiters(&self, tenant: &Tenant) -> Box<[Arc<Limiter>]> {
+        let next = |budget: &Budget| self.next_limiter(BudgetKey::new(&tenant.id, &budget.name), budget);
+        let mut limiters: Box<[_]> = tenant.budgets.iter().map(next).collect();
+        // What a node's own limits reject is no demand for a share of the fleet's budget.
+        limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
+        limiters
+    }
+
+    fn next_limiter(&self, key: BudgetKey, budget: &Budget) -> Arc<Limiter> {
+        match self.get(&key) {
+            Some(previous) if previous.budget == *budget => Arc::clone(previous),
+            previous => Arc::new(Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed)),
+        }
+    }
+
+    fn next_clients(&self) -> Arc<ClientBuckets> {
+        self.clients.as_ref().map_or_else(|| Arc::new(ClientBuckets::new(Self::CLIENTS_MAX)), Arc::clone)
     }
 
     fn get(&self, key: &BudgetKey) -> Option<&Arc<Limiter>> {
