@@ -1,6 +1,7 @@
 //! Routing: decides where a request goes, and records why. [`decide`] passes a request through all
 //! stages.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -13,21 +14,27 @@ use crate::budget::Budgets;
 use crate::gate::{self, Answer, ScreenedRequest};
 use crate::mesh::{MeshState, TenantLookup};
 use crate::path::NormalizedPath;
-use crate::policy::{AddressMask, Content, Policy, PoolIndex, Tenant, TenantId, TenantIndex};
+use crate::policy::{
+    AddressMask, Content, Permission, Policy, PoolIndex, Residency, Tenant, TenantId, TenantIndex,
+};
 use crate::pool::{Availability, PoolStates};
 use crate::shared::RequestCounters;
 use crate::{Reason, RegionIndex, RegionSet};
 
+mod decision;
 mod location;
 pub mod peers;
 mod rationale;
+mod request;
 mod residency;
 mod routing;
 mod tenant;
 mod two_choices;
 
 pub use crate::policy::ClientCountry;
+pub use decision::{Decision, ExplainedDecision};
 pub use rationale::{Candidate, Rationale, Verdict};
+pub use request::{ClientTransport, RelayedRequest, Request};
 
 /// Decides where `request` goes.
 ///
@@ -35,94 +42,98 @@ pub use rationale::{Candidate, Rationale, Verdict};
 /// [`Request::tried`]: every attempt is checked against the residency rules. The rationale has no
 /// candidates, because only [`explain`] evaluates the regions that the decision does not depend on.
 pub fn decide(snapshot: &Snapshot, request: &Request<'_>) -> ExplainedDecision {
-    Stages { snapshot, request, is_explained: false }.run()
+    identify_and_route(snapshot, request, false)
 }
 
-/// The stages of one decision.
+/// Identifies the tenant, and runs its stages. With `is_explained`, every region gets a verdict.
+#[inline]
+fn identify_and_route(snapshot: &Snapshot, request: &Request<'_>, is_explained: bool) -> ExplainedDecision {
+    let mut rationale = Rationale::default();
+    let decision = tenant::recognise(&snapshot.policy, request).and_then(|(tenant, document)| {
+        rationale.tenant = Some(tenant);
+        Stages { snapshot, request, tenant, document, is_explained }.run(&mut rationale)
+    });
+    ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
+}
+
+/// The stages of one decision that follow the identification of the tenant.
 struct Stages<'a> {
     snapshot: &'a Snapshot,
     request: &'a Request<'a>,
+    tenant: TenantIndex,
+    document: &'a Tenant,
     /// Whether every region gets a verdict.
     is_explained: bool,
 }
 
 impl Stages<'_> {
-    fn run(&self) -> ExplainedDecision {
-        let mut rationale = Rationale::default();
-        let decision = self.identify_and_route(&mut rationale).unwrap_or_else(Decision::Refuse);
-        ExplainedDecision { decision, rationale }
-    }
-
-    fn identify_and_route(&self, rationale: &mut Rationale) -> Result<Decision, Reason> {
-        // Identify the tenant.
-        let (tenant, document) = tenant::recognise(&self.snapshot.policy, self.request)?;
-        rationale.tenant = Some(tenant);
-        self.route_tenant((tenant, document), rationale)
-    }
-
-    /// Runs the stages that follow the identification of the tenant.
-    fn route_tenant(
-        &self,
-        (tenant, document): (TenantIndex, &Tenant),
-        rationale: &mut Rationale,
-    ) -> Result<Decision, Reason> {
-        let Self { snapshot, request, .. } = self;
-        let here = snapshot.here.region;
+    fn run(&self, rationale: &mut Rationale) -> Result<Decision, Reason> {
+        let Self { snapshot, request, tenant, document, .. } = *self;
         if !document.rules_agree(&request.content(), request.alternatives) {
             return Err(Reason::BadRequest);
         }
         let rules = document.residency_for(request.path);
-
-        // Locate the client.
-        rationale.client =
-            location::client(rules, request.client, |address| snapshot.locator.locate(address));
-
-        // Determine where the request may be served, recorded and received.
-        let permission = residency::permission(rules, rationale.client);
-        rationale.record_here = permission.as_ref().is_ok_and(|permission| permission.all.contains(here));
+        let permission = self.permission(rules, rationale);
         // Check the server name and redirects before rules refuse the request, but after `record_here`
         // is known.
         tenant::check_server_name(&snapshot.policy, tenant, request.host, request.arrival)?;
         if tenant::redirects_to_https(document, request) {
-            // Without a host, there is no URL to redirect to.
-            let has_host = !request.host.is_empty();
-            return has_host.then_some(Decision::Redirect { tenant }).ok_or(Reason::BadRequest);
+            return self.redirect();
         }
         let permission = permission?;
-        residency::may_receive(rules, &permission, here)?;
-
-        // Apply the request policies that need no credentials.
-        if let Some(gate) = &document.gate
-            && let Some(answer) = gate::screen(gate, &request.screened())?
-        {
-            return Ok(Decision::Respond { tenant, answer });
+        residency::may_receive(rules, &permission, snapshot.here.region)?;
+        match self.screen()? {
+            Some(answer) => Ok(Decision::Respond { tenant, answer }),
+            None => self.route(&permission, rationale),
         }
+    }
 
-        // Select the nearest region that is able to serve the request.
+    /// Locates the client, and determines where the request may be served and recorded.
+    #[inline]
+    fn permission<'r>(
+        &self,
+        rules: &'r Residency,
+        rationale: &mut Rationale,
+    ) -> Result<Cow<'r, Permission>, Reason> {
+        let Self { snapshot, request, .. } = self;
+        rationale.client =
+            location::client(rules, request.client, |address| snapshot.locator.locate(address));
+        let permission = residency::permission(rules, rationale.client);
+        rationale.record_here =
+            permission.as_ref().is_ok_and(|permission| permission.all.contains(snapshot.here.region));
+        permission
+    }
+
+    fn redirect(&self) -> Result<Decision, Reason> {
+        // Without a host, there is no URL to redirect to.
+        let has_host = !self.request.host.is_empty();
+        has_host.then_some(Decision::Redirect { tenant: self.tenant }).ok_or(Reason::BadRequest)
+    }
+
+    /// Applies the request policies that need no credentials.
+    #[inline]
+    fn screen(&self) -> Result<Option<Answer>, Reason> {
+        let Some(gate) = &self.document.gate else { return Ok(None) };
+        gate::screen(gate, &self.request.screened())
+    }
+
+    /// Selects the nearest region that is able to serve the request, and a pool if it is this node's region.
+    #[inline]
+    fn route(&self, permission: &Permission, rationale: &mut Rationale) -> Result<Decision, Reason> {
+        let Self { snapshot, request, tenant, document, .. } = *self;
         let sought = TenantLookup::new(&document.id);
         let split = document.split_for(&request.content());
-        let question = routing::RoutingInput {
-            snapshot,
-            tenant,
-            document,
-            sought,
-            split,
-            permission: &permission,
-            request,
-        };
-        let region = routing::choose(&question);
+        let input = routing::RoutingInput { snapshot, tenant, document, sought, split, permission, request };
+        let region = routing::choose(&input);
         if self.is_explained {
-            rationale.candidates = routing::candidates(&question, region);
+            rationale.candidates = routing::candidates(&input, region);
         }
-        match region {
-            Some(region) if region == here => {
-                // Select one of the tenant's pools in this region.
-                let pool = snapshot.pools.draw(tenant, split, request.chance);
-                Ok(Decision::Local { tenant, pool: pool.ok_or(Reason::NoCompliantRegion)? })
-            }
-            Some(region) => Ok(Decision::Relay { tenant, region }),
-            None => Err(Reason::NoCompliantRegion),
+        let region = region.ok_or(Reason::NoCompliantRegion)?;
+        if region != snapshot.here.region {
+            return Ok(Decision::Relay { tenant, region });
         }
+        let pool = snapshot.pools.draw(tenant, split, request.chance);
+        Ok(Decision::Local { tenant, pool: pool.ok_or(Reason::NoCompliantRegion)? })
     }
 }
 
@@ -136,30 +147,13 @@ pub fn explain(
     query: &str,
     client: Option<IpAddr>,
 ) -> ExplainedDecision {
-    let headers = Headers::new();
-    let gate = snapshot.policy.tenant(tenant).and_then(|document| document.gate.as_ref());
-    // The middle of the range gives the result that most requests get.
-    let chance = u32::MAX / 2;
-    let request = Request {
-        host: gate.and_then(|gate| gate.redirect_host.as_deref()).unwrap_or_default(),
-        method,
-        path: &path.path,
-        alternatives: &path.alternatives,
-        query,
-        headers: &headers,
-        arrival: ClientTransport::Secured { server_name: None },
-        client,
-        tried: RegionSet::EMPTY,
-        chance,
-    };
     let mut rationale = Rationale { tenant: Some(tenant), ..Rationale::default() };
-    let decision = match snapshot.policy.tenant(tenant) {
-        None => Err(Reason::UnknownTenant),
-        Some(document) => {
-            let stages = Stages { snapshot, request: &request, is_explained: true };
-            stages.route_tenant((tenant, document), &mut rationale)
-        }
-    };
+    let decision = snapshot.policy.tenant(tenant).ok_or(Reason::UnknownTenant).and_then(|document| {
+        let headers = Headers::new();
+        let host = document.gate.as_ref().and_then(|gate| gate.redirect_host.as_deref()).unwrap_or_default();
+        let request = Request { host, query, client, ..Request::typical(method, path, &headers) };
+        Stages { snapshot, request: &request, tenant, document, is_explained: true }.run(&mut rationale)
+    });
     ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
 }
 
@@ -237,33 +231,24 @@ pub struct LocalNode {
     pub region: RegionIndex,
 }
 
-/// The properties of a request that decisions depend on. The body is never read to decide.
-#[derive(Debug, Clone, Copy)]
-pub struct Request<'a> {
-    /// The requested host, in lower case and without port; empty if the request has none.
-    pub host: &'a str,
-    /// The method.
-    pub method: &'a Method,
-    /// The normalized path without query: [`NormalizedPath::path`].
-    pub path: &'a str,
-    /// Other paths that backends may interpret it as: [`NormalizedPath::alternatives`].
-    pub alternatives: &'a [String],
-    /// The part of the target after `?`, unchanged; empty if there is none.
-    pub query: &'a str,
-    /// The headers.
-    pub headers: &'a Headers,
-    /// The security of the connection to the client.
-    pub arrival: ClientTransport<'a>,
-    /// The client's address; `None` if it is unknown.
-    pub client: Option<IpAddr>,
-    /// Regions in which this request has already failed.
-    pub tried: RegionSet,
-    /// A random number, uniform over all values. Selects among regions when one sheds load, and among
-    /// several pools.
-    pub chance: u32,
-}
-
 impl<'a> Request<'a> {
+    /// Returns a first attempt over TLS from an unknown client, without host and query.
+    fn typical(method: &'a Method, path: &'a NormalizedPath<'_>, headers: &'a Headers) -> Self {
+        Self {
+            host: "",
+            method,
+            path: &path.path,
+            alternatives: &path.alternatives,
+            query: "",
+            headers,
+            arrival: ClientTransport::Secured { server_name: None },
+            client: None,
+            tried: RegionSet::EMPTY,
+            // The middle of the range gives the result that most requests get.
+            chance: u32::MAX / 2,
+        }
+    }
+
     fn content(&self) -> Content<'a> {
         Content { method: self.method, path: self.path, query: self.query, headers: self.headers }
     }
@@ -276,89 +261,6 @@ impl<'a> Request<'a> {
             alternatives,
             client,
             is_acme_challenge: tenant::is_acme_challenge(self),
-        }
-    }
-}
-
-/// The security of the connection on which a client sent a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClientTransport<'a> {
-    /// Cleartext HTTP.
-    Cleartext,
-    /// TLS, terminated here or by a trusted proxy.
-    Secured {
-        /// The server name (SNI) that the client sent in the TLS handshake, in lower case, if it is
-        /// known here.
-        server_name: Option<&'a str>,
-    },
-}
-
-/// The properties of a request that another node relayed, as received from that node.
-#[derive(Debug, Clone, Copy)]
-pub struct RelayedRequest<'a> {
-    /// The tenant, as identified by the edge.
-    pub tenant: &'a TenantId,
-    /// The properties that content rules match.
-    pub content: Content<'a>,
-    /// Other paths that backends may interpret its path as: [`NormalizedPath::alternatives`].
-    pub alternatives: &'a [String],
-    /// The client's country, if the edge's rules depend on it.
-    pub client: ClientCountry,
-    /// A random number, uniform over all values. Selects one of several pools.
-    pub chance: u32,
-}
-
-/// The result of routing a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Decision {
-    /// Serve it from one of the tenant's pools in this region.
-    Local {
-        /// The tenant.
-        tenant: TenantIndex,
-        /// The pool.
-        pool: PoolIndex,
-    },
-    /// Relay it through a tunnel to a node of another region.
-    Relay {
-        /// The tenant.
-        tenant: TenantIndex,
-        /// The region.
-        region: RegionIndex,
-    },
-    /// Redirect the client to HTTPS.
-    Redirect {
-        /// The tenant.
-        tenant: TenantIndex,
-    },
-    /// Respond without a backend, as the tenant's request policies demand.
-    Respond {
-        /// The tenant.
-        tenant: TenantIndex,
-        /// The response.
-        answer: Answer,
-    },
-    /// Refuse it.
-    Refuse(Reason),
-}
-
-/// A decision with its rationale.
-#[derive(Debug, Clone)]
-pub struct ExplainedDecision {
-    /// The decision.
-    pub decision: Decision,
-    /// The reasons for it.
-    pub rationale: Rationale,
-}
-
-impl Decision {
-    /// Returns the decision's label for the admin API, logs and metrics.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Local { .. } => "local",
-            Self::Relay { .. } => "relay",
-            Self::Redirect { .. } => "redirect",
-            Self::Respond { .. } => "respond",
-            Self::Refuse(_) => "refuse",
         }
     }
 }

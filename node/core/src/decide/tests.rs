@@ -25,7 +25,7 @@ fn fleet_with(tenant: Tenant, here: usize) -> Snapshot {
 
 /// Decides with a verdict for every region, which must not change the decision.
 fn decide(snapshot: &Snapshot, request: &Request<'_>) -> ExplainedDecision {
-    let explained = Stages { snapshot, request, is_explained: true }.run();
+    let explained = identify_and_route(snapshot, request, true);
     let brief = super::decide(snapshot, request);
     assert_eq!(brief.decision, explained.decision);
     assert_eq!(brief.rationale, Rationale { candidates: Vec::new(), ..explained.rationale.clone() });
