@@ -69,15 +69,7 @@ pub fn forward_client_address(headers: &mut Headers, rule: &ClientAddressRule, p
     let trusted = rule.trusts(peer);
     let change = rule.change(headers, trusted);
     let carrier = rule.header.carrier();
-    let is_known = |name: &[u8]| name == carrier.as_bytes();
-    let has_others = headers.may_have(Kind::Address) || headers.may_have(Kind::Origin);
-    if has_others || headers.may_have(Kind::ForwardedFor) && carrier != X_FORWARDED_FOR {
-        headers.retain_by_kind(|kind, name| match kind {
-            Kind::Address | Kind::ForwardedFor => is_known(name),
-            Kind::Origin => trusted || is_known(name),
-            _ => true,
-        });
-    }
+    remove_other_claims(headers, carrier, trusted);
     let mut value = Line::new();
     match change {
         Change::Append => {
@@ -93,6 +85,21 @@ pub fn forward_client_address(headers: &mut Headers, rule: &ClientAddressRule, p
         }
         Change::Keep => {}
         Change::Remove => headers.remove(carrier),
+    }
+}
+
+/// Removes the headers with a client's address except `carrier`, and those that describe the original request unless
+/// the peer is trusted.
+#[inline]
+fn remove_other_claims(headers: &mut Headers, carrier: &str, trusted: bool) {
+    let is_known = |name: &[u8]| name == carrier.as_bytes();
+    let has_others = headers.may_have(Kind::Address) || headers.may_have(Kind::Origin);
+    if has_others || headers.may_have(Kind::ForwardedFor) && carrier != X_FORWARDED_FOR {
+        headers.retain_by_kind(|kind, name| match kind {
+            Kind::Address | Kind::ForwardedFor => is_known(name),
+            Kind::Origin => trusted || is_known(name),
+            _ => true,
+        });
     }
 }
 

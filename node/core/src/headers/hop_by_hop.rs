@@ -50,8 +50,7 @@ pub fn strip_hop_by_hop(headers: &mut Headers, upgrade: bool) {
     if !headers.may_have_any(HOP_BY_HOP) {
         return;
     }
-    let trailers =
-        headers.contains("te") && tokens(headers, "te").any(|token| token.eq_ignore_ascii_case("trailers"));
+    let trailers = accepts_trailers(headers);
     let mut nominated = SmallVec::<[String; 4]>::new();
     if !has_usual_options(headers) {
         nominated.extend(nominations(headers).filter_map(|token| self::nominated(headers, token)));
@@ -68,6 +67,11 @@ pub fn strip_hop_by_hop(headers: &mut Headers, upgrade: bool) {
     if trailers {
         headers.append("te", "trailers");
     }
+}
+
+#[inline]
+fn accepts_trailers(headers: &Headers) -> bool {
+    headers.contains("te") && tokens(headers, "te").any(|token| token.eq_ignore_ascii_case("trailers"))
 }
 
 /// The kinds of headers that concern only one connection.

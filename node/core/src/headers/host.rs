@@ -122,12 +122,9 @@ pub fn request_host(
         return Err(Reason::BadRequest);
     }
     let host = Host::parse(authority.clone()).ok_or(Reason::BadRequest)?;
-    match header {
-        Some(header) if version >= Version::HTTP_2 && !same(&header, &host, scheme.as_ref()) => {
-            Err(Reason::BadRequest)
-        }
-        _ => Ok(host),
-    }
+    let is_contradicted =
+        version >= Version::HTTP_2 && header.is_some_and(|header| !same(&header, &host, scheme.as_ref()));
+    if is_contradicted { Err(Reason::BadRequest) } else { Ok(host) }
 }
 
 /// Returns the host in the `Host` header. HTTP/1.1 requires exactly one line; other versions allow at

@@ -9,7 +9,9 @@ use line::{LINE_END, Line, SEPARATOR};
 use reader::make_lower_case;
 
 mod conversions;
+mod editing;
 mod line;
+mod lookup;
 mod memory;
 mod reader;
 
@@ -66,83 +68,11 @@ impl Headers {
         self.lines.iter().map(|line| (line.name(&self.text), line.value(&self.text)))
     }
 
-    /// Returns the first value of a header. `name` must be in lower case.
-    #[inline]
-    pub fn get(&self, name: &str) -> Option<&[u8]> {
-        let hash = hash(name.as_bytes());
-        if self.names & bit(hash) == 0 { None } else { self.find(name, hash) }
-    }
-
-    /// Returns all values of a header. `name` must be in lower case.
-    #[inline]
-    pub fn get_all(&self, name: &str) -> impl DoubleEndedIterator<Item = &[u8]> + Clone {
-        let lines = if self.may_contain(name) { &self.lines[..] } else { &[] };
-        lines.iter().filter(move |line| line.is_named(name, &self.text)).map(|line| line.value(&self.text))
-    }
-
-    /// Returns the non-empty elements of a comma-separated list over all its lines. `name` must be in lower case.
-    #[inline]
-    pub fn elements(&self, name: &str) -> impl Iterator<Item = &[u8]> {
-        let elements = self.get_all(name).flat_map(|line| line.split(|byte| *byte == b','));
-        elements.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty())
-    }
-
-    /// Returns whether such a list has an element, in any letter case.
-    pub fn has_element(&self, name: &str, wanted: &str) -> bool {
-        self.elements(name).any(|element| element.eq_ignore_ascii_case(wanted.as_bytes()))
-    }
-
-    /// Returns the value of a header that has exactly one line. `name` must be in lower case.
-    #[inline]
-    pub(crate) fn get_only(&self, name: &str) -> Option<&[u8]> {
-        let hash = hash(name.as_bytes());
-        if self.names & bit(hash) == 0 {
-            None
-        } else if self.may_repeat {
-            self.find_only(name)
-        } else {
-            self.find(name, hash)
-        }
-    }
-
-    /// Like [`get_only`](Self::get_only), for the only name of a kind.
-    pub(crate) fn only(&self, kind: Kind) -> Option<&[u8]> {
-        if !self.kinds.contains(kind) {
-            return None;
-        }
-        let mut lines = self.lines.iter().filter(|line| line.kind == kind && !line.is_alias);
-        let line = lines.next()?;
-        let is_only = !self.may_repeat || lines.next().is_none();
-        is_only.then(|| line.value(&self.text))
-    }
-
-    /// Returns the value of `host` if it has exactly one line.
-    pub fn host(&self) -> Option<&[u8]> {
-        self.only(Kind::Host)
-    }
-
-    /// Returns whether the message has a header. `name` must be in lower case.
-    #[inline]
-    pub fn contains(&self, name: &str) -> bool {
-        self.get(name).is_some()
-    }
-
     /// Returns whether a header may be present. Inlined, so that the bit of a constant name is a
     /// constant.
     #[inline]
     fn may_contain(&self, name: &str) -> bool {
         self.names & bit(hash(name.as_bytes())) != 0
-    }
-
-    fn find_only(&self, name: &str) -> Option<&[u8]> {
-        let mut lines = self.lines.iter().filter(|line| line.is_named(name, &self.text));
-        lines.next().filter(|_| lines.next().is_none()).map(|line| line.value(&self.text))
-    }
-
-    /// Returns the first value of a header whose name has this hash.
-    fn find(&self, name: &str, hash: u8) -> Option<&[u8]> {
-        let mut lines = self.lines.iter().filter(|line| line.hash == hash);
-        lines.find(|line| line.is_named(name, &self.text)).map(|line| line.value(&self.text))
     }
 
     /// Adds a line. Bytes that would end it are replaced by spaces (RFC 9110, section 5.5).
@@ -178,139 +108,6 @@ impl Headers {
         self.may_repeat |= others.may_repeat || self.names & others.names != 0;
         self.names |= others.names;
         self.kinds.add_all(others.kinds);
-    }
-
-    /// Replaces all lines of a header by one.
-    #[inline]
-    pub fn insert(&mut self, name: impl AsRef<str>, value: impl AsRef<[u8]>) {
-        let (name, value) = (name.as_ref(), value.as_ref());
-        if self.may_contain(name) { self.replace(name, value) } else { self.append(name, value) }
-    }
-
-    /// Adds an element to a header that is a list. All of its lines become one, in which commas separate
-    /// them.
-    pub(super) fn append_element(&mut self, name: &str, element: &[u8]) {
-        let start = self.text.len();
-        if !self.may_repeat
-            && let Some(at) = self.lines.iter().position(|line| line.is_named(name, &self.text))
-        {
-            let line = self.lines[at];
-            self.text.extend_from_within(line.start as usize..line.value_place().end);
-            for part in [&b", "[..], element, LINE_END] {
-                self.text.extend_from_slice(part);
-            }
-            let value_bytes = line.value_bytes + (b", ".len() + element.len()) as u32;
-            self.lines[at] = Line { start: start as u32, value_bytes, ..line };
-            return;
-        }
-        self.text.extend_from_slice(name.as_bytes());
-        self.text.extend_from_slice(SEPARATOR);
-        let value_start = self.text.len();
-        let (mut is_first, mut kept) = (true, 0);
-        for at in 0..self.lines.len() {
-            let line = self.lines[at];
-            if line.is_named(name, &self.text) {
-                self.text.extend_from_within(line.value_place());
-                self.text.extend_from_slice(b", ");
-                // The first line makes room for the new one.
-                if !std::mem::replace(&mut is_first, false) {
-                    continue;
-                }
-                self.lines[kept] = Line { start: start as u32, ..line };
-            } else {
-                self.lines[kept] = line;
-            }
-            kept += 1;
-        }
-        self.text.extend_from_slice(element);
-        let value_bytes = self.text.len() - value_start;
-        self.text.extend_from_slice(LINE_END);
-        if is_first {
-            return self.add(start, name.len(), value_bytes);
-        }
-        self.lines.truncate(kept);
-        if let Some(line) = self.lines.iter_mut().find(|line| line.start as usize == start) {
-            line.value_bytes = value_bytes as u32;
-        }
-    }
-
-    fn replace(&mut self, name: &str, value: &[u8]) {
-        let is_wanted = |line: &Line| line.is_named(name, &self.text);
-        let Some(at) = self.lines.iter().position(is_wanted) else { return self.append(name, value) };
-        let is_repeated = self.lines[at + 1..].iter().any(is_wanted);
-        let start = self.text.len() as u32;
-        let (_, value_bytes) = self.write_line(name.as_bytes(), value);
-        self.lines[at] = Line { start, value_bytes: value_bytes as u32, ..self.lines[at] };
-        if is_repeated {
-            let text = &self.text;
-            self.lines.retain(|line| line.start == start || !line.is_named(name, text));
-        }
-    }
-
-    /// Like [`insert`](Self::insert), with a constant name and a value without bytes that would end the
-    /// line.
-    #[inline]
-    pub fn insert_known(&mut self, name: KnownName, value: impl AsRef<[u8]>) {
-        if self.names & bit(name.hash) == 0 {
-            self.append_known(name, value.as_ref());
-        } else {
-            self.replace(name.name(), value.as_ref());
-        }
-    }
-
-    /// Removes all lines of a header.
-    #[inline]
-    pub fn remove(&mut self, name: impl AsRef<str>) {
-        let name = name.as_ref();
-        if self.contains(name) {
-            self.retain(|other, _| other != name.as_bytes());
-        }
-    }
-
-    /// Removes all lines of a header, also those that have `_` for `-` or the reverse, because CGI and WSGI backends
-    /// cannot tell them apart. `name` must be in lower case.
-    #[inline]
-    pub(crate) fn remove_in_any_spelling(&mut self, name: &str) {
-        // The hash depends on the first and the last character, and on the length.
-        let has_one_hash = !name.starts_with(['-', '_']) && !name.ends_with(['-', '_']);
-        if !has_one_hash || self.may_contain(name) {
-            self.remove_spellings(name.as_bytes());
-        }
-    }
-
-    fn remove_spellings(&mut self, name: &[u8]) {
-        let dashed = |byte: &u8| if *byte == b'_' { b'-' } else { *byte };
-        let is_same = |other: &[u8]| other == name || other.iter().map(dashed).eq(name.iter().map(dashed));
-        let text = &self.text;
-        self.lines.retain(|line| line.name_bytes as usize != name.len() || !is_same(line.name(text)));
-    }
-
-    /// Removes the lines for whose name and value `keeps` is false.
-    pub fn retain(&mut self, keeps: impl Fn(&[u8], &[u8]) -> bool) {
-        let text = &self.text;
-        self.lines.retain(|line| keeps(line.name(text), line.value(text)));
-    }
-
-    /// Removes all lines of some kinds.
-    pub(super) fn remove_kinds(&mut self, kinds: KindSet) {
-        self.lines.retain(|line| !kinds.contains(line.kind));
-    }
-
-    /// Returns whether there may be a line of this kind.
-    #[inline]
-    pub(crate) fn may_have(&self, kind: Kind) -> bool {
-        self.kinds.contains(kind)
-    }
-
-    /// Returns whether there may be a line of one of these kinds.
-    pub(super) fn may_have_any(&self, kinds: KindSet) -> bool {
-        self.kinds.intersects(kinds)
-    }
-
-    /// Like [`retain`](Self::retain), by kind and name.
-    pub(super) fn retain_by_kind(&mut self, keeps: impl Fn(Kind, &[u8]) -> bool) {
-        let text = &self.text;
-        self.lines.retain(|line| keeps(line.kind, line.name(text)));
     }
 
     /// Appends the lines to `output`.

@@ -1,0 +1,146 @@
+//! Replaces, extends and removes the lines of a header. A changed line is written to the end of the buffer, and keeps
+//! its place in the order.
+
+use super::line::{LINE_END, Line, SEPARATOR};
+use super::{Headers, bit};
+use crate::headers::kind::{Kind, KindSet, KnownName};
+
+impl Headers {
+    /// Replaces all lines of a header by one.
+    #[inline]
+    pub fn insert(&mut self, name: impl AsRef<str>, value: impl AsRef<[u8]>) {
+        let (name, value) = (name.as_ref(), value.as_ref());
+        if self.may_contain(name) { self.replace(name, value) } else { self.append(name, value) }
+    }
+
+    /// Like [`insert`](Self::insert), with a constant name and a value without bytes that would end the
+    /// line.
+    #[inline]
+    pub fn insert_known(&mut self, name: KnownName, value: impl AsRef<[u8]>) {
+        if self.names & bit(name.hash) == 0 {
+            self.append_known(name, value.as_ref());
+        } else {
+            self.replace(name.name(), value.as_ref());
+        }
+    }
+
+    fn replace(&mut self, name: &str, value: &[u8]) {
+        let is_wanted = |line: &Line| line.is_named(name, &self.text);
+        let Some(at) = self.lines.iter().position(is_wanted) else { return self.append(name, value) };
+        let is_repeated = self.lines[at + 1..].iter().any(is_wanted);
+        let start = self.text.len() as u32;
+        let (_, value_bytes) = self.write_line(name.as_bytes(), value);
+        self.lines[at] = Line { start, value_bytes: value_bytes as u32, ..self.lines[at] };
+        if is_repeated {
+            let text = &self.text;
+            self.lines.retain(|line| line.start == start || !line.is_named(name, text));
+        }
+    }
+
+    /// Adds an element to a header that is a list. All of its lines become one, in which commas separate
+    /// them.
+    pub(in crate::headers) fn append_element(&mut self, name: &str, element: &[u8]) {
+        if !self.may_repeat
+            && let Some(at) = self.lines.iter().position(|line| line.is_named(name, &self.text))
+        {
+            self.extend_line(at, element);
+        } else {
+            self.join_lines(name, element);
+        }
+    }
+
+    /// Adds an element to the only line of a list.
+    #[inline]
+    fn extend_line(&mut self, at: usize, element: &[u8]) {
+        let (start, line) = (self.text.len(), self.lines[at]);
+        self.text.extend_from_within(line.start as usize..line.value_place().end);
+        for part in [LIST_SEPARATOR, element, LINE_END] {
+            self.text.extend_from_slice(part);
+        }
+        let value_bytes = line.value_bytes + (LIST_SEPARATOR.len() + element.len()) as u32;
+        self.lines[at] = Line { start: start as u32, value_bytes, ..line };
+    }
+
+    /// Replaces the lines of a list, if there are any, by one that ends with `element`.
+    #[inline]
+    fn join_lines(&mut self, name: &str, element: &[u8]) {
+        let start = self.text.len();
+        self.text.extend_from_slice(name.as_bytes());
+        self.text.extend_from_slice(SEPARATOR);
+        let value_start = self.text.len();
+        let first = self.gather_values(name);
+        self.text.extend_from_slice(element);
+        let value_bytes = self.text.len() - value_start;
+        self.text.extend_from_slice(LINE_END);
+        let Some(at) = first else { return self.add(start, name.len(), value_bytes) };
+        self.lines[at] = Line { start: start as u32, value_bytes: value_bytes as u32, ..self.lines[at] };
+    }
+
+    /// Copies all values of a header to the end of the buffer, each followed by a comma. Removes its lines except
+    /// the first, and returns the position of that one.
+    #[inline]
+    fn gather_values(&mut self, name: &str) -> Option<usize> {
+        let (mut first, mut kept) = (None, 0);
+        for at in 0..self.lines.len() {
+            let line = self.lines[at];
+            if line.is_named(name, &self.text) {
+                self.text.extend_from_within(line.value_place());
+                self.text.extend_from_slice(LIST_SEPARATOR);
+                if *first.get_or_insert(at) != at {
+                    continue;
+                }
+            }
+            self.lines[kept] = line;
+            kept += 1;
+        }
+        self.lines.truncate(kept);
+        first
+    }
+
+    /// Removes all lines of a header.
+    #[inline]
+    pub fn remove(&mut self, name: impl AsRef<str>) {
+        let name = name.as_ref();
+        if self.contains(name) {
+            self.retain(|other, _| other != name.as_bytes());
+        }
+    }
+
+    /// Removes all lines of a header, also those that have `_` for `-` or the reverse, because CGI and WSGI backends
+    /// cannot tell them apart. `name` must be in lower case.
+    #[inline]
+    pub(crate) fn remove_in_any_spelling(&mut self, name: &str) {
+        // The hash depends on the first and the last character, and on the length.
+        let has_one_hash = !name.starts_with(['-', '_']) && !name.ends_with(['-', '_']);
+        if !has_one_hash || self.may_contain(name) {
+            self.remove_spellings(name.as_bytes());
+        }
+    }
+
+    fn remove_spellings(&mut self, name: &[u8]) {
+        let dashed = |byte: &u8| if *byte == b'_' { b'-' } else { *byte };
+        let is_same = |other: &[u8]| other == name || other.iter().map(dashed).eq(name.iter().map(dashed));
+        let text = &self.text;
+        self.lines.retain(|line| line.name_bytes as usize != name.len() || !is_same(line.name(text)));
+    }
+
+    /// Removes the lines for whose name and value `keeps` is false.
+    pub fn retain(&mut self, keeps: impl Fn(&[u8], &[u8]) -> bool) {
+        let text = &self.text;
+        self.lines.retain(|line| keeps(line.name(text), line.value(text)));
+    }
+
+    /// Removes all lines of some kinds.
+    pub(in crate::headers) fn remove_kinds(&mut self, kinds: KindSet) {
+        self.lines.retain(|line| !kinds.contains(line.kind));
+    }
+
+    /// Like [`retain`](Self::retain), by kind and name.
+    pub(in crate::headers) fn retain_by_kind(&mut self, keeps: impl Fn(Kind, &[u8]) -> bool) {
+        let text = &self.text;
+        self.lines.retain(|line| keeps(line.kind, line.name(text)));
+    }
+}
+
+/// Between the elements of a list.
+const LIST_SEPARATOR: &[u8] = b", ";
