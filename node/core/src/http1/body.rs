@@ -101,14 +101,7 @@ impl BodyDecoder {
     fn skip_framing(&mut self, input: &mut BytesMut) -> Result<(), MessageError> {
         loop {
             self.state = match self.state {
-                State::ChunkEnd => match &input[..] {
-                    [b'\r', b'\n', ..] => {
-                        input.advance(2);
-                        State::ChunkSize
-                    }
-                    [] | [b'\r'] => return Ok(()),
-                    _ => return Err(MessageError::Syntax),
-                },
+                State::ChunkEnd if skip_chunk_end(input)? => State::ChunkSize,
                 State::ChunkSize => match read_chunk_size(input)? {
                     Some(0) => State::Trailers,
                     Some(size) => State::Chunk(size),
@@ -151,6 +144,19 @@ pub(super) fn take(input: &mut BytesMut, length: usize) -> Bytes {
 
 /// Up to this length, copying is cheaper than allocating another buffer.
 const COPIED_BYTES_MAX: usize = 2 * 1024;
+
+/// Removes the line end after a chunk from `input`. Returns `false` if more input is needed.
+#[inline]
+fn skip_chunk_end(input: &mut BytesMut) -> Result<bool, MessageError> {
+    match &input[..] {
+        [b'\r', b'\n', ..] => {
+            input.advance(2);
+            Ok(true)
+        }
+        [] | [b'\r'] => Ok(false),
+        _ => Err(MessageError::Syntax),
+    }
+}
 
 /// Removes the line with a chunk's size from `input`. Returns `None` if more input is needed.
 fn read_chunk_size(input: &mut BytesMut) -> Result<Option<u64>, MessageError> {

@@ -109,6 +109,17 @@ impl HeadReader {
     }
 }
 
+/// Returns the length of a head that `httparse` has read; `None` if it is not complete.
+#[inline]
+pub(super) fn parsed_length(parsed: httparse::Result<usize>) -> Result<Option<usize>, MessageError> {
+    match parsed {
+        Ok(httparse::Status::Complete(length)) => Ok(Some(length)),
+        Ok(httparse::Status::Partial) => Ok(None),
+        Err(httparse::Error::TooManyHeaders) => Err(MessageError::TooLarge),
+        Err(_) => Err(MessageError::Syntax),
+    }
+}
+
 /// Returns the length of the empty lines at the beginning of `input`.
 fn empty_lines(input: &[u8]) -> usize {
     input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count()

@@ -5,9 +5,10 @@ use std::mem::MaybeUninit;
 use bytes::{BufMut, BytesMut};
 use http::uri::{self, PathAndQuery};
 use http::{Method, Uri, Version};
-use httparse::{Error, Header, ParserConfig, Request, Status};
+use httparse::{Header, ParserConfig, Request};
 
 use super::fields::{is_persistent, single_content_length, write_field, write_fields};
+use super::head::parsed_length;
 use super::{Framing, MessageError};
 use crate::headers::Headers;
 use crate::text::visible_bytes;
@@ -73,13 +74,8 @@ fn parse<'h>(
     fields: &mut [MaybeUninit<Header<'h>>],
 ) -> Result<Option<(RequestHead, usize)>, MessageError> {
     let mut request = Request::new(&mut []);
-    let length = match ParserConfig::default().parse_request_with_uninit_headers(&mut request, input, fields)
-    {
-        Ok(Status::Complete(length)) => length,
-        Ok(Status::Partial) => return Ok(None),
-        Err(Error::TooManyHeaders) => return Err(MessageError::TooLarge),
-        Err(_) => return Err(MessageError::Syntax),
-    };
+    let parsed = ParserConfig::default().parse_request_with_uninit_headers(&mut request, input, fields);
+    let Some(length) = parsed_length(parsed)? else { return Ok(None) };
     let (Some(method), Some(target)) = (request.method, request.path) else {
         return Err(MessageError::Syntax);
     };

@@ -4,12 +4,13 @@ use std::mem::MaybeUninit;
 
 use bytes::{BufMut, BytesMut};
 use http::{StatusCode, Version};
-use httparse::{Error, Header, ParserConfig, Response, Status};
+use httparse::{Header, ParserConfig, Response};
 
 use super::fields::{
     content_length, correct_content_length, has_content_length, is_persistent, plain_content_length,
     write_fields,
 };
+use super::head::parsed_length;
 use super::request::HEAD_BYTES_EXPECTED;
 use super::{Framing, MessageError, RESPONSE_HEADERS_MAX};
 use crate::headers::{Headers, has_ambiguous_length, has_unsupported_coding};
@@ -65,20 +66,13 @@ fn parse<'h>(
 ) -> Result<Option<(ResponseHead, usize)>, MessageError> {
     let mut response = Response::new(&mut []);
     let strict = ParserConfig::default().parse_response_with_uninit_headers(&mut response, input, fields);
-    let (length, is_lenient) = match strict {
-        Ok(Status::Complete(length)) => (length, false),
-        Ok(Status::Partial) => return Ok(None),
-        Err(Error::TooManyHeaders) => return Err(MessageError::TooLarge),
-        Err(_) => {
-            response = Response::new(&mut []);
-            match lenient().parse_response_with_uninit_headers(&mut response, input, fields) {
-                Ok(Status::Complete(length)) => (length, true),
-                Ok(Status::Partial) => return Ok(None),
-                Err(Error::TooManyHeaders) => return Err(MessageError::TooLarge),
-                Err(_) => return Err(MessageError::Syntax),
-            }
-        }
-    };
+    let mut length = parsed_length(strict);
+    let is_lenient = length == Err(MessageError::Syntax);
+    if is_lenient {
+        response = Response::new(&mut []);
+        length = parsed_length(lenient().parse_response_with_uninit_headers(&mut response, input, fields));
+    }
+    let Some(length) = length? else { return Ok(None) };
     let status =
         response.code.and_then(|code| StatusCode::from_u16(code).ok()).ok_or(MessageError::Syntax)?;
     let version = if response.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
@@ -131,16 +125,19 @@ fn framing(
         return Err(MessageError::UnsupportedCoding);
     }
     let length = if length.is_some() { length } else { content_length(headers)? };
-    let has_no_body = is_head
-        || status.is_informational()
-        || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    Ok(if has_no_body {
+    Ok(if is_head || !has_body(status) {
         Framing::Length(0)
     } else if has_coding {
         Framing::Chunked
     } else {
         length.map_or(Framing::UntilClose, Framing::Length)
     })
+}
+
+/// Returns whether responses with this status have a body, even if it is empty (RFC 9112, section 6.3).
+#[inline]
+fn has_body(status: StatusCode) -> bool {
+    !status.is_informational() && !matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
 }
 
 /// Appends a response head to `output`. `framing` replaces the headers that declare the length of the
