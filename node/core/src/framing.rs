@@ -35,6 +35,7 @@ mod fields;
 mod frame;
 mod payload;
 mod probe;
+mod refusal;
 mod request;
 pub mod reset;
 mod response;
@@ -47,10 +48,11 @@ pub use decoder::{Decoder, Protocol};
 pub use error::FramingError;
 pub use exceptions::{ExceptionsDecoder, encode_exceptions};
 pub use probe::PROBE_BYTES;
+pub use refusal::encode_refused;
 pub use request::{RequestDecoder, RequestFrame, RequestHead, RequestHeadRef, RequestProtocol};
 pub use response::{
     ACCEPTED, ResponseDecoder, ResponseFrame, ResponseHead, ResponseHeadRef, ResponseProtocol,
-    encode_accepted, encode_informational, encode_refused,
+    encode_accepted, encode_informational,
 };
 
 /// The purpose of a stream, encoded in its first byte.

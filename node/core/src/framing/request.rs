@@ -66,18 +66,26 @@ pub struct RequestHead {
 
 /// A [`RequestHead`] to encode, with borrowed fields.
 #[derive(Debug, Clone, Copy)]
-#[expect(missing_docs, reason = "the fields are those of `RequestHead`")]
 pub struct RequestHeadRef<'a> {
+    /// The tenant that the edge node has determined.
     pub tenant: &'a TenantId,
+    /// The version of the tenant's document at the edge node.
     pub tenant_version: u64,
+    /// The version of the fleet document at the edge node.
     pub fleet_version: u64,
+    /// The client's country, if the rules at the edge node depend on it.
     pub client: ClientCountry,
+    /// The method.
     pub method: &'a Method,
+    /// The host and port that the client requested, without user information.
     pub authority: &'a Authority,
+    /// The path and query, or `*`.
     pub target: &'a PathAndQuery,
     /// `host` is omitted. Headers that apply to a single connection are an error.
     pub headers: &'a Headers,
+    /// The length of the body, which `content-length` must not contradict.
     pub body: BodyLength,
+    /// Whether the client asks for an upgrade, in which case there must be no body.
     pub upgrade: bool,
 }
 

@@ -9,6 +9,7 @@ use super::decoder::{Decoder, Protocol};
 use super::fields::{self, Section};
 use super::frame::{self, FrameKind};
 use super::payload::Payload;
+use super::refusal::{REASON_BYTES_MAX, decode_reason};
 use super::request::decode_trailers;
 use super::{FramingError, HEAD_BYTES_MAX, HeadForm, INFORMATIONAL_MAX};
 use crate::Reason;
@@ -66,30 +67,13 @@ pub struct ResponseHead {
 
 /// A [`ResponseHead`] to encode, with borrowed fields.
 #[derive(Debug, Clone, Copy)]
-#[expect(missing_docs, reason = "the fields are those of `ResponseHead`")]
 pub struct ResponseHeadRef<'a> {
+    /// The status: 101, or 200 and above.
     pub status: StatusCode,
+    /// The headers. Those that apply to a single connection are an error.
     pub headers: &'a Headers,
+    /// The length of the body. It must be [`BodyLength::None`] with status 101.
     pub body: BodyLength,
-}
-
-/// Appends a refusal, which ends the response.
-///
-/// Nodes of release 0.1.0 stop reading after the first frame and treat an unknown label as a protocol
-/// error. A reason that was added later is therefore sent as the closest reason that 0.1.0 knows,
-/// followed by a second frame with the exact one.
-pub fn encode_refused(reason: Reason, out: &mut BytesMut) {
-    let released = reason.closest_in_0_1_0();
-    encode_reason(FrameKind::Refused, released, out);
-    if released != reason {
-        encode_reason(FrameKind::ExactReason, reason, out);
-    }
-}
-
-fn encode_reason(kind: FrameKind, reason: Reason, out: &mut BytesMut) {
-    let label = reason.row().label.as_bytes();
-    frame::encode_header(kind, label.len(), out);
-    out.extend_from_slice(label);
 }
 
 /// The encoded acceptance, which must be sent before a backend is contacted.
@@ -183,14 +167,7 @@ impl Protocol for ResponseProtocol {
 
     fn decode(&mut self, kind: FrameKind, payload: Bytes) -> Result<ResponseFrame, FramingError> {
         match kind {
-            FrameKind::Refused => {
-                let unknown = match self.phase {
-                    Phase::Accepted { .. } => Reason::BackendFailed,
-                    _ => Reason::NoCompliantRegion,
-                };
-                self.phase = Phase::Refused { has_exact_reason: false };
-                Ok(ResponseFrame::Refused(decode_reason(&payload)?.unwrap_or(unknown)))
-            }
+            FrameKind::Refused => self.decode_refusal(&payload),
             FrameKind::ExactReason => {
                 self.phase = Phase::Refused { has_exact_reason: true };
                 decode_reason(&payload).map(ResponseFrame::ExactReason)
@@ -217,6 +194,15 @@ impl Protocol for ResponseProtocol {
 }
 
 impl ResponseProtocol {
+    fn decode_refusal(&mut self, label: &[u8]) -> Result<ResponseFrame, FramingError> {
+        let unknown = match self.phase {
+            Phase::Accepted { .. } => Reason::BackendFailed,
+            _ => Reason::NoCompliantRegion,
+        };
+        self.phase = Phase::Refused { has_exact_reason: false };
+        Ok(ResponseFrame::Refused(decode_reason(label)?.unwrap_or(unknown)))
+    }
+
     fn decode_informational(&mut self, payload: Bytes) -> Result<ResponseFrame, FramingError> {
         let head = ResponseHead::decode(payload, FrameKind::Informational)?;
         if let Phase::Accepted { informational } = &mut self.phase {
@@ -236,16 +222,6 @@ impl ResponseProtocol {
         };
         self.phase = Phase::Answered(BodyProgress::new(length));
         Ok(ResponseFrame::Head(head))
-    }
-}
-
-/// Decodes a reason's label. Returns `None` if the label is well-formed but unknown, because a later
-/// release may have added it.
-fn decode_reason(label: &[u8]) -> Result<Option<Reason>, FramingError> {
-    let is_label = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || *byte == b'-';
-    match std::str::from_utf8(label) {
-        Ok(text) if !text.is_empty() && label.iter().all(is_label) => Ok(Reason::from_label(text)),
-        _ => Err(FramingError::Malformed("refusal's reason")),
     }
 }
 
@@ -269,6 +245,5 @@ fn check_body(status: StatusCode, body: BodyLength) -> Result<(), FramingError> 
     Ok(())
 }
 
-const REASON_BYTES_MAX: usize = 64;
 /// The capacity to reserve: enough for most heads, so that a new buffer grows only once.
 const HEAD_BYTES_EXPECTED: usize = 512;
