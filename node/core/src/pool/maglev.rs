@@ -35,22 +35,22 @@ impl Maglev {
         let usable = members.iter().filter(|placed| placed.usable);
         let mut walks: Vec<_> =
             usable.map(|placed| (Permutation::new(placed, size), units(placed))).collect();
-        if walks.is_empty() {
-            return None;
-        }
+        (!walks.is_empty()).then(|| Self::fill(&mut walks, size))
+    }
+
+    /// Lets the members take turns until all places are taken. In each turn, a member takes one place per unit of
+    /// its weight.
+    fn fill(walks: &mut [(Permutation, u32)], size: usize) -> Self {
         let mut places = vec![UNASSIGNED; size];
         let mut left = size;
-        loop {
-            for (walk, units) in &mut walks {
-                for _ in 0..*units {
-                    if left == 0 {
-                        return Some(Self { places: places.into() });
-                    }
-                    walk.take(&mut places);
-                    left -= 1;
-                }
+        while left > 0 {
+            for (walk, units) in &mut *walks {
+                let taken = left.min(*units as usize);
+                (0..taken).for_each(|_| walk.take(&mut places));
+                left -= taken;
             }
         }
+        Self { places: places.into() }
     }
 
     /// Returns the members for `key` in order of preference: that of its own place, then those of the

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::Names;
-use crate::policy::{Backend, BackendHost, HealthCheck, Pool, PoolIndex, Tenant, TenantIndex};
+use crate::policy::{Backend, BackendHost, HealthCheck, Pool, PoolIndex, TenantIndex};
 use crate::{Policy, RegionIndex};
 
 /// A backend and a health check for it.
@@ -49,31 +49,10 @@ pub(super) struct PlannedMember {
 impl Plan {
     /// Creates the plan of `policy` for `region`, with the current addresses of host names.
     pub fn of(policy: &Policy, region: RegionIndex, names: &Names) -> Self {
-        let here = |(at, tenant): (usize, &Arc<Tenant>)| {
-            let tenant = Arc::clone(tenant);
-            let pools = tenant.pool_indexes().collect::<Vec<_>>().into_iter();
-            pools.filter_map(move |index| {
-                let members = members(tenant.pool_at(region, index)?, names);
-                Some(PlannedPool { tenant: TenantIndex(at as u32), index, members })
-            })
-        };
-        let mut pools: Vec<PlannedPool> = policy.tenants.iter().enumerate().flat_map(here).collect();
+        let mut pools = planned_pools(policy, region, names);
         let check =
             |pool: &PlannedPool| policy.tenant(pool.tenant)?.pool_at(region, pool.index)?.check.as_ref();
-        let mut askers: BTreeMap<(SocketAddr, &HealthCheck), Vec<usize>> = BTreeMap::new();
-        for (at, pool) in pools.iter().enumerate() {
-            let check = check(pool);
-            for (member, check) in pool.members.iter().filter_map(|member| Some((member, check?))) {
-                askers.entry((member.address, check)).or_default().push(at);
-            }
-        }
-        let positions: BTreeMap<_, _> = askers.keys().enumerate().map(|(at, key)| (*key, at)).collect();
-        for pool in &mut pools {
-            let Some(check) = check(pool) else { continue };
-            for member in &mut pool.members {
-                member.target = positions.get(&(member.address, check)).copied();
-            }
-        }
+        let askers = assign_targets(&mut pools, check);
         let target = |(address, check): &(SocketAddr, &HealthCheck)| {
             Arc::new(CheckTarget { address: *address, check: HealthCheck::clone(check) })
         };
@@ -106,6 +85,40 @@ impl Plan {
     pub(super) fn askers(&self, target: usize) -> &[usize] {
         self.askers.get(target).map_or(&[], |askers| askers)
     }
+}
+
+/// Returns the pools of `region`, ordered by tenant and index, without the targets of their members.
+fn planned_pools(policy: &Policy, region: RegionIndex, names: &Names) -> Vec<PlannedPool> {
+    let mut pools = Vec::new();
+    for (at, tenant) in (0..).map(TenantIndex).zip(&policy.tenants) {
+        pools.extend(tenant.pool_indexes().filter_map(|index| {
+            Some(PlannedPool { tenant: at, index, members: members(tenant.pool_at(region, index)?, names) })
+        }));
+    }
+    pools
+}
+
+/// Sets the target of each member that is checked. Returns the distinct targets, each with the positions of the pools
+/// that use it.
+fn assign_targets<'p>(
+    pools: &mut [PlannedPool],
+    check_of: impl Fn(&PlannedPool) -> Option<&'p HealthCheck>,
+) -> BTreeMap<(SocketAddr, &'p HealthCheck), Vec<usize>> {
+    let mut askers: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (at, pool) in pools.iter().enumerate() {
+        let Some(check) = check_of(pool) else { continue };
+        for member in &pool.members {
+            askers.entry((member.address, check)).or_default().push(at);
+        }
+    }
+    let positions: BTreeMap<_, _> = askers.keys().enumerate().map(|(at, key)| (*key, at)).collect();
+    for pool in pools {
+        let Some(check) = check_of(pool) else { continue };
+        for member in &mut pool.members {
+            member.target = positions.get(&(member.address, check)).copied();
+        }
+    }
+    askers
 }
 
 /// Returns the backends of a pool without duplicate addresses.

@@ -42,6 +42,14 @@ pub struct Pools {
     next: u64,
 }
 
+/// What the result of a check changes about its target.
+#[derive(Debug, Clone, Copy)]
+struct HealthChange {
+    /// Whether the health of the target was unknown before.
+    is_first: bool,
+    transition: Option<Transition>,
+}
+
 impl Pools {
     /// Minimum time between two [`PoolEvent::BackendFailing`] of the same backend.
     pub const FAILING_PAUSE: Duration = Duration::from_mins(1);
@@ -102,15 +110,7 @@ impl Pools {
         if transition.is_none() && !is_first {
             return None;
         }
-        let mut waited = false;
-        for asker in self.checks.plan().askers(position).to_vec() {
-            let Some(entry) = self.entries.get_mut(asker) else { continue };
-            waited |= is_first && entry.handle_first_check(position, now);
-            if transition == Some(Transition::Recovered) {
-                entry.mark_usable(|member| member.target == Some(position), now);
-            }
-            self.rebuild(asker, now);
-        }
+        let waited = self.update_askers(position, HealthChange { is_first, transition }, now);
         let (target, askers) = (Arc::clone(target), self.askers(position)?);
         match (transition, result) {
             (Some(Transition::Failed), Err(failure)) => {
@@ -119,6 +119,20 @@ impl Pools {
             (Some(_), _) => Some(PoolEvent::BackendRecovered { target, askers }),
             (None, _) => waited.then_some(PoolEvent::BackendAdmitted { target, askers }),
         }
+    }
+
+    /// Updates the pools that use the target at `position`. Returns whether a backend was waiting for its first check.
+    fn update_askers(&mut self, position: usize, change: HealthChange, now: Moment) -> bool {
+        let mut waited = false;
+        for asker in self.checks.plan().askers(position).to_vec() {
+            let Some(entry) = self.entries.get_mut(asker) else { continue };
+            waited |= change.is_first && entry.handle_first_check(position, now);
+            if change.transition == Some(Transition::Recovered) {
+                entry.mark_usable(|member| member.target == Some(position), now);
+            }
+            self.rebuild(asker, now);
+        }
+        waited
     }
 
     /// Handles consecutive failures of requests at a backend, which have begun or reached their limit.

@@ -111,25 +111,35 @@ pub trait Loads {
     fn expected_micros(&self, member: usize, now: Moment) -> Option<f32>;
 }
 
-impl PoolState {
-    /// Creates the state of a pool with these members at the time `now`.
-    pub fn new(pool: &Pool, members: Vec<Member>, panic: bool, counts: Arc<PoolCounts>, now: Moment) -> Self {
-        let is_usable = |member: &Member| match member.condition {
+impl Member {
+    /// Returns whether the backend is selected for requests. In a panic, ejections are ignored.
+    fn receives_requests(&self, panic: bool) -> bool {
+        match self.condition {
             Condition::Usable => true,
             Condition::Failed | Condition::Unchecked => false,
             Condition::Ejected(_) => panic,
-        };
+        }
+    }
+}
+
+/// Returns the table for consistent hashing; `None` if no member receives requests.
+fn maglev_table(members: &[Member], panic: bool) -> Option<Maglev> {
+    let placed = |(at, member): (usize, &Member)| TableMember {
+        member: at as u16,
+        address: member.address,
+        weight: member.weight,
+        usable: member.receives_requests(panic),
+    };
+    Maglev::new(&members.iter().enumerate().map(placed).collect::<Vec<_>>())
+}
+
+impl PoolState {
+    /// Creates the state of a pool with these members at the time `now`.
+    pub fn new(pool: &Pool, members: Vec<Member>, panic: bool, counts: Arc<PoolCounts>, now: Moment) -> Self {
         let numbered = || members.iter().enumerate().map(|(at, member)| (at as u16, member));
-        let usable = || numbered().filter(|(_, member)| is_usable(member));
+        let usable = || numbered().filter(|(_, member)| member.receives_requests(panic));
         let warming = |since: &Moment| *since + pool.slow_start > now;
-        let placed = |(at, member): (u16, &Member)| TableMember {
-            member: at,
-            address: member.address,
-            weight: member.weight,
-            usable: is_usable(member),
-        };
-        let table = matches!(pool.balance, Balance::Maglev(_))
-            .then(|| Maglev::new(&numbered().map(placed).collect::<Vec<_>>()));
+        let table = matches!(pool.balance, Balance::Maglev(_)).then(|| maglev_table(&members, panic));
         Self {
             balance: pool.balance.clone(),
             usable: WeightedMembers::new(usable().map(|(at, member)| (at, member.weight))),

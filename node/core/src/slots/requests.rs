@@ -19,6 +19,16 @@ pub struct Requests<T> {
     evicted: u32,
 }
 
+/// Orders slow requests; the highest is evicted first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct EvictionRank {
+    /// The slots that the request's client holds at this worker.
+    held_here: u32,
+    idle_samples: u32,
+    /// The position of the request.
+    at: u32,
+}
+
 /// Identifies a request in flight. The id is reused after the request has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestId(u32);
@@ -155,20 +165,24 @@ impl<T> Requests<T> {
             if request.is_evicted || !request.progress.is_slow() {
                 continue;
             }
-            let holding = HolderKey::new(resource, request.client);
-            let rank = Some((self.holders.on_this_worker(holding), request.progress.idle_samples(), at));
+            let held_here = self.holders.on_this_worker(HolderKey::new(resource, request.client));
+            let rank = Some(EvictionRank { held_here, idle_samples: request.progress.idle_samples(), at });
             slow = slow.max(rank);
             if request.progress.is_stalled() {
                 stalled = stalled.max(rank);
             }
         }
-        let has_many = |&(here, _, at): &(u32, u32, u32)| {
-            let client = self.slots.get(at as usize).and_then(Option::as_ref).map(|request| request.client);
-            let everywhere =
-                client.map(|client| self.holders.on_all_workers(HolderKey::new(resource, client)));
-            here.saturating_mul(MANY_DIVISOR) >= slots && everywhere > Some(held)
+        let has_many = |rank: &EvictionRank| {
+            rank.held_here.saturating_mul(MANY_DIVISOR) >= slots
+                && self.held_by_client_of(RequestId(rank.at), resource) > Some(held)
         };
-        slow.filter(has_many).or(stalled).map(|(_, _, at)| RequestId(at))
+        slow.filter(has_many).or(stalled).map(|rank| RequestId(rank.at))
+    }
+
+    /// Returns how many slots of `resource` the client of a request holds at all workers.
+    fn held_by_client_of(&self, id: RequestId, resource: Resource) -> Option<u32> {
+        let request = self.slots.get(id.0 as usize)?.as_ref()?;
+        Some(self.holders.on_all_workers(HolderKey::new(resource, request.client)))
     }
 
     /// Marks a request as evicted and returns its state, so that the worker can end it.

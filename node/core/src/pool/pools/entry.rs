@@ -49,10 +49,7 @@ impl Entry {
         now: Moment,
     ) -> Self {
         let existed = before.is_some();
-        let (counts, known) = before.map_or_else(Default::default, |before| {
-            let known: BTreeMap<_, _> = before.members.into_iter().map(|m| (m.address, m)).collect();
-            (before.counts, known)
-        });
+        let (counts, known) = before.map_or_else(Default::default, Self::into_lasting_state);
         let member = |planned: &PlannedMember| {
             let address = planned.address;
             let fresh = || {
@@ -69,6 +66,11 @@ impl Entry {
             entry.members.iter_mut().for_each(|member| member.ejection = Ejection::default());
         }
         entry
+    }
+
+    /// Returns what outlasts a change of the pool: its counts, and its members by address.
+    fn into_lasting_state(self) -> (Arc<PoolCounts>, BTreeMap<SocketAddr, EntryMember>) {
+        (self.counts, self.members.into_iter().map(|member| (member.address, member)).collect())
     }
 
     pub(super) fn id(&self) -> &PoolId {
