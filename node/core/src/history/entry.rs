@@ -130,3 +130,50 @@ impl Entry {
         codec::decode(bytes)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::testing::{Author, BOTH, halt, node, published, stage, voter};
+
+    #[test]
+    fn entries_keep_their_stored_form() {
+        // CBOR (RFC 8949): a variant is the array of its number and of the array of its fields.
+        let empty = Change { accepted_ms: 9, note: "a".to_owned(), revisions: Vec::new(), immediate: true };
+        let entries: [(Entry, &[u8]); 6] = [
+            (Entry::Change(empty), b"\x82\x00\x81\x84\x09\x61a\x80\xf5"),
+            (stage(3, &["eu-1"]), b"\x82\x01\x81\x83\x03\x82\x00\x81\x81\x64eu-1\x00"),
+            (stage(3, &[]), b"\x82\x01\x81\x83\x03\x82\x01\x80\x00"),
+            (halt(3, false), b"\x82\x02\x81\x83\x03\x68it fails\xf4"),
+            (voter(5, "eu-1", true), b"\x82\x03\x81\x83\x05\x64eu-1\xf5"),
+            (Entry::Holders(vec![node("a"), node("b")]), b"\x82\x04\x81\x82\x61a\x61b"),
+        ];
+        for (entry, stored) in entries {
+            assert_eq!(entry.encode(), stored, "{entry:?}");
+            assert_eq!(Entry::decode(stored), Ok(entry));
+        }
+    }
+
+    #[test]
+    fn change_is_decoded_only_if_it_is_complete() {
+        let entry = published(vec![Author::new(1).revise("acme", 1, [BOTH, ""])]);
+        let bytes = entry.encode();
+        assert_eq!(Entry::decode(&bytes), Ok(entry));
+        for length in 0..bytes.len() {
+            assert!(Entry::decode(&bytes[..length]).is_err(), "{length} bytes");
+        }
+    }
+
+    #[test]
+    fn path_outside_the_directory_of_documents_is_not_decoded() {
+        let mut bytes = published(vec![Author::new(1).rewrite("xx/ca.pem", 1, |_| String::new())]).encode();
+        let at = memchr::memmem::find(&bytes, b"xx/").unwrap();
+        bytes[at..at + 2].copy_from_slice(b"..");
+        assert!(Entry::decode(&bytes).unwrap_err().contains("not the path of a document"));
+    }
+
+    #[test]
+    fn list_that_announces_more_names_than_it_has_is_refused() {
+        assert!(Entry::decode(b"\x82\x04\x81\x9b\xff\xff\xff\xff\xff\xff\xff\xff\x61a").is_err());
+    }
+}

@@ -144,7 +144,9 @@ fn version_on<'d>(
 mod tests {
     use super::*;
     use crate::history::Entry;
-    use crate::history::testing::{Author, GERMANY, change, founded, mesh};
+    use crate::history::testing::{
+        Author, BOTH, GERMANY, append, change, fleet, founded, immediate, mesh, node, path, published, stage,
+    };
 
     #[test]
     fn document_with_a_refused_signature_keeps_the_version_before() {
@@ -165,5 +167,86 @@ mod tests {
             assert_eq!(versions(&after), [1, 1]);
             assert_eq!(after.rejected.iter().map(|rejected| rejected.version).collect::<Vec<_>>(), [2]);
         }
+    }
+
+    /// Selects the documents of a node that has just started, and whose root signer is the first author.
+    fn at_start(catalogue: &Catalogue, name: &str) -> DocumentsInForce {
+        let root = [Author::new(1).key()];
+        DocumentsInForce::of(catalogue, &node(name), (&mesh(), &root), &DocumentsInForce::default())
+    }
+
+    fn version(documents: &DocumentsInForce, id: &str) -> Option<u64> {
+        documents.documents.get(&path(id)).map(|document| document.version)
+    }
+
+    #[test]
+    fn new_signer_has_rights_only_on_nodes_that_use_the_new_fleet_document() {
+        let (root, alice) = (Author::new(1), Author::new(2));
+        let mut catalogue = founded(&root);
+        let listing = root.rewrite("fleet.toml", 2, |version| fleet(version, &alice.listed("")));
+        let by_alice = immediate(alice.revise("beta", 1, [BOTH, ""]));
+        append(&mut catalogue, [published(vec![listing]), stage(3, &["first"]), by_alice]);
+        let [first, other] = ["first", "other"].map(|name| at_start(&catalogue, name));
+        assert_eq!((version(&first, "beta"), first.rejected.len()), (Some(1), 0));
+        assert_eq!((version(&other, "beta"), other.rejected.len()), (None, 1));
+    }
+
+    #[test]
+    fn removal_with_a_refused_signature_removes_nothing() {
+        let (root, unknown) = (Author::new(1), Author::new(9));
+        let mut catalogue = founded(&root);
+        let removals = [unknown.revise("acme", 2, ["", ""]), unknown.revise("beta", 1, ["", ""])];
+        append(&mut catalogue, removals.map(immediate));
+        let documents = at_start(&catalogue, "first");
+        assert_eq!(version(&documents, "acme"), Some(1));
+        let reported: Vec<_> = documents.rejected.iter().map(|rejected| rejected.path.as_str()).collect();
+        assert_eq!(reported, ["tenants/acme.toml"], "beta has never existed");
+    }
+
+    #[test]
+    fn version_before_a_refused_one_needs_a_valid_signature_too() {
+        let (root, unknown) = (Author::new(1), Author::new(9));
+        let mut catalogue = founded(&root);
+        let running = at_start(&catalogue, "first");
+        append(
+            &mut catalogue,
+            [2, 4].map(|version| immediate(unknown.revise("acme", version, [BOTH, BOTH]))),
+        );
+        assert_eq!(version(&at_start(&catalogue, "first"), "acme"), None);
+        let running = DocumentsInForce::of(&catalogue, &node("first"), (&mesh(), &[root.key()]), &running);
+        assert_eq!(version(&running, "acme"), Some(1), "a running node has its last good version");
+    }
+
+    #[test]
+    fn node_with_other_root_signers_uses_no_document() {
+        let documents = at_start(&founded(&Author::new(9)), "first");
+        assert!(documents.is_empty() && documents.fleet().is_none());
+        assert_eq!(documents.rejected.len(), 2);
+    }
+
+    #[test]
+    fn document_steps_back_to_the_version_before_and_then_out_of_force() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        append(&mut catalogue, [immediate(root.revise("acme", 2, [GERMANY, BOTH]))]);
+        let mut documents = at_start(&catalogue, "first");
+        for expected in [Some(1), None] {
+            documents.step_back(&path("acme"), &catalogue);
+            assert_eq!(version(&documents, "acme"), expected);
+        }
+        assert!(documents.fleet().is_some());
+    }
+
+    #[test]
+    fn document_that_was_added_again_steps_back_to_its_removal() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        append(
+            &mut catalogue,
+            [root.revise("acme", 2, ["", BOTH]), root.revise("acme", 4, [BOTH, ""])].map(immediate),
+        );
+        let mut documents = at_start(&catalogue, "first");
+        documents.step_back(&path("acme"), &catalogue);
+        assert_eq!(version(&documents, "acme"), None);
     }
 }

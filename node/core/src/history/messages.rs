@@ -146,3 +146,80 @@ macro_rules! encoded {
 }
 
 encoded!(Notice, Request, Response);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::TenantReport;
+    use crate::history::testing::{Author, founded, node};
+
+    // The expected bytes are CBOR (RFC 8949): a variant is the array of its number and of the array of its fields.
+
+    #[test]
+    fn requests_keep_their_wire_form() {
+        let requests: [(Request, &[u8]); 5] = [
+            (Request::Since(7), b"\x82\x00\x81\x07"),
+            (Request::Submit(Entry::Holders(Vec::new())), b"\x82\x01\x81\x82\x04\x81\x80"),
+            (Request::Identify, b"\x82\x02\x80"),
+            (Request::SetVoter { node: node("eu-1"), is_voter: false }, b"\x82\x03\x82\x64eu-1\xf4"),
+            (Request::Report(7), b"\x82\x04\x81\x07"),
+        ];
+        for (request, sent) in requests {
+            assert_eq!(request.encode(), sent, "{request:?}");
+            assert_eq!(Request::decode(sent), Ok(request));
+        }
+    }
+
+    #[test]
+    fn responses_keep_their_wire_form() {
+        let tenants = vec![TenantReport { requests: 9, failures: 2, lacks_backends: false }];
+        let report = ChangeReport { is_active: true, refusal: None, tenants };
+        let redirect = SubmitError::NotLeader { leader: Some("a".to_owned()) };
+        let responses: [(Response, &[u8]); 6] = [
+            (Response::Submitted(7), b"\x82\x01\x81\x07"),
+            (Response::Identity(7), b"\x82\x02\x81\x07"),
+            (Response::Refused(redirect), b"\x82\x03\x81\x82\x00\x81\x61a"),
+            (Response::Refused(SubmitError::Rejected("a".to_owned())), b"\x82\x03\x81\x82\x01\x81\x61a"),
+            (Response::Refused(SubmitError::Unavailable("a".to_owned())), b"\x82\x03\x81\x82\x02\x81\x61a"),
+            (Response::Report(report), b"\x82\x04\x81\x83\xf5\xf6\x81\x83\x09\x02\xf4"),
+        ];
+        for (response, sent) in responses {
+            assert_eq!(response.encode(), sent, "{response:?}");
+            assert_eq!(Response::decode(sent), Ok(response));
+        }
+    }
+
+    #[test]
+    fn message_between_voters_is_a_byte_string() {
+        let vote = Notice::Vote { from: 1, to: 2, message: Bytes::from_static(b"\xff\x00") };
+        assert_eq!(vote.encode(), b"\x82\x00\x83\x01\x02\x42\xff\x00");
+        assert_eq!(Notice::decode(&vote.encode()), Ok(vote));
+    }
+
+    #[test]
+    fn progress_is_read_with_fewer_and_with_more_fields() {
+        let expected =
+            Progress { recoveries: 1, index: 9, is_needed: true, history: 7, ..Progress::default() };
+        let without_silent_voters: &[u8] = b"\x82\x01\x81\x85\x01\x09\xf5\xf6\x07";
+        let of_later_release: &[u8] = b"\x82\x01\x81\x87\x01\x09\xf5\xf6\x07\xf6\x63new";
+        for sent in [without_silent_voters, of_later_release] {
+            assert_eq!(Notice::decode(sent), Ok(Notice::Progress(expected.clone())));
+        }
+    }
+
+    #[test]
+    fn update_is_sent_with_or_without_a_snapshot() {
+        for snapshot in [None, Some(Contents(Bytes::new())), Some(Contents(Bytes::from_static(b"voters")))] {
+            let response = Response::Update { update: founded(&Author::new(1)).since(0), snapshot };
+            assert_eq!(Response::decode(&response.encode()), Ok(response));
+        }
+    }
+
+    #[test]
+    fn unknown_kinds_of_messages_are_errors() {
+        let unknown = b"\x82\x17\x80";
+        assert!(Notice::decode(unknown).is_err());
+        assert!(Request::decode(unknown).is_err());
+        assert!(Response::decode(unknown).is_err());
+    }
+}

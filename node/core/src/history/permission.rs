@@ -90,7 +90,9 @@ fn may_name(document: &SignedDocument, file: &DocumentPath) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::testing::{Author, BOTH, GERMANY, founded, published};
+    use crate::history::testing::{
+        Author, BOTH, GERMANY, append, founded, halt, immediate, published, stage, tenant,
+    };
 
     #[test]
     fn change_that_only_forbids_permits_more_when_it_is_rolled_back() {
@@ -110,5 +112,61 @@ mod tests {
         assert!(permits_more(&catalogue, &change));
         catalogue.apply(3, &published(change)).unwrap();
         assert!(!rollback_permits_more(&catalogue, 3));
+    }
+
+    /// Signs a version of acme with `more` at its end.
+    fn acme(version: u64, more: &str) -> Revision {
+        Author::new(1).rewrite("tenants/acme.toml", version, |version| tenant("acme", version, BOTH) + more)
+    }
+
+    #[test]
+    fn higher_or_removed_budget_permits_more() {
+        let budget = |rate: u32| format!("[budgets.all]\nrate = \"{rate}/s\"\n");
+        let mut catalogue = founded(&Author::new(1));
+        append(&mut catalogue, [immediate(acme(2, &budget(10)))]);
+        let permits = |more: &str| permits_more(&catalogue, &[acme(4, more)]);
+        assert_eq!([9, 10, 11].map(|rate| permits(&budget(rate))), [false, false, true]);
+        assert!(permits(""));
+    }
+
+    #[test]
+    fn changed_list_is_judged_by_the_tenants_that_name_it() {
+        let root = Author::new(1);
+        let list = |version, text: &str| root.rewrite("list.txt", version, |_| text.to_owned());
+        // The second spelling is the same path in TOML.
+        for name in ["list.txt", "\\u006cist.txt"] {
+            let mut catalogue = founded(&root);
+            append(&mut catalogue, [immediate(list(1, "10.0.0.0/16"))]);
+            assert!(!permits_more(&catalogue, &[list(3, "10.0.0.0/24")]), "no tenant names it yet");
+            append(&mut catalogue, [immediate(acme(2, &format!("[networks]\ndeny = [\"file:{name}\"]\n")))]);
+            assert!(permits_more(&catalogue, &[list(3, "10.0.0.0/24")]), "{name}");
+            assert!(!permits_more(&catalogue, &[list(3, "10.0.0.0/16")]), "{name}");
+        }
+    }
+
+    #[test]
+    fn replacing_a_halted_change_counts_as_permitting_more() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        let narrow = |version| vec![root.revise("acme", version, [GERMANY, BOTH])];
+        append(&mut catalogue, [published(narrow(2)), stage(3, &["first"]), halt(3, true)]);
+        assert!(permits_more(&catalogue, &narrow(4)));
+    }
+
+    #[test]
+    fn invalid_document_needs_a_rollout_and_may_be_withdrawn() {
+        let mut catalogue = founded(&Author::new(1));
+        assert!(permits_more(&catalogue, &[acme(2, "[")]));
+        append(&mut catalogue, [published(vec![acme(2, "[")])]);
+        assert!(!rollback_permits_more(&catalogue, 3));
+    }
+
+    #[test]
+    fn repair_of_an_invalid_document_cannot_be_compared_in_either_direction() {
+        let mut catalogue = founded(&Author::new(1));
+        append(&mut catalogue, [immediate(acme(2, "["))]);
+        assert!(permits_more(&catalogue, &[acme(4, "")]));
+        append(&mut catalogue, [published(vec![acme(4, "")])]);
+        assert!(rollback_permits_more(&catalogue, 4));
     }
 }

@@ -144,3 +144,85 @@ impl fmt::Debug for Signature {
 }
 
 const SIGNATURE_BYTES: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::history::testing::{Author, mesh};
+
+    fn signed() -> SignedDocument {
+        Author::new(1).sign("acme/ca.pem", 4, Some("PEM".to_owned()))
+    }
+
+    #[test]
+    fn signature_covers_mesh_path_version_contents_and_key() {
+        assert!(signed().is_authentic(&mesh()));
+        assert!(!signed().is_authentic(&"other".parse().unwrap()));
+        for changed in [
+            SignedDocument { path: "beta/ca.pem".parse().unwrap(), ..signed() },
+            SignedDocument { version: 5, ..signed() },
+            SignedDocument { contents: Some(Contents(Bytes::from_static(b"PEM\n"))), ..signed() },
+            SignedDocument { contents: None, ..signed() },
+            SignedDocument { key: Author::new(2).key(), ..signed() },
+        ] {
+            assert!(!changed.is_authentic(&mesh()), "{changed:?}");
+        }
+    }
+
+    #[test]
+    fn empty_file_cannot_be_turned_into_a_removal() {
+        let empty = Author::new(1).sign("list.txt", 1, Some(String::new()));
+        assert!(!SignedDocument { contents: None, ..empty }.is_authentic(&mesh()));
+    }
+
+    #[test]
+    fn characters_cannot_move_between_mesh_and_path() {
+        let bytes = |mesh: &str, path: &str| {
+            SignedDocument::signed_bytes(&mesh.parse().unwrap(), &path.parse().unwrap(), 1, None)
+        };
+        assert_ne!(bytes("ab", "c.pem"), bytes("a", "bc.pem"));
+    }
+
+    #[test]
+    fn digest_is_sha_256_of_the_contents() {
+        // The first example of FIPS 180-2.
+        let expected =
+            from_hex("ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad").map(Digest);
+        let digest =
+            |text: Option<&str>| Author::new(1).sign("list.txt", 1, text.map(str::to_owned)).digest();
+        assert_eq!((digest(Some("abc")), digest(None)), (expected, None));
+    }
+
+    #[test]
+    fn text_of_a_signature_has_exactly_128_hexadecimal_digits() {
+        assert_eq!("0f".repeat(64).parse(), Ok(Signature::new([15; 64])));
+        for text in [
+            String::new(),
+            "0".repeat(127),
+            "0".repeat(129),
+            "0".repeat(130),
+            "0g".repeat(64),
+            "ä".repeat(64),
+        ] {
+            assert!(text.parse::<Signature>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn signature_is_stored_as_a_byte_string_of_64_bytes() {
+        let stored = |length: u8| [vec![0x58, length], vec![7; length.into()]].concat();
+        assert_eq!(codec::encode(&Signature::new([7; 64])), stored(64));
+        assert!(codec::decode::<Signature>(&stored(63)).is_err());
+        assert!(codec::decode::<Signature>(&stored(65)).is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn signature_survives_its_text_form(bytes in prop::collection::vec(any::<u8>(), SIGNATURE_BYTES)) {
+            let signature = Signature::new(bytes.try_into().unwrap());
+            prop_assert_eq!(signature.to_string().parse(), Ok(signature));
+        }
+    }
+}

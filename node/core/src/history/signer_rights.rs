@@ -156,4 +156,58 @@ mod tests {
             assert_eq!(check(&root, path), Ok(()), "{path}");
         }
     }
+
+    #[test]
+    fn signer_for_all_tenants_may_sign_everything_but_the_fleet_document() {
+        let (root, alice) = (Author::new(1), Author::new(2));
+        let rights = root.rights(&alice.listed(""));
+        let is_accepted = |path| rights.check_new(&alice.sign(path, 1, None)).is_ok();
+        assert_eq!(["tenants/beta.toml", "beta/ca.pem", "ca.pem"].map(is_accepted), [true; 3]);
+        assert!(!is_accepted("fleet.toml"));
+    }
+
+    #[test]
+    fn only_the_first_directory_of_a_file_names_its_tenant() {
+        let (root, alice) = (Author::new(1), Author::new(2));
+        let rights = root.rights(&alice.listed("tenants = [\"acme\"]\n"));
+        let is_accepted = |path| rights.check(&alice.sign(path, 1, None)).is_ok();
+        assert!(is_accepted("acme/beta/ca.pem"));
+        assert_eq!(["beta/acme/ca.pem", "acme2/ca.pem", "Acme/ca.pem", "acme"].map(is_accepted), [false; 4]);
+    }
+
+    #[test]
+    fn documents_of_a_retired_signer_stay_valid_but_new_ones_are_refused() {
+        let (root, alice) = (Author::new(1), Author::new(2));
+        let rights = root.rights(&alice.listed("retired = true\n"));
+        let document = alice.sign("tenants/acme.toml", 1, None);
+        assert_eq!(rights.check(&document), Ok(()));
+        assert_eq!(
+            rights.check_new(&document),
+            Err(SignatureProblem::Retired { signer: "alice".to_owned() })
+        );
+    }
+
+    #[test]
+    fn fleet_document_cannot_restrict_or_retire_a_root_signer() {
+        let root = Author::new(1);
+        let rights = root.rights(&root.listed("tenants = [\"acme\"]\nretired = true\n"));
+        assert_eq!(rights.check_new(&root.sign("fleet.toml", 2, None)), Ok(()));
+    }
+
+    #[test]
+    fn naming_the_key_of_a_root_signer_does_not_replace_its_signature() {
+        let (root, other) = (Author::new(1), Author::new(9));
+        let document = other.sign("fleet.toml", 1, None);
+        assert_eq!(root.rights("").check(&document), Err(SignatureProblem::UnknownSigner(other.key())));
+        let relabelled = SignedDocument { key: root.key(), ..document };
+        assert_eq!(root.rights("").check(&relabelled), Err(SignatureProblem::Forged));
+    }
+
+    #[test]
+    fn signers_are_shown_by_name_and_unknown_ones_by_key() {
+        let [root, alice, unknown] = [1, 2, 9].map(Author::new);
+        let rights = root.rights(&alice.listed(""));
+        let names = [&root, &alice, &unknown].map(|author| rights.name(&author.key()));
+        assert_eq!(names, ["root", "alice", &unknown.key().to_string()]);
+    }
 }

@@ -1,10 +1,11 @@
 //! Signed documents for tests.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
-use graticule_gossip_core::MeshName;
+use graticule_gossip_core::{MeshName, NodeName};
 
 use super::{
-    Catalogue, Change, Contents, DocumentPath, Entry, Revision, Signature, SignedDocument, SignerKey,
+    Catalogue, Change, Contents, DocumentPath, Entry, Halt, Revision, Scope, Signature, SignedDocument,
+    SignerKey, SignerRights, Stage, VoterChange,
 };
 
 /// A signer with a key that results from its number.
@@ -36,6 +37,23 @@ impl Author {
         };
         let [new, old] = places;
         Revision { document: document(version, new), fallback: document(version + 1, old) }
+    }
+
+    /// Signs a new version of any document, and the same text as the one to return to. `text` gets the version.
+    pub(super) fn rewrite(&self, path: &str, version: u64, text: impl Fn(u64) -> String) -> Revision {
+        let sign = |version| self.sign(path, version, Some(text(version)));
+        Revision { document: sign(version), fallback: sign(version + 1) }
+    }
+
+    /// Returns the table of a fleet document that lists this signer as alice. `more` is added at its end.
+    pub(super) fn listed(&self, more: &str) -> String {
+        format!("[signers.alice]\nkey = \"{}\"\n{more}", self.key())
+    }
+
+    /// Returns the rights of this signer as root, and of the `signers` in a fleet document.
+    pub(super) fn rights(&self, signers: &str) -> SignerRights {
+        let fleet = self.sign("fleet.toml", 1, Some(fleet(1, signers))).fleet().unwrap();
+        SignerRights::new(mesh(), &[self.key()], Some(&fleet))
     }
 }
 
@@ -76,6 +94,41 @@ pub(super) fn change(revisions: Vec<Revision>, immediate: bool) -> Change {
 
 pub(super) fn published(revisions: Vec<Revision>) -> Entry {
     Entry::Change(change(revisions, false))
+}
+
+pub(super) fn immediate(revision: Revision) -> Entry {
+    Entry::Change(change(vec![revision], true))
+}
+
+pub(super) fn voter(id: u64, name: &str, is_voter: bool) -> Entry {
+    Entry::Voter(VoterChange { id, node: node(name), is_voter })
+}
+
+pub(super) fn node(name: &str) -> NodeName {
+    name.parse().unwrap()
+}
+
+/// Applies entries after the last one. All of them must have an effect.
+pub(super) fn append(catalogue: &mut Catalogue, entries: impl IntoIterator<Item = Entry>) {
+    for entry in entries {
+        catalogue.apply(catalogue.index() + 1, &entry).unwrap();
+    }
+}
+
+/// Returns the path of a tenant's document.
+pub(super) fn path(id: &str) -> DocumentPath {
+    format!("tenants/{id}.toml").parse().unwrap()
+}
+
+/// Puts a change into force on `nodes`, or on all if there are none.
+pub(super) fn stage(change: u64, nodes: &[&str]) -> Entry {
+    let nodes: Vec<_> = nodes.iter().map(|node| node.parse().unwrap()).collect();
+    let scope = if nodes.is_empty() { Scope::All } else { Scope::Nodes(nodes) };
+    Entry::Stage(Stage { change, scope, requests: 0 })
+}
+
+pub(super) fn halt(change: u64, is_kept: bool) -> Entry {
+    Entry::Halt(Halt { change, reason: "it fails".to_owned(), is_kept })
 }
 
 pub(super) const BOTH: &str = "\"country:DE\", \"country:US\"";

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::history::Revision;
-use crate::history::testing::{Author, BOTH, GERMANY, change, fleet, founded, mesh, published, tenant};
+use crate::history::testing::{
+    Author, BOTH, GERMANY, append, change, fleet, founded, mesh, published, tenant, voter,
+};
 
 fn refusal(catalogue: &Catalogue, root: &Author, revisions: Vec<Revision>, immediate: bool) -> String {
     let checked = check_change(catalogue, (&mesh(), &[root.key()]), &change(revisions, immediate));
@@ -139,4 +141,69 @@ fn history_begins_only_with_valid_documents_of_this_mesh() {
     );
     let forged = SignedDocument { version: 2, ..acme };
     assert!(check(&[fleet_document, forged]).contains("signature"));
+}
+
+#[test]
+fn mesh_cannot_be_renamed() {
+    let root = Author::new(1);
+    let renamed = root.rewrite("fleet.toml", 2, |version| fleet(version, "").replace("atlas", "other"));
+    assert!(refusal(&founded(&root), &root, vec![renamed], false).contains("cannot be renamed to `other`"));
+}
+
+#[test]
+fn voter_can_be_revoked_only_after_its_removal() {
+    let root = Author::new(1);
+    let mut catalogue = founded(&root);
+    let text = |version| format!("revoked = [\"eu-1\"]\n{}", fleet(version, ""));
+    let revoke =
+        |catalogue: &Catalogue| refusal(catalogue, &root, vec![root.rewrite("fleet.toml", 2, text)], false);
+    append(&mut catalogue, [voter(5, "eu-1", true), voter(6, "us-1", true)]);
+    assert!(revoke(&catalogue).contains("graticule voter remove eu-1"), "{}", revoke(&catalogue));
+    append(&mut catalogue, [voter(5, "eu-1", false)]);
+    assert_eq!(revoke(&catalogue), "");
+}
+
+#[test]
+fn version_in_the_text_must_be_the_signed_one() {
+    let root = Author::new(1);
+    let stale = root.rewrite("tenants/acme.toml", 2, |_| tenant("acme", 1, BOTH));
+    assert!(refusal(&founded(&root), &root, vec![stale], false).contains("another tenant or version"));
+}
+
+#[test]
+fn only_problems_with_signatures_are_refused_as_such() {
+    let (root, unknown) = (Author::new(1), Author::new(9));
+    let check =
+        |revision| check_change(&founded(&root), (&mesh(), &[root.key()]), &change(vec![revision], false));
+    let fallback = unknown.revise("acme", 2, [GERMANY, BOTH]).fallback;
+    let unsigned_way_back = Revision { fallback, ..root.revise("acme", 2, [GERMANY, BOTH]) };
+    assert!(matches!(check(unsigned_way_back), Err(ChangeRefusal::Signature(_))));
+    assert!(matches!(check(root.revise("acme", 1, [GERMANY, BOTH])), Err(ChangeRefusal::Invalid(_))));
+}
+
+#[test]
+fn signer_cannot_use_rights_that_the_same_change_grants() {
+    let (root, alice) = (Author::new(1), Author::new(2));
+    let listing = root.rewrite("fleet.toml", 2, |version| fleet(version, &alice.listed("")));
+    let together = vec![listing, alice.revise("acme", 2, [GERMANY, BOTH])];
+    assert!(refusal(&founded(&root), &root, together, false).contains("no signer"));
+}
+
+#[test]
+fn host_can_move_to_another_tenant_within_one_change() {
+    let root = Author::new(1);
+    let text = |version| tenant("beta", version, BOTH).replace("beta.example", "acme.example");
+    let takeover = vec![root.rewrite("tenants/beta.toml", 1, text), root.revise("acme", 2, ["", BOTH])];
+    assert_eq!(refusal(&founded(&root), &root, takeover, false), "");
+}
+
+#[test]
+fn list_that_a_request_policy_names_must_be_published() {
+    let root = Author::new(1);
+    let text = |version| tenant("acme", version, BOTH) + "[networks]\ndeny = [\"file:list.txt\"]\n";
+    let mut revisions = vec![root.rewrite("tenants/acme.toml", 2, text)];
+    let missing = refusal(&founded(&root), &root, revisions.clone(), false);
+    assert!(missing.contains("a request policy names list.txt, which is not published"), "{missing}");
+    revisions.push(root.rewrite("list.txt", 1, |_| "::1".to_owned()));
+    assert_eq!(refusal(&founded(&root), &root, revisions, false), "");
 }

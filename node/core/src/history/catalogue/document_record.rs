@@ -177,3 +177,6 @@ impl DocumentRecord {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -162,3 +162,6 @@ impl Catalogue {
         self.changes().find(|known| known.index == change && known.state.is_rolling())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -114,3 +114,44 @@ impl Record {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Catalogue;
+    use crate::history::testing::node;
+
+    // The expected bytes are CBOR (RFC 8949): a variant is the array of its number and of the array of its fields.
+
+    #[test]
+    fn keys_keep_their_stored_form() {
+        let keys: [(RecordKey, &[u8]); 5] = [
+            (RecordKey::Document(DocumentPath::fleet()), b"\x82\x00\x81\x6afleet.toml"),
+            (RecordKey::Change(1_000), b"\x82\x01\x81\x19\x03\xe8"),
+            (RecordKey::Voter(5), b"\x82\x02\x81\x05"),
+            (RecordKey::Recovery, b"\x82\x03\x80"),
+            (RecordKey::Holders, b"\x82\x04\x80"),
+        ];
+        for (key, stored) in keys {
+            assert_eq!(codec::encode(&key), stored, "{key:?}");
+        }
+    }
+
+    #[test]
+    fn stored_voters_and_holders_are_restored() {
+        let stored: [&[u8]; 2] = [b"\x82\x02\x81\x84\x05\x64eu-1\xf5\x03", b"\x82\x04\x82\x04\x81\x64us-1"];
+        let catalogue = Catalogue::restore((7, 4, 4), stored).unwrap();
+        let expected = VoterRecord { id: 5, node: node("eu-1"), is_voter: true, modified: 3 };
+        assert_eq!(catalogue.voters().collect::<Vec<_>>(), [&expected]);
+        assert_eq!(catalogue.holders(), [node("us-1")]);
+    }
+
+    #[test]
+    fn damaged_record_fails_the_restoration_instead_of_being_skipped() {
+        let valid: &[u8] = b"\x82\x04\x82\x04\x81\x64us-1";
+        let invalid_name: &[u8] = b"\x82\x04\x82\x04\x81\x64us 1";
+        for damaged in [&valid[..valid.len() - 1], invalid_name, b""] {
+            assert!(Catalogue::restore((7, 4, 4), [valid, damaged]).is_err(), "{damaged:?}");
+        }
+    }
+}

@@ -3,12 +3,10 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::history::testing::{Author, BOTH, GERMANY, change, fleet, founded, mesh, published, tenant};
-use crate::history::{DocumentsInForce, Entry, Halt, Scope, SignedDocument, SignerRights, Stage};
-
-fn path(id: &str) -> DocumentPath {
-    format!("tenants/{id}.toml").parse().unwrap()
-}
+use crate::history::testing::{
+    Author, BOTH, GERMANY, change, fleet, founded, halt, mesh, path, published, stage, tenant,
+};
+use crate::history::{DocumentsInForce, Entry, SignedDocument, SignerRights};
 
 /// Returns the version of acme that is in force on a node, and that of all others.
 fn versions(catalogue: &Catalogue, root: &Author) -> (u64, u64) {
@@ -24,16 +22,6 @@ fn versions(catalogue: &Catalogue, root: &Author) -> (u64, u64) {
         documents.documents().find(|document| document.path == path("acme")).map_or(0, |found| found.version)
     };
     (on("first"), on("other"))
-}
-
-fn stage(change: u64, nodes: &[&str]) -> Entry {
-    let nodes: Vec<_> = nodes.iter().map(|node| node.parse().unwrap()).collect();
-    let scope = if nodes.is_empty() { Scope::All } else { Scope::Nodes(nodes) };
-    Entry::Stage(Stage { change, scope, requests: 0 })
-}
-
-fn halt(change: u64, is_kept: bool) -> Entry {
-    Entry::Halt(Halt { change, reason: "it fails".to_owned(), is_kept })
 }
 
 #[test]

@@ -115,3 +115,6 @@ impl CatalogueUpdate {
         Ok(signed.fleet())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -122,4 +122,77 @@ mod tests {
             vec![busy(9_000), TenantReport { requests: 20, failures: 10, lacks_backends: false }];
         assert_eq!(observed.complaint().as_deref(), Some("10 of 10 requests failed since the change"));
     }
+
+    /// Returns a report about one tenant.
+    fn report(is_active: bool, requests: u64, failures: u64) -> ChangeReport {
+        let tenants = vec![TenantReport { requests, failures, lacks_backends: false }];
+        ChangeReport { is_active, refusal: None, tenants }
+    }
+
+    fn observed(reports: impl IntoIterator<Item = ChangeReport>) -> Observed {
+        let mut observed = Observed::default();
+        for (second, report) in (1..).zip(reports) {
+            observed.add(report, Moment::from_millis(second * 1_000));
+        }
+        observed
+    }
+
+    #[test]
+    fn five_failures_are_a_complaint_and_four_are_not() {
+        let is_harmful = |failures| {
+            observed([report(false, 0, 0), report(true, failures, failures)]).complaint().is_some()
+        };
+        assert_eq!([4, 5].map(is_harmful), [false, true]);
+    }
+
+    #[test]
+    fn share_of_failures_must_rise_by_more_than_five_points() {
+        let is_harmful = |usual, new| {
+            observed([report(false, 1_000, usual), report(true, 2_000, usual + new)]).complaint().is_some()
+        };
+        assert_eq!([is_harmful(0, 50), is_harmful(0, 51)], [false, true]);
+        assert_eq!([is_harmful(300, 349), is_harmful(300, 351)], [false, true]);
+    }
+
+    #[test]
+    fn failures_are_usual_if_they_have_begun_shortly_before_the_change() {
+        let (healthy, failing) = (report(false, 100_000, 0), report(false, 100_100, 50));
+        let is_harmful = |failures: u64| {
+            observed([healthy.clone(), failing.clone(), report(true, 100_200, 50 + failures)])
+                .complaint()
+                .is_some()
+        };
+        assert_eq!([50, 60].map(is_harmful), [false, true]);
+    }
+
+    #[test]
+    fn node_that_does_not_use_the_change_has_no_requests_with_it() {
+        let mut broken = report(false, 200, 100);
+        broken.tenants[0].lacks_backends = true;
+        let observed = observed([report(false, 100, 0), broken]);
+        assert_eq!((observed.complaint(), observed.requests_with_change()), (None, 0));
+        assert_eq!(observed.all_requests(), 200);
+    }
+
+    #[test]
+    fn counters_that_begin_again_after_a_restart_are_no_complaint() {
+        let observed = observed([report(false, 1_000, 20), report(true, 10, 0)]);
+        assert_eq!((observed.complaint(), observed.requests_with_change()), (None, 0));
+    }
+
+    #[test]
+    fn change_is_active_since_the_first_report_that_says_so() {
+        let observed = observed([report(false, 5, 0), report(true, 8, 0), report(true, 12, 0)]);
+        assert_eq!(
+            (observed.active, observed.heard),
+            (Some(Moment::from_millis(2_000)), Moment::from_millis(3_000))
+        );
+        assert_eq!(observed.requests_with_change(), 7);
+    }
+
+    #[test]
+    fn tenant_that_the_change_adds_is_judged_from_its_first_request() {
+        let observed = observed([ChangeReport::default(), report(true, 6, 5)]);
+        assert_eq!(observed.complaint().as_deref(), Some("5 of 6 requests failed since the change"));
+    }
 }

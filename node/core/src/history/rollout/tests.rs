@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::history::Entry;
-use crate::history::testing::{Author, BOTH, founded, published};
+use crate::history::testing::{Author, BOTH, GERMANY, founded, published, stage};
 
 /// A fleet of two regions whose nodes use a change as soon as they are in its scope.
 struct Fleet {
@@ -217,4 +217,85 @@ fn repair_of_a_tenant_whose_requests_have_begun_to_fail_is_not_halted() {
         }
     });
     assert_eq!(reason, None);
+}
+
+#[test]
+fn serving_regions_follow_from_the_new_documents() {
+    let root = Author::new(1);
+    let regions = |places| {
+        let mut catalogue = founded(&root);
+        catalogue.apply(3, &published(vec![root.revise("acme", 2, [places, BOTH])])).unwrap();
+        serving_regions(&catalogue, 3).iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
+    assert_eq!(regions(BOTH), ["eu", "us"]);
+    assert_eq!(regions(GERMANY), ["eu"]);
+    assert!(regions("").is_empty(), "the tenant is removed");
+    assert!(regions("\"country:").is_empty(), "the document is invalid");
+}
+
+#[test]
+fn change_that_no_region_serves_begins_at_the_busiest_node() {
+    let mut fleet = Fleet::new();
+    fleet.rollouts.begin(3, BTreeSet::new(), fleet.now);
+    fleet.counts.insert(name("us-1"), (1, 0));
+    assert_eq!(fleet.pass(3, |_, _| {}), None);
+    assert_eq!(fleet.nodes(), [name("us-1")]);
+}
+
+#[test]
+fn nodes_that_report_nothing_are_not_selected() {
+    let mut fleet = Fleet::new();
+    let later = fleet.now + Duration::from_mins(1);
+    assert_eq!(fleet.rollouts.next(&fleet.catalogue, &fleet.live, later), []);
+    fleet.rollouts.report(3, name("us-2"), ChangeReport::default(), later);
+    let first = Stage { change: 3, scope: Scope::Nodes(vec![name("us-2")]), requests: 0 };
+    assert_eq!(fleet.rollouts.next(&fleet.catalogue, &fleet.live, later), [RolloutStep::Stage(first)]);
+}
+
+#[test]
+fn node_that_does_not_use_the_change_after_30_s_halts_it() {
+    let mut fleet = Fleet::new();
+    fleet.catalogue.apply(4, &stage(3, &["eu-1"])).unwrap();
+    let mut steps_after = |millis| {
+        let now = fleet.now + Duration::from_millis(millis);
+        fleet.rollouts.report(3, name("eu-1"), ChangeReport::default(), now);
+        fleet.rollouts.next(&fleet.catalogue, &fleet.live, now)
+    };
+    assert_eq!((steps_after(0), steps_after(29_999)), (Vec::new(), Vec::new()));
+    let steps = steps_after(30_000);
+    assert!(
+        matches!(&steps[..], [RolloutStep::Halt { reason, .. }] if reason.contains("does not use the change"))
+    );
+}
+
+#[test]
+fn stage_lasts_10_s_from_when_its_node_uses_the_change() {
+    let mut fleet = Fleet::new();
+    fleet.catalogue.apply(4, &stage(3, &["eu-1"])).unwrap();
+    let mut has_step = |millis, is_active| {
+        let now = fleet.now + Duration::from_millis(millis);
+        fleet.rollouts.report(3, name("eu-1"), ChangeReport { is_active, ..ChangeReport::default() }, now);
+        !fleet.rollouts.next(&fleet.catalogue, &fleet.live, now).is_empty()
+    };
+    assert_eq!([has_step(0, false), has_step(7_000, true), has_step(16_999, true)], [false; 3]);
+    assert!(has_step(17_000, true));
+}
+
+#[test]
+fn refusal_of_a_node_outside_the_stage_does_not_halt_the_change() {
+    let mut fleet = Fleet::new();
+    fleet.catalogue.apply(4, &stage(3, &["eu-1"])).unwrap();
+    let report = ChangeReport { refusal: Some("unknown key".to_owned()), ..ChangeReport::default() };
+    fleet.rollouts.report(3, name("us-1"), report, fleet.now);
+    assert_eq!(fleet.rollouts.next(&fleet.catalogue, &fleet.live, fleet.now), []);
+}
+
+#[test]
+fn rollout_is_forgotten_when_it_has_ended() {
+    let mut fleet = Fleet::new();
+    assert!(fleet.rollouts.is_known(3));
+    fleet.catalogue.apply(4, &stage(3, &[])).unwrap();
+    assert_eq!(fleet.pass(1, |_, _| {}), None);
+    fleet.rollouts.report(3, name("eu-1"), ChangeReport::default(), fleet.now);
+    assert!(!fleet.rollouts.is_known(3), "a late report does not begin it again");
 }
