@@ -26,4 +26,6 @@ const _: () = assert!(TTL_WITH_DRIFT.as_secs_f64() >= TTL.as_secs_f64() * DRIFT_
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
+mod testing;
+#[cfg(test)]
 mod tests;

@@ -120,3 +120,6 @@ impl Exceeded<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -37,3 +37,21 @@ impl fmt::Display for BudgetKey {
         f.write_str(&self.0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_with_the_longest_names_can_be_sent_to_other_nodes() {
+        let key = BudgetKey::new(&"t".repeat(63).parse().unwrap(), &"b".repeat(63));
+        assert_eq!(key.to_string().parse(), Ok(key.clone()));
+        assert!(format!("{key}b").parse::<BudgetKey>().is_err());
+    }
+
+    #[test]
+    fn key_names_its_tenant_before_the_slash() {
+        let key = BudgetKey::new(&"shop.example".parse().unwrap(), "fair-use");
+        assert_eq!((key.to_string().as_str(), key.tenant()), ("shop.example/fair-use", "shop.example"));
+    }
+}

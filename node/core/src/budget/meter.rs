@@ -88,7 +88,7 @@ impl Meter {
         self.gauges.iter().zip(values).for_each(|(gauge, value)| gauge.store(value, Ordering::Relaxed));
     }
 
-    pub(super) fn count(&self, is_admitted: bool) {
+    pub(crate) fn count(&self, is_admitted: bool) {
         (if is_admitted { &self.admitted } else { &self.exceeded }).fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -105,6 +105,48 @@ impl Enforcement {
             Self::Exact => "exact",
             Self::Approximate => "approximate",
             Self::NoLease => "no-lease",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Moment;
+    use crate::document::testing::policy_with_budgets;
+
+    fn meter(keys: &str) -> Meter {
+        Meter::new(policy_with_budgets(&format!("a = {{ {keys} }}")).tenants[0].budgets[0].limit)
+    }
+
+    #[test]
+    fn bucket_begins_with_its_burst_unless_the_budget_is_strict() {
+        let tokens = |keys| {
+            let meter = meter(keys);
+            std::iter::from_fn(|| meter.bucket.take(Moment::default()).ok()).count()
+        };
+        assert_eq!(tokens("rate = '7/s'"), 7, "the default burst is the requests of one second");
+        assert_eq!(tokens("rate = '10/m'"), 1);
+        assert_eq!(tokens("rate = '10/m', burst = 5"), 5);
+        assert_eq!(tokens("rate = '10/m', burst = 5, strict = true"), 0);
+    }
+
+    #[test]
+    fn published_reading_is_read_back_with_every_enforcement() {
+        let meter = meter("rate = '7/s'");
+        assert_eq!(meter.reading(), Reading::default());
+        for enforcement in Enforcement::ALL {
+            let reading = Reading { enforcement, share: 0.25, demand: 1e8, usage: 0.001 };
+            meter.publish(reading);
+            assert_eq!(meter.reading(), reading);
+        }
+    }
+
+    #[test]
+    fn every_enforcement_is_documented_by_its_label() {
+        let page = include_str!("../../../../docs/budgets.md");
+        for label in Enforcement::ALL.map(Enforcement::label) {
+            assert!(page.contains(&format!("\n| `{label}` | ")), "{label}");
         }
     }
 }

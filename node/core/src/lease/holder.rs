@@ -250,3 +250,6 @@ const ASK_INTERVAL: Duration = Duration::from_millis(250);
 const ASK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// Up to this number, all budgets are listed in every ask, which costs no further packet.
 const FEW_BUDGETS: usize = 24;
+
+#[cfg(test)]
+mod tests;

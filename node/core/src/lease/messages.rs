@@ -142,3 +142,60 @@ impl Answer {
         codec::decode(bytes)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lease::testing::{ask, node};
+
+    // The expected bytes are CBOR (RFC 8949): a structure is the array of its fields, and a variant the array of its
+    // number and of the array of its fields.
+
+    #[test]
+    fn ask_keeps_its_wire_form() {
+        let held = Portion { share: 4, burst: 5 };
+        let demand = Some(Demand { current: 6, average: 7 });
+        let budgets = vec![Listing { key: "a/b".parse().unwrap(), burst: 9, held, demand }];
+        let ask = Ask { reign: Some(ReignId { term: 3, voter: 8 }), budgets, ..ask(2, held) };
+        let sent = b"\x85\x82\x01\x02\x82\x03\x08\xf5\xf4\x81\x84\x63a/b\x09\x82\x04\x05\x82\x06\x07";
+        assert_eq!(ask.encode(), sent);
+        assert_eq!(Ask::decode(sent), Ok(ask));
+    }
+
+    #[test]
+    fn answers_keep_their_wire_form_and_the_number_of_their_ask() {
+        let ask = ask(2, Portion::NONE);
+        let grants = vec![Grant { portion: Portion { share: 4, burst: 5 }, is_partial: true }];
+        let leases = Leases { grants, outdated: vec!["a/b".parse().unwrap()], clock: 9 };
+        let answers: [(Answer, &[u8]); 4] = [
+            (ask.answer(AskOutcome::Leases(leases)), b"\x00\x81\x83\x81\x82\x82\x04\x05\xf5\x81\x63a/b\x09"),
+            (ask.answer(AskOutcome::OtherReign(ReignId { term: 3, voter: 8 })), b"\x01\x81\x82\x03\x08"),
+            (ask.redirect(Some(&node("eu-1"))), b"\x02\x81\x64eu-1"),
+            (ask.answer(AskOutcome::Superseded), b"\x03\x80"),
+        ];
+        for (answer, outcome) in answers {
+            let sent = [b"\x82\x82\x01\x02\x82", outcome].concat();
+            assert_eq!(answer.encode(), sent, "{answer:?}");
+            assert_eq!(Answer::decode(&sent), Ok(answer));
+        }
+    }
+
+    #[test]
+    fn largest_answer_fits_the_limit() {
+        let grant = Grant { portion: Portion { share: u32::MAX, burst: u32::MAX }, is_partial: true };
+        let key: BudgetKey = "k".repeat(BudgetKey::BYTES_MAX).parse().unwrap();
+        let leases = Leases {
+            grants: vec![grant; Ask::BUDGETS_MAX],
+            outdated: vec![key; Ask::BUDGETS_MAX],
+            clock: u64::MAX,
+        };
+        assert!(
+            ask(u64::MAX, Portion::NONE).answer(AskOutcome::Leases(leases)).encode().len() <= Ask::BYTES_MAX
+        );
+    }
+
+    #[test]
+    fn first_ask_after_a_restart_is_newer_than_all_earlier_ones() {
+        assert!(AskNumber { generation: 2, sequence: 1 } > AskNumber { generation: 1, sequence: u64::MAX });
+    }
+}

@@ -69,3 +69,58 @@ impl Portion {
         Self { share: operation(self.share, other.share), burst: operation(self.burst, other.burst) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn portion(share: u32, burst: u32) -> Portion {
+        Portion { share, burst }
+    }
+
+    #[test]
+    fn equal_portion_has_room_for_one_token_even_if_the_burst_is_smaller_than_the_fleet() {
+        assert_eq!(Portion::equal(60, 6), portion(166_666, 10));
+        assert_eq!(Portion::equal(5, 6), portion(166_666, 1));
+    }
+
+    #[test]
+    fn node_that_counts_no_nodes_gets_the_whole_budget() {
+        assert_eq!(Portion::equal(60, 0), portion(WHOLE, 60));
+    }
+
+    #[test]
+    fn portion_needs_both_rate_and_burst_to_be_usable() {
+        assert_eq!(
+            [portion(1, 1), portion(WHOLE, 0), portion(0, 9)].map(Portion::is_usable),
+            [true, false, false]
+        );
+    }
+
+    #[test]
+    fn share_and_burst_are_combined_separately() {
+        let (fast, deep) = (portion(900, 2), portion(100, 8));
+        assert_eq!(fast.min(deep), portion(100, 2));
+        assert_eq!(fast.max(deep), portion(900, 8));
+        assert_eq!(fast.saturating_sub(deep), portion(800, 0));
+    }
+
+    #[test]
+    fn portion_is_short_if_it_lacks_more_than_a_tenth_of_either_part() {
+        let is_short = |share, burst| portion(share, burst).is_short_of(portion(1_000, 100));
+        assert!(!is_short(900, 90) && !is_short(2_000, 200));
+        assert!(is_short(899, 200) && is_short(2_000, 89));
+        assert!(!Portion::NONE.is_short_of(Portion::NONE));
+    }
+
+    proptest! {
+        #[test]
+        fn equal_portions_fit_into_the_budget(burst in 1..=100_000_000u32, nodes in 1..5_000u32) {
+            let equal = Portion::equal(burst, nodes);
+            prop_assert!(equal.is_usable());
+            prop_assert!(equal.share * nodes <= WHOLE && equal.burst * nodes <= burst.max(nodes));
+        }
+    }
+}

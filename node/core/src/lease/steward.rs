@@ -117,3 +117,94 @@ fn reign_of(replica: &Replica) -> Option<ReignId> {
     let has_begun = !enforced(Rule::ReignBeginsWithCommit) || replica.committed().term == replica.term();
     (replica.role().is_leader() && has_begun).then(|| ReignId { term: replica.term(), voter: replica.id().0 })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Entry;
+    use crate::lease::portion::Portion;
+    use crate::lease::testing::{ask, at, committed, follower, leader, node};
+
+    /// A steward whose replies are numbers, with the only voter of a history.
+    struct Leader {
+        steward: Steward<u8>,
+        replica: Replica,
+    }
+
+    impl Leader {
+        fn new(holders: &[NodeName]) -> Self {
+            let mut leader = Self { steward: Steward::default(), replica: leader() };
+            assert_eq!(leader.steward.poll(&mut leader.replica, holders, at(0)), []);
+            assert!(leader.steward.is_reigning());
+            leader
+        }
+
+        /// Passes an ask of the node `a` that names this reign. Its reply is its sequence number.
+        fn ask(&mut self, sequence: u8) {
+            let ask = Ask { reign: reign_of(&self.replica), ..ask(sequence.into(), Portion::NONE) };
+            self.steward.handle_ask(node("a"), &ask, sequence, &mut self.replica, at(100));
+        }
+
+        fn replies(&mut self, millis: u64) -> Vec<u8> {
+            self.replica.tick(at(millis));
+            self.steward
+                .poll(&mut self.replica, &[], at(millis))
+                .into_iter()
+                .map(|(reply, _)| reply)
+                .collect()
+        }
+    }
+
+    #[test]
+    fn node_that_does_not_lead_redirects_asks() {
+        let (mut steward, mut replica, ask) = (Steward::default(), follower(), ask(1, Portion::NONE));
+        steward.handle_ask(node("a"), &ask, 7, &mut replica, at(0));
+        assert_eq!(steward.poll(&mut replica, &[], at(0)), [(7, ask.redirect(None))]);
+        assert!(!steward.is_reigning());
+    }
+
+    #[test]
+    fn ask_for_another_reign_learns_this_one_and_makes_no_holder() {
+        let Leader { mut steward, mut replica } = Leader::new(&[]);
+        let this = ReignId { term: replica.term(), voter: 1 };
+        // The same term can occur again after a recovery.
+        for reign in [None, Some(ReignId { term: this.term + 1, ..this }), Some(ReignId { voter: 2, ..this })]
+        {
+            let ask = Ask { reign, ..ask(1, Portion::NONE) };
+            steward.handle_ask(node("a"), &ask, 7, &mut replica, at(0));
+            assert_eq!(
+                steward.poll(&mut replica, &[], at(0)),
+                [(7, ask.answer(AskOutcome::OtherReign(this)))]
+            );
+        }
+        assert_eq!(committed(&mut replica), []);
+    }
+
+    #[test]
+    fn new_holder_is_answered_once_after_the_log_lists_it() {
+        let mut leader = Leader::new(&[]);
+        leader.ask(1);
+        assert!(leader.replies(200).is_empty());
+        assert_eq!(committed(&mut leader.replica), [Entry::Holders(vec![node("a")])]);
+        assert_eq!(leader.replies(300), [1]);
+        assert!(leader.replies(400).is_empty());
+    }
+
+    #[test]
+    fn only_the_newest_ask_of_a_node_is_answered() {
+        let mut leader = Leader::new(&[node("a")]);
+        for sequence in [1, 3, 2] {
+            leader.ask(sequence);
+        }
+        assert_eq!(leader.replies(200), [3]);
+    }
+
+    #[test]
+    fn pending_answers_end_with_the_reign() {
+        let mut leader = Leader::new(&[node("a")]);
+        leader.ask(1);
+        assert_eq!(leader.steward.poll(&mut follower(), &[node("a")], at(150)), []);
+        assert!(!leader.steward.is_reigning());
+        assert!(leader.replies(200).is_empty());
+    }
+}

@@ -225,3 +225,6 @@ impl Account {
 
 /// A lease is renewed this long before it ends, which is enough to replace a failed steward.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests;

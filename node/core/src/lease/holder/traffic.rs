@@ -87,3 +87,106 @@ const MEMORY_SECONDS_MIN: f64 = 1.0;
 const MEMORIES_ACTIVE: f64 = 10.0;
 /// A few requests of a slow budget are a high rate for a moment. That must not empty the buckets of other nodes.
 const PEAK_FACTOR_MAX: f64 = 8.0;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::budget::Budgets;
+    use crate::lease::testing::{at, budgets};
+    use crate::policy::BudgetLimit;
+
+    /// One budget that is sampled every 100 ms.
+    struct Sampled {
+        budgets: Budgets,
+        quota: Quota,
+        traffic: Traffic,
+        millis: u64,
+    }
+
+    impl Sampled {
+        fn new(keys: &str) -> Self {
+            let budgets = budgets(&format!("all = {{ {keys} }}"));
+            let BudgetLimit::Fleet { quota, .. } = budgets.all()[0].budget.limit else {
+                panic!("not fleet-wide")
+            };
+            Self { budgets, quota, traffic: Traffic::new(at(0)), millis: 0 }
+        }
+
+        /// Takes `samples`, each after these numbers of admitted and rejected requests. Returns the last result.
+        fn run(&mut self, samples: u64, admitted: u64, exceeded: u64) -> bool {
+            let (meter, mut is_active) = (&self.budgets.all()[0].meter, false);
+            for _ in 0..samples {
+                (0..admitted + exceeded).for_each(|request| meter.count(request < admitted));
+                self.millis += 100;
+                is_active = self.traffic.sample(meter, Some(self.quota), at(self.millis));
+            }
+            is_active
+        }
+
+        fn demand(&self) -> Option<Demand> {
+            self.traffic.demand(self.quota)
+        }
+    }
+
+    #[test]
+    fn budget_without_requests_is_idle() {
+        let mut budget = Sampled::new("rate = '100/s'");
+        assert!(!budget.run(3, 0, 0));
+        assert_eq!(budget.demand(), None);
+    }
+
+    #[test]
+    fn demand_is_the_share_of_the_rate_that_all_requests_would_use() {
+        let mut budget = Sampled::new("rate = '100/s'");
+        budget.run(200, 1, 2);
+        let Demand { current, average } = budget.demand().unwrap();
+        assert!(
+            current.abs_diff(300_000) < 1_000 && average.abs_diff(300_000) < 1_000,
+            "{current}, {average}"
+        );
+        let [requested, admitted] = budget.traffic.averages();
+        assert!((requested - 30.0).abs() < 0.1 && (admitted - 10.0).abs() < 0.1, "{requested}, {admitted}");
+    }
+
+    #[test]
+    fn flood_demands_no_more_than_the_whole_rate() {
+        let mut budget = Sampled::new("rate = '10/s'");
+        budget.run(20, 1, 500);
+        assert_eq!(budget.demand(), Some(Demand { current: WHOLE, average: WHOLE }));
+    }
+
+    #[test]
+    fn budget_becomes_idle_after_twenty_refills_of_its_burst_and_at_least_ten_seconds() {
+        for (keys, seconds) in
+            [("rate = '100/s', burst = 1", 10), ("rate = '100/s'", 20), ("rate = '1/s', burst = 3", 60)]
+        {
+            let mut budget = Sampled::new(keys);
+            budget.run(1, 1, 0);
+            budget.run(seconds * 10 - 1, 0, 0);
+            assert!(budget.demand().is_some(), "{keys}");
+            assert!(budget.run(1, 0, 0), "the sample in which it becomes idle is reported");
+            assert_eq!(budget.demand(), None, "{keys}");
+            assert!(budget.traffic.averages().iter().all(|average| *average <= 0.0));
+            assert!(!budget.run(1, 0, 0));
+        }
+    }
+
+    #[test]
+    fn average_demand_outlasts_a_pause_in_which_the_current_one_ends() {
+        let mut budget = Sampled::new("rate = '100/s', burst = 500");
+        budget.run(600, 5, 0);
+        budget.run(20, 0, 0);
+        let Demand { current, average } = budget.demand().unwrap();
+        assert!(current < 50_000 && average > 400_000, "{current}, {average}");
+    }
+
+    #[test]
+    fn two_samples_at_the_same_time_give_a_finite_rate() {
+        let mut budget = Sampled::new("rate = '100/s'");
+        let meter = &budget.budgets.all()[0].meter;
+        meter.count(true);
+        assert!(budget.traffic.sample(meter, Some(budget.quota), at(0)));
+        assert!(budget.traffic.averages().iter().all(|average| average.is_finite()));
+        assert!(budget.demand().unwrap().current < WHOLE);
+    }
+}

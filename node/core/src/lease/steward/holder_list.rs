@@ -44,3 +44,48 @@ impl HolderList {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lease::testing::{at, committed, follower, leader, node};
+
+    #[test]
+    fn unchanged_holders_add_no_entry() {
+        let mut replica = leader();
+        let mut list = HolderList::new(&[node("b"), node("a")]);
+        list.update([node("a"), node("b")].iter(), &mut replica, at(0));
+        assert_eq!(committed(&mut replica), []);
+    }
+
+    #[test]
+    fn node_counts_only_while_both_the_log_and_the_proposed_entry_list_it() {
+        let mut replica = leader();
+        let (all, wanted) = (["leaving", "new", "staying"].map(node), ["new", "staying"].map(node));
+        let mut list = HolderList::new(&["leaving", "staying"].map(node));
+        list.update(wanted.iter(), &mut replica, at(0));
+        assert_eq!(all.each_ref().map(|node| list.contains(node)), [false, false, true]);
+        assert_eq!(committed(&mut replica), [Entry::Holders(wanted.to_vec())]);
+        list.update(wanted.iter(), &mut replica, at(1));
+        assert_eq!(all.each_ref().map(|node| list.contains(node)), [false, true, true]);
+    }
+
+    #[test]
+    fn no_entry_is_proposed_while_another_is_in_flight() {
+        let mut replica = leader();
+        let in_flight = Some((replica.committed().index + 1, [node("a")].into()));
+        let mut list = HolderList { committed: BTreeSet::new(), proposed: in_flight };
+        list.update([node("a"), node("b")].iter(), &mut replica, at(0));
+        assert_eq!(committed(&mut replica), []);
+        assert!(!list.contains(&node("a")));
+    }
+
+    #[test]
+    fn refused_proposal_changes_nothing() {
+        let (mut replica, mut list) = (follower(), HolderList::new(&[node("a")]));
+        for millis in 0..2 {
+            list.update([node("b")].iter(), &mut replica, at(millis));
+            assert!(list.contains(&node("a")) && !list.contains(&node("b")));
+        }
+    }
+}

@@ -143,3 +143,6 @@ impl Row {
 
 /// Once this many budgets have leases, asks for further ones are dropped.
 const BUDGETS_MAX: usize = 100_000;
+
+#[cfg(test)]
+mod tests;

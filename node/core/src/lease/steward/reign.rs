@@ -109,3 +109,88 @@ impl Reign {
 }
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lease::portion::Portion;
+    use crate::lease::testing::{ALL, HALF, ask, at, node};
+
+    fn granted(reign: &mut Reign, name: &str, ask: &Ask, millis: u64) -> Portion {
+        match reign.decide(&node(name), ask, at(millis)) {
+            Some(AskOutcome::Leases(leases)) => leases.grants[0].portion,
+            other => panic!("no leases: {other:?}"),
+        }
+    }
+
+    fn holders(reign: &Reign) -> Vec<String> {
+        reign.holders().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn reign_without_earlier_holders_has_no_freeze() {
+        assert_eq!(granted(&mut Reign::begin(&[], at(0)), "a", &ask(1, Portion::NONE), 0), ALL);
+    }
+
+    #[test]
+    fn freeze_ends_when_the_leases_of_a_silent_holder_have_ended() {
+        let mut reign = Reign::begin(&[node("silent")], at(1_000));
+        assert_eq!(granted(&mut reign, "a", &ask(1, HALF), 6_010), HALF);
+        assert_eq!(granted(&mut reign, "a", &ask(2, HALF), 6_011), ALL);
+    }
+
+    #[test]
+    fn freeze_ends_early_when_all_holders_have_reported_everything() {
+        let mut reign = Reign::begin(&[node("a"), node("b")], at(0));
+        let of_b = |sequence, is_whole| Ask { is_whole, budgets: Vec::new(), ..ask(sequence, Portion::NONE) };
+        reign.decide(&node("b"), &of_b(1, false), at(1));
+        assert_eq!(granted(&mut reign, "a", &ask(1, HALF), 2), HALF);
+        reign.decide(&node("b"), &of_b(2, true), at(3));
+        assert_eq!(granted(&mut reign, "a", &ask(2, HALF), 4), ALL);
+    }
+
+    #[test]
+    fn repeated_and_late_asks_get_no_answer() {
+        let mut reign = Reign::begin(&[], at(0));
+        granted(&mut reign, "a", &ask(5, Portion::NONE), 0);
+        for sequence in [5, 4] {
+            assert_eq!(reign.decide(&node("a"), &ask(sequence, Portion::NONE), at(1)), None);
+        }
+        assert!(
+            reign.decide(&node("b"), &ask(1, Portion::NONE), at(1)).is_some(),
+            "each node has its own numbers"
+        );
+    }
+
+    #[test]
+    fn superseded_process_is_told_so_and_cannot_return_the_leases_of_its_successor() {
+        let mut reign = Reign::begin(&[], at(0));
+        let restarted = Ask { number: AskNumber { generation: 2, sequence: 1 }, ..ask(1, Portion::NONE) };
+        assert_eq!(granted(&mut reign, "a", &restarted, 0), ALL);
+        let leaving = Ask { is_leaving: true, ..ask(900, Portion::NONE) };
+        assert_eq!(reign.decide(&node("a"), &leaving, at(1)), Some(AskOutcome::Superseded));
+        assert_eq!(granted(&mut reign, "b", &ask(1, Portion::NONE), 2), Portion::NONE);
+    }
+
+    #[test]
+    fn answer_has_the_clock_of_the_steward_and_the_outdated_budgets_of_its_holder() {
+        let mut reign = Reign::begin(&[], at(0));
+        granted(&mut reign, "a", &ask(1, Portion::NONE), 0);
+        granted(&mut reign, "b", &ask(1, Portion::NONE), 1);
+        let empty = Ask { budgets: Vec::new(), ..ask(2, ALL) };
+        let expected = Leases { grants: Vec::new(), outdated: vec!["a/all".parse().unwrap()], clock: 7_000 };
+        assert_eq!(reign.decide(&node("a"), &empty, at(7)), Some(AskOutcome::Leases(expected)));
+    }
+
+    #[test]
+    fn holders_are_forgotten_only_after_their_leases_have_ended() {
+        let mut reign = Reign::begin(&[node("silent"), node("active")], at(0));
+        granted(&mut reign, "active", &ask(1, HALF), 2_000);
+        reign.expire(at(5_010));
+        assert_eq!(holders(&reign), ["active", "silent"]);
+        reign.expire(at(7_010));
+        assert_eq!(holders(&reign), ["active"]);
+        reign.expire(at(9_000));
+        assert!(holders(&reign).is_empty());
+    }
+}
