@@ -203,3 +203,72 @@ const CHUNK_LINE_BYTES_MAX: usize = HEAD_BYTES_MAX / 16;
 const CHUNK_SIZE_DIGITS_MAX: usize = 15;
 /// The maximum number of trailers.
 const TRAILERS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn first_part(text: &str) -> Result<Option<BodyPart>, MessageError> {
+        BodyDecoder::new(Framing::Chunked).next(&mut BytesMut::from(text))
+    }
+
+    #[test]
+    fn remaining_length_is_known_only_if_it_was_declared() {
+        let mut decoder = BodyDecoder::new(Framing::Length(5));
+        decoder.next(&mut BytesMut::from("ab")).unwrap();
+        assert_eq!(decoder.remaining(), Some(3));
+        let mut input = BytesMut::from("cdeGET");
+        assert_eq!(decoder.next(&mut input), Ok(Some(BodyPart::Data(Bytes::from("cde")))));
+        assert_eq!(
+            (decoder.remaining(), decoder.next(&mut input), &input[..]),
+            (Some(0), Ok(None), &b"GET"[..])
+        );
+        for framing in [Framing::Chunked, Framing::UntilClose] {
+            assert_eq!(BodyDecoder::new(framing).remaining(), None);
+        }
+    }
+
+    #[test]
+    fn data_before_an_invalid_chunk_is_returned_and_the_error_is_repeated() {
+        let (mut decoder, mut input) =
+            (BodyDecoder::new(Framing::Chunked), BytesMut::from("2\r\nok\r\nx\r\n"));
+        assert_eq!(decoder.next(&mut input), Ok(Some(BodyPart::Data(Bytes::from("ok")))));
+        for _ in 0..2 {
+            assert_eq!(decoder.next(&mut input), Err(MessageError::Syntax));
+        }
+        assert!(!decoder.finish());
+    }
+
+    #[test]
+    fn line_with_the_size_of_a_chunk_may_have_4_kib() {
+        let with_line = |bytes: usize| first_part(&format!("1;{}\r\na", "x".repeat(bytes - 4)));
+        assert_eq!(with_line(4_096), Ok(Some(BodyPart::Data(Bytes::from("a")))));
+        assert_eq!(with_line(4_097), Err(MessageError::TooLarge));
+    }
+
+    #[test]
+    fn body_may_have_64_trailers() {
+        let with_trailers = |count| first_part(&format!("0\r\n{}\r\n", "a: b\r\n".repeat(count)));
+        assert!(matches!(with_trailers(64), Ok(Some(BodyPart::Trailers(trailers))) if trailers.len() == 64));
+        assert!(with_trailers(65).is_err());
+    }
+
+    #[test]
+    fn size_of_a_chunk_is_written_in_hexadecimal_without_leading_zeros() {
+        for length in (1..32).flat_map(|bits| [(1_usize << bits) - 1, 1 << bits]) {
+            let mut output = BytesMut::new();
+            write_chunk_size(&mut output, length);
+            assert_eq!(output, format!("{length:x}\r\n"));
+            assert_eq!(read_chunk_size(&mut output), Ok(Some(length as u64)));
+        }
+    }
+
+    #[test]
+    fn copied_and_shared_data_leave_the_same_rest() {
+        for length in [COPIED_BYTES_MAX, COPIED_BYTES_MAX + 1] {
+            let mut input = BytesMut::from(format!("{}rest", "a".repeat(length)).as_str());
+            assert_eq!(take(&mut input, length), "a".repeat(length));
+            assert_eq!(input, "rest");
+        }
+    }
+}

@@ -116,3 +116,62 @@ fn decimal(digits: &[u8]) -> Option<u64> {
 
 /// Recipients with signed numbers would read longer bodies as negative.
 const LENGTH_MAX: u64 = i64::MAX as u64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lengths(lines: &[&str]) -> Headers {
+        lines.iter().map(|line| ("content-length", *line)).collect()
+    }
+
+    #[test]
+    fn length_has_only_digits_and_fits_into_a_signed_number() {
+        assert_eq!(decimal(b"9223372036854775807"), Some(i64::MAX.unsigned_abs()));
+        assert_eq!(decimal(b"000000000000000000000007"), Some(7));
+        for text in ["9223372036854775808", "18446744073709551617", "", "-0", "0x1", "1 0", "1.0", "1e3", "٣"]
+        {
+            assert_eq!(decimal(text.as_bytes()), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn repeated_lengths_are_compared_as_numbers() {
+        assert_eq!(content_length(&lengths(&["7, 07", "007"])), Ok(Some(7)));
+        let mut request = lengths(&["07", "7"]);
+        assert_eq!(single_content_length(&mut request), Ok(Some(7)));
+        assert_eq!(request, lengths(&["7"]));
+    }
+
+    #[test]
+    fn invalid_value_beside_a_valid_length_is_not_ignored() {
+        for lines in [&["7,"][..], &[",7"], &["7", ""], &["7", "x"]] {
+            assert!(content_length(&lengths(lines)).is_err(), "{lines:?}");
+            assert!(single_content_length(&mut lengths(lines)).is_err(), "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn close_outweighs_keep_alive_in_any_line() {
+        for lines in [&["keep-alive, close"][..], &["keep-alive", "close"], &["CLOSE", "keep-alive"]] {
+            let headers: Headers = lines.iter().map(|line| ("connection", *line)).collect();
+            assert!(
+                !is_persistent(Version::HTTP_11, &headers) && !is_persistent(Version::HTTP_10, &headers),
+                "{lines:?}"
+            );
+        }
+        assert!(is_persistent(Version::HTTP_11, &Headers::from_iter([("connection", "closed, x-close")])));
+    }
+
+    #[test]
+    fn correct_length_keeps_its_place_and_a_repeated_one_is_written_once() {
+        let written = |mut headers: Headers| {
+            headers.append("a", "b");
+            let mut output = BytesMut::new();
+            write_fields(&mut output, &headers, Some(Framing::Length(7)), false);
+            output
+        };
+        assert_eq!(written(lengths(&["7"])), "content-length: 7\r\na: b\r\n\r\n");
+        assert_eq!(written(lengths(&["7", "7"])), "a: b\r\ncontent-length: 7\r\n\r\n");
+    }
+}

@@ -124,3 +124,68 @@ pub(super) fn parsed_length(parsed: httparse::Result<usize>) -> Result<Option<us
 fn empty_lines(input: &[u8]) -> usize {
     input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    const HEAD: &[u8] = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n";
+
+    /// Returns the length of a head that ends with an empty line.
+    fn length(input: &[u8]) -> Option<((), usize)> {
+        memchr::memmem::find(input, b"\r\n\r\n").map(|at| ((), at + 4))
+    }
+
+    #[test]
+    fn limit_is_exact_for_every_way_of_reading() {
+        for (bytes_max, expected) in [(HEAD.len(), Ok(true)), (HEAD.len() - 1, Err(MessageError::TooLarge))] {
+            let reader = || HeadReader::new(bytes_max);
+            assert_eq!(reader().next(&mut HEAD.into()).map(|head| head.is_some()), expected);
+            assert_eq!(
+                reader().read(&mut HEAD.into(), |input| Ok(length(input))).map(|head| head.is_some()),
+                expected
+            );
+            assert_eq!(
+                reader().read_first(HEAD, |input| Ok(length(input))).map(|head| head.is_some()),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn empty_lines_before_a_head_are_consumed_and_do_not_count_towards_the_limit() {
+        let input = [b"\r\n\n", HEAD, b"body"].concat();
+        let mut reader = HeadReader::new(HEAD.len());
+        assert_eq!(reader.read_first(&input, |input| Ok(length(input))), Ok(Some(((), 3 + HEAD.len()))));
+        let mut input = BytesMut::from(&input[..]);
+        assert_eq!(reader.read(&mut input, |input| Ok(length(input))), Ok(Some(())));
+        assert_eq!(input, "body");
+    }
+
+    #[test]
+    fn head_that_arrives_byte_by_byte_is_parsed_only_twice() {
+        let (mut reader, mut input, calls) = (HeadReader::default(), BytesMut::new(), Cell::new(0));
+        for (at, byte) in HEAD.iter().enumerate() {
+            input.extend_from_slice(&[*byte]);
+            let head = reader.read(&mut input, |input| {
+                calls.set(calls.get() + 1);
+                Ok(length(input))
+            });
+            assert_eq!(head, Ok((at + 1 == HEAD.len()).then_some(())));
+        }
+        assert_eq!(calls.get(), 2);
+    }
+
+    #[test]
+    fn pipelined_heads_are_read_one_after_another() {
+        let (mut reader, mut input) = (HeadReader::new(HEAD.len()), BytesMut::from(&HEAD[..20]));
+        assert_eq!(reader.next(&mut input), Ok(None));
+        input.extend_from_slice(&[&HEAD[20..], b"GET /\r\n\r\n", HEAD].concat());
+        for expected in [HEAD, b"GET /\r\n\r\n", HEAD] {
+            assert_eq!(reader.next(&mut input), Ok(Some(Bytes::from_static(expected))));
+        }
+        assert_eq!(reader.next(&mut input), Ok(None));
+    }
+}

@@ -165,3 +165,84 @@ const LINE_REST: &[u8] = b" HTTP/1.1\r\n";
 pub(super) const HEAD_BYTES_EXPECTED: usize = 1024;
 /// The number of headers up to which reading a request allocates no memory for them.
 const HEADERS_EXPECTED: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> RequestHead {
+        read_request(text.as_bytes(), 100).unwrap().unwrap().0
+    }
+
+    #[test]
+    fn all_four_forms_of_a_target_are_read() {
+        // The examples of RFC 9112, section 3.2.
+        for (line, authority, path) in [
+            ("GET /where?q=now", None, Some("/where?q=now")),
+            (
+                "GET http://www.example.org/pub/WWW/TheProject.html",
+                Some("www.example.org"),
+                Some("/pub/WWW/TheProject.html"),
+            ),
+            ("CONNECT www.example.com:80", Some("www.example.com:80"), None),
+            ("OPTIONS *", None, Some("*")),
+        ] {
+            let target = read(&format!("{line} HTTP/1.1\r\n\r\n")).target;
+            assert_eq!(target.authority.as_ref().map(uri::Authority::as_str), authority);
+            assert_eq!(target.path_and_query.as_ref().map(PathAndQuery::as_str), path);
+        }
+    }
+
+    #[test]
+    fn limit_of_headers_is_exact_in_the_usual_and_in_other_forms() {
+        for line in ["a: b\r\n", "a:b\n"] {
+            for headers_max in [1, HEADERS_EXPECTED, HEADERS_EXPECTED + 1, 200] {
+                let count = |lines| {
+                    let text = format!("GET / HTTP/1.1\r\n{}\r\n", line.repeat(lines));
+                    read_request(text.as_bytes(), headers_max).map(|head| head.unwrap().0.headers.len())
+                };
+                assert_eq!(count(headers_max), Ok(headers_max));
+                assert_eq!(count(headers_max + 1), Err(MessageError::TooLarge));
+            }
+        }
+    }
+
+    #[test]
+    fn head_is_incomplete_until_its_empty_line_and_ends_there() {
+        for head in ["PUT /a HTTP/1.1\r\ncontent-length: 4\r\n\r\n", "PUT /a HTTP/1.0\nContent-Length:4\n\n"]
+        {
+            let text = format!("{head}body");
+            let length = |received: usize| {
+                read_request(&text.as_bytes()[..received], 100).unwrap().map(|(_, length)| length)
+            };
+            assert!((0..head.len()).all(|received| length(received).is_none()), "{head:?}");
+            assert_eq!([head.len(), text.len()].map(length), [Some(head.len()); 2]);
+        }
+    }
+
+    #[test]
+    fn client_of_http_1_0_must_ask_to_keep_its_connection() {
+        let keeps = |rest: &str| read(&format!("GET / HTTP/{rest}\r\n\r\n")).keep_alive;
+        assert_eq!(["1.0", "1.0\r\nconnection: keep-alive"].map(keeps), [false, true]);
+        assert_eq!(["1.1", "1.1\r\nconnection: close"].map(keeps), [true, false]);
+    }
+
+    #[test]
+    fn written_head_is_read_again_with_the_options_of_its_connection() {
+        let (mut output, method) = (BytesMut::new(), Method::from_bytes(b"PURGE").unwrap());
+        let headers = Headers::from_iter([("host", "a.example"), ("upgrade", "websocket")]);
+        write_request_head(
+            &mut output,
+            RequestLine { method: &method, target: "/a%2f?b" },
+            &headers,
+            None,
+            "upgrade",
+        );
+        let (mut head, length) = read_request(&output, 100).unwrap().unwrap();
+        assert_eq!((head.method, head.framing, length), (method, Framing::Length(0), output.len()));
+        assert_eq!(head.target.path_and_query.unwrap(), "/a%2f?b");
+        assert_eq!(head.headers.get("connection"), Some(&b"upgrade"[..]));
+        head.headers.remove("connection");
+        assert_eq!(head.headers, headers);
+    }
+}

@@ -163,3 +163,51 @@ const LINE_START: &[u8] = b"HTTP/1.1 ";
 const CODE_BYTES: usize = 3;
 /// The number of headers up to which reading a response allocates no memory for them.
 const HEADERS_EXPECTED: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<Option<(ResponseHead, usize)>, MessageError> {
+        read_response(text.as_bytes(), false)
+    }
+
+    #[test]
+    fn status_has_three_digits_after_a_version_of_http_1() {
+        for line in [
+            "HTTP/1.1 20 OK",
+            "HTTP/1.1 2000 OK",
+            "HTTP/1.1 099 OK",
+            "HTTP/1.1 2x0 OK",
+            "HTTP/2 200 OK",
+            "ICY 200 OK",
+        ] {
+            assert_eq!(read(&format!("{line}\r\n\r\n")).unwrap_err(), MessageError::Syntax, "{line}");
+        }
+    }
+
+    #[test]
+    fn reason_phrase_may_be_empty_or_contain_tabs_and_other_than_ascii() {
+        for reason in ["", "Not\tFound", "Página não encontrada"] {
+            let text = format!("HTTP/1.1 404 {reason}\r\n\r\n");
+            let (head, length) = read(&text).unwrap().unwrap();
+            assert_eq!((head.status, length), (StatusCode::NOT_FOUND, text.len()), "{reason}");
+        }
+    }
+
+    #[test]
+    fn careless_head_is_incomplete_until_its_empty_line_and_has_the_same_limit() {
+        let text = "HTTP/1.1 200 OK\r\na : b\r\n c\r\n\r\n";
+        assert!((0..text.len()).all(|received| read(&text[..received]).unwrap().is_none()));
+        let with_lines =
+            |count| read(&format!("HTTP/1.1 200 OK\r\n{}\r\n", "a : b\r\n".repeat(count))).map(drop);
+        assert_eq!(with_lines(RESPONSE_HEADERS_MAX), Ok(()));
+        assert_eq!(with_lines(RESPONSE_HEADERS_MAX + 1), Err(MessageError::TooLarge));
+    }
+
+    #[test]
+    fn space_before_the_colon_hides_no_second_length() {
+        let text = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\ntransfer-encoding : chunked\r\n\r\n";
+        assert_eq!(read(text).unwrap_err(), MessageError::AmbiguousLength);
+    }
+}

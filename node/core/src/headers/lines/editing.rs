@@ -144,3 +144,89 @@ impl Headers {
 
 /// Between the elements of a list.
 const LIST_SEPARATOR: &[u8] = b", ";
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn header_is_removed_with_underscores_for_any_of_its_dashes() {
+        let names = ["x-user-id", "X_User_Id", "x_user-id", "x-user-ids", "x.user.id"];
+        for removed in ["x-user-id", "x_user_id"] {
+            let mut headers: Headers = names.iter().map(|name| (*name, "1")).collect();
+            headers.remove_in_any_spelling(removed);
+            assert_eq!(headers, Headers::from_iter([("x-user-ids", "1"), ("x.user.id", "1")]));
+        }
+    }
+
+    #[test]
+    fn spellings_that_differ_in_the_first_or_last_character_are_removed() {
+        for (present, removed) in [("_id", "-id"), ("id-", "id_")] {
+            let mut headers = Headers::from_iter([(present, "1")]);
+            headers.remove_in_any_spelling(removed);
+            assert!(headers.is_empty(), "{present}");
+        }
+    }
+
+    #[derive(Debug, Clone, Copy)]
+    enum Edit {
+        Append,
+        Insert,
+        AppendElement,
+        Remove,
+    }
+
+    /// The first two have the same length and ends, and therefore the same hash.
+    const NAMES: [&str; 4] = ["x-a-id", "x-b-id", "via", "host"];
+
+    /// Applies an edit to a plain list of lines.
+    fn edit_list(lines: &mut Vec<(&'static str, String)>, edit: Edit, name: &'static str, value: &str) {
+        let first = lines.iter().position(|(other, _)| *other == name).unwrap_or(lines.len());
+        let old = lines.iter().filter(|(other, _)| *other == name).map(|(_, value)| value.as_str());
+        let new = match edit {
+            Edit::Append => return lines.push((name, value.to_owned())),
+            Edit::Insert => Some(value.to_owned()),
+            Edit::AppendElement => Some(old.chain([value]).collect::<Vec<_>>().join(", ")),
+            Edit::Remove => None,
+        };
+        lines.retain(|(other, _)| *other != name);
+        if let Some(new) = new {
+            lines.insert(first, (name, new));
+        }
+    }
+
+    fn edit() -> impl Strategy<Value = (Edit, &'static str, String)> {
+        let edits = vec![Edit::Append, Edit::Insert, Edit::AppendElement, Edit::Remove];
+        (
+            prop::sample::select(edits),
+            prop::sample::select(NAMES.to_vec()),
+            (0..1_000u32).prop_map(|number| number.to_string()),
+        )
+    }
+
+    proptest! {
+        #[test]
+        fn edited_headers_equal_an_edited_list_of_lines(edits in prop::collection::vec(edit(), 0..24)) {
+            let (mut headers, mut lines) = (Headers::new(), Vec::new());
+            for (edit, name, value) in edits {
+                edit_list(&mut lines, edit, name, &value);
+                match edit {
+                    Edit::Append => headers.append(name, &value),
+                    Edit::Insert => headers.insert(name, &value),
+                    Edit::AppendElement => headers.append_element(name, value.as_bytes()),
+                    Edit::Remove => headers.remove(name),
+                }
+                let values = lines.iter().filter(|(other, _)| *other == name).map(|(_, value)| value.as_bytes());
+                let values: Vec<_> = values.collect();
+                prop_assert_eq!(headers.get(name), values.first().copied());
+                prop_assert_eq!(headers.get_only(name), values.first().copied().filter(|_| values.len() == 1));
+            }
+            let mut written = bytes::BytesMut::new();
+            headers.write(&mut written);
+            let expected: String = lines.iter().flat_map(|(name, value)| [name, ": ", value.as_str(), "\r\n"]).collect();
+            prop_assert_eq!(written, expected);
+        }
+    }
+}

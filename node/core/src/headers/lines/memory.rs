@@ -33,3 +33,27 @@ pub(super) fn give_back(mut text: Vec<u8>, mut lines: Vec<Line>) {
 
 /// The number of headers whose memory is kept.
 const SPARE_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::headers::Headers;
+
+    #[test]
+    fn reused_memory_contains_nothing_of_the_previous_message() {
+        SPARE.take();
+        drop(Headers::from_iter([("cookie", "secret")]));
+        let (text, lines) = take(0, 0);
+        assert!(text.capacity() > 0 && lines.capacity() > 0);
+        assert!(text.is_empty() && lines.is_empty());
+    }
+
+    #[test]
+    fn number_and_size_of_spare_buffers_are_limited() {
+        SPARE.take();
+        drop(Headers::from_iter([("cookie", "a".repeat(64 * 1024).as_str())]));
+        assert_eq!(SPARE.with_borrow(Vec::len), 0);
+        drop(vec![Headers::from_iter([("a", "b")]); 2 * SPARE_MAX]);
+        assert_eq!(SPARE.with_borrow(Vec::len), SPARE_MAX);
+    }
+}

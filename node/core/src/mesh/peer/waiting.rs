@@ -127,3 +127,47 @@ impl Waiting {
 const PROBES_MAX: usize = 64;
 /// Maximum extension of a timeout, however slow this node itself is.
 const EXTENSION_MAX: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> Moment {
+        Moment::from_millis(millis)
+    }
+
+    /// Returns a peer to which the probes 1 to `count` were sent, one every 100 ms from 100 ms on.
+    fn with_probes(count: u64) -> Waiting {
+        let mut waiting = Waiting::since(at(0));
+        (1..=count).for_each(|seq| waiting.probe_sent(seq, at(seq * 100)));
+        waiting
+    }
+
+    #[test]
+    fn answer_settles_earlier_probes_and_is_accepted_once() {
+        let mut waiting = with_probes(3);
+        assert_eq!(waiting.probe_answered(2), Some(at(200)));
+        assert_eq!([2, 1, 4].map(|seq| waiting.probe_answered(seq)), [None; 3]);
+        assert_eq!(waiting.oldest_unanswered_probe(), Some(at(300)));
+    }
+
+    #[test]
+    fn oldest_probes_are_forgotten_at_the_limit() {
+        let mut waiting = with_probes(PROBES_MAX as u64 + 1);
+        assert_eq!([1, 2].map(|seq| waiting.probe_answered(seq)), [None, Some(at(200))]);
+    }
+
+    #[test]
+    fn oldest_unanswered_request_counts_until_a_later_probe_is_answered() {
+        let long = Duration::from_secs(9);
+        let limits = Limits { silence: long, answer: long, request: Duration::from_millis(150) };
+        let mut waiting = with_probes(2);
+        for sent in [170, 130, 190] {
+            waiting.request_unanswered(at(sent));
+        }
+        waiting.probe_answered(1);
+        assert_eq!(waiting.deadline(limits), Some(at(280)));
+        waiting.probe_answered(2);
+        assert_eq!(waiting.deadline(limits), Some(at(9_000)));
+    }
+}
