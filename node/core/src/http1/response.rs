@@ -81,7 +81,11 @@ fn parse<'h>(
     } else {
         Headers::parsed(&input[..length], response.headers)
     };
-    finish((version, status), headers, is_head).map(|head| Some((head, length)))
+    let mut head = finish((version, status), headers, is_head)?;
+    // HTTP/1.0 has no transfer codings, so the sender may not have framed the body as declared (RFC 9112,
+    // section 6.1).
+    head.keep_alive &= version != Version::HTTP_10 || !head.headers.contains("transfer-encoding");
+    Ok(Some((head, length)))
 }
 
 /// Determines what the headers say about the response itself.
@@ -209,5 +213,16 @@ mod tests {
     fn space_before_the_colon_hides_no_second_length() {
         let text = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\ntransfer-encoding : chunked\r\n\r\n";
         assert_eq!(read(text).unwrap_err(), MessageError::AmbiguousLength);
+    }
+
+    #[test]
+    fn connection_is_closed_after_a_response_of_http_1_0_with_a_transfer_coding() {
+        let keeps = |version: &str| {
+            let text = format!(
+                "HTTP/{version} 200 OK\r\nconnection: keep-alive\r\ntransfer-encoding: chunked\r\n\r\n"
+            );
+            read(&text).unwrap().unwrap().0.keep_alive
+        };
+        assert_eq!(["1.0", "1.1"].map(keeps), [false, true]);
     }
 }
