@@ -7,7 +7,7 @@ use graticule_gossip_core::{MeshName, NodeName};
 use super::catalogue::{Catalogue, DocumentRecord};
 use super::document_path::DocumentPath;
 use super::signature::{Contents, SignedDocument};
-use super::signer_rights::{RejectedDocument, SignerRights};
+use super::signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
 use crate::policy::{Fleet, SignerKey};
 
 /// The documents that are in force on one node, all with valid signatures.
@@ -24,50 +24,48 @@ impl DocumentsInForce {
     pub fn of(
         catalogue: &Catalogue,
         node: &NodeName,
-        (mesh, root): (&MeshName, &[SignerKey]),
+        (mesh, keys): (&MeshName, &[SignerKey]),
         previous: &Self,
     ) -> Self {
+        let (root, fleet) = (RootSigners { mesh, keys }, DocumentPath::fleet());
+        let versions = |record| Versions::of(record, catalogue, node, previous);
         let mut selection = Self::default();
-        let fleet = catalogue.document(&DocumentPath::fleet());
-        let rights_with = |fleet: Option<&Fleet>| SignerRights::new(mesh.clone(), root, fleet);
-        let rights = rights_with(None);
-        selection.add(fleet.map(|fleet| selected(catalogue, fleet, node)).as_ref(), &rights, previous);
-        let rights = rights_with(selection.fleet().as_ref());
-        for record in catalogue.documents().filter(|record| record.path != DocumentPath::fleet()) {
-            selection.add(Some(&selected(catalogue, record, node)), &rights, previous);
+        if let Some(versions) = catalogue.document(&fleet).and_then(versions) {
+            selection.add(&versions, &root.rights(None));
+        }
+        let rights = root.rights(selection.fleet().as_ref());
+        for versions in catalogue.documents().filter(|record| record.path != fleet).filter_map(versions) {
+            selection.add(&versions, &rights);
         }
         selection
     }
 
-    fn add(&mut self, versions: Option<&Selected<'_>>, rights: &SignerRights, previous: &Self) {
-        let Some(Selected(Some(chosen), before)) = versions else { return };
-        let (chosen, before) = (*chosen, *before);
-        let last_good = previous.documents.get(&chosen.path);
-        let checked =
-            if last_good == Some(chosen) { rights.check_permission(chosen) } else { rights.check(chosen) };
-        let accepted = match checked {
-            Ok(()) => Some(chosen),
-            Err(problem) => {
-                // Without the last good version, the node has just started.
-                let accepted = last_good.or(before.filter(|before| rights.check(before).is_ok()));
-                // A removal makes no difference if there is nothing to remove.
-                if accepted.is_some() || chosen.contents.is_some() {
-                    self.rejected.push(RejectedDocument::new(chosen, &problem));
-                }
-                accepted
-            }
-        };
-        if let Some(accepted) = accepted.filter(|accepted| accepted.contents.is_some()) {
-            self.documents.insert(accepted.path.clone(), accepted.clone());
+    fn add(&mut self, versions: &Versions<'_>, rights: &SignerRights) {
+        let Err(problem) = versions.check(rights) else { return self.insert(versions.chosen) };
+        let substitute = versions.substitute(rights);
+        // A removal makes no difference if there is nothing to remove.
+        if substitute.is_some() || versions.chosen.contents.is_some() {
+            self.rejected.push(RejectedDocument::new(versions.chosen, &problem));
+        }
+        if let Some(substitute) = substitute {
+            self.insert(substitute);
+        }
+    }
+
+    /// Puts a document into force, unless it is a removal.
+    fn insert(&mut self, document: &SignedDocument) {
+        if document.contents.is_some() {
+            self.documents.insert(document.path.clone(), document.clone());
         }
     }
 
     /// Replaces a document by the version before it, or removes it if it is in force already or there is none.
     pub fn step_back(&mut self, path: &DocumentPath, catalogue: &Catalogue) {
         let removed = self.documents.remove(path);
-        let previous = catalogue.previous(path).filter(|previous| previous.contents.is_some());
-        if let Some(previous) = previous.filter(|previous| Some(*previous) != removed.as_ref()) {
-            self.documents.insert(path.clone(), previous.clone());
+        if let Some(previous) =
+            catalogue.previous(path).filter(|previous| Some(*previous) != removed.as_ref())
+        {
+            self.insert(previous);
         }
     }
 
@@ -92,24 +90,63 @@ impl DocumentsInForce {
     }
 }
 
-/// The version of a document that is in force on a node, and the one before it.
-struct Selected<'d>(Option<&'d SignedDocument>, Option<&'d SignedDocument>);
+/// The versions of one document that a node can use.
+struct Versions<'d> {
+    /// The version that the history puts into force on the node.
+    chosen: &'d SignedDocument,
+    /// The version that the node has used so far; `None` if it has just started.
+    last_good: Option<&'d SignedDocument>,
+    /// The version before the active one.
+    before: Option<&'d SignedDocument>,
+}
+
+impl<'d> Versions<'d> {
+    fn of(
+        record: &'d DocumentRecord,
+        catalogue: &Catalogue,
+        node: &NodeName,
+        used: &'d DocumentsInForce,
+    ) -> Option<Self> {
+        let chosen = version_on(node, record, catalogue)?;
+        Some(Self { chosen, last_good: used.documents.get(&chosen.path), before: record.previous.as_ref() })
+    }
+
+    /// Checks the chosen version. Its signature is not computed again if the node uses it already.
+    fn check(&self, rights: &SignerRights) -> Result<(), SignatureProblem> {
+        if self.last_good == Some(self.chosen) {
+            rights.check_permission(self.chosen)
+        } else {
+            rights.check(self.chosen)
+        }
+    }
+
+    /// Returns the version to use if the chosen one is not accepted.
+    fn substitute(&self, rights: &SignerRights) -> Option<&'d SignedDocument> {
+        self.last_good.or_else(|| self.before.filter(|before| rights.check(before).is_ok()))
+    }
+}
 
 /// Returns the version of a document that is in force on `node`.
-fn selected<'d>(catalogue: &Catalogue, record: &'d DocumentRecord, node: &NodeName) -> Selected<'d> {
+fn version_on<'d>(
+    node: &NodeName,
+    record: &'d DocumentRecord,
+    catalogue: &Catalogue,
+) -> Option<&'d SignedDocument> {
     let candidate = record.candidate.as_ref().filter(|candidate| {
         let change = catalogue.changes().find(|change| change.index == candidate.change);
         change.is_some_and(|change| change.state.nodes().contains(node))
     });
     let candidate = candidate.map(|candidate| &candidate.revision.document);
-    Selected(candidate.or(record.kept_on(node)).or(record.active.as_ref()), record.previous.as_ref())
+    candidate.or(record.kept_on(node)).or(record.active.as_ref())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::history::Entry;
-    use crate::history::testing::{Author, GERMANY, change, founded, mesh};
+    use crate::history::testing::{
+        Author, BOTH, GERMANY, append, change, fleet, founded, immediate, mesh, node, path, published, stage,
+    };
 
     #[test]
     fn document_with_a_refused_signature_keeps_the_version_before() {
@@ -130,5 +167,86 @@ mod tests {
             assert_eq!(versions(&after), [1, 1]);
             assert_eq!(after.rejected.iter().map(|rejected| rejected.version).collect::<Vec<_>>(), [2]);
         }
+    }
+
+    /// Selects the documents of a node that has just started, and whose root signer is the first author.
+    fn at_start(catalogue: &Catalogue, name: &str) -> DocumentsInForce {
+        let root = [Author::new(1).key()];
+        DocumentsInForce::of(catalogue, &node(name), (&mesh(), &root), &DocumentsInForce::default())
+    }
+
+    fn version(documents: &DocumentsInForce, id: &str) -> Option<u64> {
+        documents.documents.get(&path(id)).map(|document| document.version)
+    }
+
+    #[test]
+    fn new_signer_has_rights_only_on_nodes_that_use_the_new_fleet_document() {
+        let (root, alice) = (Author::new(1), Author::new(2));
+        let mut catalogue = founded(&root);
+        let listing = root.rewrite("fleet.toml", 2, |version| fleet(version, &alice.listed("")));
+        let by_alice = immediate(alice.revise("beta", 1, [BOTH, ""]));
+        append(&mut catalogue, [published(vec![listing]), stage(3, &["first"]), by_alice]);
+        let [first, other] = ["first", "other"].map(|name| at_start(&catalogue, name));
+        assert_eq!((version(&first, "beta"), first.rejected.len()), (Some(1), 0));
+        assert_eq!((version(&other, "beta"), other.rejected.len()), (None, 1));
+    }
+
+    #[test]
+    fn removal_with_a_refused_signature_removes_nothing() {
+        let (root, unknown) = (Author::new(1), Author::new(9));
+        let mut catalogue = founded(&root);
+        let removals = [unknown.revise("acme", 2, ["", ""]), unknown.revise("beta", 1, ["", ""])];
+        append(&mut catalogue, removals.map(immediate));
+        let documents = at_start(&catalogue, "first");
+        assert_eq!(version(&documents, "acme"), Some(1));
+        let reported: Vec<_> = documents.rejected.iter().map(|rejected| rejected.path.as_str()).collect();
+        assert_eq!(reported, ["tenants/acme.toml"], "beta has never existed");
+    }
+
+    #[test]
+    fn version_before_a_refused_one_needs_a_valid_signature_too() {
+        let (root, unknown) = (Author::new(1), Author::new(9));
+        let mut catalogue = founded(&root);
+        let running = at_start(&catalogue, "first");
+        append(
+            &mut catalogue,
+            [2, 4].map(|version| immediate(unknown.revise("acme", version, [BOTH, BOTH]))),
+        );
+        assert_eq!(version(&at_start(&catalogue, "first"), "acme"), None);
+        let running = DocumentsInForce::of(&catalogue, &node("first"), (&mesh(), &[root.key()]), &running);
+        assert_eq!(version(&running, "acme"), Some(1), "a running node has its last good version");
+    }
+
+    #[test]
+    fn node_with_other_root_signers_uses_no_document() {
+        let documents = at_start(&founded(&Author::new(9)), "first");
+        assert!(documents.is_empty() && documents.fleet().is_none());
+        assert_eq!(documents.rejected.len(), 2);
+    }
+
+    #[test]
+    fn document_steps_back_to_the_version_before_and_then_out_of_force() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        append(&mut catalogue, [immediate(root.revise("acme", 2, [GERMANY, BOTH]))]);
+        let mut documents = at_start(&catalogue, "first");
+        for expected in [Some(1), None] {
+            documents.step_back(&path("acme"), &catalogue);
+            assert_eq!(version(&documents, "acme"), expected);
+        }
+        assert!(documents.fleet().is_some());
+    }
+
+    #[test]
+    fn document_that_was_added_again_steps_back_to_its_removal() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        append(
+            &mut catalogue,
+            [root.revise("acme", 2, ["", BOTH]), root.revise("acme", 4, [BOTH, ""])].map(immediate),
+        );
+        let mut documents = at_start(&catalogue, "first");
+        documents.step_back(&path("acme"), &catalogue);
+        assert_eq!(version(&documents, "acme"), None);
     }
 }

@@ -4,12 +4,13 @@ use std::mem::MaybeUninit;
 
 use bytes::{BufMut, BytesMut};
 use http::{StatusCode, Version};
-use httparse::{Error, Header, ParserConfig, Response, Status};
+use httparse::{Header, ParserConfig, Response};
 
 use super::fields::{
     content_length, correct_content_length, has_content_length, is_persistent, plain_content_length,
     write_fields,
 };
+use super::head::parsed_length;
 use super::request::HEAD_BYTES_EXPECTED;
 use super::{Framing, MessageError, RESPONSE_HEADERS_MAX};
 use crate::headers::{Headers, has_ambiguous_length, has_unsupported_coding};
@@ -65,20 +66,13 @@ fn parse<'h>(
 ) -> Result<Option<(ResponseHead, usize)>, MessageError> {
     let mut response = Response::new(&mut []);
     let strict = ParserConfig::default().parse_response_with_uninit_headers(&mut response, input, fields);
-    let (length, is_lenient) = match strict {
-        Ok(Status::Complete(length)) => (length, false),
-        Ok(Status::Partial) => return Ok(None),
-        Err(Error::TooManyHeaders) => return Err(MessageError::TooLarge),
-        Err(_) => {
-            response = Response::new(&mut []);
-            match lenient().parse_response_with_uninit_headers(&mut response, input, fields) {
-                Ok(Status::Complete(length)) => (length, true),
-                Ok(Status::Partial) => return Ok(None),
-                Err(Error::TooManyHeaders) => return Err(MessageError::TooLarge),
-                Err(_) => return Err(MessageError::Syntax),
-            }
-        }
-    };
+    let mut length = parsed_length(strict);
+    let is_lenient = length == Err(MessageError::Syntax);
+    if is_lenient {
+        response = Response::new(&mut []);
+        length = parsed_length(lenient().parse_response_with_uninit_headers(&mut response, input, fields));
+    }
+    let Some(length) = length? else { return Ok(None) };
     let status =
         response.code.and_then(|code| StatusCode::from_u16(code).ok()).ok_or(MessageError::Syntax)?;
     let version = if response.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
@@ -87,7 +81,11 @@ fn parse<'h>(
     } else {
         Headers::parsed(&input[..length], response.headers)
     };
-    finish((version, status), headers, is_head).map(|head| Some((head, length)))
+    let mut head = finish((version, status), headers, is_head)?;
+    // HTTP/1.0 has no transfer codings, so the sender may not have framed the body as declared (RFC 9112,
+    // section 6.1).
+    head.keep_alive &= version != Version::HTTP_10 || !head.headers.contains("transfer-encoding");
+    Ok(Some((head, length)))
 }
 
 /// Determines what the headers say about the response itself.
@@ -131,16 +129,19 @@ fn framing(
         return Err(MessageError::UnsupportedCoding);
     }
     let length = if length.is_some() { length } else { content_length(headers)? };
-    let has_no_body = is_head
-        || status.is_informational()
-        || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    Ok(if has_no_body {
+    Ok(if is_head || !has_body(status) {
         Framing::Length(0)
     } else if has_coding {
         Framing::Chunked
     } else {
         length.map_or(Framing::UntilClose, Framing::Length)
     })
+}
+
+/// Returns whether responses with this status have a body, even if it is empty (RFC 9112, section 6.3).
+#[inline]
+fn has_body(status: StatusCode) -> bool {
+    !status.is_informational() && !matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
 }
 
 /// Appends a response head to `output`. `framing` replaces the headers that declare the length of the
@@ -166,3 +167,62 @@ const LINE_START: &[u8] = b"HTTP/1.1 ";
 const CODE_BYTES: usize = 3;
 /// The number of headers up to which reading a response allocates no memory for them.
 const HEADERS_EXPECTED: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<Option<(ResponseHead, usize)>, MessageError> {
+        read_response(text.as_bytes(), false)
+    }
+
+    #[test]
+    fn status_has_three_digits_after_a_version_of_http_1() {
+        for line in [
+            "HTTP/1.1 20 OK",
+            "HTTP/1.1 2000 OK",
+            "HTTP/1.1 099 OK",
+            "HTTP/1.1 2x0 OK",
+            "HTTP/2 200 OK",
+            "ICY 200 OK",
+        ] {
+            assert_eq!(read(&format!("{line}\r\n\r\n")).unwrap_err(), MessageError::Syntax, "{line}");
+        }
+    }
+
+    #[test]
+    fn reason_phrase_may_be_empty_or_contain_tabs_and_other_than_ascii() {
+        for reason in ["", "Not\tFound", "Página não encontrada"] {
+            let text = format!("HTTP/1.1 404 {reason}\r\n\r\n");
+            let (head, length) = read(&text).unwrap().unwrap();
+            assert_eq!((head.status, length), (StatusCode::NOT_FOUND, text.len()), "{reason}");
+        }
+    }
+
+    #[test]
+    fn careless_head_is_incomplete_until_its_empty_line_and_has_the_same_limit() {
+        let text = "HTTP/1.1 200 OK\r\na : b\r\n c\r\n\r\n";
+        assert!((0..text.len()).all(|received| read(&text[..received]).unwrap().is_none()));
+        let with_lines =
+            |count| read(&format!("HTTP/1.1 200 OK\r\n{}\r\n", "a : b\r\n".repeat(count))).map(drop);
+        assert_eq!(with_lines(RESPONSE_HEADERS_MAX), Ok(()));
+        assert_eq!(with_lines(RESPONSE_HEADERS_MAX + 1), Err(MessageError::TooLarge));
+    }
+
+    #[test]
+    fn space_before_the_colon_hides_no_second_length() {
+        let text = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\ntransfer-encoding : chunked\r\n\r\n";
+        assert_eq!(read(text).unwrap_err(), MessageError::AmbiguousLength);
+    }
+
+    #[test]
+    fn connection_is_closed_after_a_response_of_http_1_0_with_a_transfer_coding() {
+        let keeps = |version: &str| {
+            let text = format!(
+                "HTTP/{version} 200 OK\r\nconnection: keep-alive\r\ntransfer-encoding: chunked\r\n\r\n"
+            );
+            read(&text).unwrap().unwrap().0.keep_alive
+        };
+        assert_eq!(["1.0", "1.1"].map(keeps), [false, true]);
+    }
+}
