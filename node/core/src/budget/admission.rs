@@ -34,7 +34,7 @@ pub type Permits = Vec<BreakerGuard<Arc<Breaker>>>;
 /// The rejection of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Exceeded<'b> {
-    /// The first budget that rejects it.
+    /// The budget that rejects it; of several, the one with the longest wait.
     pub limiter: &'b Limiter,
     wait: Duration,
 }
@@ -50,9 +50,8 @@ impl Budgets {
         };
         let limiters: SmallVec<[&Limiter; 8]> =
             self.of(tenant).iter().map(AsRef::as_ref).filter(applies).collect();
-        for &limiter in limiters.iter().filter(|limiter| limiters.len() > 1 && !limiter.budget.shadow) {
-            let checked = self.check(limiter, request).inspect_err(|_| limiter.meter.count(false));
-            checked.map_err(|wait| Exceeded { limiter, wait })?;
+        if limiters.len() > 1 {
+            self.check_all(&limiters, request)?;
         }
         let mut permits = Permits::new();
         for limiter in limiters {
@@ -63,6 +62,23 @@ impl Budgets {
             }
         }
         Ok(permits)
+    }
+
+    /// Fails if a budget has no room. The first such budget counts the request as exceeded.
+    fn check_all<'b>(
+        &self,
+        limiters: &[&'b Limiter],
+        request: &BudgetRequest<'_>,
+    ) -> Result<(), Exceeded<'b>> {
+        let enforced = limiters.iter().filter(|limiter| !limiter.budget.shadow);
+        let mut all = enforced
+            .filter_map(|limiter| Some(Exceeded { limiter, wait: self.check(limiter, request).err()? }));
+        let Some(first) = all.next() else { return Ok(()) };
+        first.limiter.meter.count(false);
+        let longer = |one: Exceeded<'b>, other: Exceeded<'b>| {
+            if other.retry_after_seconds() > one.retry_after_seconds() { other } else { one }
+        };
+        Err(all.fold(first, longer))
     }
 
     fn check(&self, limiter: &Limiter, request: &BudgetRequest<'_>) -> Result<(), Duration> {
@@ -113,10 +129,11 @@ impl Exceeded<'_> {
     /// Returns after how many seconds another request may succeed; at least 1.
     pub fn retry_after_seconds(&self) -> u64 {
         let seconds = self.wait.as_secs().saturating_add((self.wait.subsec_nanos() > 0).into()).max(1);
+        let is_fixed = self.limiter.meter.reading().enforcement == Enforcement::Approximate;
         match self.limiter.budget.limit {
-            // A tiny share would mean a very long time, but this request is demand, so the share will grow.
-            BudgetLimit::Fleet { quota, .. } => seconds.min(quota.rate.seconds().into()),
-            BudgetLimit::PerAddress(_) | BudgetLimit::PerConsumer(_) | BudgetLimit::InFlight(_) => seconds,
+            // A tiny share would mean a very long time, but this request is demand, so a leased share will grow.
+            BudgetLimit::Fleet { quota, .. } if !is_fixed => seconds.min(quota.rate.seconds().into()),
+            _ => seconds,
         }
     }
 }

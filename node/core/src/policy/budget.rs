@@ -66,10 +66,17 @@ impl Budget {
     /// Returns whether the budget counts a request. So that no spelling of a path evades it, similar
     /// paths count too, and it is enough that one of the path's `alternatives` matches.
     pub fn applies_to(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
-        let matches = |method| self.condition.matches_except_path(&Content { method, ..*content });
-        // Backends do the work of a `GET` for a `HEAD`.
         self.covers_path(content.path, alternatives)
-            && (matches(content.method) || content.method == Method::HEAD && matches(&Method::GET))
+            && self.covers_method(content.method)
+            && self.condition.matches_fields(content)
+    }
+
+    /// Many backends read methods in any case, and do the work of a `GET` for a `HEAD`.
+    fn covers_method(&self, method: &Method) -> bool {
+        let is = |name: &str| method.as_str().eq_ignore_ascii_case(name);
+        let methods = &self.condition.methods;
+        methods.is_empty()
+            || methods.iter().any(|listed| is(listed.as_str()) || listed == Method::GET && is("HEAD"))
     }
 
     /// Returns whether the budget counts some requests for a path.

@@ -113,12 +113,13 @@ impl ContentCondition {
     /// Returns whether a request matches.
     pub fn matches(&self, content: &Content<'_>) -> bool {
         self.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(content.path))
-            && self.matches_except_path(content)
+            && (self.methods.is_empty() || self.methods.contains(content.method))
+            && self.matches_fields(content)
     }
 
-    pub(super) fn matches_except_path(&self, content: &Content<'_>) -> bool {
-        (self.methods.is_empty() || self.methods.contains(content.method))
-            && self.header.as_ref().is_none_or(|header| has(content.headers, header))
+    /// Returns whether the header, query and cookie of a request match.
+    pub(super) fn matches_fields(&self, content: &Content<'_>) -> bool {
+        self.header.as_ref().is_none_or(|header| has(content.headers, header))
             && self.query.as_ref().is_none_or(|query| query.matches(content.query))
             && self.cookie.as_ref().is_none_or(|cookie| cookie.matches(content.headers))
     }

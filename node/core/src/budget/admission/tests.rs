@@ -76,6 +76,41 @@ fn retry_after_of_a_tiny_share_is_at_most_the_period_of_the_rate() {
 }
 
 #[test]
+fn retry_after_of_an_equal_share_is_the_whole_wait() {
+    let budgets = budgets("a = { rate = '1/m', strict = true }");
+    let meter = &budgets.all()[0].meter;
+    meter.bucket.set(Refill { per_second: 1.0 / 128.0, capacity: 1, until: Moment::MAX }, Moment::default());
+    meter.publish(Reading { enforcement: Enforcement::Approximate, ..Reading::default() });
+    assert_eq!(Call::at(0).to(&budgets).unwrap_err().retry_after_seconds(), 128);
+}
+
+#[test]
+fn rejection_names_the_budget_with_the_longest_wait() {
+    for (short, long) in [("a", "b"), ("b", "a")] {
+        let budgets = budgets(&format!(
+            "{short} = {{ rate = '1/s', per = 'address' }}, {long} = {{ rate = '1/h', per = 'address' }}"
+        ));
+        assert!(Call::at(0).to(&budgets).is_ok());
+        let exceeded = Call::at(0).to(&budgets).unwrap_err();
+        assert_eq!(
+            (&*exceeded.limiter.budget.name.to_string(), exceeded.retry_after_seconds()),
+            (long, 3_600)
+        );
+    }
+}
+
+#[test]
+fn no_spelling_of_a_method_evades_its_budget() {
+    let budgets = budgets("a = { rate = '1/s', methods = ['POST', 'GET'] }");
+    let applies = |name: &str| {
+        let (method, headers) = (&name.parse().unwrap(), &Headers::new());
+        budgets.all()[0].budget.applies_to(&Content { method, path: "/", query: "", headers }, &[])
+    };
+    assert_eq!(["POST", "post", "Get", "HEAD", "head"].map(applies), [true; 5]);
+    assert_eq!(["PUT", "POSTS", "options"].map(applies), [false; 3]);
+}
+
+#[test]
 fn only_a_missing_lease_makes_a_budget_unavailable() {
     let budgets = budgets("a = { rate = '10/m', strict = true }");
     for enforcement in Enforcement::ALL {
