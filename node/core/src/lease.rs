@@ -13,7 +13,7 @@ mod steward;
 
 pub use holder::{Holder, Violation};
 pub use messages::{Answer, Ask};
-pub use steward::Steward;
+pub use steward::{IncomingAsk, Steward};
 
 /// How long a lease lasts on the clock of its holder.
 const TTL: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! Grants leases of budgets while this node leads the history.
 
 use graticule_gossip_core::NodeName;
-use graticule_node_core::lease::{Answer, Ask};
+use graticule_node_core::lease::{Answer, Ask, IncomingAsk};
 use tokio::sync::oneshot;
 
 use super::{Driver, DriverParts};
@@ -12,7 +12,7 @@ impl Driver {
             return drop(reply.send(ask.redirect(self.leader().as_ref())));
         }
         let now = self.parts.world.clock.now();
-        self.steward.handle_ask(from, ask, reply, &mut self.parts.replica, now);
+        self.steward.handle_ask(IncomingAsk { from, ask, reply }, &mut self.parts.replica, now);
         // The asks of all nodes can be queued, and together they would delay probes.
         tokio::task::yield_now().await;
     }

@@ -50,6 +50,17 @@ impl<R> Default for Steward<R> {
     }
 }
 
+/// An ask that has arrived at this node.
+#[derive(Debug)]
+pub struct IncomingAsk<'a, R> {
+    /// The sender, according to its certificate.
+    pub from: NodeName,
+    /// What it asks for.
+    pub ask: &'a Ask,
+    /// Identifies the answer in the result of [`Steward::poll`].
+    pub reply: R,
+}
+
 impl<R> Steward<R> {
     /// Returns whether this node was the steward at the last [`poll`](Self::poll).
     pub fn is_reigning(&self) -> bool {
@@ -57,7 +68,8 @@ impl<R> Steward<R> {
     }
 
     /// Decides about an ask. [`poll`](Self::poll) returns the answer, unless it is dropped.
-    pub fn handle_ask(&mut self, from: NodeName, ask: &Ask, reply: R, replica: &mut Replica, now: Moment) {
+    pub fn handle_ask(&mut self, incoming: IncomingAsk<'_, R>, replica: &mut Replica, now: Moment) {
+        let IncomingAsk { from, ask, reply } = incoming;
         let Some(office) = &mut self.office else { return self.ready.push((reply, ask.redirect(None))) };
         if enforced(Rule::AskNamesReign) && ask.reign != Some(office.id) {
             return self.ready.push((reply, ask.answer(AskOutcome::OtherReign(office.id))));
@@ -142,7 +154,11 @@ mod tests {
         /// Passes an ask of the node `a` that names this reign. Its reply is its sequence number.
         fn ask(&mut self, sequence: u8) {
             let ask = Ask { reign: reign_of(&self.replica), ..ask(sequence.into(), Portion::NONE) };
-            self.steward.handle_ask(node("a"), &ask, sequence, &mut self.replica, at(100));
+            self.steward.handle_ask(
+                IncomingAsk { from: node("a"), ask: &ask, reply: sequence },
+                &mut self.replica,
+                at(100),
+            );
         }
 
         fn replies(&mut self, millis: u64) -> Vec<u8> {
@@ -158,7 +174,7 @@ mod tests {
     #[test]
     fn node_that_does_not_lead_redirects_asks() {
         let (mut steward, mut replica, ask) = (Steward::default(), follower(), ask(1, Portion::NONE));
-        steward.handle_ask(node("a"), &ask, 7, &mut replica, at(0));
+        steward.handle_ask(IncomingAsk { from: node("a"), ask: &ask, reply: 7 }, &mut replica, at(0));
         assert_eq!(steward.poll(&mut replica, &[], at(0)), [(7, ask.redirect(None))]);
         assert!(!steward.is_reigning());
     }
@@ -171,7 +187,7 @@ mod tests {
         for reign in [None, Some(ReignId { term: this.term + 1, ..this }), Some(ReignId { voter: 2, ..this })]
         {
             let ask = Ask { reign, ..ask(1, Portion::NONE) };
-            steward.handle_ask(node("a"), &ask, 7, &mut replica, at(0));
+            steward.handle_ask(IncomingAsk { from: node("a"), ask: &ask, reply: 7 }, &mut replica, at(0));
             assert_eq!(
                 steward.poll(&mut replica, &[], at(0)),
                 [(7, ask.answer(AskOutcome::OtherReign(this)))]

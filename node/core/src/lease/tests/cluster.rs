@@ -318,7 +318,11 @@ impl Node {
             match message {
                 Message::Vote(voter, message) => self.replica.receive(voter, message, self.clock),
                 Message::Ask(ask) => {
-                    self.steward.handle_ask(names[from].clone(), &ask, from, &mut self.replica, self.clock);
+                    self.steward.handle_ask(
+                        crate::lease::IncomingAsk { from: names[from].clone(), ask: &ask, reply: from },
+                        &mut self.replica,
+                        self.clock,
+                    );
                 }
                 Message::Answer(answer) => self.holder.handle_answer(answer, self.clock),
             }
