@@ -24,7 +24,9 @@ pub(super) fn run(BudgetOptions { tenant, admin }: BudgetOptions) -> Result<(), 
         return print_json(&states);
     }
     if states.is_empty() {
-        print("no budgets; add `[budgets.all]` with `rate = \"1000/s\"` to a tenant's document");
+        let document =
+            query.tenant.map_or("a tenant's document".to_owned(), |id| format!("the document of `{id}`"));
+        print(format_args!("no budgets; add `[budgets.all]` with `rate = \"1000/s\"` to {document}"));
         return Ok(());
     }
     print(totals(&Budget::totals(states.iter().map(|state| &state.item))));

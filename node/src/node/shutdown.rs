@@ -93,7 +93,11 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>)
     };
     if timeout(JOINING_TIMEOUT, joined).await.is_err() {
         let regions = unreached(&shared.snapshot());
-        tracing::warn!(?regions, "ready without having reached every region");
+        if regions.is_empty() {
+            tracing::warn!("ready without having caught up with the history, or found its leader");
+        } else {
+            tracing::warn!(?regions, "ready without having reached every region");
+        }
     }
     shared.joining.send_replace(false);
     // The supervisor treats a finished task as a failure.
