@@ -106,7 +106,7 @@ fn node_without_its_disk_copies_a_large_history_over_a_slow_link() {
     // The documents of these tenants take about ten seconds at the speed of the link.
     let tenant =
         |number| format!("[tenants.t{number}]\npools = [\"any\"]\nresidency = {{ allow = [\"any\"] }}\n");
-    let tenants: String = (0..100).map(tenant).collect();
+    let tenants: String = (0..300).map(tenant).collect();
     let faults = r#"
 [[fault]]
 kind = "crash"
@@ -120,7 +120,7 @@ kind = "link"
 at = "3s"
 from = ["set:EU"]
 to = ["us-east-1"]
-bytes_per_second = 5_000
+bytes_per_second = 30_000
 "#;
     let events = outcome(&format!("{}{tenants}{faults}", FLEET.replace("54s", "30s")), 1).trace;
     assert!(nodes_with_new_version(&events).contains("us-east-1"));
