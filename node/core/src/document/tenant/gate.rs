@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::route::RouteTable;
 use crate::document::canonical::Canonical;
 use crate::document::diagnostics::shortened;
 use crate::document::table_reader::Table;
@@ -27,6 +26,12 @@ mod routes;
 
 pub(super) use reader::{GateReader, TenantParts};
 use routes::RouteReader;
+
+/// The table of a route, from which the gate reads its keys.
+pub(super) struct RouteTable<'d> {
+    pub(super) prefix: PathPrefix,
+    pub(super) table: Table<'d>,
+}
 
 /// The gate of a document.
 #[derive(Debug, Clone)]

@@ -1,6 +1,7 @@
 //! `[[route]]`: rules for some of a tenant's paths.
 
-use super::{Rules, TenantDocument, gate, path_prefix, residency_rules};
+use super::gate::{self, RouteTable};
+use super::{Rules, TenantDocument, path_prefix, residency_rules};
 use crate::document::canonical::Canonical;
 use crate::document::diagnostics::Located;
 use crate::document::table_reader::{Key, Table, key, keys, tables};
@@ -13,12 +14,6 @@ pub(in crate::document) struct RouteRules {
     pub(in crate::document) path_prefix: Located<PathPrefix>,
     /// The rules. They are independent: nothing is inherited from the tenant's general ones.
     pub(in crate::document) rules: Rules,
-}
-
-/// The table of a route, from which the gate reads its keys.
-pub(super) struct RouteTable<'d> {
-    pub(super) prefix: PathPrefix,
-    pub(super) table: Table<'d>,
 }
 
 /// Reads every `[[route]]`. Returns those with residency rules, and the tables of all, for the gate.

@@ -1,7 +1,7 @@
 //! Finds mistakes between routes: rewrites that bypass another route's rules, and redirects that never end.
 
+use super::RouteTable;
 use crate::document::table_reader::Table;
-use crate::document::tenant::route::RouteTable;
 use crate::document::toml_tree::Node;
 use crate::path;
 use crate::policy::{Claim, FixedResponse, Gate, PathPrefix};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use super::RouteTable;
 use super::reader::GateReader;
 use super::{access, ask, compression, cors, headers, is_in_route, networks, pages};
 use crate::document::diagnostics::{Diagnostics, shortened};
 use crate::document::table_reader::Table;
-use crate::document::tenant::route::RouteTable;
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::text;
 use crate::path;
