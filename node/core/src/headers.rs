@@ -31,7 +31,8 @@ pub use client_scheme::{X_FORWARDED_PROTO, client_used_tls, forwarded_proto_is_t
 pub use connection_auth::{ConnectionAuth, is_connection_authenticated};
 pub use cookies::{has_at_most_headers, join_cookies};
 pub use hop_by_hop::{
-    has_ambiguous_length, has_forwardable_upgrade, has_unsupported_coding, strip_hop_by_hop, strip_trailers,
+    accepts_trailers, has_ambiguous_length, has_forwardable_upgrade, has_unsupported_coding,
+    strip_hop_by_hop, strip_trailers,
 };
 pub(crate) use host::{HTTP_PORT, HTTPS_PORT, address_name};
 pub use host::{Host, HostName, request_host, without_port};

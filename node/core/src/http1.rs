@@ -16,7 +16,7 @@ pub use body::{BodyDecoder, BodyPart, write_chunk_size, write_last_chunk};
 pub use fields::correct_content_length;
 pub use head::HeadReader;
 pub use request::{RequestHead, RequestLine, read_request, write_request_head};
-pub use response::{ResponseHead, read_response, write_response_head};
+pub use response::{ResponseHead, has_body, read_response, write_response_head};
 
 /// How the end of a message's body is found (RFC 9112, section 6.3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

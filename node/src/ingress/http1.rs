@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use graticule_node_core::headers::Headers;
+use graticule_node_core::headers::{Headers, accepts_trailers};
 use graticule_node_core::http1::{
-    Framing, HeadReader, MessageError, RequestHead, read_request, write_response_head,
+    Framing, HeadReader, MessageError, RequestHead, has_body, read_request, write_response_head,
 };
 use http::{Method, StatusCode, Version};
 use http_body::Body;
@@ -230,10 +230,7 @@ async fn await_response(
 /// Determines how the end of a response's body is found; `None` if it has no body (RFC 9112, section
 /// 6.3).
 fn framing(status: StatusCode, (version, is_head): (Version, bool), body: &TrackedBody) -> Option<Framing> {
-    if is_head
-        || status.is_informational()
-        || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
-    {
+    if is_head || !has_body(status) {
         return None;
     }
     let length = if body.is_end_stream() { Some(0) } else { body.size_hint().exact() };
@@ -251,11 +248,6 @@ fn set_connection_option(status: StatusCode, headers: &mut Headers, version: Ver
         (false, _) => return,
     };
     headers.insert("connection", option);
-}
-
-/// Returns whether a client has asked for trailers (RFC 9110, section 6.5.1).
-fn accepts_trailers(headers: &Headers) -> bool {
-    headers.contains("te") && headers.has_element("te", "trailers")
 }
 
 /// How long a client may take to send the rest of a request that was already responded to.

@@ -70,7 +70,7 @@ pub fn strip_hop_by_hop(headers: &mut Headers, upgrade: bool) {
 }
 
 #[inline]
-fn accepts_trailers(headers: &Headers) -> bool {
+pub fn accepts_trailers(headers: &Headers) -> bool {
     headers.contains("te") && tokens(headers, "te").any(|token| token.eq_ignore_ascii_case("trailers"))
 }
 

@@ -140,7 +140,7 @@ fn framing(
 
 /// Returns whether responses with this status have a body, even if it is empty (RFC 9112, section 6.3).
 #[inline]
-fn has_body(status: StatusCode) -> bool {
+pub fn has_body(status: StatusCode) -> bool {
     !status.is_informational() && !matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
 }
 
