@@ -3,6 +3,9 @@
 //! Nothing here knows about requests, peers or documents. Simulations replace the [`world`].
 
 pub mod buffers;
+mod stall_timer;
 pub mod task;
 pub mod ticker;
 pub mod world;
+
+pub use stall_timer::StallTimer;

@@ -15,7 +15,6 @@ use super::stream::ClientStream;
 mod duplex;
 mod keep_alive;
 mod response;
-mod stall_timer;
 
 pub(super) use keep_alive::{KeepAlive, PingTimes};
 pub(super) use response::{StreamTimeouts, respond};

@@ -7,55 +7,37 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Instant, Sleep, sleep};
 
 use super::Stream;
+use crate::StallTimer;
 
 /// A connection on which writing fails if, for a given time, the peer reads none of the data that waits
-/// for it, and sends nothing either. The peer's sending counts because many clients read a response only
-/// after they have sent their whole request.
+/// for it, and sends nothing either.
 pub struct WriteTimeoutStream {
     stream: Stream,
-    rest_max: Duration,
-    /// Created when a write first has to wait.
-    alarm: Option<Pin<Box<Sleep>>>,
-    /// Whether a write has been waiting since the alarm was set.
-    waiting: bool,
-    /// Whether anything was received since the alarm was set.
-    has_read: bool,
+    stall: StallTimer,
+    received_bytes: u64,
 }
 
 impl fmt::Debug for WriteTimeoutStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WriteTimeoutStream").field("waiting", &self.waiting).finish_non_exhaustive()
+        f.debug_struct("WriteTimeoutStream").field("stall", &self.stall).finish_non_exhaustive()
     }
 }
 
 impl WriteTimeoutStream {
     /// Wraps `stream`, on which writes may wait for `rest_max`.
     pub fn new(stream: Stream, rest_max: Duration) -> Self {
-        Self { stream, rest_max, alarm: None, waiting: false, has_read: false }
+        Self { stream, stall: StallTimer::new(rest_max), received_bytes: 0 }
     }
 
     /// Returns the result of a write, or an error if it has waited for too long.
     fn within<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
-            self.waiting = false;
+            self.stall.stop();
             return written;
         }
-        let rest_max = self.rest_max;
-        let alarm = self.alarm.get_or_insert_with(|| Box::pin(sleep(rest_max)));
-        if !std::mem::replace(&mut self.waiting, true) {
-            self.has_read = false;
-            alarm.as_mut().reset(Instant::now() + rest_max);
-        }
-        while alarm.as_mut().poll(cx).is_ready() {
-            if !std::mem::take(&mut self.has_read) {
-                return Poll::Ready(Err(ErrorKind::TimedOut.into()));
-            }
-            alarm.as_mut().reset(Instant::now() + rest_max);
-        }
-        Poll::Pending
+        self.stall.poll_expired(self.received_bytes, cx).map(|()| Err(ErrorKind::TimedOut.into()))
     }
 }
 
@@ -67,7 +49,7 @@ impl AsyncRead for WriteTimeoutStream {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        self.has_read |= buffer.filled().len() > before;
+        self.received_bytes += (buffer.filled().len() - before) as u64;
         read
     }
 }

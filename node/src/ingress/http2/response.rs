@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_core::headers::Headers;
+use graticule_node_runtime::StallTimer;
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body::{Body, Frame};
 use tokio::time::sleep;
 
 use super::duplex::{Duplex, poll_send_capacity};
-use super::stall_timer::StallTimer;
 use crate::ingress::pending_response::TrackedBody;
 use crate::ingress::responder::Responder;
 use crate::ingress::upload::UploadProgress;
@@ -60,8 +60,8 @@ pub(in crate::ingress) async fn respond(
                 drop(body);
                 Ok(())
             } else {
-                let stall = StallTimer::new(timeouts.body, upload.as_ref());
-                SendBody { stream: &mut stream, body, pending: None, stall }.await
+                let stall = StallTimer::new(timeouts.body);
+                SendBody { stream: &mut stream, body, pending: None, stall, upload: upload.as_ref() }.await
             };
             if sent.is_ok() && upload.is_some_and(|upload| !upload.has_ended()) {
                 sleep(RESET_DELAY).await;
@@ -92,7 +92,9 @@ struct SendBody<'a> {
     body: TrackedBody,
     /// The next piece of the body, which waits for flow-control capacity, and whether it is the last.
     pending: Option<(Bytes, bool)>,
-    stall: StallTimer<'a>,
+    /// A client can withhold credit on a healthy connection, so the timeout of writes does not apply.
+    stall: StallTimer,
+    upload: Option<&'a UploadProgress>,
 }
 
 impl Future for SendBody<'_> {
@@ -100,12 +102,12 @@ impl Future for SendBody<'_> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         loop {
-            let Self { stream, body, pending, stall } = &mut *self;
+            let Self { stream, body, pending, stall, upload } = &mut *self;
             if let Poll::Ready(reason) = stream.poll_reset(cx)? {
                 return Poll::Ready(Err(reason.into()));
             }
             if pending.is_some() && poll_send_capacity(stream, cx)?.is_pending() {
-                ready!(stall.poll_expired(cx));
+                ready!(stall.poll_expired(upload.map_or(0, UploadProgress::bytes), cx));
                 stream.send_reset(Reason::CANCEL);
                 return Poll::Ready(Err(Reason::CANCEL.into()));
             }
