@@ -15,7 +15,7 @@ use super::init::write_new;
 use super::local_documents::LocalDocuments;
 use super::output::{print, print_error, print_json, table};
 use super::published::PublishedDocuments;
-use super::signing::{KeyOption, PublishOptions, Signer};
+use super::signing::{DocumentSigner, KeyOption, PublishOptions};
 use super::{AdminOptions, Failure};
 
 /// Begin, show and roll back the history of the fleet's documents.
@@ -116,8 +116,11 @@ async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<(), Failure> {
     let key = key.read()?;
     let history = call_as(admin.at(), &client::history()).await?;
     let mesh = history.mesh.parse().map_err(|error| Failure::with_cause("unexpected response", error))?;
-    let proof =
-        Signer { key: &key, mesh: &mesh }.sign(&DocumentPath::recovery(), history.recoveries + 1, None)?;
+    let proof = DocumentSigner { key: &key, mesh: &mesh }.sign(
+        &DocumentPath::recovery(),
+        history.recoveries + 1,
+        None,
+    )?;
     let committed = call_as(admin.at(), &client::recover_history(&proof)).await?;
     if admin.json {
         return print_json(&committed);

@@ -8,7 +8,7 @@ use graticule_node_core::document::LoadedDocuments;
 use graticule_node_core::history::{DocumentKind, DocumentPath};
 
 use super::output::print_error;
-use super::signing::Signer;
+use super::signing::DocumentSigner;
 use super::{Failure, shown};
 use crate::documents::Documents;
 use crate::history::signing_key::SigningKey;
@@ -37,7 +37,7 @@ impl LocalDocuments {
 
     /// Returns the documents, signed in their current versions, with which a history can begin.
     pub(super) fn signed(&self, key: &SigningKey) -> Result<Vec<SignedDocument>, Failure> {
-        let signer = Signer { key, mesh: &self.loaded.policy.fleet.mesh };
+        let signer = DocumentSigner { key, mesh: &self.loaded.policy.fleet.mesh };
         let versions = self.loaded.documents.tenants.iter();
         let versions: BTreeMap<_, _> =
             versions.map(|tenant| (DocumentPath::tenant(tenant.id()), tenant.version().0)).collect();

@@ -15,7 +15,7 @@ use super::Failure;
 use super::client::{Caller, call_as};
 use super::local_documents::LocalDocuments;
 use super::output::print_error;
-use super::signing::Signer;
+use super::signing::DocumentSigner;
 use crate::history::signing_key::SigningKey;
 
 /// The documents that the fleet has published.
@@ -161,12 +161,12 @@ impl PublishedDocuments {
         key: &SigningKey,
         differences: &[Difference],
     ) -> Result<Vec<NewRevision>, Failure> {
-        let signer = Signer { key, mesh: &self.mesh };
+        let signer = DocumentSigner { key, mesh: &self.mesh };
         differences.iter().map(|difference| self.revision(&signer, difference)).collect()
     }
 
     /// Signs the next version of a document, and the one after it with the current text.
-    fn revision(&self, signer: &Signer<'_>, difference: &Difference) -> Result<NewRevision, Failure> {
+    fn revision(&self, signer: &DocumentSigner<'_>, difference: &Difference) -> Result<NewRevision, Failure> {
         let Difference { path, text } = difference;
         let known = self.by_path.get(path);
         let next = known.map_or(0, |known| known.latest) + 1;

@@ -121,7 +121,7 @@ impl Daemon {
         }
     }
 
-    /// Runs the node until it has left or is told to stop, and stops it.
+    /// Runs the node until it has drained or receives a signal, and then stops it.
     async fn serve(&mut self, node: Node) {
         let (name, addresses) = (&self.config.name, node.addresses());
         tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, "started");

@@ -41,12 +41,12 @@ impl KeyOption {
 }
 
 /// Signs the documents of one mesh.
-pub(super) struct Signer<'a> {
+pub(super) struct DocumentSigner<'a> {
     pub(super) key: &'a SigningKey,
     pub(super) mesh: &'a MeshName,
 }
 
-impl Signer<'_> {
+impl DocumentSigner<'_> {
     /// Signs one version of a document. A version without text removes the document.
     pub(super) fn sign(
         &self,

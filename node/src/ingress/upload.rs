@@ -41,12 +41,12 @@ struct Http2Body {
     /// Sends 100 Continue when the body is first read; `None` if the client does not expect it.
     continue_writer: Option<InformationalWriter>,
     data_ended: bool,
-    progress: UploadProgress,
+    progress: UploadCounter,
 }
 
 /// Records how far the body of an HTTP/2 request was read.
 #[derive(Debug, Clone, Default)]
-pub(super) struct UploadProgress(Rc<Progress>);
+pub(super) struct UploadCounter(Rc<Progress>);
 
 #[derive(Debug, Default)]
 struct Progress {
@@ -54,7 +54,7 @@ struct Progress {
     has_ended: Cell<bool>,
 }
 
-impl UploadProgress {
+impl UploadCounter {
     pub(super) fn bytes(&self) -> u64 {
         self.0.bytes.get()
     }
@@ -89,11 +89,11 @@ impl Upload {
         stream: RecvStream,
         length: Option<u64>,
         continue_writer: Option<InformationalWriter>,
-    ) -> (Self, Option<UploadProgress>) {
+    ) -> (Self, Option<UploadCounter>) {
         if stream.is_end_stream() {
             return (Self::empty(), None);
         }
-        let progress = UploadProgress::default();
+        let progress = UploadCounter::default();
         let body = Http2Body {
             stream,
             unread: length,

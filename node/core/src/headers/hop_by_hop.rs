@@ -69,6 +69,7 @@ pub fn strip_hop_by_hop(headers: &mut Headers, upgrade: bool) {
     }
 }
 
+/// Returns whether a client has asked for trailers (RFC 9110, section 6.5.1).
 #[inline]
 pub fn accepts_trailers(headers: &Headers) -> bool {
     headers.contains("te") && tokens(headers, "te").any(|token| token.eq_ignore_ascii_case("trailers"))

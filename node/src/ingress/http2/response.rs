@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::duplex::{Duplex, poll_send_capacity};
 use crate::ingress::pending_response::TrackedBody;
 use crate::ingress::responder::Responder;
-use crate::ingress::upload::UploadProgress;
+use crate::ingress::upload::UploadCounter;
 use crate::message::{BodyError, Response};
 
 /// The pauses after which a stream is ended.
@@ -38,7 +38,7 @@ pub(in crate::ingress) async fn respond(
     response: impl Future<Output = Response<TrackedBody>>,
     responder: Responder,
     input: Option<RecvStream>,
-    upload: Option<UploadProgress>,
+    upload: Option<UploadCounter>,
     timeouts: StreamTimeouts,
 ) {
     let response = tokio::select! {
@@ -94,7 +94,7 @@ struct SendBody<'a> {
     pending: Option<(Bytes, bool)>,
     /// A client can withhold credit on a healthy connection, so the timeout of writes does not apply.
     stall: StallTimer,
-    upload: Option<&'a UploadProgress>,
+    upload: Option<&'a UploadCounter>,
 }
 
 impl Future for SendBody<'_> {
@@ -107,7 +107,7 @@ impl Future for SendBody<'_> {
                 return Poll::Ready(Err(reason.into()));
             }
             if pending.is_some() && poll_send_capacity(stream, cx)?.is_pending() {
-                ready!(stall.poll_expired(upload.map_or(0, UploadProgress::bytes), cx));
+                ready!(stall.poll_expired(upload.map_or(0, UploadCounter::bytes), cx));
                 stream.send_reset(Reason::CANCEL);
                 return Poll::Ready(Err(Reason::CANCEL.into()));
             }
