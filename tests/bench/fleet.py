@@ -1,5 +1,6 @@
 """Two nodes in two regions with all features enabled, which form chains with one hop and with two."""
 
+import hashlib
 import shutil
 import subprocess
 from dataclasses import dataclass, replace
@@ -38,6 +39,16 @@ allow = []
 [pools.{home}]
 backends = ["127.0.0.1:{backend}"]
 check = {{ path = "/healthz" }}
+"""
+
+KEY = "gk_" + "5e" * 24
+ORIGIN = "https://app.example"
+# Request policies, which must precede `TENANT` in a document.
+POLICIES = f"""access = "consumers"
+consumers.app.keys = ["{hashlib.sha256(KEY.encode()).hexdigest()}"]
+cors = {{ origins = ["{ORIGIN}"], credentials = true }}
+headers.request.x-environment = "production"
+headers.response.x-content-type-options = "nosniff"
 """
 
 
