@@ -17,6 +17,7 @@ use graticule_node_core::shared::{InFlight, Rejection, RequestCounters};
 use graticule_node_core::{Moment, Reason, RegionIndex, Snapshot};
 use http::Version;
 use rand::RngCore;
+use rand::rngs::SmallRng;
 
 use crate::ingress::{Client, Handler, Upload};
 use crate::message::{ClientRequest, Response};
@@ -90,7 +91,7 @@ pub struct Gateway {
     recorders: Recorders,
     /// The counts by tenant and consumer.
     pub(crate) meter: Rc<Meter>,
-    chance: RefCell<Chance>,
+    chance: RefCell<SmallRng>,
     dates: DateCache,
     hosts: RecentHosts,
     tokens: RefCell<CredentialCache<Rc<VerifiedToken>>>,
@@ -135,14 +136,6 @@ impl ActivePolicy {
 /// counter.
 type SharedSnapshot = Rc<Arc<Snapshot>>;
 
-struct Chance(Box<dyn RngCore + Send>);
-
-impl std::fmt::Debug for Chance {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Chance")
-    }
-}
-
 impl Gateway {
     /// Creates the gateway of one worker.
     pub fn new(
@@ -153,7 +146,7 @@ impl Gateway {
         (in_flight, recorders): (InFlight, Recorders),
     ) -> Self {
         let slots = Slots::new(Arc::clone(&shared), settings.worker);
-        let chance = RefCell::new(Chance(world.chance.generator()));
+        let chance = RefCell::new(world.chance.generator());
         let snapshot = shared.snapshot();
         let active = RefCell::new(Rc::new(ActivePolicy::of(&snapshot)));
         // The first request loads another one if this is not the node's first snapshot.
@@ -251,7 +244,7 @@ impl Gateway {
     }
 
     fn chance(&self) -> u32 {
-        self.chance.borrow_mut().0.next_u32()
+        self.chance.borrow_mut().next_u32()
     }
 
     /// Decides at random whether a request without a trace begins one.
@@ -260,7 +253,7 @@ impl Gateway {
     }
 
     fn chance_bits(&self) -> u128 {
-        let chance = &mut self.chance.borrow_mut().0;
+        let chance = &mut *self.chance.borrow_mut();
         u128::from(chance.next_u64()) << 64 | u128::from(chance.next_u64())
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule::world::Chance;
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
 
 /// The random source of one host: every call returns a different generator, in a fixed order.
 #[derive(Debug)]
@@ -21,9 +21,9 @@ impl SeededChance {
 }
 
 impl Chance for SeededChance {
-    fn generator(&self) -> Box<dyn RngCore + Send> {
+    fn generator(&self) -> SmallRng {
         let number = self.drawn.fetch_add(1, Ordering::Relaxed);
-        Box::new(SmallRng::seed_from_u64(derive(self.seed, &[number])))
+        SmallRng::seed_from_u64(derive(self.seed, &[number]))
     }
 }
 
@@ -68,6 +68,8 @@ fn mix(value: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+
+    use rand::RngCore;
 
     use super::*;
 

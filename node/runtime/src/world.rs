@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use graticule_node_core::Moment;
 use graticule_node_core::pool::Resolved;
-use rand::RngCore;
+use rand::rngs::SmallRng;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 mod chance;
@@ -124,7 +124,7 @@ pub trait Clock: Debug + Send + Sync {
 /// Random numbers. Not for keys: the TLS library has its own source.
 pub trait Chance: Debug + Send + Sync {
     /// Returns a new generator for one task or worker.
-    fn generator(&self) -> Box<dyn RngCore + Send>;
+    fn generator(&self) -> SmallRng;
 }
 
 /// Files. Calls may block until the disk responds, so a running node makes them on a background thread,

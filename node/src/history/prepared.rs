@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 use graticule_gossip_core::NodeName;
 use graticule_node_core::history::replica::{Ballot, Position, Save, SnapshotMeta, VoterId};
 use graticule_node_core::history::{Catalogue, Entry, SignedDocument, VoterChange};
+use rand::RngCore;
 
 use super::saved;
 use super::store::{Store, Transaction};

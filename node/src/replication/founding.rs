@@ -6,6 +6,7 @@ use graticule_node_core::history::replica::{
     Ballot, Position, Replica, ReplicaError, Save, SavedLog, SnapshotMeta, VoterId,
 };
 use graticule_node_core::history::{Catalogue, Entry, Response, SignedDocument, VoterChange, check_founding};
+use rand::RngCore;
 
 use super::{Driver, rejected};
 use crate::history::saved;

@@ -11,6 +11,7 @@ use graticule_node_core::history::replica::{Replica, VoterId};
 use graticule_node_core::history::{
     CatalogueUpdate, DocumentKind, DocumentPath, DocumentsInForce, RejectedDocument,
 };
+use rand::RngCore;
 use tokio::time::timeout;
 
 use super::DriverParts;

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use graticule_node_core::usage::Amounts;
 use graticule_node_storage::usage::{Batch, Origin, UsageError, UsageStore};
 use rand::RngCore;
+use rand::rngs::SmallRng;
 
 use crate::node_state::UsageQueue;
 use crate::world::{Disk, World};
@@ -19,7 +20,7 @@ pub(super) struct Writer {
     queue: Arc<UsageQueue>,
     origin: Origin,
     records_max: u64,
-    chance: Box<dyn RngCore + Send>,
+    chance: SmallRng,
     /// `None` before the first use, and after an error.
     store: Option<UsageStore>,
     /// The batch that may or may not be on disk. It is repeated unchanged until a write succeeds.
@@ -106,7 +107,7 @@ impl Writer {
     fn write_unconfirmed(&mut self) -> Result<(), UsageError> {
         let mut store = self.take_store()?;
         if let Some(batch) = &self.unconfirmed {
-            self.queue.lose(store.write(batch, &self.origin, &mut *self.chance)?);
+            self.queue.lose(store.write(batch, &self.origin, &mut self.chance)?);
         }
         self.unconfirmed = None;
         self.keep_store(store);

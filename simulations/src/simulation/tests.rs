@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use graticule::world::Disk;
 use graticule_geo::Coordinates;
+use rand::RngCore;
 use tokio::time::{Instant, sleep};
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Random numbers of the machine.
 
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
 
 use super::Chance;
 
@@ -10,7 +10,7 @@ use super::Chance;
 pub(super) struct SystemChance;
 
 impl Chance for SystemChance {
-    fn generator(&self) -> Box<dyn RngCore + Send> {
-        Box::new(SmallRng::from_os_rng())
+    fn generator(&self) -> SmallRng {
+        SmallRng::from_os_rng()
     }
 }

@@ -13,9 +13,9 @@ pub(super) struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> Moment {
-        Moment::from_micros(
-            u64::try_from(duration(clock_gettime(ClockId::Boottime)).as_micros()).unwrap_or(0),
-        )
+        // Every request reads this clock several times, so the result is not converted through a `Duration`.
+        let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::Boottime);
+        Moment::from_micros(tv_sec.unsigned_abs() * 1_000_000 + tv_nsec.unsigned_abs() / 1_000)
     }
 
     #[expect(clippy::disallowed_methods, reason = "the world's clock is read here")]

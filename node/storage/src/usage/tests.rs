@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::*;
 use graticule_node_runtime::world::World;
+use rand::RngCore;
 
 /// 2026-12-31T22:00:00Z.
 const START_S: u64 = 1_798_754_400;
@@ -38,7 +39,7 @@ fn write(store: &mut UsageStore, now_s: u64, names: &[&str]) {
     let (mut usage, mut chance) = (UnsavedUsage::default(), World::system().chance.generator());
     assert!(names.iter().all(|name| usage.add(Period::containing(now_s, HOUR), key(name), ONE)));
     let batch = Batch { id: chance.next_u64(), usage, now_s };
-    assert_eq!(store.write(&batch, &origin(), &mut *chance).unwrap(), Amounts::default());
+    assert_eq!(store.write(&batch, &origin(), &mut chance).unwrap(), Amounts::default());
 }
 
 fn cursor(page: &UsagePage) -> Cursor {
