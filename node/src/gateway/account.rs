@@ -12,6 +12,7 @@ use graticule_node_core::headers::TraceContext;
 use graticule_node_core::outcome::{Outcome, Protocol};
 use graticule_node_core::policy::{AddressMask, ConsumerName, Region, Tenant};
 use graticule_node_core::{Moment, Reason, Snapshot, path};
+use graticule_node_runtime::boxed_in_place;
 
 use super::meter::MeteredRequest;
 use super::slots::Slot;
@@ -87,7 +88,7 @@ impl RequestRecord {
         let begun = gateway.world.clock.now();
         let (decided, traffic, head) = (None, None, None);
         let gateway = Rc::clone(gateway);
-        Box::new(Self {
+        boxed_in_place(|| Self {
             gateway,
             slot,
             permits: Permits::new(),

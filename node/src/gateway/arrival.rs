@@ -9,6 +9,7 @@ use graticule_node_core::headers::{self, Headers};
 use graticule_node_core::outcome::Protocol;
 use graticule_node_core::shared::InFlightGuard;
 use graticule_node_core::slots::{Admission, ClientKey};
+use graticule_node_runtime::pinned_in_place;
 use http::Method;
 use http::uri::PathAndQuery;
 
@@ -79,7 +80,7 @@ impl Gateway {
         };
 
         let mut pending = Pending::new(Rc::clone(&self), facts, error_format, body, account);
-        Box::pin(async move {
+        pinned_in_place(move || async move {
             let response = eviction.unless_evicted(pending.route()).await;
             let mut response = response.unwrap_or_else(|| pending.refuse(Reason::RequestTimeout));
             pending.finish(&mut response);

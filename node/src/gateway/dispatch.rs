@@ -9,6 +9,7 @@ use graticule_node_core::policy::Policy;
 use graticule_node_core::retry::{Failure, Pause, Retries, Step};
 use graticule_node_core::slots::ClientKey;
 use graticule_node_core::{Reason, RegionIndex, RegionSet, Snapshot, headers};
+use graticule_node_runtime::pinned_in_place;
 use http::StatusCode;
 use smallvec::SmallVec;
 use tokio::time::{Instant, timeout_at};
@@ -158,7 +159,7 @@ impl Pending {
             Decision::Local { tenant, pool } => self.local(snapshot, (tenant, pool), listener).await,
             Decision::Relay { region, .. } => {
                 // Boxed, because it would enlarge the future of every request.
-                Box::pin(self.relay(snapshot, &decided.rationale, region, listener)).await
+                pinned_in_place(|| self.relay(snapshot, &decided.rationale, region, listener)).await
             }
         }
     }

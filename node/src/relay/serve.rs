@@ -14,6 +14,7 @@ use graticule_node_core::framing::{
 };
 use graticule_node_core::headers::Headers;
 use graticule_node_core::slots::ClientKey;
+use graticule_node_runtime::pinned_in_place;
 use http::StatusCode;
 use http_body::{Body, Frame};
 use quinn::{Connection, RecvStream, SendStream, WriteError};
@@ -81,7 +82,7 @@ pub async fn serve_connection<S: RelayHandler>(connection: Connection, server: R
     while let Ok(stream) = edge.connection.accept_bi().await {
         let place = room.take(&edge.connection);
         // Boxed, because the runtime moves the future several times, and it has a few thousand bytes.
-        let serving = Box::pin(serve(Rc::clone(&edge), stream));
+        let serving = pinned_in_place(|| serve(Rc::clone(&edge), stream));
         task::spawn_detached("relayed request", async move {
             if let Err(error) = serving.await {
                 tracing::debug!(%error, "relayed request ended early");

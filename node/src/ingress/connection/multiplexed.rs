@@ -16,6 +16,7 @@ use graticule_node_core::Reason;
 use graticule_node_core::frame_meter::Flood;
 use graticule_node_core::headers::{self, Headers};
 use graticule_node_core::shared::Rejection;
+use graticule_node_runtime::pinned_in_place;
 use h2::RecvStream;
 use http::{HeaderMap, Method, Request, header};
 use std::rc::Rc;
@@ -110,7 +111,7 @@ impl<H: Handler> Server<H> {
         let limits = &self.limits.client;
         let timeouts = http2::StreamTimeouts { body: limits.body_timeout, upgrade: limits.upgrade_timeout };
         // Boxed, because the runtime moves a spawned future several times.
-        let responding = Box::pin(http2::respond(answering, responder, input, upload, timeouts));
+        let responding = pinned_in_place(|| http2::respond(answering, responder, input, upload, timeouts));
         task::spawn_detached("client stream", responding);
     }
 }
