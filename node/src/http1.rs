@@ -271,9 +271,12 @@ impl Output {
     }
 
     fn advance(&mut self, mut written: usize) {
-        let front = written.min(self.front.len());
-        self.front.advance(front);
-        written -= front;
+        if written < self.front.len() {
+            return self.front.advance(written);
+        }
+        written -= self.front.len();
+        // Unlike advancing, this keeps the whole capacity for the next message.
+        self.front.clear();
         let piece = written.min(self.piece.len());
         self.piece.advance(piece);
         self.back = self.back.get(written - piece..).unwrap_or_default();

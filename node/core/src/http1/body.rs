@@ -138,7 +138,11 @@ pub(super) fn take(input: &mut BytesMut, length: usize) -> Bytes {
         return input.split_to(length).freeze();
     }
     let taken = Bytes::copy_from_slice(&input[..length]);
-    input.advance(length);
+    if length == input.len() {
+        input.clear();
+    } else {
+        input.advance(length);
+    }
     taken
 }
 
