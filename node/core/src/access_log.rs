@@ -9,10 +9,12 @@ use crate::policy::AddressMask;
 
 mod filter;
 mod json;
+mod output;
 mod timestamp;
 
 pub use filter::EntryFilter;
 use json::{Object, key};
+use output::{Output, SCRATCH_BYTES};
 pub use timestamp::{Timestamps, rfc_3339};
 
 /// An access log entry.
@@ -79,20 +81,23 @@ pub struct PersonalData<'a> {
 impl Entry<'_> {
     /// Appends the entry to `out` as one line of JSON.
     pub fn write(&self, timestamps: &mut Timestamps, out: &mut Vec<u8>) {
-        let mut object = Object::new(out);
-        timestamps.write(self.ended_us, object.raw("{\"time\":"));
+        let mut scratch = [0; SCRATCH_BYTES];
+        let mut object = Object::new(Output::new(out, &mut scratch));
+        let (second, fraction) = timestamps.format(self.ended_us);
+        object.raw("{\"time\":");
+        object.raw(second);
+        object.raw(fraction);
         object.word(key!("node"), self.node);
         object.word(key!("role"), self.outcome.role.label());
         object.word(key!("protocol"), self.protocol.label());
         object.optional(key!("tenant"), self.tenant);
-        object.words(key!("regions"), self.regions.into_iter().flatten());
+        object.words(key!("regions"), self.regions);
         self.write_result(&mut object);
         self.write_transfer(&mut object);
         if let Some(personal) = &self.personal {
             personal.write(&mut object);
         }
         object.end();
-        out.push(b'\n');
     }
 
     /// Writes where the request was sent, and with which result.
@@ -125,11 +130,10 @@ impl Entry<'_> {
 }
 
 impl PersonalData<'_> {
+    #[inline]
     fn write(&self, object: &mut Object<'_>) {
-        if let Some(client) = self.client.filter(|_| self.addresses != AddressMask::Nothing) {
-            let out = object.raw(key!("client").quoted);
-            self.addresses.write(client, out);
-            out.push(b'"');
+        if let Some((address, suffix)) = self.client.and_then(|client| self.addresses.apply(client)) {
+            object.network(key!("client"), address, suffix);
         }
         object.word(key!("method"), self.method);
         object.text(key!("host"), self.host);

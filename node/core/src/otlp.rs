@@ -141,9 +141,8 @@ impl Span {
 
     /// Returns the part of the client's address that may be exported, if any.
     fn client_address(&self) -> Option<Value> {
-        let ((address, mask), mut written) = (self.client?, Vec::new());
-        mask.write(address, &mut written);
-        (!written.is_empty()).then(|| text(&String::from_utf8_lossy(&written)))
+        let (address, mask) = self.client?;
+        mask.apply(address).map(|(address, suffix)| text(&format!("{address}{suffix}")))
     }
 }
 

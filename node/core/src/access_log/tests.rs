@@ -114,14 +114,3 @@ proptest! {
         prop_assert!((read.duration_ms - 1_234.567).abs() < 1e-9);
     }
 }
-
-#[test]
-fn socket_addresses_have_their_standard_format() {
-    for address in ["0.0.0.0:0", "9.10.99.100:80", "255.255.255.255:65535", "[::1]:1", "[fe80::1%7]:443"] {
-        let address = address.parse().unwrap();
-        let mut out = Vec::new();
-        json::Object::new(&mut out).address(key!("backend"), address);
-        let out = String::from_utf8(out).unwrap();
-        assert!(out.contains(&format!(r#""backend":"{address}""#)), "{out}");
-    }
-}

@@ -11,17 +11,17 @@ pub struct Timestamps {
 }
 
 impl Timestamps {
-    /// Appends the time in quotes.
-    pub fn write(&mut self, since_1970_us: u64, out: &mut Vec<u8>) {
+    /// Returns the time in quotes, in two parts.
+    #[inline]
+    pub(super) fn format(&mut self, since_1970_us: u64) -> (&[u8], [u8; 5]) {
         let second = since_1970_us / 1_000_000;
         if second != self.second || self.text.is_empty() {
             self.second = second;
             self.text.clear();
             write_second(second, &mut self.text);
         }
-        out.extend_from_slice(&self.text);
-        let [hundreds, tens, ones] = three_digits(since_1970_us / 1_000 % 1_000);
-        out.extend_from_slice(&[hundreds, tens, ones, b'Z', b'"']);
+        let [hundreds, tens, ones] = three_digits(since_1970_us / 1_000);
+        (&self.text, [hundreds, tens, ones, b'Z', b'"'])
     }
 }
 
@@ -68,9 +68,12 @@ mod tests {
     use super::*;
 
     fn written(us: u64) -> String {
-        let mut out = Vec::new();
-        Timestamps::default().write(us, &mut out);
-        String::from_utf8(out).unwrap()
+        formatted(&mut Timestamps::default(), us)
+    }
+
+    fn formatted(timestamps: &mut Timestamps, us: u64) -> String {
+        let (second, fraction) = timestamps.format(us);
+        String::from_utf8([second, &fraction].concat()).unwrap()
     }
 
     #[test]
@@ -88,9 +91,7 @@ mod tests {
         fn later_timestamps_sort_after_earlier_ones(first in 0u64..250_000_000_000, second in 0u64..250_000_000_000) {
             let (early, late) = (first.min(second), first.max(second));
             let mut timestamps = Timestamps::default();
-            let [mut one, mut two] = [Vec::new(), Vec::new()];
-            timestamps.write(early * 1_000_000, &mut one);
-            timestamps.write(late * 1_000_000, &mut two);
+            let [one, two] = [early, late].map(|second| formatted(&mut timestamps, second * 1_000_000));
             prop_assert_eq!(early == late, one == two);
             prop_assert!(one <= two);
         }

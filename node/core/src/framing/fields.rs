@@ -2,6 +2,7 @@
 //! tunnel.
 
 use crate::headers::{Headers, Kind, KindSet};
+use crate::text::parse_decimal;
 use bytes::{BufMut, BytesMut};
 
 use super::payload::{Payload, put_long, put_short};
@@ -56,10 +57,15 @@ pub(super) fn encode(
     section: Section,
     out: &mut BytesMut,
 ) -> Result<DeclaredLength, FramingError> {
-    encode_each(headers, section, out, |name, value, out| {
+    let lines = headers.iter().filter(|(name, _)| !section.omits(name));
+    let count = u16::try_from(lines.clone().count()).unwrap_or(u16::MAX);
+    check_count(count)?;
+    out.put_u16(count);
+    for (name, value) in lines.clone() {
         put_short(name, "header name", out)?;
-        put_long(value, "header value", out)
-    })
+        put_long(value, "header value", out)?;
+    }
+    DeclaredLength::of(lines, section)
 }
 
 /// Decodes what [`encode`] has written, up to the end of the payload.
@@ -89,60 +95,53 @@ fn encode_lines(
     section: Section,
     out: &mut BytesMut,
 ) -> Result<DeclaredLength, FramingError> {
-    let declared = encode_each(headers, section, out, |name, value, out| {
-        let name_bytes = u8::try_from(name.len()).map_err(|_| FramingError::TooLarge("header name"))?;
-        let value_bytes = u16::try_from(value.len()).map_err(|_| FramingError::TooLarge("header value"))?;
+    let lengths = headers.lengths_except(section.omitted());
+    let (count_at, mut count) = (out.len(), 0);
+    out.put_u16(0);
+    for (name_bytes, value_bytes) in lengths {
+        let name_bytes = u8::try_from(name_bytes).map_err(|_| FramingError::TooLarge("header name"))?;
+        let value_bytes = u16::try_from(value_bytes).map_err(|_| FramingError::TooLarge("header value"))?;
         let [high, low] = value_bytes.to_be_bytes();
         out.extend_from_slice(&[name_bytes, high, low]);
-        Ok(())
-    })?;
-    headers.write_except(
-        out,
-        if section.omits(b"host") { KindSet::EMPTY.with(Kind::Host) } else { KindSet::EMPTY },
-    );
-    Ok(declared)
-}
-
-/// Appends the number of headers, and what `put` writes for each of them.
-#[inline]
-fn encode_each(
-    headers: &Headers,
-    section: Section,
-    out: &mut BytesMut,
-    put: impl Fn(&[u8], &[u8], &mut BytesMut) -> Result<(), FramingError>,
-) -> Result<DeclaredLength, FramingError> {
-    let count_at = out.len();
-    out.put_u16(0);
-    let mut declared = DeclaredLength::default();
-    let mut count: u16 = 0;
-    for (name, value) in headers.iter().filter(|(name, _)| !section.omits(name)) {
-        declared.check_header(name, value, section)?;
         count += 1;
         check_count(count)?;
-        put(name, value, out)?;
     }
     out[count_at..count_at + 2].copy_from_slice(&count.to_be_bytes());
-    Ok(declared)
+    headers.write_except(out, section.omitted());
+    DeclaredLength::of(headers.classified().filter(|(name, _)| !section.omits(name)), section)
 }
 
 fn decode_lines(payload: &mut Payload, section: Section) -> Result<(Headers, DeclaredLength), FramingError> {
     let count = payload.u16()?;
     check_count(count)?;
     let (lengths, text) = payload.split_rest(usize::from(count) * LENGTHS_BYTES)?;
-    let mut headers = Headers::with_text(usize::from(count) + LINES_ADDED_LATER, text);
-    let (mut declared, mut start) = (DeclaredLength::default(), 0);
-    for [name_bytes, value_bytes @ ..] in lengths.as_chunks::<LENGTHS_BYTES>().0 {
-        let value_bytes = usize::from(u16::from_be_bytes(*value_bytes));
-        let (name, value) = Headers::split_line(&text[start..], usize::from(*name_bytes), value_bytes)
-            .ok_or(FramingError::Malformed("header line"))?;
-        let next = headers.add_usual_line(start, name.len(), value.len());
-        if next.is_none() {
-            check_line(name, value)?;
-        }
-        declared.check_header(name, value, section)?;
-        start = next.unwrap_or_else(|| headers.add_line(start, name.len(), value.len()));
+    let lengths = lengths.as_chunks::<LENGTHS_BYTES>().0.iter();
+    let lengths =
+        lengths.map(|[name, value @ ..]| (usize::from(*name), usize::from(u16::from_be_bytes(*value))));
+    let headers = match Headers::read_with_lengths(text, lengths.clone()) {
+        Some(headers) => headers,
+        None => read_unusual_lines(text, lengths)?,
+    };
+    let declared = DeclaredLength::of(headers.classified(), section)?;
+    Ok((headers, declared))
+}
+
+/// Reads lines with these lengths of names and values, whichever valid characters they contain.
+fn read_unusual_lines(
+    mut text: &[u8],
+    lengths: impl ExactSizeIterator<Item = (usize, usize)>,
+) -> Result<Headers, FramingError> {
+    let malformed = FramingError::Malformed("header line");
+    let mut headers = Headers::with_capacity(lengths.len() + LINES_ADDED_LATER, text.len());
+    for (name_bytes, value_bytes) in lengths {
+        let (name, rest) = text.split_at_checked(name_bytes).ok_or(malformed)?;
+        let value = rest.strip_prefix(b": ").and_then(|rest| rest.split_at_checked(value_bytes));
+        let (value, rest) = value.ok_or(malformed)?;
+        text = rest.strip_prefix(b"\r\n").ok_or(malformed)?;
+        check_line(name, value)?;
+        headers.append_valid(name, value);
     }
-    if start == text.len() { Ok((headers, declared)) } else { Err(FramingError::Malformed("header line")) }
+    if text.is_empty() { Ok(headers) } else { Err(malformed) }
 }
 
 fn check_line(name: &[u8], value: &[u8]) -> Result<(), FramingError> {
@@ -168,6 +167,19 @@ pub(super) struct DeclaredLength {
 }
 
 impl DeclaredLength {
+    /// Returns the length that `lines` declare, or an error if one of them is forbidden in `section`. In a
+    /// head, only [classified](Headers::classified) lines can be either.
+    fn of<'h>(
+        lines: impl Iterator<Item = (&'h [u8], &'h [u8])>,
+        section: Section,
+    ) -> Result<Self, FramingError> {
+        let mut declared = Self::default();
+        for (name, value) in lines {
+            declared.check_header(name, value, section)?;
+        }
+        Ok(declared)
+    }
+
     /// Checks that a body of `length` may follow a request's head with these lines.
     pub(super) fn check_request(self, length: BodyLength) -> Result<(), FramingError> {
         match (self.content_length, length) {
@@ -186,6 +198,7 @@ impl DeclaredLength {
         }
     }
 
+    /// A header that matters in a head must have a [`Kind`], because others are not checked there.
     fn check_header(&mut self, name: &[u8], value: &[u8], at: Section) -> Result<(), FramingError> {
         match name {
             b"content-length" => self.read_length(value, at),
@@ -207,10 +220,7 @@ impl DeclaredLength {
         if section == Section::Trailers {
             return Err(FramingError::ForbiddenHeader("content-length"));
         }
-        let length = (!digits.is_empty() && digits.iter().all(u8::is_ascii_digit))
-            .then(|| str::from_utf8(digits).ok()?.parse().ok())
-            .flatten();
-        let length = length.ok_or(FramingError::Malformed("content-length"))?;
+        let length = parse_decimal(digits).ok_or(FramingError::Malformed("content-length"))?;
         match self.content_length.replace(length) {
             None => Ok(()),
             Some(_) => Err(FramingError::Malformed("content-length")),
@@ -222,6 +232,11 @@ impl Section {
     /// Returns whether a header is omitted because the head contains its value elsewhere.
     fn omits(self, name: &[u8]) -> bool {
         matches!(self, Self::Request { .. }) && name == b"host"
+    }
+
+    /// Returns the kinds of the headers that it [omits](Self::omits).
+    fn omitted(self) -> KindSet {
+        if self.omits(b"host") { KindSet::EMPTY.with(Kind::Host) } else { KindSet::EMPTY }
     }
 
     fn is_upgrade(self) -> bool {

@@ -247,7 +247,7 @@ fn decode_address(payload: &mut Payload) -> Result<(Authority, PathAndQuery), Fr
 }
 
 fn check_form(authority: &Authority, target: &PathAndQuery) -> Result<(), FramingError> {
-    if authority.as_str().is_empty() || authority.as_str().contains('@') {
+    if authority.as_str().is_empty() || memchr::memchr(b'@', authority.as_str().as_bytes()).is_some() {
         return Err(FramingError::Malformed("authority"));
     }
     if !target.as_str().starts_with('/') && target.as_str() != "*" {

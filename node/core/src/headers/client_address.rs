@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::address_list::{self, Addresses, Appended};
 use super::kind::Kind;
 use super::{ADDRESSES_MAX, Headers};
-use crate::text::{Ipv4Text, parse_ipv4};
+use crate::text::{Ipv4Text, parse_ipv4, split_ipv4};
 
 /// Which proxies are trusted to report the client's address, and in which header.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,10 +72,15 @@ pub fn forward_client_address(headers: &mut Headers, rule: &ClientAddressRule, p
     remove_other_claims(headers, carrier, trusted);
     let mut value = Line::new();
     match change {
-        Change::Append => {
-            rule.header.push_element(peer, &mut value);
-            headers.append_element(carrier, &value);
-        }
+        Change::Append => match (&rule.header, peer) {
+            (ClientAddressHeader::XForwardedFor, IpAddr::V4(peer)) => {
+                headers.append_element(X_FORWARDED_FOR, Ipv4Text::new(peer).as_bytes());
+            }
+            (header, _) => {
+                header.push_element(peer, &mut value);
+                headers.append_element(carrier, &value);
+            }
+        },
         Change::Replace { is_unknown } => {
             if is_unknown {
                 value.extend_from_slice(rule.header.unknown().as_bytes());
@@ -156,11 +161,23 @@ impl ClientAddressRule {
         if self.header == ClientAddressHeader::Forwarded {
             return self.client_of(address_list::forwarded(headers, appended)?.into_iter().rev());
         }
-        // The list of the first proxy has one element.
-        if let Some(client) = headers.only(Kind::ForwardedFor).and_then(parse_ipv4) {
-            return Some(IpAddr::V4(client));
+        if let Some(client) =
+            headers.only(Kind::ForwardedFor).and_then(|list| self.client_of_short_list(list))
+        {
+            return Some(client);
         }
         self.client_of(address_list::x_forwarded_for(headers, X_FORWARDED_FOR, appended)?)
+    }
+
+    /// Returns the client in a list of one IPv4 address, as the first proxy writes it, or of two, as the
+    /// second one does. Returns `None` for any other list.
+    fn client_of_short_list(&self, list: &[u8]) -> Option<IpAddr> {
+        let (first, rest) = split_ipv4(list)?;
+        if rest.is_empty() {
+            return Some(first.into());
+        }
+        let second = parse_ipv4(rest.strip_prefix(b", ")?)?;
+        Some(if self.trusts(second.into()) { first } else { second }.into())
     }
 
     /// Like [`client_position`](Self::client_position), for addresses from right to left. Reads no more

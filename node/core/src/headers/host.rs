@@ -121,7 +121,7 @@ pub fn request_host(
     if scheme.is_none() {
         return Err(Reason::BadRequest);
     }
-    let host = Host::parse(authority.clone()).ok_or(Reason::BadRequest)?;
+    let host = recent.parse(authority.as_str().as_bytes()).ok_or(Reason::BadRequest)?;
     let is_contradicted =
         version >= Version::HTTP_2 && header.is_some_and(|header| !same(&header, &host, scheme.as_ref()));
     if is_contradicted { Err(Reason::BadRequest) } else { Ok(host) }

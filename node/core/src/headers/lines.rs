@@ -68,6 +68,19 @@ impl Headers {
         self.lines.iter().map(|line| (line.name(&self.text), line.value(&self.text)))
     }
 
+    /// Like [`iter`](Self::iter), without the lines of the kind [`Other`](Kind::Other).
+    pub(crate) fn classified(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let lines = self.lines.iter().filter(|line| line.kind != Kind::Other);
+        lines.map(|line| (line.name(&self.text), line.value(&self.text)))
+    }
+
+    /// Returns the lengths of the name and value of each line that [`write_except`](Self::write_except)
+    /// writes.
+    pub(crate) fn lengths_except(&self, skipped: KindSet) -> impl Iterator<Item = (u32, u32)> {
+        let lines = self.lines.iter().filter(move |line| !skipped.contains(line.kind));
+        lines.map(|line| (line.name_bytes, line.value_bytes))
+    }
+
     /// Returns whether a header may be present. Inlined, so that the bit of a constant name is a
     /// constant.
     #[inline]
@@ -144,9 +157,10 @@ impl Headers {
 
     fn copy_line(&mut self, name: &[u8], value: &[u8]) {
         self.text.reserve(name.len() + SEPARATOR.len() + value.len() + LINE_END.len());
-        for part in [name, SEPARATOR, value, LINE_END] {
-            self.text.extend_from_slice(part);
-        }
+        self.text.extend_from_slice(name);
+        self.text.extend_from_slice(SEPARATOR);
+        self.text.extend_from_slice(value);
+        self.text.extend_from_slice(LINE_END);
     }
 
     /// Adds a line that is in the buffer.

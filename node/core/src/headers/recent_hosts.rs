@@ -10,12 +10,12 @@ use http::uri::Authority;
 use super::{HOST_BYTES_MAX, Host};
 use crate::text::text_hash;
 
-/// The values of recent `Host` headers with the parsed hosts.
+/// The authorities of recent requests with the parsed hosts.
 #[derive(Debug, Default)]
 pub struct RecentHosts(RefCell<Vec<Option<Host>>>);
 
 impl RecentHosts {
-    /// Parses the value of a `Host` header. Returns `None` if it is not a valid host.
+    /// Parses the value of a `Host` header, or the authority of a target. Returns `None` if it is not a valid host.
     pub(super) fn parse(&self, value: &[u8]) -> Option<Host> {
         let mut slots = self.0.borrow_mut();
         if slots.is_empty() {

@@ -3,7 +3,7 @@
 use http::HeaderName;
 
 use super::{Headers, KnownName, REQUEST_ID_BYTES_MAX};
-use crate::text::{HIGH_BITS, ONES};
+use crate::text::{HIGH_BITS, ONES, hex_digits};
 
 /// The random ids of a new trace, for requests without a valid trace context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,8 +26,8 @@ pub fn ensure_trace_context(headers: &mut Headers, new: NewTrace) -> TraceContex
     // Ids of zero are invalid.
     let begun = TraceContext { trace: new.trace.max(1), parent: new.parent.max(1), sampled: new.sampled };
     let mut value = *b"00-00000000000000000000000000000000-0000000000000000-00";
-    value[3..35].copy_from_slice(hex_digits(begun.trace.to_be_bytes()).as_flattened());
-    value[36..52].copy_from_slice(hex_digits(begun.parent.to_be_bytes()).as_flattened());
+    value[3..35].copy_from_slice(hex_digits(begun.trace).as_flattened());
+    value[36..52].copy_from_slice(&hex_digits(begun.parent.into())[1]);
     value[54] = b'0' + u8::from(begun.sampled);
     headers.insert_known(TRACEPARENT, value);
     headers.remove("tracestate");
@@ -47,12 +47,13 @@ pub struct TraceContext {
 
 /// The id of a trace in hexadecimal digits.
 #[derive(Debug, Clone, Copy)]
-pub struct TraceId([[u8; 2]; 16]);
+pub struct TraceId([[u8; 16]; 2]);
 
 impl TraceId {
     /// Returns the id of this trace.
+    #[inline]
     pub fn of(context: TraceContext) -> Self {
-        Self(hex_digits(context.trace.to_be_bytes()))
+        Self(hex_digits(context.trace))
     }
 }
 
@@ -125,7 +126,7 @@ pub fn set_trace_parent(headers: &mut Headers, parent: u64) {
     };
     let mut value = value.to_vec();
     if let Some(digits) = value.get_mut(36..52) {
-        digits.copy_from_slice(hex_digits(parent.max(1).to_be_bytes()).as_flattened());
+        digits.copy_from_slice(&hex_digits(parent.max(1).into())[1]);
     }
     headers.insert_known(TRACEPARENT, value);
 }
@@ -136,15 +137,8 @@ pub fn request_id(headers: &mut Headers, chance: u128) {
     let is_valid =
         |id: &[u8]| (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic);
     if !headers.get_only(X_REQUEST_ID.as_str()).is_some_and(is_valid) {
-        headers.insert_known(REQUEST_ID, hex_digits(chance.to_be_bytes()).as_flattened());
+        headers.insert_known(REQUEST_ID, hex_digits(chance).as_flattened());
     }
-}
-
-/// Returns two hexadecimal digits for each byte. Without branches and tables, the compiler converts all
-/// bytes at once.
-fn hex_digits<const BYTES: usize>(bytes: [u8; BYTES]) -> [[u8; 2]; BYTES] {
-    let digit = |value: u8| value + b'0' + (u8::from(value > 9) * (b'a' - b'0' - 10));
-    bytes.map(|byte| [digit(byte >> 4), digit(byte & 15)])
 }
 
 const TRACEPARENT: KnownName = KnownName::new("traceparent: ");

@@ -5,6 +5,7 @@ use http::{StatusCode, Version};
 
 use super::{Framing, MessageError};
 use crate::headers::{Headers, Kind, KindSet};
+use crate::text::parse_decimal;
 
 /// Returns the value of `content-length` if it has one line with a single number, as in nearly all
 /// messages.
@@ -108,10 +109,7 @@ pub(super) fn write_field(output: &mut BytesMut, name: &str, value: &[u8]) {
 }
 
 fn decimal(digits: &[u8]) -> Option<u64> {
-    let digit = |byte: &u8| byte.is_ascii_digit().then(|| u64::from(byte - b'0'));
-    let append = |number: u64, byte| number.checked_mul(10)?.checked_add(digit(byte)?);
-    let length = digits.iter().try_fold(0, append).filter(|_| !digits.is_empty())?;
-    (length <= LENGTH_MAX).then_some(length)
+    parse_decimal(digits).filter(|length| *length <= LENGTH_MAX)
 }
 
 /// Recipients with signed numbers would read longer bodies as negative.

@@ -2,8 +2,6 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::text::Ipv4Text;
-
 /// How much of client addresses a tenant permits in logs and traces, where its requests may be recorded
 /// at all. Ordered from most to least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -19,19 +17,15 @@ pub enum AddressMask {
 }
 
 impl AddressMask {
-    /// Appends the permitted part of `address`, if any.
-    pub fn write(self, address: IpAddr, out: &mut Vec<u8>) {
+    /// Returns the permitted part of `address`, if any, with the text that follows it: the prefix length of a
+    /// network, such as `/24`, or nothing.
+    #[inline]
+    pub fn apply(self, address: IpAddr) -> Option<(IpAddr, &'static str)> {
         match (self, address.to_canonical()) {
-            (Self::Nothing, _) => {}
-            (Self::Full, IpAddr::V4(address)) => out.extend_from_slice(Ipv4Text::new(address).as_bytes()),
-            (Self::Full, IpAddr::V6(address)) => out.extend_from_slice(address.to_string().as_bytes()),
-            (Self::Network, IpAddr::V4(address)) => {
-                out.extend_from_slice(Ipv4Text::new(network_v4(address)).as_bytes());
-                out.extend_from_slice(b"/24");
-            }
-            (Self::Network, IpAddr::V6(address)) => {
-                out.extend_from_slice(format!("{}/48", network_v6(address)).as_bytes());
-            }
+            (Self::Nothing, _) => None,
+            (Self::Full, address) => Some((address, "")),
+            (Self::Network, IpAddr::V4(address)) => Some((network_v4(address).into(), "/24")),
+            (Self::Network, IpAddr::V6(address)) => Some((network_v6(address).into(), "/48")),
         }
     }
 }
@@ -51,9 +45,8 @@ mod tests {
     use super::*;
 
     fn written(mask: AddressMask, address: &str) -> String {
-        let mut out = Vec::new();
-        mask.write(address.parse().unwrap(), &mut out);
-        String::from_utf8(out).unwrap()
+        let masked = mask.apply(address.parse().unwrap());
+        masked.map(|(address, suffix)| format!("{address}{suffix}")).unwrap_or_default()
     }
 
     #[test]

@@ -80,6 +80,17 @@ fn rightmost_untrusted_address_is_the_client() {
 }
 
 #[test]
+fn lists_of_one_or_two_elements_follow_the_rule_of_longer_ones() {
+    let elements =
+        [STRANGER, PROXY, "10.0.0.2", "203.0.113.250", "10.0.0.02", "10.0.0.256", "10.0.0.1:80", "unknown"];
+    let pairs = elements.iter().flat_map(|first| elements.map(|second| format!("{first}, {second}")));
+    for list in elements.map(str::to_owned).into_iter().chain(pairs) {
+        // Trusted proxies at the end of a list do not change its client.
+        assert_eq!(from_xff(&[&list]), from_xff(&[&format!("{list}, 10.0.0.3, 10.0.0.4")]), "{list}");
+    }
+}
+
+#[test]
 fn several_lines_form_one_list() {
     assert_eq!(from_xff(&["203.0.113.5", "192.0.2.1", "10.1.1.1"]), Some(ip("192.0.2.1")));
     assert_eq!(from_rfc(&["for=203.0.113.5", "for=192.0.2.1, for=10.1.1.1"]), Some(ip("192.0.2.1")));

@@ -1,6 +1,7 @@
 //! Creates headers from pairs and from the map of the `http` crate, and converts them back.
 
 use bytes::Bytes;
+use http::header::InvalidHeaderName;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::line::{LINE_END, SEPARATOR};
@@ -33,11 +34,20 @@ impl From<&Headers> for HeaderMap {
         for line in &headers.lines {
             let value = HeaderValue::from_maybe_shared(text.slice(line.value_place()));
             // Both are valid: they were parsed, or written by this node.
-            if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(line.name(&headers.text)), value) {
+            if let (Ok(name), Ok(value)) = (header_name(line.name(&headers.text)), value) {
                 map.append(name, value);
             }
         }
         map
+    }
+}
+
+/// Parses a name. The library would allocate those that the edge adds to responses, because it does not know them.
+fn header_name(name: &[u8]) -> Result<HeaderName, InvalidHeaderName> {
+    match name {
+        b"proxy-status" => Ok(const { HeaderName::from_static("proxy-status") }),
+        b"x-graticule-region" => Ok(const { HeaderName::from_static("x-graticule-region") }),
+        _ => HeaderName::from_bytes(name),
     }
 }
 
@@ -49,7 +59,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn headers_round_trip_through_a_header_map(lines in prop::collection::vec(("[a-c]{1,2}", "[ -~]{0,9}"), 0..12)) {
+        fn headers_round_trip_through_a_header_map(lines in prop::collection::vec(("[a-c]{1,2}|proxy-status|x-graticule-region", "[ -~]{0,9}"), 0..12)) {
             let headers = Headers::from_iter(lines);
             prop_assert_eq!(Headers::from(&HeaderMap::from(&headers)), headers);
         }

@@ -1,4 +1,4 @@
-//! Replaces, extends and removes the lines of a header. A changed line is written to the end of the buffer, and keeps
+//! Replaces, extends and removes the lines of a header. A changed line is at the end of the buffer, and keeps
 //! its place in the order.
 
 use super::line::{LINE_END, Line, SEPARATOR};
@@ -52,11 +52,17 @@ impl Headers {
     /// Adds an element to the only line of a list.
     #[inline]
     fn extend_line(&mut self, at: usize, element: &[u8]) {
-        let (start, line) = (self.text.len(), self.lines[at]);
-        self.text.extend_from_within(line.start as usize..line.value_place().end);
-        for part in [LIST_SEPARATOR, element, LINE_END] {
-            self.text.extend_from_slice(part);
+        let (mut start, line) = (self.text.len(), self.lines[at]);
+        if line.place().end == start {
+            // The last line of the buffer grows in place.
+            start = line.start as usize;
+            self.text.truncate(line.value_place().end);
+        } else {
+            self.text.extend_from_within(line.start as usize..line.value_place().end);
         }
+        self.text.extend_from_slice(LIST_SEPARATOR);
+        self.text.extend_from_slice(element);
+        self.text.extend_from_slice(LINE_END);
         let value_bytes = line.value_bytes + (LIST_SEPARATOR.len() + element.len()) as u32;
         self.lines[at] = Line { start: start as u32, value_bytes, ..line };
     }

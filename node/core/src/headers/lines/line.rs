@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use crate::headers::kind::Kind;
+use crate::text::is_same_text;
 
 /// The place of one line in the buffer.
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +21,7 @@ pub(super) struct Line {
 impl Line {
     #[inline]
     pub(super) fn is_named(&self, name: &str, text: &[u8]) -> bool {
-        self.name_bytes as usize == name.len() && self.name(text) == name.as_bytes()
+        self.name_bytes as usize == name.len() && is_same_text(self.name(text), name.as_bytes())
     }
 
     #[inline]

@@ -2,7 +2,9 @@
 
 use super::{ADDED_BYTES, ADDED_LINES, Headers, LINE_END, SEPARATOR, hash};
 use crate::headers::kind::Kind;
-use crate::text::{HIGH_BITS, ONES, WORD_BYTES, visible_bytes};
+use crate::text::{
+    BLOCK_BYTES, HIGH_BITS, ONES, WORD_BYTES, lower_case_name_bytes, make_name_lower_case, visible_bytes,
+};
 
 impl Headers {
     /// Reads the lines at the beginning of `input`, up to the empty line after them. Returns them with
@@ -13,24 +15,46 @@ impl Headers {
     /// value in ASCII. `httparse` reads every form, but takes twice as long.
     pub(crate) fn read(input: &[u8], lines_max: usize) -> Option<(Self, usize)> {
         let usual = &input[..input.len().min(USUAL_BYTES_MAX)];
-        let mut headers = Self::with_capacity(USUAL_LINES + ADDED_LINES, usual.len() + ADDED_BYTES);
-        headers.text.extend_from_slice(usual);
-        // The last value is compared in whole words, too.
-        headers.text.extend_from_slice(&[0; WORD_BYTES]);
-        let mut start = 0;
-        while !headers.text[start..].starts_with(LINE_END) {
-            let (name_bytes, value_bytes) = read_line(&mut headers.text[start..])?;
-            if headers.lines.len() == lines_max {
+        let (mut headers, mut text) = Self::with_padded_copy(USUAL_LINES, usual);
+        let (padded_bytes, mut rest) = (text.len(), &mut text[..]);
+        while !rest.starts_with(LINE_END) {
+            let name_bytes = read_name(rest);
+            let (value, line_bytes) = split_value(rest, name_bytes)?;
+            let is_trimmed = value.first().is_some_and(|first| *first != b' ') && !value.ends_with(b" ");
+            if !is_trimmed || headers.lines.len() == lines_max {
                 return None;
             }
-            let name = &headers.text[start..start + name_bytes];
-            let hash = hash(name);
-            let kind = Kind::of_hashed(name, hash);
-            headers.push(start, (name_bytes, value_bytes), (hash, kind, false));
-            start += name_bytes + SEPARATOR.len() + value_bytes + LINE_END.len();
+            headers.push_usual(padded_bytes - rest.len(), &rest[..name_bytes], value.len());
+            rest = &mut rest[line_bytes..];
         }
-        headers.text.truncate(start);
-        Some((headers, start + LINE_END.len()))
+        let lines_bytes = padded_bytes - rest.len();
+        text.truncate(lines_bytes);
+        headers.text = text;
+        Some((headers, lines_bytes + LINE_END.len()))
+    }
+
+    /// Reads `input`, which consists of one line for each pair of a name's and a value's length.
+    ///
+    /// Returns `None` unless all lengths match, all names consist of lower-case letters, digits and `-`,
+    /// and all values of visible ASCII characters and spaces.
+    pub(crate) fn read_with_lengths(
+        input: &[u8],
+        lengths: impl ExactSizeIterator<Item = (usize, usize)>,
+    ) -> Option<Self> {
+        let (mut headers, mut text) = Self::with_padded_copy(lengths.len(), input);
+        let mut rest = &text[..];
+        for (name_bytes, value_bytes) in lengths {
+            let (value, line_bytes) = split_value(rest, name_bytes)?;
+            if lower_case_name_bytes(rest) != name_bytes || value.len() != value_bytes {
+                return None;
+            }
+            headers.push_usual(text.len() - rest.len(), &rest[..name_bytes], value_bytes);
+            rest = &rest[line_bytes..];
+        }
+        let is_all = rest.len() == BLOCK_BYTES;
+        text.truncate(input.len());
+        headers.text = text;
+        is_all.then_some(headers)
     }
 
     /// Returns the headers that `httparse` has found in `head`.
@@ -56,110 +80,50 @@ impl Headers {
         headers
     }
 
-    /// Creates headers without lines, with `text` from which lines can be [added](Self::add_line).
-    /// Reserves capacity for `lines` lines.
-    pub(crate) fn with_text(lines: usize, text: &[u8]) -> Self {
-        let mut headers = Self::with_capacity(lines, text.len() + ADDED_BYTES);
-        headers.text.extend_from_slice(text);
-        headers
+    /// Returns headers with room for `lines` lines, and their text: a copy of `input`, followed by a block
+    /// of zeros, so that the last line is scanned in whole blocks too.
+    #[inline]
+    fn with_padded_copy(lines: usize, input: &[u8]) -> (Self, Vec<u8>) {
+        let mut headers = Self::with_capacity(lines + ADDED_LINES, input.len() + ADDED_BYTES);
+        let mut text = std::mem::take(&mut headers.text);
+        text.extend_from_slice(input);
+        text.extend_from_slice(&[0; BLOCK_BYTES]);
+        (headers, text)
     }
 
-    /// Returns the name and value at the beginning of `text` if they have these lengths and are written
-    /// as a line.
-    pub(crate) fn split_line(text: &[u8], name_bytes: usize, value_bytes: usize) -> Option<(&[u8], &[u8])> {
-        let (name, rest) = text.split_at_checked(name_bytes)?;
-        let (value, rest) = rest.strip_prefix(SEPARATOR)?.split_at_checked(value_bytes)?;
-        rest.starts_with(LINE_END).then_some((name, value))
-    }
-
-    /// Adds the line with these lengths that begins at `start` in the text, and returns where the next one
-    /// begins. Returns `None` unless the name consists of lower-case letters, digits and `-`, and the value
-    /// of visible ASCII characters and spaces. [`split_line`](Self::split_line) must accept the line.
-    pub(crate) fn add_usual_line(
-        &mut self,
-        start: usize,
-        name_bytes: usize,
-        value_bytes: usize,
-    ) -> Option<usize> {
-        let line = &self.text[start..];
-        // The value ends at the line end, which is not visible.
-        let is_usual = is_usual_name(line, name_bytes)
-            && visible_bytes(&line[name_bytes + SEPARATOR.len()..], b' ') == value_bytes;
-        if !is_usual {
-            return None;
-        }
-        let name = &line[..name_bytes];
+    /// Adds the place of a line whose name is in lower case and has no `_`.
+    #[expect(clippy::inline_always, reason = "a call for each line makes its loop reload all constants")]
+    #[inline(always)]
+    fn push_usual(&mut self, start: usize, name: &[u8], value_bytes: usize) {
         let hash = hash(name);
-        let kind = Kind::of_hashed(name, hash);
-        self.push(start, (name_bytes, value_bytes), (hash, kind, false));
-        Some(start + name_bytes + SEPARATOR.len() + value_bytes + LINE_END.len())
-    }
-
-    /// Adds the valid line that begins at `start` in the text. Returns where the next one begins.
-    pub(crate) fn add_line(&mut self, start: usize, name_bytes: usize, value_bytes: usize) -> usize {
-        self.add(start, name_bytes, value_bytes);
-        start + name_bytes + SEPARATOR.len() + value_bytes + LINE_END.len()
+        self.push(start, (name.len(), value_bytes), (hash, Kind::of_hashed(name, hash), false));
     }
 }
 
-/// Makes the name of the line at the beginning of `text` lower case. Returns the lengths of name and
-/// value, or `None` if the line is not complete or does not have the usual form.
-fn read_line(text: &mut [u8]) -> Option<(usize, usize)> {
-    let name_bytes = read_name(text);
-    // Chunks of constant length are compared as numbers.
-    let (separator, value) = text.get(name_bytes..)?.split_first_chunk()?;
-    let value_bytes = visible_bytes(value, b' ');
-    let end = value.get(value_bytes..)?.first_chunk()?;
-    // The byte before an empty value is the space of the separator.
-    let last = text[name_bytes + SEPARATOR.len() + value_bytes - 1];
-    let is_usual = name_bytes > 0 && value[0] != b' ' && last != b' ';
-    (is_usual && *separator == *b": " && *end == *b"\r\n").then_some((name_bytes, value_bytes))
-}
-
-/// Makes the name at the beginning of `text` lower case, eight bytes at a time, and returns its length.
-/// The name ends before the first byte that is neither a letter nor a digit nor `-`.
+/// Makes the name at the beginning of `text` lower case, and returns its length. The name ends before the
+/// first byte that is neither a letter nor a digit nor `-`.
+#[inline]
 fn read_name(text: &mut [u8]) -> usize {
-    for (at, word) in text.as_chunks_mut::<WORD_BYTES>().0.iter_mut().enumerate() {
-        let bytes = u64::from_le_bytes(*word);
-        let ends = other_bytes(bytes);
-        // All bits before the first end.
-        let of_name = ends.wrapping_sub(1) & !ends;
-        *word = (bytes | CASE_BITS & of_name).to_le_bytes();
-        if ends != 0 {
-            return at * WORD_BYTES + ends.trailing_zeros() as usize / 8;
+    let mut name_bytes = 0;
+    while let Some(block) = text[name_bytes..].first_chunk_mut() {
+        let more = make_name_lower_case(block);
+        name_bytes += more;
+        if more < BLOCK_BYTES {
+            break;
         }
     }
-    0
+    name_bytes
 }
 
-/// Returns whether the first `name_bytes` of `text` are lower-case letters, digits and `-`. May return false
-/// for the last bytes of a text, because it compares eight at a time.
-fn is_usual_name(text: &[u8], name_bytes: usize) -> bool {
-    let words = text.as_chunks::<WORD_BYTES>().0.iter().zip((0..name_bytes).step_by(WORD_BYTES));
-    let mut checked = 0;
-    for (word, at) in words {
-        let word = u64::from_le_bytes(*word);
-        let unused_bits = (WORD_BYTES - (name_bytes - at).min(WORD_BYTES)) * 8;
-        // Of these characters, only upper-case letters do not have the case bit.
-        if (other_bytes(word) | (!word & CASE_BITS)) & (u64::MAX >> unused_bits) != 0 {
-            return false;
-        }
-        checked = at + WORD_BYTES;
-    }
-    name_bytes > 0 && checked >= name_bytes
-}
-
-/// Returns a word with 1 in the place of each byte that is neither a letter nor a digit nor `-`.
-fn other_bytes(word: u64) -> u64 {
-    let ascii = word & !HIGH_BITS;
-    // Sets the highest bit of each byte that is at least `first`. Nothing is carried over between bytes
-    // below 0x80.
-    let from = |word: u64, first: u8| word + ONES * u64::from(0x80 - first);
-    let lower = ascii | CASE_BITS;
-    let is_letter = from(lower, b'a') & !from(lower, b'z' + 1);
-    let is_digit = from(ascii, b'0') & !from(ascii, b'9' + 1);
-    let is_hyphen = HIGH_BITS - (ascii ^ (ONES * u64::from(b'-')));
-    (!(is_letter | is_digit | is_hyphen) | word) >> 7 & ONES
+/// Returns the value and the length of the line at the beginning of `text`. Returns `None` unless a name of
+/// this length is followed by the separator, visible ASCII characters and spaces, and the line end.
+#[inline]
+fn split_value(text: &[u8], name_bytes: usize) -> Option<(&[u8], usize)> {
+    // Chunks of constant length are compared as numbers.
+    let (separator, rest) = text.get(name_bytes..)?.split_first_chunk()?;
+    let (value, rest) = rest.split_at_checked(visible_bytes(rest, b' '))?;
+    let (end, rest) = rest.split_first_chunk()?;
+    (name_bytes > 0 && *separator == *b": " && *end == *b"\r\n").then_some((value, text.len() - rest.len()))
 }
 
 /// Makes the name at the beginning of `text` lower case, eight bytes at a time. Returns whether it
@@ -236,6 +200,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn lengths_must_describe_the_whole_text() {
+        let read = |lengths: &[(usize, usize)]| {
+            Headers::read_with_lengths(b"a: 1\r\nb: 2\r\n", lengths.iter().copied())
+        };
+        assert_eq!(read(&[(1, 1), (1, 1)]), Some(Headers::from_iter([("a", "1"), ("b", "2")])));
+        for lengths in
+            [&[][..], &[(1, 1)], &[(1, 7)], &[(7, 1)], &[(1, 1), (1, 0)], &[(1, 1); 3], &[(255, 65_535)]]
+        {
+            assert_eq!(read(lengths), None, "{lengths:?}");
+        }
+    }
+
     proptest! {
         #[test]
         fn lines_that_are_read_are_those_that_httparse_finds(
@@ -250,7 +227,7 @@ mod tests {
 
         #[test]
         fn lines_in_the_usual_form_are_read(
-            lines in prop::collection::vec(("[A-Za-z0-9-]{1,20}", "[!-~]([ -~]{0,30}[!-~])?"), 0..8),
+            lines in prop::collection::vec(("[A-Za-z0-9-]{1,40}", "[!-~]([ -~]{0,40}[!-~])?"), 0..8),
         ) {
             let lines = lines.iter().map(|(name, value)| [name, ": ", value, "\r\n"].concat());
             let head = lines.chain(["\r\n".to_owned()]).collect::<String>();
@@ -260,17 +237,16 @@ mod tests {
         }
 
         #[test]
-        fn usual_lines_are_added_like_others(name in "[a-z0-9-]{1,20}[!A-Z_]?", value in "[ -~]{0,20}[\\x00-\\xff]?") {
-            let text = [&name, ": ", &value, "\r\n", "next-line: 1\r\n"].concat();
-            let [mut usual, mut other] = [(); 2].map(|()| Headers::with_text(1, text.as_bytes()));
-            let next = usual.add_usual_line(0, name.len(), value.len());
+        fn lines_with_lengths_are_read_only_in_the_usual_form(
+            lines in prop::collection::vec(("[a-z0-9-]{1,40}[!A-Z_]?", "[ -~]{0,40}[\\x00-\\xff]?"), 0..3),
+        ) {
+            let text: String = lines.iter().map(|(name, value)| [name, ": ", value, "\r\n"].concat()).collect();
+            let lengths = lines.iter().map(|(name, value)| (name.len(), value.len()));
             let is_name = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-            let is_usual = name.bytes().all(is_name) && value.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-            prop_assert_eq!(next.is_some(), is_usual);
-            if is_usual {
-                prop_assert_eq!(next, Some(other.add_line(0, name.len(), value.len())));
-                prop_assert_eq!(usual, other);
-            }
+            let is_value = |byte: u8| (b' '..=b'~').contains(&byte);
+            let is_usual = lines.iter().all(|(name, value)| name.bytes().all(is_name) && value.bytes().all(is_value));
+            let read = Headers::read_with_lengths(text.as_bytes(), lengths);
+            prop_assert_eq!(read, is_usual.then(|| Headers::from_iter(lines)));
         }
 
         #[test]
