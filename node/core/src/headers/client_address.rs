@@ -153,7 +153,13 @@ impl ClientAddressRule {
     /// Returns whether `address` belongs to a trusted proxy. An IPv4-mapped IPv6 address must be
     /// converted to IPv4 first.
     pub(super) fn trusts(&self, address: IpAddr) -> bool {
-        self.trusted.iter().any(|network| network.contains(&address))
+        self.trusted.iter().any(|network| match (network, address) {
+            // Every request asks several times, and the library computes both ends of the network each time.
+            (IpNet::V4(network), IpAddr::V4(address)) => {
+                (network.addr().to_bits() ^ address.to_bits()).leading_zeros() >= network.prefix_len().into()
+            }
+            _ => network.contains(&address),
+        })
     }
 
     /// Returns the client in the list of the rule's header, if there is one within its limits.

@@ -7,29 +7,23 @@ use bytes::BytesMut;
 use super::kind::{Kind, KindSet, KnownName, hash};
 use line::{LINE_END, Line, SEPARATOR};
 use reader::make_lower_case;
+use storage::{PooledStorage, Storage};
 
 mod conversions;
 mod editing;
 mod line;
 mod lookup;
-mod memory;
 mod reader;
+mod storage;
 
 /// The headers of one message, in their order. A name can have several lines, and is always in lower
 /// case.
 ///
 /// Lines are stored as HTTP/1.1 writes them, one after another. Reading, changing and writing a whole
-/// message takes few instructions that way, and two allocations.
+/// message takes few instructions that way.
 #[derive(Clone, Default)]
 pub struct Headers {
-    /// `name: value\r\n` for each line, also for those that have been removed.
-    text: Vec<u8>,
-    lines: Vec<Line>,
-    /// A bit for each name that was added. Most lookups are for headers that a message does not have.
-    names: u64,
-    kinds: KindSet,
-    /// Whether a name may have several lines.
-    may_repeat: bool,
+    storage: PooledStorage,
 }
 
 impl Headers {
@@ -40,44 +34,44 @@ impl Headers {
 
     /// Creates an empty set of headers. The capacity is for `lines` lines with `bytes` bytes in total.
     pub fn with_capacity(lines: usize, bytes: usize) -> Self {
-        let (text, lines) = memory::take(bytes, lines);
-        Self { text, lines, names: 0, kinds: KindSet::EMPTY, may_repeat: false }
+        Self { storage: PooledStorage::with_capacity(lines, bytes) }
     }
 
     /// Returns a copy to which some lines can be added without a reallocation.
     pub fn copy_with_room(&self) -> Self {
-        let (mut text, mut lines) =
-            memory::take(self.text.len() + ADDED_BYTES, self.lines.len() + ADDED_LINES);
-        text.extend_from_slice(&self.text);
-        lines.extend_from_slice(&self.lines);
-        Self { text, lines, names: self.names, kinds: self.kinds, may_repeat: self.may_repeat }
+        let mut copy = Self::with_capacity(
+            self.storage.lines.len() + ADDED_LINES,
+            self.storage.text.len() + ADDED_BYTES,
+        );
+        copy.append_all(self);
+        copy
     }
 
     /// Returns the number of lines.
     pub fn len(&self) -> usize {
-        self.lines.len()
+        self.storage.lines.len()
     }
 
     /// Returns whether there are no lines.
     pub fn is_empty(&self) -> bool {
-        self.lines.is_empty()
+        self.storage.lines.is_empty()
     }
 
     /// Returns the name and value of each line.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
-        self.lines.iter().map(|line| (line.name(&self.text), line.value(&self.text)))
+        self.storage.lines.iter().map(|line| (line.name(&self.storage.text), line.value(&self.storage.text)))
     }
 
     /// Like [`iter`](Self::iter), without the lines of the kind [`Other`](Kind::Other).
     pub(crate) fn classified(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let lines = self.lines.iter().filter(|line| line.kind != Kind::Other);
-        lines.map(|line| (line.name(&self.text), line.value(&self.text)))
+        let lines = self.storage.lines.iter().filter(|line| line.kind != Kind::Other);
+        lines.map(|line| (line.name(&self.storage.text), line.value(&self.storage.text)))
     }
 
     /// Returns the lengths of the name and value of each line that [`write_except`](Self::write_except)
     /// writes.
     pub(crate) fn lengths_except(&self, skipped: KindSet) -> impl Iterator<Item = (u32, u32)> {
-        let lines = self.lines.iter().filter(move |line| !skipped.contains(line.kind));
+        let lines = self.storage.lines.iter().filter(move |line| !skipped.contains(line.kind));
         lines.map(|line| (line.name_bytes, line.value_bytes))
     }
 
@@ -85,42 +79,46 @@ impl Headers {
     /// constant.
     #[inline]
     fn may_contain(&self, name: &str) -> bool {
-        self.names & bit(hash(name.as_bytes())) != 0
+        self.storage.names & bit(hash(name.as_bytes())) != 0
     }
 
     /// Adds a line. Bytes that would end it are replaced by spaces (RFC 9110, section 5.5).
     pub fn append(&mut self, name: impl AsRef<str>, value: impl AsRef<[u8]>) {
-        let start = self.text.len();
-        let (name_bytes, value_bytes) = self.write_line(name.as_ref().as_bytes(), value.as_ref());
-        self.add(start, name_bytes, value_bytes);
+        let storage = &mut *self.storage;
+        let start = storage.text.len();
+        let (name_bytes, value_bytes) = storage.write_line(name.as_ref().as_bytes(), value.as_ref());
+        storage.add(start, name_bytes, value_bytes);
     }
 
     /// Adds a line with a constant name and a value that is known to be valid.
     #[expect(clippy::inline_always, reason = "copying a constant name then needs no call")]
     #[inline(always)]
     pub(crate) fn append_known(&mut self, name: KnownName, value: &[u8]) {
-        let start = self.text.len();
-        self.text.extend_from_slice(name.text.as_bytes());
-        self.text.extend_from_slice(value);
-        self.text.extend_from_slice(LINE_END);
-        self.push(start, (name.name().len(), value.len()), (name.hash, name.kind, false));
+        let storage = &mut *self.storage;
+        let start = storage.text.len();
+        storage.text.extend_from_slice(name.text.as_bytes());
+        storage.text.extend_from_slice(value);
+        storage.text.extend_from_slice(LINE_END);
+        storage.push(start, (name.name().len(), value.len()), (name.hash, name.kind, false));
     }
 
     /// Adds a line that is known to be valid.
     pub(crate) fn append_valid(&mut self, name: &[u8], value: &[u8]) {
-        let start = self.text.len();
-        self.copy_line(name, value);
-        self.add(start, name.len(), value.len());
+        let storage = &mut *self.storage;
+        let start = storage.text.len();
+        storage.copy_line(name, value);
+        storage.add(start, name.len(), value.len());
     }
 
     /// Adds all lines of another message.
     pub fn append_all(&mut self, others: &Self) {
-        let offset = self.text.len() as u32;
-        self.text.extend_from_slice(&others.text);
-        self.lines.extend(others.lines.iter().map(|line| Line { start: line.start + offset, ..*line }));
-        self.may_repeat |= others.may_repeat || self.names & others.names != 0;
-        self.names |= others.names;
-        self.kinds.add_all(others.kinds);
+        let (storage, others) = (&mut *self.storage, &*others.storage);
+        let offset = storage.text.len() as u32;
+        storage.text.extend_from_slice(&others.text);
+        storage.lines.extend(others.lines.iter().map(|line| Line { start: line.start + offset, ..*line }));
+        storage.may_repeat |= others.may_repeat || storage.names & others.names != 0;
+        storage.names |= others.names;
+        storage.kinds.add_all(others.kinds);
     }
 
     /// Appends the lines to `output`.
@@ -130,18 +128,21 @@ impl Headers {
 
     /// Like [`write`](Self::write), without the lines of some kinds.
     pub(crate) fn write_except(&self, output: &mut BytesMut, skipped: KindSet) {
+        let storage = &*self.storage;
         let mut run = 0..0;
-        for line in self.lines.iter().filter(|line| !skipped.contains(line.kind)) {
+        for line in storage.lines.iter().filter(|line| !skipped.contains(line.kind)) {
             let place = line.place();
             if place.start != run.end {
-                output.extend_from_slice(&self.text[run]);
+                output.extend_from_slice(&storage.text[run]);
                 run = place.start..place.start;
             }
             run.end = place.end;
         }
-        output.extend_from_slice(&self.text[run]);
+        output.extend_from_slice(&storage.text[run]);
     }
+}
 
+impl Storage {
     /// Writes a line to the end of the buffer. Returns the lengths of its name and value.
     fn write_line(&mut self, name: &[u8], value: &[u8]) -> (usize, usize) {
         let start = self.text.len() + name.len() + SEPARATOR.len();
@@ -199,14 +200,6 @@ const fn bit(hash: u8) -> u64 {
     1 << (hash % u64::BITS as u8)
 }
 
-impl Drop for Headers {
-    fn drop(&mut self) {
-        if (1..=REUSED_BYTES_MAX).contains(&self.text.capacity()) {
-            memory::give_back(std::mem::take(&mut self.text), std::mem::take(&mut self.lines));
-        }
-    }
-}
-
 /// Headers are equal if each name has the same values in the same order.
 impl PartialEq for Headers {
     fn eq(&self, other: &Self) -> bool {
@@ -230,8 +223,6 @@ impl fmt::Debug for Headers {
 /// avoid reallocation.
 const ADDED_LINES: usize = 8;
 const ADDED_BYTES: usize = 448;
-/// Longer texts are not kept for other messages.
-const REUSED_BYTES_MAX: usize = 8 * 1024;
 
 #[cfg(test)]
 mod tests {

@@ -13,9 +13,10 @@ impl Ipv4Text {
     pub(crate) fn new(address: Ipv4Addr) -> Self {
         let (mut text, mut length) = ([0; BYTES_MAX], 0);
         for octet in address.octets() {
-            let digits = &OCTETS[usize::from(octet)];
+            let (digits, bytes) = &OCTETS[usize::from(octet)];
             text[length..length + digits.len()].copy_from_slice(digits);
-            length += 2 + usize::from(octet >= 10) + usize::from(octet >= 100);
+            // The remainder shows the compiler that the text has room.
+            length += (*bytes % 4) as usize + 1;
         }
         Self { text, length: length - 1 }
     }
@@ -56,17 +57,17 @@ fn split_octet(text: &[u8]) -> Option<(u8, &[u8])> {
     }
 }
 
-/// The decimal digits of each octet, followed by a dot.
-static OCTETS: [[u8; 4]; 256] = {
-    let mut octets = [[0; 4]; 256];
+/// The decimal digits of each octet, followed by a dot, and their number.
+static OCTETS: [([u8; 4], u32); 256] = {
+    let mut octets = [([0; 4], 0); 256];
     let mut octet = 0;
     while octet < octets.len() {
         let [hundreds, tens, ones] = [octet / 100, octet / 10 % 10, octet % 10];
         let [hundreds, tens, ones] = [b'0' + hundreds as u8, b'0' + tens as u8, b'0' + ones as u8];
         octets[octet] = match octet {
-            0..10 => [ones, b'.', 0, 0],
-            10..100 => [tens, ones, b'.', 0],
-            _ => [hundreds, tens, ones, b'.'],
+            0..10 => ([ones, b'.', 0, 0], 1),
+            10..100 => ([tens, ones, b'.', 0], 2),
+            _ => ([hundreds, tens, ones, b'.'], 3),
         };
         octet += 1;
     }

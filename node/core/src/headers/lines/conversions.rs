@@ -30,11 +30,11 @@ impl From<&Headers> for HeaderMap {
     fn from(headers: &Headers) -> Self {
         let mut map = Self::with_capacity(headers.len());
         // All values share one allocation.
-        let text = Bytes::copy_from_slice(&headers.text);
-        for line in &headers.lines {
+        let text = Bytes::copy_from_slice(&headers.storage.text);
+        for line in &headers.storage.lines {
             let value = HeaderValue::from_maybe_shared(text.slice(line.value_place()));
             // Both are valid: they were parsed, or written by this node.
-            if let (Ok(name), Ok(value)) = (header_name(line.name(&headers.text)), value) {
+            if let (Ok(name), Ok(value)) = (header_name(line.name(&headers.storage.text)), value) {
                 map.append(name, value);
             }
         }

@@ -2,7 +2,7 @@
 //! its place in the order.
 
 use super::line::{LINE_END, Line, SEPARATOR};
-use super::{Headers, bit};
+use super::{Headers, Storage, bit};
 use crate::headers::kind::{Kind, KindSet, KnownName};
 
 impl Headers {
@@ -17,7 +17,7 @@ impl Headers {
     /// line.
     #[inline]
     pub fn insert_known(&mut self, name: KnownName, value: impl AsRef<[u8]>) {
-        if self.names & bit(name.hash) == 0 {
+        if self.storage.names & bit(name.hash) == 0 {
             self.append_known(name, value.as_ref());
         } else {
             self.replace(name.name(), value.as_ref());
@@ -25,30 +25,88 @@ impl Headers {
     }
 
     fn replace(&mut self, name: &str, value: &[u8]) {
-        let is_wanted = |line: &Line| line.is_named(name, &self.text);
-        let Some(at) = self.lines.iter().position(is_wanted) else { return self.append(name, value) };
-        let is_repeated = self.lines[at + 1..].iter().any(is_wanted);
-        let start = self.text.len() as u32;
-        let (_, value_bytes) = self.write_line(name.as_bytes(), value);
-        self.lines[at] = Line { start, value_bytes: value_bytes as u32, ..self.lines[at] };
+        let storage = &mut *self.storage;
+        let is_wanted = |line: &Line| line.is_named(name, &storage.text);
+        let Some(at) = storage.lines.iter().position(is_wanted) else { return self.append(name, value) };
+        let is_repeated = storage.lines[at + 1..].iter().any(is_wanted);
+        let start = storage.text.len() as u32;
+        let (_, value_bytes) = storage.write_line(name.as_bytes(), value);
+        storage.lines[at] = Line { start, value_bytes: value_bytes as u32, ..storage.lines[at] };
         if is_repeated {
-            let text = &self.text;
-            self.lines.retain(|line| line.start == start || !line.is_named(name, text));
+            let text = &storage.text;
+            storage.lines.retain(|line| line.start == start || !line.is_named(name, text));
         }
     }
 
     /// Adds an element to a header that is a list. All of its lines become one, in which commas separate
     /// them.
     pub(in crate::headers) fn append_element(&mut self, name: &str, element: &[u8]) {
-        if !self.may_repeat
-            && let Some(at) = self.lines.iter().position(|line| line.is_named(name, &self.text))
+        let storage = &mut *self.storage;
+        if !storage.may_repeat
+            && let Some(at) = storage.lines.iter().position(|line| line.is_named(name, &storage.text))
         {
-            self.extend_line(at, element);
+            storage.extend_line(at, element);
         } else {
-            self.join_lines(name, element);
+            storage.join_lines(name, element);
         }
     }
 
+    /// Removes all lines of a header.
+    #[inline]
+    pub fn remove(&mut self, name: impl AsRef<str>) {
+        let name = name.as_ref();
+        if self.contains(name) {
+            self.retain(|other, _| other != name.as_bytes());
+        }
+    }
+
+    /// Removes all lines of a header, also those that have `_` for `-` or the reverse, because CGI and WSGI backends
+    /// cannot tell them apart. `name` must be in lower case.
+    #[inline]
+    pub(crate) fn remove_in_any_spelling(&mut self, name: &str) {
+        // The hash depends on the first and the last character, and on the length.
+        let has_one_hash = !name.starts_with(['-', '_']) && !name.ends_with(['-', '_']);
+        if !has_one_hash || self.may_contain(name) {
+            self.remove_spellings(name.as_bytes());
+        }
+    }
+
+    fn remove_spellings(&mut self, name: &[u8]) {
+        let storage = &mut *self.storage;
+        let dashed = |byte: &u8| if *byte == b'_' { b'-' } else { *byte };
+        let is_same = |other: &[u8]| other == name || other.iter().map(dashed).eq(name.iter().map(dashed));
+        let text = &storage.text;
+        storage.lines.retain(|line| line.name_bytes as usize != name.len() || !is_same(line.name(text)));
+    }
+
+    /// Removes the lines for whose name and value `keeps` is false.
+    pub fn retain(&mut self, keeps: impl Fn(&[u8], &[u8]) -> bool) {
+        let storage = &mut *self.storage;
+        let text = &storage.text;
+        storage.lines.retain(|line| keeps(line.name(text), line.value(text)));
+    }
+
+    /// Removes all lines of some kinds.
+    pub(in crate::headers) fn remove_kinds(&mut self, kinds: KindSet) {
+        let Storage { lines, names, .. } = &mut *self.storage;
+        // Later lookups of the removed names then need no search.
+        *names = 0;
+        lines.retain(|line| {
+            let is_kept = !kinds.contains(line.kind);
+            *names |= if is_kept { bit(line.hash) } else { 0 };
+            is_kept
+        });
+    }
+
+    /// Like [`retain`](Self::retain), by kind and name.
+    pub(in crate::headers) fn retain_by_kind(&mut self, keeps: impl Fn(Kind, &[u8]) -> bool) {
+        let storage = &mut *self.storage;
+        let text = &storage.text;
+        storage.lines.retain(|line| keeps(line.kind, line.name(text)));
+    }
+}
+
+impl Storage {
     /// Adds an element to the only line of a list.
     #[inline]
     fn extend_line(&mut self, at: usize, element: &[u8]) {
@@ -101,50 +159,6 @@ impl Headers {
         }
         self.lines.truncate(kept);
         first
-    }
-
-    /// Removes all lines of a header.
-    #[inline]
-    pub fn remove(&mut self, name: impl AsRef<str>) {
-        let name = name.as_ref();
-        if self.contains(name) {
-            self.retain(|other, _| other != name.as_bytes());
-        }
-    }
-
-    /// Removes all lines of a header, also those that have `_` for `-` or the reverse, because CGI and WSGI backends
-    /// cannot tell them apart. `name` must be in lower case.
-    #[inline]
-    pub(crate) fn remove_in_any_spelling(&mut self, name: &str) {
-        // The hash depends on the first and the last character, and on the length.
-        let has_one_hash = !name.starts_with(['-', '_']) && !name.ends_with(['-', '_']);
-        if !has_one_hash || self.may_contain(name) {
-            self.remove_spellings(name.as_bytes());
-        }
-    }
-
-    fn remove_spellings(&mut self, name: &[u8]) {
-        let dashed = |byte: &u8| if *byte == b'_' { b'-' } else { *byte };
-        let is_same = |other: &[u8]| other == name || other.iter().map(dashed).eq(name.iter().map(dashed));
-        let text = &self.text;
-        self.lines.retain(|line| line.name_bytes as usize != name.len() || !is_same(line.name(text)));
-    }
-
-    /// Removes the lines for whose name and value `keeps` is false.
-    pub fn retain(&mut self, keeps: impl Fn(&[u8], &[u8]) -> bool) {
-        let text = &self.text;
-        self.lines.retain(|line| keeps(line.name(text), line.value(text)));
-    }
-
-    /// Removes all lines of some kinds.
-    pub(in crate::headers) fn remove_kinds(&mut self, kinds: KindSet) {
-        self.lines.retain(|line| !kinds.contains(line.kind));
-    }
-
-    /// Like [`retain`](Self::retain), by kind and name.
-    pub(in crate::headers) fn retain_by_kind(&mut self, keeps: impl Fn(Kind, &[u8]) -> bool) {
-        let text = &self.text;
-        self.lines.retain(|line| keeps(line.kind, line.name(text)));
     }
 }
 

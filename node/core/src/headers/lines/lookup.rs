@@ -8,14 +8,17 @@ impl Headers {
     #[inline]
     pub fn get(&self, name: &str) -> Option<&[u8]> {
         let hash = hash(name.as_bytes());
-        if self.names & bit(hash) == 0 { None } else { self.find(name, hash) }
+        if self.storage.names & bit(hash) == 0 { None } else { self.find(name, hash) }
     }
 
     /// Returns all values of a header. `name` must be in lower case.
     #[inline]
     pub fn get_all(&self, name: &str) -> impl DoubleEndedIterator<Item = &[u8]> + Clone {
-        let lines = if self.may_contain(name) { &self.lines[..] } else { &[] };
-        lines.iter().filter(move |line| line.is_named(name, &self.text)).map(|line| line.value(&self.text))
+        let lines = if self.may_contain(name) { &self.storage.lines[..] } else { &[] };
+        lines
+            .iter()
+            .filter(move |line| line.is_named(name, &self.storage.text))
+            .map(|line| line.value(&self.storage.text))
     }
 
     /// Returns the non-empty elements of a comma-separated list over all its lines. `name` must be in lower case.
@@ -34,9 +37,9 @@ impl Headers {
     #[inline]
     pub(crate) fn get_only(&self, name: &str) -> Option<&[u8]> {
         let hash = hash(name.as_bytes());
-        if self.names & bit(hash) == 0 {
+        if self.storage.names & bit(hash) == 0 {
             None
-        } else if self.may_repeat {
+        } else if self.storage.may_repeat {
             self.find_only(name)
         } else {
             self.find(name, hash)
@@ -45,13 +48,14 @@ impl Headers {
 
     /// Like [`get_only`](Self::get_only), for the only name of a kind.
     pub(crate) fn only(&self, kind: Kind) -> Option<&[u8]> {
-        if !self.kinds.contains(kind) {
+        let storage = &*self.storage;
+        if !storage.kinds.contains(kind) {
             return None;
         }
-        let mut lines = self.lines.iter().filter(|line| line.kind == kind && !line.is_alias);
+        let mut lines = storage.lines.iter().filter(|line| line.kind == kind && !line.is_alias);
         let line = lines.next()?;
-        let is_only = !self.may_repeat || lines.next().is_none();
-        is_only.then(|| line.value(&self.text))
+        let is_only = !storage.may_repeat || lines.next().is_none();
+        is_only.then(|| line.value(&storage.text))
     }
 
     /// Returns the value of `host` if it has exactly one line.
@@ -68,22 +72,24 @@ impl Headers {
     /// Returns whether there may be a line of this kind.
     #[inline]
     pub(crate) fn may_have(&self, kind: Kind) -> bool {
-        self.kinds.contains(kind)
+        self.storage.kinds.contains(kind)
     }
 
     /// Returns whether there may be a line of one of these kinds.
     pub(in crate::headers) fn may_have_any(&self, kinds: KindSet) -> bool {
-        self.kinds.intersects(kinds)
+        self.storage.kinds.intersects(kinds)
     }
 
     fn find_only(&self, name: &str) -> Option<&[u8]> {
-        let mut lines = self.lines.iter().filter(|line| line.is_named(name, &self.text));
-        lines.next().filter(|_| lines.next().is_none()).map(|line| line.value(&self.text))
+        let storage = &*self.storage;
+        let mut lines = storage.lines.iter().filter(|line| line.is_named(name, &storage.text));
+        lines.next().filter(|_| lines.next().is_none()).map(|line| line.value(&storage.text))
     }
 
     /// Returns the first value of a header whose name has this hash.
     fn find(&self, name: &str, hash: u8) -> Option<&[u8]> {
-        let mut lines = self.lines.iter().filter(|line| line.hash == hash);
-        lines.find(|line| line.is_named(name, &self.text)).map(|line| line.value(&self.text))
+        let storage = &*self.storage;
+        let mut lines = storage.lines.iter().filter(|line| line.hash == hash);
+        lines.find(|line| line.is_named(name, &storage.text)).map(|line| line.value(&storage.text))
     }
 }

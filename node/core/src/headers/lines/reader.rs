@@ -1,6 +1,6 @@
 //! Reads header lines from the text of a message.
 
-use super::{ADDED_BYTES, ADDED_LINES, Headers, LINE_END, SEPARATOR, hash};
+use super::{ADDED_BYTES, ADDED_LINES, Headers, LINE_END, SEPARATOR, Storage, hash};
 use crate::headers::kind::Kind;
 use crate::text::{
     BLOCK_BYTES, HIGH_BITS, ONES, WORD_BYTES, lower_case_name_bytes, make_name_lower_case, visible_bytes,
@@ -15,21 +15,23 @@ impl Headers {
     /// value in ASCII. `httparse` reads every form, but takes twice as long.
     pub(crate) fn read(input: &[u8], lines_max: usize) -> Option<(Self, usize)> {
         let usual = &input[..input.len().min(USUAL_BYTES_MAX)];
-        let (mut headers, mut text) = Self::with_padded_copy(USUAL_LINES, usual);
+        let mut headers = Self::with_capacity(USUAL_LINES + ADDED_LINES, usual.len() + ADDED_BYTES);
+        let storage = &mut *headers.storage;
+        let mut text = storage.take_padded_copy(usual);
         let (padded_bytes, mut rest) = (text.len(), &mut text[..]);
         while !rest.starts_with(LINE_END) {
             let name_bytes = read_name(rest);
             let (value, line_bytes) = split_value(rest, name_bytes)?;
             let is_trimmed = value.first().is_some_and(|first| *first != b' ') && !value.ends_with(b" ");
-            if !is_trimmed || headers.lines.len() == lines_max {
+            if !is_trimmed || storage.lines.len() == lines_max {
                 return None;
             }
-            headers.push_usual(padded_bytes - rest.len(), &rest[..name_bytes], value.len());
+            storage.push_usual(padded_bytes - rest.len(), &rest[..name_bytes], value.len());
             rest = &mut rest[line_bytes..];
         }
         let lines_bytes = padded_bytes - rest.len();
         text.truncate(lines_bytes);
-        headers.text = text;
+        storage.text = text;
         Some((headers, lines_bytes + LINE_END.len()))
     }
 
@@ -41,19 +43,21 @@ impl Headers {
         input: &[u8],
         lengths: impl ExactSizeIterator<Item = (usize, usize)>,
     ) -> Option<Self> {
-        let (mut headers, mut text) = Self::with_padded_copy(lengths.len(), input);
+        let mut headers = Self::with_capacity(lengths.len() + ADDED_LINES, input.len() + ADDED_BYTES);
+        let storage = &mut *headers.storage;
+        let mut text = storage.take_padded_copy(input);
         let mut rest = &text[..];
         for (name_bytes, value_bytes) in lengths {
             let (value, line_bytes) = split_value(rest, name_bytes)?;
             if lower_case_name_bytes(rest) != name_bytes || value.len() != value_bytes {
                 return None;
             }
-            headers.push_usual(text.len() - rest.len(), &rest[..name_bytes], value_bytes);
+            storage.push_usual(text.len() - rest.len(), &rest[..name_bytes], value_bytes);
             rest = &rest[line_bytes..];
         }
         let is_all = rest.len() == BLOCK_BYTES;
         text.truncate(input.len());
-        headers.text = text;
+        storage.text = text;
         is_all.then_some(headers)
     }
 
@@ -64,7 +68,7 @@ impl Headers {
             return Self::new();
         };
         let mut headers = Self::with_capacity(fields.len() + ADDED_LINES, head.len() + ADDED_BYTES);
-        headers.text.extend_from_slice(&head[first..]);
+        headers.storage.text.extend_from_slice(&head[first..]);
         for field in fields {
             let (start, name_bytes) = (offset(field.name.as_bytes()), field.name.len());
             let (value, value_end) = (offset(field.value), offset(field.value) + field.value.len());
@@ -72,23 +76,24 @@ impl Headers {
                 && head[start + name_bytes + 1] == b' '
                 && head[value_end..].starts_with(LINE_END);
             if is_canonical {
-                headers.add(start - first, name_bytes, field.value.len());
+                headers.storage.add(start - first, name_bytes, field.value.len());
             } else {
                 headers.append(field.name, field.value);
             }
         }
         headers
     }
+}
 
-    /// Returns headers with room for `lines` lines, and their text: a copy of `input`, followed by a block
-    /// of zeros, so that the last line is scanned in whole blocks too.
+impl Storage {
+    /// Takes the buffer of an empty storage, and fills it with `input` and a block of zeros, so that the last
+    /// line is scanned in whole blocks too.
     #[inline]
-    fn with_padded_copy(lines: usize, input: &[u8]) -> (Self, Vec<u8>) {
-        let mut headers = Self::with_capacity(lines + ADDED_LINES, input.len() + ADDED_BYTES);
-        let mut text = std::mem::take(&mut headers.text);
+    fn take_padded_copy(&mut self, input: &[u8]) -> Vec<u8> {
+        let mut text = std::mem::take(&mut self.text);
         text.extend_from_slice(input);
         text.extend_from_slice(&[0; BLOCK_BYTES]);
-        (headers, text)
+        text
     }
 
     /// Adds the place of a line whose name is in lower case and has no `_`.
