@@ -112,6 +112,8 @@ pub(super) fn read(
     if headers::has_unsupported_coding(fields) {
         return Err(Reason::NotSupported);
     }
+    // Otherwise, the authority is the value of `host`.
+    let is_host_replaced = target.authority.is_some() || version != Version::HTTP_11;
     let target = to_origin_form(target.path_and_query.take())?;
     let (matched_path, alternatives) = matched_paths(&target)?;
     if headers::is_loop(fields, gateway.settings.name.as_str()) {
@@ -122,7 +124,7 @@ pub(super) fn read(
     let behind_tls = gateway.add_forwarded(fields, client);
     let (trace, span) = gateway.add_ids(fields);
     fields.append_all(gateway.own_lines.via(version));
-    if fields.host() != Some(authority.as_str().as_bytes()) {
+    if is_host_replaced && fields.host() != Some(authority.as_str().as_bytes()) {
         fields.insert("host", authority.as_str());
     }
     let ClientRequest { method, headers, body, .. } = *request;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use async_trait::async_trait;
+use rustix::net::SendFlags;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -163,7 +164,9 @@ impl AsyncRead for SystemStream {
 
 impl AsyncWrite for SystemStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.writer.poll_send(cx, |half| half.try_write(bytes))
+        // The C library would add 50 instructions to the system call, for the cancellation of threads.
+        let send = |stream: &TcpStream| Ok(rustix::net::send(stream, bytes, SendFlags::NOSIGNAL)?);
+        self.writer.poll_send(cx, |half| half.as_ref().try_io(Interest::WRITABLE, || send(half.as_ref())))
     }
 
     fn poll_write_vectored(
