@@ -68,23 +68,23 @@ impl<'g> AppliedGate<'g> {
     }
 
     /// Returns a copy of the request with the caller's identity. The original stays as it is, for other attempts.
-    fn identified(self, request: &UpstreamRequest) -> Box<UpstreamRequest> {
+    fn identified(self, request: &UpstreamRequest) -> UpstreamRequest {
         let UpstreamRequest { method, target, authority, headers, is_upgrade } = request;
         let mut headers = headers.copy_with_room();
         gate::add_identity(self.gate, self.caller, &mut headers);
         let (method, target, authority) = (method.clone(), target.clone(), authority.clone());
-        Box::new(UpstreamRequest { method, target, authority, headers, is_upgrade: *is_upgrade })
+        UpstreamRequest { method, target, authority, headers, is_upgrade: *is_upgrade }
     }
 
     /// Returns the request as the last stages on this node receive it.
-    pub(super) fn for_this_region(self, request: &UpstreamRequest) -> Box<UpstreamRequest> {
+    pub(super) fn for_this_region(self, request: &UpstreamRequest) -> UpstreamRequest {
         let mut request = self.identified(request);
         gate::remove_api_keys(self.gate, self.caller, &mut request.headers);
         request
     }
 
     /// Returns the request as the serving node receives it.
-    pub(super) fn for_tunnel(self, request: &UpstreamRequest) -> Box<UpstreamRequest> {
+    pub(super) fn for_tunnel(self, request: &UpstreamRequest) -> UpstreamRequest {
         let mut request = self.identified(request);
         Attestation::of(self.gate, self.routes, self.caller, &request.headers).write(&mut request.headers);
         request

@@ -40,7 +40,7 @@ impl Pending {
             queued.await.map_err(Failure::not_sent)?;
         }
         let asked = TargetPool { last_attempt: Some(self.account.last_attempt()), ..asked };
-        let request = prepared.as_deref().unwrap_or(&self.facts.request);
+        let request = prepared.as_ref().unwrap_or(&self.facts.request);
         let outgoing = OutgoingRequest { request, body: &self.body, listener };
         let response = self.gateway.backends.send(&asked, self.gateway.chance(), outgoing).await?;
         Ok(self.local_response(snapshot, owner, response))
