@@ -10,6 +10,7 @@ pub mod change_log;
 mod codec;
 pub mod compression;
 pub mod config;
+pub mod congestion;
 pub mod decide;
 pub mod document;
 pub mod forecast;
