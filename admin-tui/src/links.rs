@@ -69,7 +69,7 @@ const KM_PER_MS_OF_RTT: f64 = 100.0;
 /// of cables.
 const SLOW_FACTOR: f64 = 2.5;
 const SLOW_MS: f64 = 20.0;
-const LOSS_WARNING: f64 = 0.01;
+pub(crate) const LOSS_WARNING: f64 = 0.01;
 const LOSS_ERROR: f64 = 0.05;
 
 #[cfg(test)]

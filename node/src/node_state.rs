@@ -16,7 +16,7 @@ use graticule_node_core::slots::SharedSlots;
 use graticule_node_core::{Moment, Snapshot};
 use tokio::sync::{Notify, mpsc, watch};
 
-use crate::tunnel::{AbortedStreamCount, ShutdownReason};
+use crate::tunnel::{AbortedStreamCount, Paths, ShutdownReason};
 
 mod access_log_buffer;
 mod accounting;
@@ -80,6 +80,8 @@ pub struct NodeState {
     load: AtomicU32,
     /// The number of relayed bodies that were aborted because they were read too slowly.
     pub streams_cut: Arc<AbortedStreamCount>,
+    /// The request tunnels of all workers.
+    pub paths: Arc<Paths>,
     /// The liveness of the workers.
     pub liveness: WorkerLiveness,
 }
@@ -117,6 +119,7 @@ impl NodeState {
             issuers: IssuerKeys::default(),
             load: AtomicU32::new(0),
             streams_cut: Arc::default(),
+            paths: Arc::default(),
             liveness: WorkerLiveness::new(workers),
         };
         (shared, met)

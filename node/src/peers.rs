@@ -33,6 +33,7 @@ mod seed;
 mod streams;
 mod targets;
 mod tracking;
+mod traffic;
 
 pub use gossip::send_gossip;
 pub(crate) use history::call_history;
@@ -156,6 +157,7 @@ impl Mesh {
             let (admitting, serving) = (Rc::clone(&self), Rc::clone(&self));
             tunnel::accept(
                 self.endpoint.clone(),
+                None,
                 move |peer| admitting.admit(peer),
                 move |connection, peer| Rc::clone(&serving).serve_link(connection, peer, Role::Accepted),
             )

@@ -77,9 +77,17 @@ pub(crate) struct Pair {
     pub(crate) node: End,
 }
 
+pub(crate) fn congestion() -> tunnel::Congestion {
+    tunnel::Congestion::new(graticule_node_core::congestion::Algorithm::Backbone, &World::system())
+}
+
+pub(crate) fn backlog() -> tunnel::Backlog {
+    tunnel::Backlog::new(World::system().clock, Arc::default())
+}
+
 pub(crate) fn endpoint(identity: &Identity) -> Endpoint {
     let server = (identity.server_config().unwrap(), &identity.tunnel_secret());
-    tunnel::bind(&World::system(), LOOPBACK, server, TunnelPurpose::Requests).unwrap()
+    tunnel::bind(&World::system(), LOOPBACK, server, TunnelPurpose::Requests(congestion())).unwrap()
 }
 
 pub(crate) fn dial_to(endpoint: &Endpoint) -> Dial {
@@ -87,7 +95,7 @@ pub(crate) fn dial_to(endpoint: &Endpoint) -> Dial {
         address: endpoint.local_addr().unwrap(),
         expect: ExpectedPeer::ANY,
         expected_rtt: Duration::from_millis(1),
-        carries: TunnelPurpose::Requests,
+        carries: TunnelPurpose::Requests(congestion()),
     }
 }
 
@@ -166,6 +174,7 @@ pub(crate) fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[Pe
         load: None,
         rtt: None,
         acceptance_timeout: Duration::from_millis(150),
+        awaited_until: None,
     };
     let state = |region: &graticule_node_core::policy::Region| RegionState {
         cost: Cost(1_000),

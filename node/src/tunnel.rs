@@ -1,20 +1,26 @@
 //! QUIC tunnels between nodes: endpoints, transport settings, connections and framed streams.
 
 mod backlog;
+mod congestion;
 mod endpoint;
 mod limiter;
+mod path;
 mod peering;
+mod session;
 mod shutdown_reason;
 mod stream;
 mod stream_limit;
 mod transport;
 
 pub use backlog::{AbortedStreamCount, Backlog, WatchedBody};
-pub use endpoint::{EndpointError, bind};
+pub use congestion::Congestion;
+pub use endpoint::{EndpointError, bind, without_credit};
+pub use path::{PathSummary, Paths};
 pub use peering::{
     CONNECT_DEADLINE, Dial, PeeringError, accept, admit, dial, dial_with_restart, until_closed,
 };
+pub use session::Session;
 pub use shutdown_reason::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 pub use stream::{FrameReader, FrameWriter, ReadError, Reset, kind};
 pub use stream_limit::{OpenStream, StreamLimit};
-pub use transport::{TransportSettings, TunnelPurpose, close_text, transport};
+pub use transport::{TunnelPurpose, close_text};

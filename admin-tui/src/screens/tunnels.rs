@@ -6,12 +6,13 @@ use graticule_node_api::{List, Reported, Tunnel};
 
 use super::{Cell, Row, Screen, regions, titles, value};
 use crate::fleet::Fleet;
+use crate::links::LOSS_WARNING;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "tunnels",
     summary: "connections of every node to its peers",
-    columns: |_| titles(&["FROM", "TO", "CONDITION", "RTT MS", "LOSS %", "LOAD", "REASON"]),
+    columns: |_| titles(&["FROM", "TO", "CONDITION", "RTT MS", "LOSS %", "MB/S", "LIMIT", "LOAD", "REASON"]),
     lists: &[List::Tunnels],
     rows,
     detail: |fleet, key| value(fleet.tunnels.items.get(key)),
@@ -30,13 +31,22 @@ fn row(key: &str, Reported { reporter, item: tunnel, .. }: &Reported<Tunnel>) ->
     };
     // The last values of an unreachable peer are outdated.
     let rtt = tunnel.rtt_ms.filter(|_| tunnel.condition != "unreachable");
-    let loss = tunnel.loss.filter(|_| tunnel.condition != "unreachable");
+    let traffic = tunnel.traffic.as_ref();
+    // Requests have far more packets than probes, and show the loss more exactly.
+    let loss =
+        traffic.map(|traffic| traffic.loss).or(tunnel.loss).filter(|_| tunnel.condition != "unreachable");
     let cells = vec![
         Cell::text(reporter.as_str()),
         Cell::text(tunnel.node.as_str()),
         Cell::text(&tunnel.condition).at(level),
         Cell::optional(rtt, |rtt| Cell::number(rtt, 1)),
-        Cell::optional(loss, |loss| Cell::number(loss * 100.0, 0).at_if(Level::Warning, loss > 0.0)),
+        Cell::optional(loss, |loss| {
+            Cell::number(loss * 100.0, 1).at_if(Level::Warning, loss >= LOSS_WARNING)
+        }),
+        Cell::optional(traffic, |traffic| Cell::number(traffic.bytes_per_second / 1e6, 2)),
+        Cell::optional(traffic, |traffic| {
+            Cell::text(&traffic.limit).at_if(Level::Warning, traffic.limit == "loss")
+        }),
         regions::load(tunnel.load),
         Cell::text(tunnel.reason.as_deref().unwrap_or_default()),
     ];

@@ -270,9 +270,11 @@ fn tunnel(
     loss: f64,
 ) -> (String, Value) {
     let reason = (condition == "unreachable").then_some("no answer for 3000 ms");
+    let traffic =
+        (loss > 0.0).then(|| json!({"bytes_per_second": 12_000_000.0, "loss": 0.023, "limit": "bandwidth"}));
     let item = json!({
         "node": to, "region": to_region, "address": "192.0.2.2:7400", "condition": condition, "reason": reason,
-        "rtt_ms": rtt_ms, "load": 0.1, "loss": loss,
+        "rtt_ms": rtt_ms, "load": 0.1, "loss": loss, "traffic": traffic,
     });
     reported(from, from_region, to, &item)
 }

@@ -26,7 +26,9 @@ pub use openapi::openapi;
 pub use reports::{Event, LoggedRequest, Reported, Status, Traffic};
 pub use routes::Route;
 pub use tls::{client_tls, connection_advice};
-pub use types::{Change, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload, Tenant, Tunnel};
+pub use types::{
+    Change, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload, Tenant, Tunnel, TunnelTraffic,
+};
 pub use usage::{
     Usage, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageRecord,
     UsageTotals,

@@ -215,6 +215,20 @@ pub struct Tunnel {
     pub loss: Option<f64>,
     /// The load that the peer reports.
     pub load: f32,
+    /// The requests and responses that the node has sent to the peer in the last 2 s. None if there were hardly any.
+    #[serde(default)]
+    pub traffic: Option<TunnelTraffic>,
+}
+
+/// What a node sends to a peer through the tunnels of its workers. Figures have two significant digits.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TunnelTraffic {
+    /// The bytes per second that the peer has acknowledged.
+    pub bytes_per_second: f64,
+    /// The share that was lost and sent again: 0 is none, 1 is all.
+    pub loss: f64,
+    /// What limits the rate: `demand`, `receiver`, `bandwidth` or `loss`.
+    pub limit: String,
 }
 
 /// The data of an event of `GET /v1/events`: a change.

@@ -151,6 +151,7 @@ fn mesh(exceptions: u32) -> MeshState {
         load: Some(0.5),
         rtt: Some(Duration::from_millis(20)),
         acceptance_timeout: Duration::from_millis(150),
+        awaited_until: None,
     };
     let regions = standings.iter().enumerate().map(|(at, standing)| RegionState {
         cost: standing.cost,

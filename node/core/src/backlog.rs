@@ -10,6 +10,10 @@ use std::collections::BTreeMap;
 
 use crate::slots::ClientKey;
 
+mod window;
+
+pub use window::{GrowthBudget, Window};
+
 /// A stream whose reader may be behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stream {
@@ -28,14 +32,17 @@ pub struct Progress {
     taken_bytes: u64,
     /// The number of bytes that the stream may still carry.
     left_bytes: u64,
+    /// By how much its [`Window`] has grown.
+    growth_bytes: u64,
 }
 
 /// How much data may wait for readers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// The receive window of one stream, which is the most that waits for one reader.
+    /// The receive window of one stream, unless it has grown.
     pub stream_bytes_max: u64,
-    /// The limit for one client, if more data waits for it than for all others together.
+    /// The limit for one client, if more data waits for it than for all others together. It does not count the
+    /// growth of windows, which has a limit of its own: a client that pauses a fast download has done nothing wrong.
     pub client_bytes_max: u64,
     /// The limit for all streams. An eighth of it is always left free.
     pub bytes_max: u64,
@@ -44,13 +51,18 @@ pub struct Limits {
 impl Progress {
     /// Starts a stream that carries up to `left_bytes`, and whose reader has all data.
     pub fn new(left_bytes: u64) -> Self {
-        Self { checks_behind: 0, taken_bytes: 0, left_bytes }
+        Self { checks_behind: 0, taken_bytes: 0, left_bytes, growth_bytes: 0 }
     }
 
     /// Records that the reader has taken `bytes`.
     pub fn take(&mut self, bytes: u64) {
         self.taken_bytes = self.taken_bytes.saturating_add(bytes);
         self.left_bytes = self.left_bytes.saturating_sub(bytes);
+    }
+
+    /// Records by how much the stream's window has grown.
+    pub fn set_growth(&mut self, growth_bytes: u64) {
+        self.growth_bytes = growth_bytes;
     }
 
     /// Records a check. `has_caught_up` is whether the reader had all data at some time since the last
@@ -90,6 +102,9 @@ impl Limits {
     /// limit waits for it. Returns none unless more data waits for that client than for all others
     /// together.
     fn of_greediest_client(&self, streams: &[Stream]) -> Vec<usize> {
+        let without_growth =
+            |stream: &Stream| Stream { progress: Progress { growth_bytes: 0, ..stream.progress }, ..*stream };
+        let streams: &[_] = &streams.iter().map(without_growth).collect::<Vec<_>>();
         let mut by_client = BTreeMap::<_, (u64, Vec<usize>)>::new();
         for (at, Stream { client, progress }) in streams.iter().enumerate() {
             if progress.checks_behind >= CLIENT_CHECKS_BEHIND_MAX {
@@ -143,7 +158,7 @@ impl Limits {
 
     /// Returns how much data may be waiting for a reader.
     fn waiting_bytes(&self, progress: Progress) -> u64 {
-        progress.left_bytes.min(self.stream_bytes_max)
+        progress.left_bytes.min(self.stream_bytes_max + progress.growth_bytes)
     }
 }
 

@@ -28,6 +28,7 @@ pub use crate::mesh::Probe;
 
 mod admin;
 mod body;
+mod credit;
 mod decoder;
 mod error;
 mod exceptions;
@@ -44,6 +45,7 @@ mod tests;
 
 pub use admin::{AdminAnswer, AdminAnswerDecoder, AdminCall, AdminCallDecoder};
 pub use body::{BodyLength, encode_data, encode_data_header, encode_end, encode_trailers};
+pub use credit::Credit;
 pub use decoder::{Decoder, Protocol};
 pub use error::FramingError;
 pub use exceptions::{ExceptionsDecoder, encode_exceptions};
@@ -73,12 +75,21 @@ pub enum StreamKind {
     Exceptions = 5,
     /// One admin call; bidirectional.
     Admin = 6,
+    /// All [`Credit`] that one end of a request tunnel grants, without frames; unidirectional.
+    Credit = 7,
 }
 
 impl StreamKind {
     /// All kinds of streams.
-    pub const ALL: [Self; 6] =
-        [Self::Request, Self::Gossip, Self::History, Self::Lease, Self::Exceptions, Self::Admin];
+    pub const ALL: [Self; 7] = [
+        Self::Request,
+        Self::Gossip,
+        Self::History,
+        Self::Lease,
+        Self::Exceptions,
+        Self::Admin,
+        Self::Credit,
+    ];
 
     /// Returns the two bytes that the opener of a stream of this kind sends first.
     pub const fn preface(self) -> [u8; PREFACE_BYTES] {
@@ -92,6 +103,41 @@ impl StreamKind {
         let known = Self::ALL.into_iter().find(|known| *known as u8 == kind);
         let known = known.ok_or(FramingError::UnknownStreamKind(kind))?;
         if version == FRAMING_VERSION { Ok(known) } else { Err(FramingError::UnknownVersion(version)) }
+    }
+}
+
+/// The version of the protocol that both ends of a tunnel support, which they agree on by ALPN.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProtocolVersion {
+    /// The only version of release 0.1.0.
+    V1,
+    /// Adds [`HeadForm::Lines`].
+    V2,
+    /// Adds [`Credit`].
+    V3,
+}
+
+impl ProtocolVersion {
+    /// All versions, the preferred one first.
+    pub const ALL: [Self; 3] = [Self::V3, Self::V2, Self::V1];
+
+    /// Returns the name in ALPN.
+    pub fn alpn(self) -> &'static [u8] {
+        match self {
+            Self::V1 => b"graticule/1",
+            Self::V2 => b"graticule/2",
+            Self::V3 => b"graticule/3",
+        }
+    }
+
+    /// Returns the encoding of heads.
+    pub fn head_form(self) -> HeadForm {
+        if self >= Self::V2 { HeadForm::Lines } else { HeadForm::Texts }
+    }
+
+    /// Returns whether long bodies need [`Credit`].
+    pub fn has_credit(self) -> bool {
+        self >= Self::V3
     }
 }
 
@@ -133,7 +179,7 @@ pub const FRAMING_VERSION: u8 = 1;
 /// The length of a stream's preface.
 pub const PREFACE_BYTES: usize = 2;
 /// The length of a frame's header: kind and payload length.
-pub(crate) const FRAME_HEADER_BYTES: usize = 5;
+pub const FRAME_HEADER_BYTES: usize = 5;
 /// The maximum payload of a head, an informational head, or an end with trailers.
 pub(crate) const HEAD_BYTES_MAX: usize = 128 * 1024;
 /// The maximum number of header lines in a head or in trailers.

@@ -13,6 +13,7 @@ pub mod config;
 pub mod congestion;
 pub mod decide;
 pub mod document;
+pub mod fair_queue;
 pub mod forecast;
 pub mod frame_meter;
 pub mod framing;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
 
-use crate::RegionIndex;
+use crate::{Moment, RegionIndex};
 
 mod backoff;
 mod cost;
@@ -23,6 +23,7 @@ mod rtt;
 mod selection;
 mod timeouts;
 mod tracker;
+mod traffic;
 
 pub use backoff::Backoff;
 pub use cost::{Cost, LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT, rtt_by_distance};
@@ -34,8 +35,11 @@ pub use preference::{Preference, PreferenceMachine, RegionMetrics};
 pub use probe::Probe;
 pub use probing::{ProbedTunnel, Probing};
 pub use selection::{TUNNELS_PER_REGION_MAX, select};
-pub use timeouts::{PROBE_INTERVAL_MAX, PROBE_INTERVAL_MIN, acceptance_timeout, probe_interval};
+pub use timeouts::{
+    PROBE_INTERVAL_MAX, PROBE_INTERVAL_MIN, SUSPECT_WAIT_MAX, acceptance_timeout, probe_interval,
+};
 pub use tracker::{MeshEvent, Tracker};
+pub use traffic::{Limit, Traffic, TrafficCounts};
 
 /// The mesh as measured by this node. Part of a snapshot, which is replaced as a whole.
 #[derive(Debug, Clone, Default)]
@@ -106,6 +110,8 @@ pub struct PeerState {
     pub rtt: Option<Duration>,
     /// How long to wait for the peer to accept a request before the request is sent elsewhere.
     pub acceptance_timeout: Duration,
+    /// If the peer is suspect: until when requests that can go nowhere else wait for it to respond again.
+    pub awaited_until: Option<Moment>,
 }
 
 impl PeerState {
@@ -132,6 +138,8 @@ pub struct TunnelStatus {
     pub rtt: Option<Duration>,
     /// The recent packet loss, from 0 for none to 1 for all packets.
     pub loss: Option<f32>,
+    /// What the request tunnels have recently sent to the peer; `None` if they are idle.
+    pub traffic: Option<Traffic>,
     /// The load that the peer reports.
     pub load: f32,
 }

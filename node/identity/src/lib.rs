@@ -52,7 +52,7 @@ pub use leaf::LeafCertificate;
 pub use pair::PairFiles;
 pub use roots::{Roots, parse_authorities, read_roots};
 pub use secret::TunnelSecret;
-pub use tls::{WallClock, head_form};
+pub use tls::{WallClock, protocol_version};
 
 use material::Material;
 use verifier::PeerVerifier;

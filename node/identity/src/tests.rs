@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use graticule_node_core::framing::HeadForm;
+use graticule_node_core::framing::ProtocolVersion;
 use quinn::{ClientConfig, ConnectionError, Endpoint, EndpointConfig, TokioRuntime};
 use rcgen::{ExtendedKeyUsagePurpose, SanType, date_time_ymd};
 
@@ -103,8 +103,8 @@ async fn tunnel_negotiates_protocol_and_transfers_data() {
     let server = endpoint(Some(b.server_config().unwrap()));
     let (_client, near, far) = tunnel(a.client_config(ExpectedPeer::ANY).unwrap(), &server).await;
     let data = near.handshake_data().unwrap().downcast::<quinn::crypto::rustls::HandshakeData>().unwrap();
-    assert_eq!(data.protocol.as_deref(), Some(&b"graticule/2"[..]));
-    assert_eq!([&near, &far].map(head_form), [HeadForm::Lines; 2]);
+    assert_eq!(data.protocol.as_deref(), Some(&b"graticule/3"[..]));
+    assert_eq!([&near, &far].map(protocol_version), [ProtocolVersion::V3; 2]);
     carry(&near, &far, b"hello").await;
     carry(&far, &near, b"world").await;
 }
@@ -310,7 +310,7 @@ async fn heads_for_release_0_1_0_have_the_old_form() {
     let config = hostile(&a, b"graticule/1", |builder| builder.with_client_cert_resolver(resolver));
     let server = endpoint(Some(b.server_config().unwrap()));
     let (_client, near, far) = tunnel(config, &server).await;
-    assert_eq!([&near, &far].map(head_form), [HeadForm::Texts; 2]);
+    assert_eq!([&near, &far].map(protocol_version), [ProtocolVersion::V1; 2]);
 }
 
 #[tokio::test]

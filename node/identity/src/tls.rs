@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use graticule_node_core::framing::HeadForm;
+use graticule_node_core::framing::ProtocolVersion;
 use graticule_node_runtime::world::Clock;
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use rustls::client::{ResolvesClientCert, Resumption};
@@ -38,7 +38,7 @@ pub(super) fn server_config(
         .map_err(IdentityError::library)?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(OwnCertificate(identity.clone())));
-    tls.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
+    tls.alpn_protocols = alpn_protocols();
     tls.ignore_client_order = true;
     tls.session_storage = Arc::new(NoServerSessionStorage {});
     tls.send_tls13_tickets = 0;
@@ -59,7 +59,7 @@ pub(super) fn client_config(
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_client_cert_resolver(Arc::new(OwnCertificate(identity.clone())));
-    tls.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
+    tls.alpn_protocols = alpn_protocols();
     tls.enable_sni = false;
     tls.resumption = Resumption::disabled();
     let crypto = QuicClientConfig::try_from(tls).map_err(IdentityError::library)?;
@@ -107,17 +107,17 @@ impl fmt::Debug for WallClock {
     }
 }
 
-/// Returns the encoding of heads that the nodes at both ends of a tunnel support.
-pub fn head_form(connection: &quinn::Connection) -> HeadForm {
+/// Returns the latest version of the protocol that the nodes at both ends of a tunnel support.
+pub fn protocol_version(connection: &quinn::Connection) -> ProtocolVersion {
     let handshake = connection.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
     let protocol = handshake.and_then(|handshake| handshake.protocol);
-    if protocol.as_deref() == Some(ALPN_2) { HeadForm::Lines } else { HeadForm::Texts }
+    let is_agreed = |version: &ProtocolVersion| protocol.as_deref() == Some(version.alpn());
+    ProtocolVersion::ALL.into_iter().find(is_agreed).unwrap_or(ProtocolVersion::V1)
 }
 
-/// The protocols of tunnels, the preferred one first. Nodes of release 0.1.0 support only the last one.
-const ALPN: [&[u8]; 2] = [ALPN_2, b"graticule/1"];
-/// The protocol in which heads can be encoded as [`HeadForm::Lines`].
-const ALPN_2: &[u8] = b"graticule/2";
+fn alpn_protocols() -> Vec<Vec<u8>> {
+    ProtocolVersion::ALL.map(|version| version.alpn().to_vec()).to_vec()
+}
 
 #[cfg(test)]
 mod tests {

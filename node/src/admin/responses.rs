@@ -202,6 +202,11 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
             rtt_ms: tunnel.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
             load: tunnel.load,
             loss: tunnel.loss.map(f64::from),
+            traffic: tunnel.traffic.map(|traffic| api::TunnelTraffic {
+                bytes_per_second: traffic.bytes_per_second,
+                loss: traffic.loss,
+                limit: traffic.limit.label().to_owned(),
+            }),
         })
         .collect()
 }
@@ -237,6 +242,7 @@ mod tests {
             load: None,
             rtt: None,
             acceptance_timeout: std::time::Duration::ZERO,
+            awaited_until: None,
         }
     }
 

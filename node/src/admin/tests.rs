@@ -68,6 +68,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         reason: reason.map(str::to_owned),
         rtt: Some(std::time::Duration::from_micros(1_500)),
         loss: None,
+        traffic: None,
         load: 0.5,
     };
     let tunnels = vec![status(0, None), status(1, Some("no answer"))];

@@ -44,6 +44,8 @@ pub(super) struct Pending {
     input: Option<UpgradeInput>,
     /// When the request must have a response.
     deadline: Option<Instant>,
+    /// When the request began to wait for a suspect node, if it has.
+    waiting_since: Option<Instant>,
     /// Whether the tenant's limits have been applied.
     is_limited: bool,
     /// The regions that are not tried again.
@@ -94,6 +96,7 @@ impl Pending {
             body,
             input,
             deadline: None,
+            waiting_since: None,
             is_limited: false,
             tried: RegionSet::EMPTY,
             tried_peers: SmallVec::new(),
@@ -110,9 +113,15 @@ impl Pending {
         loop {
             let snapshot = self.gateway.snapshot();
             let decided = self.decide(&snapshot);
-            if decided.decision == NO_REGION && self.retries.has_backend_failure() {
-                // The record keeps the attempt that failed.
-                return self.refuse(self.retries.refusal(Reason::NoCompliantRegion));
+            if decided.decision == NO_REGION {
+                if self.retries.has_backend_failure() {
+                    // The record keeps the attempt that failed.
+                    return self.refuse(self.retries.refusal(Reason::NoCompliantRegion));
+                }
+                if let Some(until) = self.suspect_awaited_until(&snapshot, &decided.rationale) {
+                    Box::pin(self.next_snapshot(&snapshot, until)).await;
+                    continue;
+                }
             }
             if let Err(stop) = self.pass_gate(&snapshot, &decided) {
                 self.account_for(&snapshot, &decided, false);

@@ -24,8 +24,7 @@ use crate::ingress::{self, IngressLimits, ListenerConfig};
 use crate::node_state::{PeerTarget, Phase};
 use crate::relay::serve_connection;
 use crate::task::{self, Task};
-use crate::testing::{LOOPBACK, Pair, eventually, pair, policy, raw, run, snapshot, target, tenant};
-use crate::tunnel::Backlog;
+use crate::testing::{LOOPBACK, Pair, backlog, eventually, pair, policy, raw, run, snapshot, target, tenant};
 use crate::upstream::testing::{AnyBody, Backend, full};
 
 mod accounts;
@@ -86,7 +85,7 @@ impl TestNode {
             name,
         };
         let backends = Connections::new(&world, crate::upstream::testing::links());
-        let tunnels = Rc::new(Tunnels::new(Backlog::new(Arc::default())));
+        let tunnels = Rc::new(Tunnels::new(backlog()));
         let gateway = Gateway::new(
             Arc::new(shared),
             world.clone(),
@@ -155,11 +154,7 @@ impl Fleet {
         let edge = site(snapshot(at_edge, ("edge-1", "us"), std::slice::from_ref(&peer)));
         let mut node = site(snapshot(at_node, ("node-1", "eu"), &[]));
         keep(&edge, &[peer], &pair);
-        let serving = serve_connection(
-            pair.node.connection.clone(),
-            Rc::clone(&node.gateway),
-            Backlog::new(Arc::default()),
-        );
+        let serving = serve_connection(pair.node.connection.clone(), Rc::clone(&node.gateway), backlog());
         node.tasks.push(task::spawn("serving", serving));
         Self { edge, node, pair }
     }

@@ -18,7 +18,7 @@ use crate::ingress::{self, IngressLimits, ListenerConfig};
 use crate::node_state::{NodeState, Phase};
 use crate::relay::Tunnels;
 use crate::task::{self, Task};
-use crate::tunnel::{self, Backlog, EndpointGuard, ShutdownReason, TunnelPurpose};
+use crate::tunnel::{self, Backlog, Congestion, EndpointGuard, ShutdownReason, TunnelPurpose};
 use crate::upstream::{Connections, PoolContext};
 use crate::world::{Listener, World};
 
@@ -34,6 +34,7 @@ pub(super) struct WorkerSetup {
     pub(super) identity: Identity,
     pub(super) listeners: ClientListeners,
     pub(super) mesh: SocketAddr,
+    pub(super) congestion: Congestion,
     pub(super) limits: IngressLimits,
     pub(super) settings: GatewaySettings,
     pub(super) links: PoolContext,
@@ -123,12 +124,25 @@ pub(super) fn listen(
 }
 
 fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, StartError> {
-    let WorkerSetup { world, shared, identity, listeners, mesh, limits, settings, links, recorders } = setup;
+    let WorkerSetup {
+        world,
+        shared,
+        identity,
+        listeners,
+        mesh,
+        congestion,
+        limits,
+        settings,
+        links,
+        recorders,
+    } = setup;
     let index = settings.worker;
     let (listeners, address) = listeners.bind(&world)?;
-    let server = (identity.server_config()?, &identity.tunnel_secret());
-    let endpoint = tunnel::bind(&world, mesh, server, TunnelPurpose::Requests)?;
-    let backlog = Backlog::new(Arc::clone(&shared.streams_cut));
+    let server = identity.server_config()?;
+    let without_credit = tunnel::without_credit(server.clone(), congestion);
+    let endpoint =
+        tunnel::bind(&world, mesh, (server, &identity.tunnel_secret()), TunnelPurpose::Requests(congestion))?;
+    let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
     let upstreams = (Connections::new(&world, links), Rc::clone(&tunnels));
     let (in_flight, open) = (gauge(&shared.in_flight, index)?, gauge(&shared.connections, index)?);
@@ -143,7 +157,8 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let joining = is_inherited.then(|| shared.joining.subscribe());
     let serving = ingress::run(listeners, limits, Rc::clone(&gateway), (open, phase.clone()));
     let (parting, meter) = (EndpointGuard::new(endpoint.clone()), Rc::clone(&gateway.meter));
-    let endpoint = Rc::new(WorkerEndpoint { world, shared, identity, endpoint, index });
+    let endpoint =
+        Rc::new(WorkerEndpoint { world, shared, identity, endpoint, without_credit, congestion, index });
     let tasks = Parts { gateway, endpoint, tunnels, backlog }.spawn(after_joining(joining, serving));
     Ok(Started { tasks, parting, address, meter })
 }

@@ -16,7 +16,9 @@ use graticule_node_core::mesh::{
 use graticule_node_core::policy::{Fleet, TenantId};
 use tokio::sync::{Notify, mpsc, watch};
 
+use super::traffic::TrafficMeter;
 use crate::node_state::{NodeState, PeerTarget};
+use crate::tunnel::Paths;
 use crate::world::World;
 
 /// The tracker with its clock. It belongs to the control runtime.
@@ -24,6 +26,8 @@ use crate::world::World;
 pub struct Tracking {
     world: World,
     tracker: RefCell<Tracker>,
+    paths: Arc<Paths>,
+    traffic: RefCell<TrafficMeter>,
     touched: Notify,
     report: Cell<Report>,
     exceptions: RefCell<Exceptions>,
@@ -43,6 +47,7 @@ impl Tracking {
     /// to peers.
     pub fn new(
         world: World,
+        paths: Arc<Paths>,
         here: &RegionName,
         fleet: &Fleet,
         (report, exceptions): (Report, Exceptions),
@@ -51,6 +56,8 @@ impl Tracking {
         Self {
             world,
             tracker,
+            paths,
+            traffic: RefCell::default(),
             touched: Notify::new(),
             report: Cell::new(report),
             exceptions: RefCell::new(exceptions),
@@ -144,6 +151,7 @@ impl Tracking {
 
     /// Records a received probe.
     pub fn heard(&self, peer: PeerId, probe: &Probe) {
+        self.read_acknowledgements(peer);
         self.listen(|tracker, now| tracker.heard(peer, probe, now));
     }
 
@@ -193,6 +201,12 @@ impl Tracking {
         self.touched.notify_one();
     }
 
+    /// Tells the tracker when the workers last received an acknowledgement from `peer`.
+    fn read_acknowledgements(&self, peer: PeerId) {
+        let latest = |node: &NodeName| Some(self.world.clock.now() - self.paths.since_acknowledgement(node)?);
+        self.tracker.borrow_mut().acknowledged(peer, latest);
+    }
+
     fn set_reason(&self, peer: PeerId, reason: Option<String>) {
         if let Some((_, known)) = self.kept.borrow_mut().get_mut(&peer) {
             *known = reason;
@@ -206,7 +220,12 @@ impl Tracking {
         let Some(deadline) = deadline else { return std::future::pending().await };
         tokio::time::sleep(deadline.since(now)).await;
         let now = self.world.clock.now();
+        let overdue = self.tracker.borrow().overdue(now);
+        for peer in overdue {
+            self.read_acknowledgements(peer);
+        }
         self.tracker.borrow_mut().handle_timeout(now, now.since(deadline));
+        self.traffic.borrow_mut().update(&self.paths, now);
     }
 
     /// Publishes changes and logs events.
@@ -242,6 +261,7 @@ impl Tracking {
                 reason: reason.clone(),
                 rtt: peer.and_then(Peer::rtt),
                 loss: losses.get(id).copied(),
+                traffic: self.traffic.borrow().of(&target.node),
                 load: peer.and_then(Peer::load).unwrap_or_default(),
             }
         };
@@ -263,6 +283,7 @@ pub async fn run(
             () = tracking.touched.notified() => {}
             () = shared.suspected() => {
                 for (peer, sent) in shared.take_suspects() {
+                    tracking.read_acknowledgements(peer);
                     tracking.touch(|tracker, now| tracker.request_timed_out(peer, sent, now));
                 }
             }

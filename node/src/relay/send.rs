@@ -8,6 +8,7 @@ use graticule_node_core::framing::{
     BodyLength, FramingError, RequestHeadRef, ResponseDecoder, ResponseFrame, ResponseHead, ResponseProtocol,
     StreamKind,
 };
+use graticule_node_core::policy::TenantId;
 use graticule_node_core::retry::{Failure, Replay};
 use graticule_node_core::slots::ClientKey;
 use graticule_node_core::{Moment, Reason};
@@ -16,14 +17,14 @@ use quinn::WriteError;
 use tokio::time::{Instant, timeout};
 
 use super::limit::within;
-use super::tunnels::{Link, Tunnel, TunnelGuard};
+use super::tunnels::{Tunnel, TunnelGuard};
 use super::{TunnelBody, upload};
 use crate::body::{ReplayRetention, RequestBody};
 use crate::informational::{InformationalResponse, InformationalSender};
 use crate::message::Response;
 use crate::task::{self, Task};
-use crate::tunnel::{FrameReader, FrameWriter, ReadError, WatchedBody};
-use crate::world::World;
+use crate::tunnel::{FrameReader, FrameWriter, ReadError, Session, WatchedBody};
+use crate::world::{Clock, World};
 
 /// A request to send through a tunnel.
 #[derive(Debug)]
@@ -52,52 +53,56 @@ pub async fn send<M: Fn() -> bool>(
     suspect: impl Fn(Moment),
 ) -> Result<Response<Box<TunnelBody>>, Failure> {
     let guard = tunnel.enter();
-    let (connection, form) = connection(tunnel, &request).await?;
+    let session = session(tunnel, &request).await?;
     let mut opening = FrameWriter::buffer();
     opening.extend_from_slice(&StreamKind::Request.preface());
-    request.head.encode(form, &mut opening).map_err(|error| {
+    request.head.encode(session.head_form(), &mut opening).map_err(|error| {
         let is_large = matches!(error, FramingError::TooLarge(_));
         Failure::not_sent(if is_large { Reason::HeadersTooLarge } else { Reason::BadRequest })
     })?;
-    let (sender, receiver) = match within(request.open_timeout, connection.open_bi()).await {
+    let (sender, receiver) = match within(request.open_timeout, session.connection().open_bi()).await {
         Some(streams) => streams.map_err(|_| UNSENT)?,
         None => return Err(Failure::not_sent(Reason::Overloaded)),
     };
     let sent = world.clock.now();
-    let mut writer = FrameWriter::new(connection, sender, opening);
+    let mut writer = FrameWriter::new(Rc::clone(&session), sender, opening);
     writer.set_length(if request.head.upgrade { BodyLength::Unknown } else { request.head.body });
-    let uploading = start_upload(request.body, writer).await.map_err(|_| UNSENT)?;
+    let uploading = start_upload(request.head.tenant, request.body, writer).await.map_err(|_| UNSENT)?;
     let reader = FrameReader::new(receiver, ResponseDecoder::new(request.head.upgrade));
     let client = request.client;
     let mut exchange = Exchange { tunnel, request, reader };
-    exchange.accepted(|| suspect(sent)).await?;
+    exchange.accepted(&*world.clock, || suspect(sent)).await?;
     let accepted = world.clock.now();
     tunnel.answered(sent, accepted);
     let head = exchange.head().await?;
-    Ok(answer(head, client, exchange.reader, accepted, (guard, uploading)))
+    Ok(answer(head, client, &session, exchange.reader, accepted, (guard, uploading)))
 }
 
-/// Returns the tunnel's connection. Waits for one that is being made only if the request can go nowhere
+/// Returns the tunnel's session. Waits for a connection that is being made only if the request can go nowhere
 /// else: the control side has reached the peer, and each worker's own tunnel follows a round trip later.
-async fn connection<M: Fn() -> bool>(
+async fn session<M: Fn() -> bool>(
     tunnel: &Tunnel,
     request: &TunnelRequest<'_, M>,
-) -> Result<Link, Failure> {
-    match tunnel.link() {
-        Some(link) => Ok(link),
+) -> Result<Rc<Session>, Failure> {
+    match tunnel.session() {
+        Some(session) => Ok(session),
         None if (request.may_leave)() => Err(UNSENT),
         None => within(request.open_timeout, tunnel.connected()).await.ok_or(UNSENT),
     }
 }
 
 /// Sends the head at once, with the end of the request if there is no body. A task sends the body.
-async fn start_upload(body: &RequestBody, mut writer: FrameWriter) -> Result<Option<Task>, WriteError> {
+async fn start_upload(
+    tenant: &TenantId,
+    body: &RequestBody,
+    mut writer: FrameWriter,
+) -> Result<Option<Task>, WriteError> {
     let Some(body) = body.reader(ReplayRetention::UntilAccepted).filter(|_| !body.is_empty()) else {
         writer.finish().await?;
         return Ok(None);
     };
     writer.flush().await?;
-    Ok(Some(task::spawn("upload", upload::send(body, writer))))
+    Ok(Some(task::spawn("upload", upload::send(tenant.clone(), body, writer))))
 }
 
 struct Exchange<'a, M> {
@@ -108,9 +113,9 @@ struct Exchange<'a, M> {
 
 impl<M: Fn() -> bool> Exchange<'_, M> {
     /// Waits for `accepted`: at most for the peer's timeout if the request could go elsewhere, otherwise
-    /// until the peer is suspect. A request that must not be processed twice waits longer, because a
+    /// until the peer is given up. A request that must not be processed twice waits longer, because a
     /// node that is only busy or stalled may have forwarded it.
-    async fn accepted(&mut self, suspect: impl Fn()) -> Result<(), Failure> {
+    async fn accepted(&mut self, clock: &dyn Clock, suspect: impl Fn()) -> Result<(), Failure> {
         let limit = self.tunnel.acceptance_timeout();
         let frame = if let Some(frame) = self.tunnel.timers().within(limit, self.reader.next()).await {
             frame
@@ -119,16 +124,16 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
             let late = Failure::not_sent(Reason::TunnelTimeout);
             let replay = self.request.body.replay(self.request.head.method.is_idempotent());
             if replay != Replay::Always {
-                self.late_frame().await.ok_or(late)?
+                Box::pin(self.late_frame(clock)).await.ok_or(late)?
             } else if (self.request.may_leave)() {
                 return Err(late);
             } else {
                 // There is no alternative, and the peer may only be slow. The request fails once the
-                // peer is suspect.
+                // peer has been suspect for a while.
                 tokio::select! {
                     biased;
                     frame = self.reader.next() => frame,
-                    () = self.tunnel.suspected() => return Err(late),
+                    () = Box::pin(self.tunnel.given_up(clock)) => return Err(late),
                 }
             }
         };
@@ -146,8 +151,8 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
     }
 
     /// Waits for the first frame although it is late. Returns `None` if the peer has been silent for
-    /// long enough to be dead, or takes far too long.
-    async fn late_frame(&mut self) -> Option<Result<Option<ResponseFrame>, ReadError>> {
+    /// long enough to be dead, or takes far too long. A request without an alternative waits until the peer is given up.
+    async fn late_frame(&mut self, clock: &dyn Clock) -> Option<Result<Option<ResponseFrame>, ReadError>> {
         let deadline = Instant::now() + LATE_FRAME_TIMEOUT;
         let heard =
             |tunnel: &Tunnel| tunnel.connection().map(|connection| connection.stats().udp_rx.datagrams);
@@ -157,7 +162,8 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
                 return Some(frame);
             }
             let is_silent = self.tunnel.is_suspect() && heard(self.tunnel) == before;
-            if is_silent || Instant::now() >= deadline {
+            let gives_up = is_silent && (self.tunnel.is_given_up(clock.now()) || (self.request.may_leave)());
+            if gives_up || Instant::now() >= deadline {
                 return None;
             }
         }
@@ -214,13 +220,15 @@ async fn leave<M: Fn() -> bool>(tunnel: &Tunnel, request: &TunnelRequest<'_, M>)
 fn answer(
     head: ResponseHead,
     client: ClientKey,
+    session: &Rc<Session>,
     reader: FrameReader<ResponseProtocol>,
     accepted: Moment,
     kept: (TunnelGuard, Option<Task>),
 ) -> Response<Box<TunnelBody>> {
     let is_upgrade = head.status == StatusCode::SWITCHING_PROTOCOLS;
     let length = if is_upgrade { BodyLength::Unknown } else { head.body };
-    let reader = reader.watched_by(kept.0.backlog(), length, WatchedBody { client, is_response: true });
+    let reader =
+        reader.watched_by(kept.0.backlog(), session, WatchedBody { client, length, is_response: true });
     let body = TunnelBody::answer(reader, length, accepted, kept);
     Response::from_parts(head.status, head.headers, Box::new(body))
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use graticule_node_core::Reason;
 use graticule_node_core::framing::{
-    BodyLength, HeadForm, RequestDecoder, RequestFrame, RequestHead, RequestProtocol, ResponseHeadRef,
-    StreamKind,
+    BodyLength, RequestDecoder, RequestFrame, RequestHead, RequestProtocol, ResponseHeadRef, StreamKind,
 };
 use graticule_node_core::headers::Headers;
+use graticule_node_core::policy::TenantId;
 use graticule_node_core::slots::ClientKey;
 use graticule_node_runtime::pinned_in_place;
 use http::StatusCode;
@@ -22,7 +22,6 @@ use quinn::{Connection, RecvStream, SendStream, WriteError};
 use super::TunnelBody;
 use super::limit::within;
 use crate::body::RequestBody;
-use crate::identity::head_form;
 use crate::informational::{
     InformationalChannel, InformationalReceiver, InformationalResponse, InformationalSender,
 };
@@ -30,7 +29,7 @@ use crate::message::{BodyError, Response};
 use crate::response_body::ResponseBody;
 use crate::task;
 use crate::ticker::{Alarm, Ticker, Ticks};
-use crate::tunnel::{Backlog, FrameReader, FrameWriter, Reset, StreamLimit, WatchedBody};
+use crate::tunnel::{Backlog, FrameReader, FrameWriter, Reset, Session, StreamLimit, WatchedBody};
 
 /// Serves relayed requests. Implemented by the part of the node that routes requests to backends.
 pub trait RelayHandler: 'static {
@@ -63,9 +62,8 @@ pub trait RelayHandler: 'static {
 /// The state that the requests of one tunnel share.
 struct ServedTunnel<S> {
     server: Rc<S>,
-    connection: Connection,
+    session: Rc<Session>,
     address: IpAddr,
-    head_form: HeadForm,
     /// Tracks the readers of request bodies.
     backlog: Backlog,
     /// Detects slow responses.
@@ -77,10 +75,10 @@ struct ServedTunnel<S> {
 pub async fn serve_connection<S: RelayHandler>(connection: Connection, server: Rc<S>, backlog: Backlog) {
     let room = StreamLimit::default();
     let (address, ticker) = (connection.remote_address().ip(), Ticker::new(RESPONSE_TICK));
-    let head_form = head_form(&connection);
-    let edge = Rc::new(ServedTunnel { server, connection, address, head_form, backlog, ticker });
-    while let Ok(stream) = edge.connection.accept_bi().await {
-        let place = room.take(&edge.connection);
+    let session = Session::start(connection.clone());
+    let edge = Rc::new(ServedTunnel { server, session, address, backlog, ticker });
+    while let Ok(stream) = connection.accept_bi().await {
+        let place = room.take(&connection);
         // Boxed, because the runtime moves the future several times, and it has a few thousand bytes.
         let serving = pinned_in_place(|| serve(Rc::clone(&edge), stream));
         task::spawn_detached("relayed request", async move {
@@ -97,8 +95,7 @@ async fn serve<S: RelayHandler>(
     (sender, receiver): (SendStream, RecvStream),
 ) -> Result<(), BodyError> {
     let server = &edge.server;
-    let mut writer = FrameWriter::new(edge.connection.clone(), sender, FrameWriter::buffer());
-    writer.set_head_form(edge.head_form);
+    let mut writer = FrameWriter::new(Rc::clone(&edge.session), sender, FrameWriter::buffer());
     let (admission, head, body) = match begin(&edge, &mut writer, receiver).await? {
         Ok(begun) => begun,
         Err(reason) => return Ok(writer.refused(reason).await?),
@@ -109,6 +106,7 @@ async fn serve<S: RelayHandler>(
     let mut stopped = pin!(writer.stopped());
     let hints = server.passes_on_informational(&admission).then(|| InformationalChannel::default().split());
     let (mut said_early, listener) = hints.unzip();
+    let tenant = head.tenant.clone();
     let mut forwarding = pin!(Rc::clone(server).forward(admission, *head, body, listener));
     let answer = loop {
         tokio::select! {
@@ -135,7 +133,7 @@ async fn serve<S: RelayHandler>(
             let (status, headers, mut body) = answer.into_parts();
             tokio::select! {
                 biased;
-                sent = pass_on(writer, (status, &headers), &mut body) => sent?,
+                sent = pass_on(writer, &tenant, (status, &headers), &mut body) => sent?,
                 () = &mut stopped => return Ok(()),
             }
             // Closing the tunnel would lose a response in transit, so the body, which counts as in
@@ -192,7 +190,8 @@ async fn begin<S: RelayHandler>(
         return Ok(Ok((admission, head, RequestBody::default())));
     }
     let client = edge.server.client(&admission);
-    let reader = reader.watched_by(&edge.backlog, length, WatchedBody { client, is_response: false });
+    let reader =
+        reader.watched_by(&edge.backlog, &edge.session, WatchedBody { client, length, is_response: false });
     let body = RequestBody::tunnel(Box::pin(TunnelBody::request(reader, length)), is_idempotent);
     Ok(Ok((admission, head, body)))
 }
@@ -213,6 +212,7 @@ async fn read_head(
 /// Sends a response. The part of its body that is already available leaves together with its head.
 async fn pass_on(
     mut writer: FrameWriter,
+    tenant: &TenantId,
     (status, headers): (StatusCode, &Headers),
     body: &mut ResponseBody,
 ) -> Result<(), BodyError> {
@@ -238,7 +238,7 @@ async fn pass_on(
                 writer.reset(Reset::UpstreamFailed);
                 return Ok(());
             }
-            Ok(Ok(chunk)) => writer.data(chunk).await?,
+            Ok(Ok(chunk)) => writer.data(tenant, chunk).await?,
             Ok(Err(frame)) => frame.into_trailers().iter().for_each(|trailers| writer.trailers(trailers)),
         }
     }

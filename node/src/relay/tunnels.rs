@@ -4,28 +4,28 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule_node_core::framing::HeadForm;
-use graticule_node_core::mesh::{self, Condition, PeerId};
+use graticule_node_core::mesh::{self, Condition, PeerId, PeerState};
 use graticule_node_core::{Moment, Snapshot};
 use quinn::Connection;
 use tokio::sync::Notify;
 
 use super::limit::SpareTimers;
-use crate::identity::head_form;
 use crate::node_state::PeerTarget;
 use crate::task::Task;
-use crate::tunnel::Backlog;
+use crate::tunnel::{Backlog, Session};
+use crate::world::Clock;
 
 /// One worker's tunnel to one peer.
 #[derive(Debug)]
 pub struct Tunnel {
     /// The peer at the other end.
     pub target: PeerTarget,
-    connection: RefCell<Option<Link>>,
+    session: RefCell<Option<Rc<Session>>>,
     backlog: Backlog,
     in_flight: Cell<u32>,
     lowest_rtt: Cell<Duration>,
-    suspect: Cell<bool>,
+    /// If the peer is suspect: until when it is awaited.
+    awaited_until: Cell<Option<Moment>>,
     turned_suspect: Notify,
     reachable: Cell<bool>,
     turned_reachable: Notify,
@@ -33,19 +33,16 @@ pub struct Tunnel {
     timers: SpareTimers,
 }
 
-/// A connection to a peer, with the form of heads that the peer supports.
-pub(super) type Link = (Connection, HeadForm);
-
 impl Tunnel {
     /// Creates a tunnel without a connection. `backlog` tracks the readers of its responses.
     pub fn new(target: PeerTarget, backlog: Backlog) -> Self {
         Self {
             lowest_rtt: Cell::new(target.expected_rtt),
             target,
-            connection: RefCell::default(),
+            session: RefCell::default(),
             backlog,
             in_flight: Cell::new(0),
-            suspect: Cell::new(false),
+            awaited_until: Cell::new(None),
             turned_suspect: Notify::new(),
             reachable: Cell::new(false),
             turned_reachable: Notify::new(),
@@ -56,12 +53,12 @@ impl Tunnel {
 
     /// Returns the connection, if there is one.
     pub fn connection(&self) -> Option<Connection> {
-        self.link().map(|(connection, _)| connection)
+        self.session().map(|session| session.connection().clone())
     }
 
-    /// Returns the connection with the form of its heads, if there is one.
-    pub(super) fn link(&self) -> Option<Link> {
-        self.connection.borrow().clone()
+    /// Returns the session, if there is a connection.
+    pub(super) fn session(&self) -> Option<Rc<Session>> {
+        self.session.borrow().clone()
     }
 
     /// Sets a new connection, or removes one that has ended.
@@ -69,17 +66,16 @@ impl Tunnel {
         if let Some(connection) = &connection {
             self.lowest_rtt.set(connection.rtt());
         }
-        let link = connection.map(|connection| (connection.clone(), head_form(&connection)));
-        self.connection.replace(link);
+        self.session.replace(connection.map(Session::start));
         self.turned_connected.notify_waiters();
     }
 
     /// Waits for a connection.
-    pub(super) async fn connected(&self) -> Link {
+    pub(super) async fn connected(&self) -> Rc<Session> {
         loop {
             let turned = self.turned_connected.notified();
-            if let Some(link) = self.link() {
-                return link;
+            if let Some(session) = self.session() {
+                return session;
             }
             turned.await;
         }
@@ -120,22 +116,39 @@ impl Tunnel {
 
     /// Returns whether the peer is suspect.
     pub(crate) fn is_suspect(&self) -> bool {
-        self.suspect.get()
+        self.awaited_until.get().is_some()
     }
 
     /// Completes when the peer is suspect, at once if it already is.
     pub async fn suspected(&self) {
-        while !self.suspect.get() {
+        while !self.is_suspect() {
             self.turned_suspect.notified().await;
         }
     }
 
-    fn set_condition(&self, condition: Condition) {
-        let (suspect, reachable) = (condition == Condition::Suspect, condition != Condition::Unreachable);
-        if suspect && !self.suspect.replace(suspect) {
+    /// Returns whether the peer has been suspect for so long that no request waits for it.
+    pub(super) fn is_given_up(&self, now: Moment) -> bool {
+        self.awaited_until.get().is_some_and(|until| until <= now)
+    }
+
+    /// Completes when the peer [is given up](Self::is_given_up).
+    pub(super) async fn given_up(&self, clock: &dyn Clock) {
+        while !self.is_given_up(clock.now()) {
+            match self.awaited_until.get() {
+                Some(until) => tokio::time::sleep(until.since(clock.now())).await,
+                None => self.suspected().await,
+            }
+        }
+    }
+
+    fn set_state(&self, peer: &PeerState) {
+        let reachable = peer.condition != Condition::Unreachable;
+        let is_suspect = peer.condition == Condition::Suspect;
+        let was_suspect = self.is_suspect();
+        self.awaited_until.set(is_suspect.then(|| peer.awaited_until.unwrap_or_default()));
+        if is_suspect && !was_suspect {
             self.turned_suspect.notify_waiters();
         }
-        self.suspect.set(suspect);
         if reachable && !self.reachable.replace(reachable) {
             self.turned_reachable.notify_one();
         }
@@ -207,7 +220,7 @@ impl Tunnels {
     pub fn refresh(&self, snapshot: &Snapshot) {
         for peer in snapshot.mesh.regions.iter().flat_map(|region| &region.peers) {
             if let Some(tunnel) = self.get(peer.id) {
-                tunnel.set_condition(peer.condition);
+                tunnel.set_state(peer);
             }
         }
     }

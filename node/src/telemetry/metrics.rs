@@ -28,6 +28,7 @@ mod events;
 mod history;
 mod issuers;
 mod reloads;
+mod tunnels;
 
 /// The sources of the metrics.
 #[derive(Debug)]
@@ -113,6 +114,7 @@ impl Metrics {
         let view = Arc::clone(&self.sources.view.borrow());
         let tunnels = Arc::clone(&self.sources.tunnels.borrow());
         write_mesh(snapshot, &view, &tunnels, page);
+        tunnels::write(&self.sources.shared.paths.summaries(), page);
     }
 
     /// Adds the metrics of the components beside the path of requests.

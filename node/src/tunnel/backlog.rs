@@ -1,4 +1,4 @@
-//! Monitors the readers of relayed bodies, and aborts the streams that `graticule_node_core::backlog`
+//! Monitors the readers of relayed bodies: grants them credit, and aborts the streams that `graticule_node_core::backlog`
 //! selects.
 
 use std::cell::{Cell, RefCell};
@@ -6,17 +6,19 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_core::backlog::{Limits, Progress, Stream};
-use graticule_node_core::framing::{self, BodyLength};
+use graticule_node_core::backlog::{GrowthBudget, Limits, Progress, Stream, Window};
+use graticule_node_core::framing::{self, BodyLength, Credit};
 use graticule_node_core::slots::ClientKey;
 use quinn::{RecvStream, VarInt};
 
+use super::Session;
 use super::transport::{CONNECTION_WINDOW_BYTES, REQUEST_STREAMS_MAX, STREAM_WINDOW_BYTES};
 use crate::task;
+use crate::world::Clock;
 
 /// The chunks that are read from a stream at once. Usually the first one contains all received data. A
 /// read with room for a second one also detects the end of the stream, which saves another call.
@@ -43,6 +45,8 @@ pub struct Backlog(Rc<State>);
 #[derive(Debug)]
 struct State {
     limits: Limits,
+    growth: RefCell<GrowthBudget>,
+    clock: Arc<dyn Clock>,
     cut: Arc<AbortedStreamCount>,
     readers: RefCell<Vec<Rc<Reader>>>,
     sweeping: Cell<bool>,
@@ -58,7 +62,12 @@ pub(super) struct Watched {
 #[derive(Debug)]
 struct Reader {
     stream: RefCell<RecvStream>,
+    session: Rc<Session>,
     body: WatchedBody,
+    /// How far the stream has been read, as credit counts it.
+    offset: Cell<u64>,
+    /// `None` if the peer needs no credit, or the stream was aborted.
+    window: Cell<Option<Window>>,
     /// The index in the list of readers.
     at: Cell<usize>,
     /// Whether the reader is waiting for more data.
@@ -78,6 +87,8 @@ struct Reader {
 pub struct WatchedBody {
     /// The client that sends or receives the body.
     pub client: ClientKey,
+    /// Its length.
+    pub length: BodyLength,
     /// Whether it is the body of a response. The task that reads it must do nothing but pass it on to
     /// its client, because that task is aborted with the stream.
     pub is_response: bool,
@@ -85,19 +96,20 @@ pub struct WatchedBody {
 
 impl Backlog {
     /// Creates the monitor of one worker. Aborted streams are counted in `cut`.
-    pub fn new(cut: Arc<AbortedStreamCount>) -> Self {
-        Self::within(u64::from(CONNECTION_WINDOW_BYTES), cut)
+    pub fn new(clock: Arc<dyn Clock>, cut: Arc<AbortedStreamCount>) -> Self {
+        Self::within(u64::from(CONNECTION_WINDOW_BYTES), clock, cut)
     }
 
     /// Like [`new`](Self::new), but with a limit of `bytes_max` for the data that waits for all readers.
-    pub(crate) fn within(bytes_max: u64, cut: Arc<AbortedStreamCount>) -> Self {
+    pub(crate) fn within(bytes_max: u64, clock: Arc<dyn Clock>, cut: Arc<AbortedStreamCount>) -> Self {
         let (readers, sweeping) = (RefCell::default(), Cell::new(false));
         let limits = Limits {
             stream_bytes_max: STREAM_WINDOW_BYTES.into(),
             client_bytes_max: CLIENT_BYTES_MAX,
             bytes_max,
         };
-        Self(Rc::new(State { limits, cut, readers, sweeping }))
+        let growth = RefCell::new(GrowthBudget::new(bytes_max / 2));
+        Self(Rc::new(State { limits, growth, clock, cut, readers, sweeping }))
     }
 
     /// Checks all readers immediately.
@@ -115,14 +127,23 @@ impl Backlog {
         }
     }
 
-    /// Monitors the reader of a body of this length in `stream`.
-    pub(super) fn watch(&self, stream: RecvStream, length: BodyLength, body: WatchedBody) -> Watched {
-        let left = if let BodyLength::Known(bytes) = length { bytes } else { u64::MAX };
+    /// Monitors the reader of a body in `stream`, of which `offset` bytes after the head have been read.
+    pub(super) fn watch(
+        &self,
+        session: &Rc<Session>,
+        stream: RecvStream,
+        offset: u64,
+        body: WatchedBody,
+    ) -> Watched {
+        let left = if let BodyLength::Known(bytes) = body.length { bytes } else { u64::MAX };
         let among = Rc::clone(&self.0);
         let mut readers = among.readers.borrow_mut();
         let reader = Rc::new(Reader {
             stream: RefCell::new(stream),
+            session: Rc::clone(session),
             body,
+            offset: Cell::new(offset),
+            window: Cell::new(None),
             at: Cell::new(readers.len()),
             asks: Cell::new(false),
             waker: RefCell::default(),
@@ -133,6 +154,9 @@ impl Backlog {
         });
         readers.push(Rc::clone(&reader));
         drop(readers);
+        if session.credits.is_some() {
+            among.set_window(&reader, Window::new(body.length));
+        }
         if !self.0.sweeping.replace(true) {
             task::spawn_detached("backlog", Rc::clone(&self.0).run());
         }
@@ -146,15 +170,26 @@ impl Watched {
         if self.reader.is_cut.get() {
             return Poll::Ready(None);
         }
-        match self.reader.early.take() {
-            Some(read) => Poll::Ready(Some(read)),
-            None => self.reader.poll(cx).map(Some),
+        let read = match self.reader.early.take() {
+            Some(read) => read,
+            None => ready!(self.reader.poll(cx)),
+        };
+        if let Ok(Some([first, second])) = &read {
+            self.reader.offset.set(self.reader.offset.get() + (first.len() + second.len()) as u64);
         }
+        Poll::Ready(Some(read))
+    }
+
+    /// Grants more credit if it is due. All chunks have been passed on except for their last `held_bytes`, which can be
+    /// megabytes if the library has joined many packets.
+    pub(super) fn passed_on(&self, held_bytes: usize) {
+        self.among.renew_credit(&self.reader, self.reader.offset.get().saturating_sub(held_bytes as u64));
     }
 }
 
 impl Drop for Watched {
     fn drop(&mut self) {
+        self.among.close_window(&self.reader);
         let mut readers = self.among.readers.borrow_mut();
         let at = self.reader.at.get();
         let gone = (at < readers.len()).then(|| readers.swap_remove(at));
@@ -233,6 +268,32 @@ impl Reader {
 }
 
 impl State {
+    /// Grants the peer more credit if the reader has taken enough by `offset`.
+    fn renew_credit(&self, reader: &Reader, offset: u64) {
+        let Some(mut window) = reader.window.get().filter(|window| window.is_due(offset)) else { return };
+        let Some(credits) = &reader.session.credits else { return };
+        let growth_bytes_max = self.growth.borrow().available(reader.body.client, window.growth_bytes());
+        if let Some(limit) = window.update(offset, credits.rtt(), growth_bytes_max, self.clock.now()) {
+            credits.grant(reader.stream.borrow().id(), limit);
+        }
+        self.set_window(reader, Some(window));
+    }
+
+    /// Releases the window of a stream that is no longer read.
+    fn close_window(&self, reader: &Reader) {
+        self.set_window(reader, None);
+        if let Some(credits) = &reader.session.credits {
+            credits.forget(reader.stream.borrow().id());
+        }
+    }
+
+    fn set_window(&self, reader: &Reader, window: Option<Window>) {
+        let growth_bytes = |window: Option<Window>| window.map_or(0, |window| window.growth_bytes());
+        let before = growth_bytes(reader.window.replace(window));
+        self.growth.borrow_mut().change(reader.body.client, before, growth_bytes(window));
+        reader.update(|progress| progress.set_growth(growth_bytes(window)));
+    }
+
     /// Sweeps until there are no readers left.
     async fn run(self: Rc<Self>) {
         loop {
@@ -249,7 +310,10 @@ impl State {
         let readers = self.readers.borrow().clone();
         let streams: Vec<_> = readers.iter().map(|reader| reader.check()).collect();
         let cut = self.limits.select(&streams);
-        cut.iter().filter_map(|at| readers.get(*at)).for_each(|reader| reader.cut());
+        for reader in cut.iter().filter_map(|at| readers.get(*at)) {
+            self.close_window(reader);
+            reader.cut();
+        }
         if !cut.is_empty() {
             self.cut.0.fetch_add(cut.len() as u64, Ordering::Relaxed);
             tracing::warn!(
@@ -267,6 +331,8 @@ const CLIENT_BYTES_MAX: u64 = CONNECTION_WINDOW_BYTES as u64 / 8;
 /// Bodies up to this size are not monitored. If all streams of a tunnel have such bodies, they fit into
 /// an eighth of the window.
 const UNWATCHED_BYTES_MAX: u64 = CONNECTION_WINDOW_BYTES as u64 / 8 / REQUEST_STREAMS_MAX as u64;
+const _: () =
+    assert!(Credit::FREE_BODY_BYTES_MAX >= UNWATCHED_BYTES_MAX, "only monitored bodies are granted credit");
 /// The time between two checks of the readers.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 

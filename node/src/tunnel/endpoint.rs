@@ -8,6 +8,7 @@ use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
 use rand::RngCore;
 
+use super::Congestion;
 use super::transport::{TransportSettings, TunnelPurpose, transport};
 use crate::identity::TunnelSecret;
 use crate::world::World;
@@ -36,12 +37,10 @@ fn advice(error: &std::io::Error) -> &'static str {
 pub fn bind(
     world: &World,
     address: SocketAddr,
-    (mut server, secret): (ServerConfig, &TunnelSecret),
+    (server, secret): (ServerConfig, &TunnelSecret),
     carries: TunnelPurpose,
 ) -> Result<Endpoint, EndpointError> {
-    server.migration(false);
-    let settings = TransportSettings { initial_rtt: UNKNOWN_RTT, carries, dialled: false };
-    server.transport_config(transport(settings));
+    let server = with_transport(server, carries, carries != TunnelPurpose::Control);
     let config = config(world, secret, address.port());
     world
         .net
@@ -50,6 +49,22 @@ pub fn bind(
             Endpoint::new_with_abstract_socket(config, Some(server), socket, Arc::new(TokioRuntime))
         })
         .map_err(|error| EndpointError { address, error })
+}
+
+/// Returns the configuration for accepting request tunnels from releases without credit.
+pub fn without_credit(server: ServerConfig, congestion: Congestion) -> Arc<ServerConfig> {
+    Arc::new(with_transport(server, TunnelPurpose::Requests(congestion), false))
+}
+
+fn with_transport(mut server: ServerConfig, carries: TunnelPurpose, has_credit: bool) -> ServerConfig {
+    server.migration(false);
+    server.transport_config(transport(TransportSettings {
+        initial_rtt: UNKNOWN_RTT,
+        carries,
+        dialled: false,
+        has_credit,
+    }));
+    server
 }
 
 fn config(world: &World, secret: &TunnelSecret, port: u16) -> EndpointConfig {

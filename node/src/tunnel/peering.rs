@@ -5,17 +5,20 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use graticule_gossip_core::NodeName;
 use graticule_node_core::policy::Fleet;
-use quinn::{Connecting, Connection, ConnectionError, Endpoint, TransportErrorCode, VarInt};
+use quinn::{Connecting, Connection, ConnectionError, Endpoint, ServerConfig, TransportErrorCode, VarInt};
 use tokio::time::{Instant, timeout};
 
 use super::limiter::{ConnectionLimiter, HandshakeDecision};
-use super::transport::{TransportSettings, TunnelPurpose, close_text, transport};
+use super::transport::{
+    TransportSettings, TunnelPurpose, close_text, id_offering_credit, offers_credit, transport,
+};
 use crate::identity::refusal::{self, PeerRefusal};
-use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
+use crate::identity::{ExpectedPeer, Identity, PeerIdentity, protocol_version};
 use crate::task;
 
 /// The reason why a tunnel to a peer cannot be established.
@@ -56,18 +59,43 @@ pub async fn dial(
     dial: Dial,
     admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
 ) -> Result<(Connection, PeerIdentity), PeeringError> {
-    let local = |error: &dyn fmt::Display| PeeringError::Local(error.to_string());
-    let mut config = identity.client_config(dial.expect).map_err(|error| local(&error))?;
-    let settings = TransportSettings { initial_rtt: dial.expected_rtt, carries: dial.carries, dialled: true };
-    config.transport_config(transport(settings));
-    let connecting =
-        endpoint.connect_with(config, dial.address, SERVER_NAME).map_err(|error| local(&error))?;
-    let connection = timeout(CONNECT_DEADLINE, connecting)
-        .await
-        .map_err(|_| PeeringError::Silent { waited: CONNECT_DEADLINE })?
-        .map_err(|error| PeeringError::Refused(close_text(&error)))?;
+    let expects_credit = dial.carries != TunnelPurpose::Control;
+    let mut connection = connect(endpoint, identity, &dial, expects_credit).await?;
+    if expects_credit && !protocol_version(&connection).has_credit() {
+        // The window of a stream was announced before the peer's release was known, and only credit would limit it.
+        connection = connect(endpoint, identity, &dial, false).await?;
+        if protocol_version(&connection).has_credit() {
+            return Err(PeeringError::Local("the peer was upgraded while it was dialled".to_owned()));
+        }
+    }
     let peer = admitted(&connection, &admit)?;
     Ok((connection, peer))
+}
+
+async fn connect(
+    endpoint: &Endpoint,
+    identity: &Identity,
+    dial: &Dial,
+    has_credit: bool,
+) -> Result<Connection, PeeringError> {
+    let local = |error: &dyn fmt::Display| PeeringError::Local(error.to_string());
+    let mut config = identity.client_config(dial.expect.clone()).map_err(|error| local(&error))?;
+    let settings = TransportSettings {
+        initial_rtt: dial.expected_rtt,
+        carries: dial.carries,
+        dialled: true,
+        has_credit,
+    };
+    config.transport_config(transport(settings));
+    if has_credit {
+        config.initial_dst_cid_provider(Arc::new(id_offering_credit));
+    }
+    let connecting =
+        endpoint.connect_with(config, dial.address, SERVER_NAME).map_err(|error| local(&error))?;
+    timeout(CONNECT_DEADLINE, connecting)
+        .await
+        .map_err(|_| PeeringError::Silent { waited: CONNECT_DEADLINE })?
+        .map_err(|error| PeeringError::Refused(close_text(&error)))
 }
 
 /// Runs `dial`, and restarts it whenever `back` completes because the peer is reachable again. Lost
@@ -147,9 +175,10 @@ pub async fn until_closed(
 }
 
 /// Accepts tunnels until the endpoint is closed. `serve` is called for each one and runs until it is
-/// closed.
+/// closed. An endpoint for requests needs a configuration [`without_credit`](super::without_credit) for earlier releases.
 pub async fn accept<F: Future<Output = ()> + 'static>(
     endpoint: Endpoint,
+    without_credit: Option<Arc<ServerConfig>>,
     admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal> + 'static,
     serve: impl Fn(Connection, PeerIdentity) -> F + 'static,
 ) {
@@ -171,8 +200,13 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
             }
         };
         let (limiter, admit, serve) = (Rc::clone(&limiter), Rc::clone(&admit), Rc::clone(&serve));
+        let without_credit = without_credit.clone().filter(|_| !offers_credit(&incoming.orig_dst_cid()));
         task::spawn_detached("accepted tunnel", async move {
-            let connecting = match incoming.accept() {
+            let accepted = match without_credit {
+                Some(config) => incoming.accept_with(config),
+                None => incoming.accept(),
+            };
+            let connecting = match accepted {
                 Ok(connecting) => connecting,
                 Err(error) if is_stray(&error) => return tracing::debug!(%from, %error, "ignored a packet"),
                 Err(error) => return refused(&limiter, from, close_text(&error)),

@@ -1,16 +1,18 @@
 //! Reads and writes the frames of a tunnel's streams, and handles resets from both sides.
 
-use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::future::Future;
+use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use graticule_node_core::Reason;
-use graticule_node_core::framing::{self, BodyLength, FramingError, HeadForm, ResponseHeadRef};
+use graticule_node_core::fair_queue::Part;
+use graticule_node_core::framing::{self, BodyLength, Credit, FramingError, ResponseHeadRef};
 use graticule_node_core::headers::Headers;
+use graticule_node_core::policy::TenantId;
 use http::{HeaderMap, StatusCode};
-use quinn::{Connection, SendStream, VarInt, WriteError};
+use quinn::{SendStream, VarInt, WriteError};
 
-use super::transport::{SEND_WINDOW_BYTES, URGENT_SEND_WINDOW_BYTES};
+use super::session::{Session, StreamCredit, written};
 use crate::buffers;
 
 mod reader;
@@ -30,14 +32,15 @@ pub enum Reset {
 #[derive(Debug)]
 pub struct FrameWriter {
     stream: SendStream,
-    connection: Connection,
+    session: Rc<Session>,
     buffer: BytesMut,
     length: BodyLength,
-    head_form: HeadForm,
     accepted: bool,
     informational: usize,
-    /// The number of body bytes that are still sent with priority over longer bodies.
-    urgent: usize,
+    /// The number of bytes after the head, as [`Credit`] counts them.
+    offset: u64,
+    /// `None` while the body is too short to be granted any.
+    credit: Option<Box<StreamCredit>>,
     ended: bool,
 }
 
@@ -49,24 +52,19 @@ impl FrameWriter {
         buffer
     }
 
-    /// Creates a writer for `stream` of `connection`. The contents of `buffer` are written first.
-    pub fn new(connection: Connection, stream: SendStream, buffer: BytesMut) -> Self {
+    /// Creates a writer for `stream` of `session`. The contents of `buffer` are written first.
+    pub fn new(session: Rc<Session>, stream: SendStream, buffer: BytesMut) -> Self {
         Self {
             stream,
-            connection,
+            session,
             buffer,
             length: BodyLength::None,
-            head_form: HeadForm::default(),
             accepted: false,
             informational: 0,
-            urgent: URGENT_BYTES_MAX,
+            offset: 0,
+            credit: None,
             ended: false,
         }
-    }
-
-    /// Sets the encoding of heads that the peer supports.
-    pub(crate) fn set_head_form(&mut self, form: HeadForm) {
-        self.head_form = form;
     }
 
     /// Sets the length of the body that follows.
@@ -79,7 +77,7 @@ impl FrameWriter {
         self.accepted = true;
         // This is the first frame, so the buffer is empty.
         let accepted = Bytes::from_static(&framing::ACCEPTED);
-        written(&self.connection, self.urgent, self.stream.write_chunk(accepted)).await
+        written(self.session.connection(), true, self.stream.write_chunk(accepted)).await
     }
 
     /// Like [`accepted`](Self::accepted), but sends the frame together with the next write.
@@ -110,37 +108,92 @@ impl FrameWriter {
     /// Buffers the head of a response, which is sent together with the next write.
     pub fn head(&mut self, head: ResponseHeadRef<'_>) -> Result<(), FramingError> {
         self.length = head.body;
-        head.encode(self.head_form, &mut self.buffer)
+        head.encode(self.session.head_form(), &mut self.buffer)
     }
 
-    /// Sends a part of the body.
-    pub async fn data(&mut self, mut chunk: Bytes) -> Result<(), WriteError> {
+    /// Sends a part of the body of `tenant`, as fast as its credit and its share of the tunnel allow.
+    pub async fn data(&mut self, tenant: &TenantId, mut chunk: Bytes) -> Result<(), WriteError> {
         while !chunk.is_empty() {
-            let part = chunk.split_to(chunk.len().min(framing::DATA_BYTES_MAX));
-            self.passes(part.len());
-            // Cannot fail, because the parts are within the maximum length.
-            let _ = framing::encode_data_header(part.len(), &mut self.buffer);
-            if part.len() <= COPY_BYTES_MAX {
-                self.buffer.extend_from_slice(&part);
-                self.flush().await?;
-            } else {
-                let mut both = [self.buffer.split().freeze(), part];
-                let write = self.stream.write_all_chunks(&mut both);
-                written(&self.connection, self.urgent, write).await?;
+            let mut bytes = chunk.len().min(self.session.scheduler.part_bytes_max());
+            if self.offset + (framing::FRAME_HEADER_BYTES + bytes) as u64 >= Credit::FIRST_GRANT_OFFSET_MIN {
+                if self.credit_bytes() == 0 {
+                    // Boxed, because waiting would enlarge the future of every request.
+                    Box::pin(self.wait_for_credit()).await?;
+                }
+                bytes = self.credit_bytes().min(bytes as u64) as usize;
             }
+            let part = Part {
+                bytes: bytes as u64,
+                is_urgent: self.may_be_short() || chunk.len() <= MESSAGE_BYTES_MAX,
+            };
+            if !self.session.scheduler.try_pass(tenant, part) {
+                Box::pin(self.wait_for_turn(tenant, part)).await?;
+            }
+            self.write_data(chunk.split_to(bytes)).await?;
         }
         Ok(())
     }
 
-    /// Counts body bytes, and lowers the priority of the stream after the first ones. If bandwidth is
-    /// limited, heads, short bodies and the beginnings of long ones are sent before the rest of long
-    /// bodies.
-    fn passes(&mut self, bytes: usize) {
-        if self.urgent > 0 && self.urgent <= bytes {
+    /// Returns how many more bytes the peer has room for.
+    fn credit_bytes(&mut self) -> u64 {
+        if self.credit.is_none()
+            && let Some(credits) = &self.session.credits
+            && let Some(limit) = Credit::first_limit(self.length)
+        {
+            self.credit = Some(Box::new(credits.expect(self.stream.id(), limit)));
+        }
+        self.credit.as_ref().map_or(u64::MAX, |credit| credit.limit().saturating_sub(self.offset))
+    }
+
+    async fn wait_for_credit(&mut self) -> Result<(), WriteError> {
+        let Some(credit) = &self.credit else { return Ok(()) };
+        tokio::select! {
+            biased;
+            () = credit.beyond(self.offset) => Ok(()),
+            // A peer that has stopped reading grants no more credit.
+            stopped = self.stream.stopped() => Err(match stopped {
+                Ok(code) => code.map_or(WriteError::ClosedStream, WriteError::Stopped),
+                Err(error) => error.into(),
+            }),
+        }
+    }
+
+    async fn wait_for_turn(&mut self, tenant: &TenantId, part: Part) -> Result<(), WriteError> {
+        // `accepted` and the head never wait.
+        self.flush().await?;
+        self.session.scheduler.turn(tenant, part).await;
+        Ok(())
+    }
+
+    async fn write_data(&mut self, part: Bytes) -> Result<(), WriteError> {
+        let was_urgent = self.is_urgent();
+        self.offset += (framing::FRAME_HEADER_BYTES + part.len()) as u64;
+        // Cannot fail, because parts are far below the maximum length.
+        let _ = framing::encode_data_header(part.len(), &mut self.buffer);
+        if part.len() <= COPY_BYTES_MAX {
+            self.buffer.extend_from_slice(&part);
+            self.flush().await?;
+        } else {
+            let bytes = self.buffer.len() + part.len();
+            let mut both = [self.buffer.split().freeze(), part];
+            written(self.session.connection(), was_urgent, self.stream.write_all_chunks(&mut both)).await?;
+            self.session.gauges.written(bytes);
+        }
+        if was_urgent && !self.is_urgent() {
             // Fails only if the stream has ended already.
             let _ = self.stream.set_priority(BULK);
         }
-        self.urgent = self.urgent.saturating_sub(bytes);
+        Ok(())
+    }
+
+    /// If bandwidth is limited, heads, short bodies and the beginnings of long ones are sent before the rest of long
+    /// bodies.
+    fn is_urgent(&self) -> bool {
+        self.offset < URGENT_BYTES_MAX
+    }
+
+    fn may_be_short(&self) -> bool {
+        self.is_urgent() && !matches!(self.length, BodyLength::Known(bytes) if bytes > URGENT_BYTES_MAX)
     }
 
     /// Buffers the trailers. If one of them cannot be encoded, all are dropped.
@@ -157,7 +210,9 @@ impl FrameWriter {
             return Ok(());
         }
         // Copied, so that unacknowledged data uses no more memory than necessary.
-        written(&self.connection, self.urgent, self.stream.write_all(&self.buffer)).await?;
+        let is_urgent = self.is_urgent();
+        written(self.session.connection(), is_urgent, self.stream.write_all(&self.buffer)).await?;
+        self.session.gauges.written(self.buffer.len());
         self.buffer.clear();
         Ok(())
     }
@@ -201,23 +256,6 @@ impl Drop for FrameWriter {
     }
 }
 
-/// Completes `write`. If its stream is `urgent`, a larger send window applies, which long bodies cannot
-/// fill. Otherwise, it could wait forever, because long bodies use all of the available window.
-async fn written<W: Future>(connection: &Connection, urgent: usize, write: W) -> W::Output {
-    let mut write = pin!(write);
-    poll_fn(|cx| {
-        let written = write.as_mut().poll(cx);
-        if written.is_ready() || urgent == 0 {
-            return written;
-        }
-        connection.set_send_window(URGENT_SEND_WINDOW_BYTES);
-        let written = write.as_mut().poll(cx);
-        connection.set_send_window(SEND_WINDOW_BYTES);
-        written
-    })
-    .await
-}
-
 fn code(reset: Reset) -> VarInt {
     VarInt::from_u32(match reset {
         Reset::Cancelled => framing::reset::CANCELLED,
@@ -228,7 +266,9 @@ fn code(reset: Reset) -> VarInt {
 /// The initial capacity of buffers: the size of a typical head with a short body.
 const MESSAGE_BYTES_EXPECTED: usize = 2 * 1024;
 /// The number of first bytes of a body that are as urgent as heads. Streams begin with priority 0.
-const URGENT_BYTES_MAX: usize = 64 * 1024;
+const URGENT_BYTES_MAX: u64 = 64 * 1024;
+/// Parts up to this size are urgent in the queue of a full tunnel even in a long body, which may be a stream of messages.
+const MESSAGE_BYTES_MAX: usize = 2 * 1024;
 const BULK: i32 = -1;
 /// Parts up to this size are copied, which is cheaper than sending a second chunk.
 const COPY_BYTES_MAX: usize = 2 * 1024;

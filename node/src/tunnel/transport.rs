@@ -3,41 +3,48 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_core::backlog::Window;
+use graticule_node_core::congestion::{ACKNOWLEDGEMENT_DELAY, WINDOW_BYTES_MAX};
 use graticule_node_core::framing::PROBE_BYTES;
 use graticule_node_core::mesh::PROBE_INTERVAL_MAX;
-use quinn::{AckFrequencyConfig, ConnectionError, IdleTimeout, TransportConfig, VarInt};
+use quinn::{AckFrequencyConfig, ConnectionError, ConnectionId, IdleTimeout, TransportConfig, VarInt};
+use quinn_proto::{ConnectionIdGenerator, RandomConnectionIdGenerator};
+
+use super::Congestion;
 
 /// The settings that differ between tunnels.
 #[derive(Debug, Clone, Copy)]
-pub struct TransportSettings {
+pub(super) struct TransportSettings {
     /// The round trip expected before the first measurement, from the distance of the two regions.
-    pub initial_rtt: Duration,
+    pub(super) initial_rtt: Duration,
     /// The purpose of the tunnel.
-    pub carries: TunnelPurpose,
+    pub(super) carries: TunnelPurpose,
     /// Whether this side dialled.
-    pub dialled: bool,
+    pub(super) dialled: bool,
+    /// Whether the peer is expected to limit long bodies by credit. Then the window of the library is no limit.
+    pub(super) has_credit: bool,
 }
 
 /// The purpose of a tunnel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TunnelPurpose {
     /// Requests, which only the dialling side sends.
-    Requests,
+    Requests(Congestion),
     /// Gossip, probes and admin calls, in both directions.
     Control,
 }
 
 /// Returns the transport configuration of a tunnel.
-pub fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
+pub(super) fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
-    let accepts_requests = settings.carries == TunnelPurpose::Requests && !settings.dialled;
-    let streams = if accepts_requests { REQUEST_STREAMS_FIRST } else { CONTROL_STREAMS_MAX };
     let is_control = settings.carries == TunnelPurpose::Control;
+    let streams = if is_control || settings.dialled { CONTROL_STREAMS_MAX } else { REQUEST_STREAMS_FIRST };
+    let stream_window = if settings.has_credit { CREDITED_WINDOW_BYTES } else { STREAM_WINDOW_BYTES };
     let window = if is_control { CONTROL_WINDOW_BYTES } else { CONNECTION_WINDOW_BYTES };
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(streams))
         .max_concurrent_uni_streams(VarInt::from_u32(GOSSIP_STREAMS_MAX))
-        .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))
+        .stream_receive_window(VarInt::from_u32(stream_window))
         .receive_window(VarInt::from_u32(window))
         .send_window(SEND_WINDOW_BYTES)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(IDLE_MS_MAX))))
@@ -47,6 +54,9 @@ pub fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
         .datagram_receive_buffer_size(None)
         .datagram_send_buffer_size(PROBES_BYTES_MAX)
         .enable_segmentation_offload(true);
+    if let TunnelPurpose::Requests(congestion) = settings.carries {
+        config.congestion_controller_factory(Arc::new(congestion));
+    }
     // Acknowledgements are delayed so that they are sent with the next packet of data, as far as the
     // library permits. This saves a third of the traffic on a control tunnel.
     let mut acknowledgements = AckFrequencyConfig::default();
@@ -55,9 +65,23 @@ pub fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
         // No later than a round trip.
         acknowledgements.max_ack_delay(Some(PROBE_INTERVAL_MAX));
         config.datagram_receive_buffer_size(Some(PROBES_BYTES_MAX));
+    } else {
+        acknowledgements.max_ack_delay(Some(ACKNOWLEDGEMENT_DELAY));
     }
     config.ack_frequency_config(Some(acknowledgements));
     Arc::new(config)
+}
+
+/// Returns the first connection id of a tunnel whose dialler supports credit. The accepting side must announce its window
+/// before the handshake has agreed on a version, and this id is all that it can read by then.
+pub(super) fn id_offering_credit() -> ConnectionId {
+    let random = RandomConnectionIdGenerator::new(RANDOM_ID_BYTES).generate_cid();
+    ConnectionId::new(&[CREDIT_ID_PREFIX, &random].concat())
+}
+
+/// Returns whether the first connection id of a tunnel is one of [`id_offering_credit`].
+pub(super) fn offers_credit(id: &ConnectionId) -> bool {
+    id.starts_with(CREDIT_ID_PREFIX)
 }
 
 /// Returns the reason why a connection was closed, for logs. It includes the peer's reason, without
@@ -66,6 +90,8 @@ pub fn close_text(error: &ConnectionError) -> String {
     error.to_string().chars().filter(|c| !c.is_control()).take(CLOSE_TEXT_CHARS_MAX).collect()
 }
 
+const CREDIT_ID_PREFIX: &[u8] = b"credit/1";
+const RANDOM_ID_BYTES: usize = 12;
 /// The number of packets after which an acknowledgement is sent at once.
 const UNACKNOWLEDGED_MAX: u32 = 10;
 /// Size of the send and receive buffers for probes. If they are full, the oldest probes are dropped.
@@ -78,8 +104,10 @@ pub(super) const REQUEST_STREAMS_MAX: u32 = 8_192;
 const CONTROL_STREAMS_MAX: u32 = 256;
 /// Maximum number of gossip messages in flight from a peer.
 const GOSSIP_STREAMS_MAX: u32 = 64;
-/// The receive window of a stream, which allows 5 MB/s with a round trip of 100 ms.
-pub(super) const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
+/// The receive window of a stream without credit, which allows 5 MB/s with a round trip of 100 ms.
+pub(super) const STREAM_WINDOW_BYTES: u32 = Window::BYTES_MIN as u32;
+/// The library's window of a stream with credit. The library renews it in eighths, so it is larger than any credit.
+const CREDITED_WINDOW_BYTES: u32 = (Window::BYTES_MAX + Window::BYTES_MAX / 4) as u32;
 /// The receive window of a connection for requests. The memory is used only for data that has not been
 /// read. If the window is full, all streams of the connection are blocked, which
 /// [`Backlog`](super::Backlog) prevents.
@@ -88,11 +116,12 @@ pub(super) const CONNECTION_WINDOW_BYTES: u32 = STREAMS_BEHIND_MAX * STREAM_WIND
 const STREAMS_BEHIND_MAX: u32 = 512;
 /// The receive window of a control tunnel, whose streams are read immediately.
 const CONTROL_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// Maximum amount of unacknowledged data of long bodies on a connection.
-pub(super) const SEND_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
+/// Maximum amount of unacknowledged data of long bodies on a connection. It includes what follows a lost packet.
+/// The memory is only used on a path that holds this much.
+pub(super) const SEND_WINDOW_BYTES: u64 = WINDOW_BYTES_MAX + WINDOW_BYTES_MAX / 4;
 /// Maximum amount of unacknowledged data including heads, short bodies and the beginnings of long ones,
 /// which must not wait for long bodies.
-pub(super) const URGENT_SEND_WINDOW_BYTES: u64 = 2 * SEND_WINDOW_BYTES;
+pub(super) const URGENT_SEND_WINDOW_BYTES: u64 = SEND_WINDOW_BYTES + 8 * 1024 * 1024;
 /// The idle timeout of a connection.
 const IDLE_MS_MAX: u32 = 5_000;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);

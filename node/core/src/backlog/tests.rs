@@ -15,7 +15,7 @@ fn client(number: u32) -> ClientKey {
 }
 
 fn behind(checks_behind: u32, taken_bytes: u64) -> Progress {
-    Progress { checks_behind, taken_bytes, left_bytes: u64::MAX }
+    Progress { checks_behind, taken_bytes, left_bytes: u64::MAX, growth_bytes: 0 }
 }
 
 /// Returns the streams to evict if each belongs to another client.
@@ -27,6 +27,15 @@ fn slowest(progress: &[Progress]) -> Vec<usize> {
     let evicted = LIMITS.slowest(&streams);
     assert_eq!(LIMITS.select(&streams), evicted);
     evicted
+}
+
+#[test]
+fn grown_windows_count_for_the_worker_but_not_for_their_client() {
+    let grown = Progress { growth_bytes: 3 * STREAM, ..behind(100, 0) };
+    assert_eq!(slowest(&[grown, behind(100, 1), behind(100, 1)]), NONE);
+    assert_eq!(slowest(&[grown, behind(100, 1), behind(100, 1), behind(100, 1)]), [0]);
+    let of_one_client = [Stream { client: client(1), progress: grown }];
+    assert_eq!(Limits { client_bytes_max: STREAM, ..LIMITS }.select(&of_one_client), NONE);
 }
 
 #[test]

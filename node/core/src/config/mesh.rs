@@ -11,11 +11,12 @@ use std::time::Duration;
 use graticule_gossip_core::NodeName;
 
 use super::{NodeConfig, address, path};
+use crate::congestion::Algorithm;
 use crate::document::diagnostics::Diagnostics;
 use crate::document::settings::{default, required, settings};
 use crate::document::table_reader::{Table, at_most, entries, name};
 use crate::document::toml_tree::{Entry, Node};
-use crate::document::value_readers::{count, duration, parsed, values};
+use crate::document::value_readers::{count, duration, one_of, parsed, values};
 use crate::policy::HostPattern;
 
 settings! {
@@ -40,6 +41,8 @@ settings! {
         tunnels_per_region_max: u32 = default(8, count(1..=64));
         /// Maximum time that a request waits for a free stream in a tunnel.
         open_timeout: Duration = default(Duration::from_millis(500), duration(OPEN_TIMEOUTS));
+        /// The congestion control for what this node sends through request tunnels.
+        congestion_control: Algorithm = default(Algorithm::Backbone, one_of(ALGORITHMS));
     }
 }
 
@@ -153,5 +156,6 @@ impl fmt::Display for HostAndPortError {
 
 impl std::error::Error for HostAndPortError {}
 
+const ALGORITHMS: &[(&str, Algorithm)] = &[("backbone", Algorithm::Backbone), ("cubic", Algorithm::Cubic)];
 const OPEN_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_mins(1);
 const DIAL_MAX: usize = 10_000;

@@ -105,6 +105,7 @@ pub(crate) fn peer(id: u32, condition: Condition) -> PeerState {
         load: None,
         rtt: None,
         acceptance_timeout: Duration::from_millis(150),
+        awaited_until: None,
     }
 }
 

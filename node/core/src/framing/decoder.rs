@@ -62,6 +62,11 @@ impl<P: Protocol> Decoder<P> {
         self.advance().inspect_err(|error| self.failed = Some(*error))
     }
 
+    /// Returns the number of pushed bytes that follow the frame that was returned last.
+    pub fn undecoded_bytes(&self) -> usize {
+        self.frames.undecoded_bytes()
+    }
+
     /// Returns whether the whole message has been received: a body of known length up to its last byte
     /// (trailers may follow), any other body up to its end frame.
     pub fn is_complete(&self) -> bool {

@@ -165,6 +165,11 @@ impl Frames {
         }
     }
 
+    /// Returns the number of received bytes that have not been parsed.
+    pub(super) fn undecoded_bytes(&self) -> usize {
+        self.chunk.len() + self.partial.len()
+    }
+
     /// Returns whether part of a payload has not been returned yet.
     pub(super) fn is_within_payload(&self) -> bool {
         !matches!(self.stage, Stage::Header | Stage::Data(0))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::load::checked;
 use super::rtt::LowestRtt;
-use super::timeouts::{answer_timeout, silence};
+use super::timeouts::{SUSPECT_WAIT_MAX, acknowledgement_validity, answer_timeout, silence};
 use super::{
     Condition, ExceptionSet, Exceptions, ExceptionsDigest, Report, acceptance_timeout, probe_interval,
 };
@@ -23,10 +23,16 @@ use waiting::{Limits, Waiting};
 /// nothing that was sent later. So a lost packet does not make a peer suspect if later ones arrive, a
 /// failed peer is suspect within the guaranteed time, and a peer that recovers is trusted after its
 /// first response.
+///
+/// Probes are delayed or lost on a busy link. So a peer is not suspect while it acknowledges the packets of request
+/// tunnels, which proves that it runs and that both directions work.
 #[derive(Debug, Clone)]
 pub struct Peer {
     connected: bool,
-    suspect: bool,
+    /// When the peer became suspect, if it is.
+    suspect_since: Option<Moment>,
+    /// When the last known acknowledgement arrived in a request tunnel.
+    acknowledged_at: Option<Moment>,
     /// Whether the last probe of the peer reported that it receives nothing from this node.
     deaf: bool,
     waiting: Waiting,
@@ -45,7 +51,8 @@ impl Peer {
     pub fn new(rtt_guess: Duration) -> Self {
         Self {
             connected: false,
-            suspect: false,
+            suspect_since: None,
+            acknowledged_at: None,
             deaf: false,
             waiting: Waiting::default(),
             rtt: LowestRtt::default(),
@@ -59,7 +66,7 @@ impl Peer {
     /// Handles a new tunnel. The handshake counts as a response, and reports from earlier tunnels are
     /// discarded.
     pub fn connected(&mut self, now: Moment) {
-        (self.connected, self.suspect, self.deaf) = (true, false, false);
+        (self.connected, self.suspect_since, self.deaf) = (true, None, false);
         self.waiting = Waiting::since(now);
         self.report = None;
         self.set_exceptions(Exceptions::default());
@@ -67,7 +74,7 @@ impl Peer {
 
     /// Handles the loss of the tunnel.
     pub fn disconnected(&mut self) {
-        (self.connected, self.suspect, self.deaf) = (false, false, false);
+        (self.connected, self.suspect_since, self.deaf) = (false, None, false);
         self.waiting = Waiting::default();
     }
 
@@ -98,10 +105,26 @@ impl Peer {
         self.update_suspicion(now);
     }
 
+    /// Records when the last acknowledgement arrived in a request tunnel. It takes effect with the next event, and is only
+    /// needed before a probe, a request that has timed out, or a timeout of a peer that [`is_overdue`](Self::is_overdue).
+    pub fn acknowledged(&mut self, at: Moment) {
+        self.acknowledged_at = Some(at);
+    }
+
+    /// Returns whether the peer is suspect unless it has recently acknowledged a packet.
+    pub fn is_overdue(&self, now: Moment) -> bool {
+        self.deadline().is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Returns until when requests that can go nowhere else wait for the peer; `None` unless it is suspect.
+    pub fn awaited_until(&self) -> Option<Moment> {
+        self.suspect_since.map(|since| since + SUSPECT_WAIT_MAX)
+    }
+
     /// Returns whether no probe has arrived for too long. Report this to the peer, in case it still
     /// receives probes.
     pub fn is_silent(&self, now: Moment) -> bool {
-        self.suspect && self.waiting.is_silent(silence(self.distance()), now)
+        self.is_suspect() && self.waiting.is_silent(silence(self.distance()), now)
     }
 
     /// Returns whether the peer has reported other exceptions than are known, so that the list must be
@@ -132,7 +155,7 @@ impl Peer {
     /// responses, too, so all pending timeouts are extended by as much.
     pub fn handle_timeout(&mut self, now: Moment, lag: Duration) {
         self.rtt.forget(now);
-        if lag >= LAG_MIN && !self.suspect {
+        if lag >= LAG_MIN && !self.is_suspect() {
             self.waiting.extend_timeouts(lag + BACKLOG_READ_TIME);
         }
         self.update_suspicion(now);
@@ -140,13 +163,13 @@ impl Peer {
 
     /// Returns when to call [`Peer::handle_timeout`] unless another event comes first.
     pub fn poll_timeout(&self) -> Option<Moment> {
-        if self.suspect { None } else { self.deadline() }
+        if self.is_suspect() { None } else { self.suspect_from() }
     }
 
     /// Returns whether the peer can receive requests.
     pub fn condition(&self) -> Condition {
         let draining = self.report.as_ref().is_some_and(|report| report.draining);
-        match (self.connected, self.suspect, draining) {
+        match (self.connected, self.is_suspect(), draining) {
             (false, ..) => Condition::Unreachable,
             (_, true, _) => Condition::Suspect,
             (.., true) => Condition::Draining,
@@ -191,7 +214,19 @@ impl Peer {
     }
 
     fn update_suspicion(&mut self, now: Moment) {
-        self.suspect = self.deaf || self.deadline().is_some_and(|deadline| deadline <= now);
+        let is_suspect = self.suspect_from().is_some_and(|from| from <= now);
+        self.suspect_since = is_suspect.then(|| self.suspect_since.unwrap_or(now));
+    }
+
+    fn is_suspect(&self) -> bool {
+        self.suspect_since.is_some()
+    }
+
+    /// Returns when the peer becomes suspect unless a probe or an acknowledgement arrives.
+    fn suspect_from(&self) -> Option<Moment> {
+        let deadline = self.deadline()?;
+        let proven_until = self.acknowledged_at.map(|at| at + acknowledgement_validity(self.distance()));
+        Some(deadline.max(proven_until.unwrap_or_default()))
     }
 
     /// Returns whether the peer should have answered a probe by now. If not, it received nothing because
@@ -201,8 +236,11 @@ impl Peer {
         self.waiting.oldest_unanswered_probe().is_some_and(|sent_at| sent_at + due < now)
     }
 
-    /// Returns when the peer becomes suspect unless a probe arrives.
+    /// Returns when the peer is overdue unless a probe arrives.
     fn deadline(&self) -> Option<Moment> {
+        if self.deaf {
+            return Some(Moment::default());
+        }
         let rtt = self.distance();
         let limits =
             Limits { silence: silence(rtt), answer: answer_timeout(rtt), request: acceptance_timeout(rtt) };

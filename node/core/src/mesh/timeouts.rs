@@ -40,6 +40,12 @@ pub(super) fn answer_timeout(rtt: Duration) -> Duration {
     detection_time_max(rtt).saturating_add(probe_interval(rtt))
 }
 
+/// Returns how long an acknowledgement in a request tunnel outweighs every reason to suspect the peer. A peer that fails
+/// right after sending it is suspect no later than by its silence, or by a request that it does not accept.
+pub(super) fn acknowledgement_validity(rtt: Duration) -> Duration {
+    silence(rtt).min(acceptance_timeout(rtt).saturating_sub(rtt))
+}
+
 /// Returns how long after its failure a peer may still get requests.
 fn detection_time_max(rtt: Duration) -> Duration {
     rtt.saturating_mul(3).max(SILENCE_MAX)
@@ -49,6 +55,9 @@ fn detection_time_max(rtt: Duration) -> Duration {
 pub const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The probe interval of the farthest peers.
 pub const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(250);
+/// How long after a peer has become suspect it is awaited by requests that can go nowhere else. That is enough for a few
+/// lost probes at any distance.
+pub const SUSPECT_WAIT_MAX: Duration = Duration::from_secs(1);
 const ACCEPTANCE_TIMEOUT_MIN: Duration = Duration::from_millis(150);
 const SILENCE_MAX: Duration = Duration::from_millis(250);
 pub(super) const SLACK: Duration = Duration::from_millis(10);

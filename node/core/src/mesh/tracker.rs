@@ -119,6 +119,20 @@ impl Tracker {
         self.with(id, now, |peer| peer.heard(probe, now));
     }
 
+    /// See [`Peer::acknowledged`]. `latest` returns the time for a node.
+    pub fn acknowledged(&mut self, id: PeerId, latest: impl FnOnce(&NodeName) -> Option<Moment>) {
+        if let Some(member) = self.members.get_mut(&id)
+            && let Some(at) = latest(&member.node)
+        {
+            member.peer.acknowledged(at);
+        }
+    }
+
+    /// Returns the peers that are overdue, see [`Peer::is_overdue`].
+    pub fn overdue(&self, now: Moment) -> Vec<PeerId> {
+        self.members.iter().filter(|(_, member)| member.peer.is_overdue(now)).map(|(id, _)| *id).collect()
+    }
+
     /// See [`Peer::set_exceptions`].
     pub fn set_exceptions(&mut self, id: PeerId, exceptions: Exceptions, now: Moment) {
         self.with(id, now, |peer| peer.set_exceptions(exceptions));

@@ -35,7 +35,8 @@ impl Pending {
     fn limit(&mut self, tenant: &Tenant) -> Result<(), Reason> {
         let of_route = self.gate().and_then(|gate| gate.route().limits.as_ref());
         let limits = of_route.map_or(tenant.limits, |limits| limits.table);
-        self.deadline = limits.request_timeout.map(|timeout| Instant::now() + timeout);
+        self.deadline =
+            limits.request_timeout.map(|timeout| self.waiting_since.unwrap_or_else(Instant::now) + timeout);
         if let Some(bytes_max) = limits.body_bytes_max {
             if self.body.length().is_some_and(|bytes| bytes > bytes_max) {
                 return Err(Reason::BodyTooLarge);

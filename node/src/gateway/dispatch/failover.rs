@@ -1,11 +1,15 @@
-//! Finds out where a request can go after an attempt has failed.
+//! Finds out where a request can go after an attempt has failed, or while its only region is suspect.
+
+use std::rc::Rc;
 
 use super::{Pending, Sent};
-use graticule_node_core::decide::{Decision, decide};
-use graticule_node_core::mesh::TenantLookup;
+use crate::gateway::SharedSnapshot;
+use graticule_node_core::decide::{Decision, Rationale, decide, peers};
+use graticule_node_core::mesh::{SUSPECT_WAIT_MAX, TenantLookup};
 use graticule_node_core::policy::Tenant;
 use graticule_node_core::retry::{Alternative, Attempt, Cost, Step, Target};
 use graticule_node_core::{RegionIndex, Snapshot};
+use tokio::time::{Instant, timeout_at};
 
 impl Pending {
     /// Returns the step that follows an attempt, and excludes what has failed from the next decision.
@@ -45,6 +49,31 @@ impl Pending {
             }
         }
         step
+    }
+
+    /// Returns until when a request without a usable region waits for a suspect node; `None` if it is refused now.
+    pub(super) fn suspect_awaited_until(
+        &mut self,
+        snapshot: &Snapshot,
+        rationale: &Rationale,
+    ) -> Option<Instant> {
+        let tenant = snapshot.policy.tenant(rationale.tenant?)?;
+        let awaited_until = peers::awaited_until(snapshot, rationale, &tenant.id, &self.tried_peers)?;
+        let now = Instant::now();
+        let wait_max =
+            tenant.limits.request_timeout.map_or(SUSPECT_WAIT_MAX, |timeout| timeout.min(SUSPECT_WAIT_MAX));
+        let own_limit = *self.waiting_since.get_or_insert(now) + wait_max;
+        let until = own_limit.min(now + awaited_until.since(self.gateway.world.clock.now()));
+        Some(self.deadline.map_or(until, |deadline| deadline.min(until))).filter(|until| *until > now)
+    }
+
+    /// Waits until `snapshot` has been replaced, at most `until`.
+    pub(super) async fn next_snapshot(&self, snapshot: &SharedSnapshot, until: Instant) {
+        let mut published = self.gateway.shared.published();
+        if Rc::ptr_eq(snapshot, &self.gateway.snapshot()) {
+            // Either way, the next decision shows whether the node is back.
+            let _ = timeout_at(until, published.changed()).await;
+        }
     }
 
     /// Releases what a failed attempt holds.

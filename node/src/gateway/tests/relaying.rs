@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use graticule_node_core::Moment;
+use graticule_node_core::mesh::Condition;
 use graticule_node_core::policy::HealthCheck;
 use graticule_node_core::pool::{CheckFailure, CheckTarget, Names, PoolStates, Pools};
 
@@ -160,11 +161,7 @@ fn timed_out_request_is_not_sent_to_another_node_of_the_region() {
         let edge = TestNode::new(snapshot(policy(), ("edge-1", "us"), &peers));
         let node = TestNode::new(snapshot(policy(), ("node-1", "eu"), &[]));
         keep(&edge, &peers, &pair);
-        let serving = serve_connection(
-            pair.node.connection.clone(),
-            Rc::clone(&node.gateway),
-            Backlog::new(Arc::default()),
-        );
+        let serving = serve_connection(pair.node.connection.clone(), Rc::clone(&node.gateway), backlog());
         let _serving = task::spawn("serving", serving);
         assert_refused(&edge.get("/", "").await, Reason::BackendTimeout);
         assert_eq!(backend.seen.requests.get(), 1, "it was not sent again");
@@ -236,5 +233,49 @@ fn lost_tunnel_fails_a_request_that_may_not_be_repeated() {
         let (answer, ()) = tokio::join!(fleet.edge.ask("POST", "/", "content-length: 1\r\n\r\nx"), losing);
         assert_refused(&answer, Reason::TunnelLost);
         assert_eq!(backend.seen.requests.get(), 1, "it was not sent again");
+    });
+}
+
+/// Publishes a snapshot in which the edge's only peer is usable, or suspect and awaited for this long.
+fn set_awaited(edge: &TestNode, awaited: Option<Duration>) {
+    let gateway = &edge.gateway;
+    gateway.shared.update(|snapshot| {
+        for peer in Arc::make_mut(&mut snapshot.mesh).regions.iter_mut().flat_map(|region| &mut region.peers)
+        {
+            peer.condition = if awaited.is_some() { Condition::Suspect } else { Condition::Usable };
+            peer.awaited_until = awaited.map(|awaited| gateway.world.clock.now() + awaited);
+        }
+    });
+}
+
+#[test]
+fn request_waits_for_the_only_region_while_it_is_briefly_suspect() {
+    run(async {
+        let backend = Backend::on_loopback(echo).await;
+        let policy = || acme(&["DE"], &[("eu", backend.address)]);
+        let fleet = Fleet::new(policy(), policy()).await;
+        set_awaited(&fleet.edge, Some(Duration::from_mins(1)));
+        let recovering = async {
+            eventually("the request waits", || fleet.edge.gateway.in_flight.count() == 1).await;
+            set_awaited(&fleet.edge, None);
+        };
+        let (answer, ()) =
+            tokio::join!(fleet.edge.ask("POST", "/", "content-length: 4\r\n\r\nbody"), recovering);
+        assert_eq!(status(&answer), 200, "{answer}");
+        assert!(body(&answer).ends_with("body"), "{answer}");
+    });
+}
+
+#[test]
+fn request_is_refused_if_the_only_region_stays_suspect() {
+    run(async {
+        let backend = Backend::on_loopback(echo).await;
+        let policy = || acme(&["DE"], &[("eu", backend.address)]);
+        let fleet = Fleet::new(policy(), policy()).await;
+        // A request also has a limit of its own, in case the peer becomes suspect again and again.
+        for awaited in [Duration::ZERO, Duration::from_millis(50), Duration::from_hours(1)] {
+            set_awaited(&fleet.edge, Some(awaited));
+            assert_refused(&fleet.edge.get("/", "").await, Reason::NoCompliantRegion);
+        }
     });
 }

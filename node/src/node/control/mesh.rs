@@ -35,7 +35,13 @@ pub(super) struct MeshQueues {
 pub(super) fn tracking(resources: &Resources) -> Rc<Tracking> {
     let snapshot = resources.shared.snapshot();
     let (region, report) = (resources.identity.own().region, announce::report(&snapshot, false));
-    Rc::new(Tracking::new(resources.world.clone(), &region, &snapshot.policy.fleet, report))
+    Rc::new(Tracking::new(
+        resources.world.clone(),
+        Arc::clone(&resources.shared.paths),
+        &region,
+        &snapshot.policy.fleet,
+        report,
+    ))
 }
 
 pub(super) fn seeds(config: &NodeConfig) -> Vec<Seed> {

@@ -15,6 +15,7 @@ use crate::node::worker::{self, ClientAddresses, ClientListeners, WorkerSetup, w
 use crate::node::{StartError, Threads, Worker};
 use crate::node_state::Phase;
 use crate::task;
+use crate::tunnel::Congestion;
 
 /// The running workers, and the addresses at which all of them accept clients.
 pub(super) struct StartedWorkers {
@@ -73,6 +74,7 @@ fn setup(
         identity: resources.identity.clone(),
         listeners,
         mesh: worker_address(config.mesh.listen, index)?,
+        congestion: Congestion::new(config.mesh.congestion_control, &resources.world),
         limits: limits(config),
         settings: settings(config, index),
         links: resources.pools.clone(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::MeshAddress;
 use graticule_node_core::mesh::{Backoff, worker_address};
-use quinn::Endpoint;
+use quinn::{Endpoint, ServerConfig};
 use rand::RngCore;
 use tokio::time::timeout;
 
@@ -16,7 +16,7 @@ use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
 use crate::node_state::NodeState;
 use crate::relay::{Tunnel, Tunnels, serve_connection};
 use crate::task;
-use crate::tunnel::{self, Backlog, Dial, TunnelPurpose};
+use crate::tunnel::{self, Backlog, Congestion, Dial, TunnelPurpose};
 use crate::world::World;
 
 /// The endpoint of the worker with this `index`.
@@ -26,6 +26,9 @@ pub(super) struct WorkerEndpoint {
     pub(super) shared: Arc<NodeState>,
     pub(super) identity: Identity,
     pub(super) endpoint: Endpoint,
+    /// The configuration for accepting tunnels from earlier releases.
+    pub(super) without_credit: Arc<ServerConfig>,
+    pub(super) congestion: Congestion,
     pub(super) index: usize,
 }
 
@@ -33,8 +36,17 @@ impl WorkerEndpoint {
     /// Accepts tunnels, and serves their requests with `gateway`.
     pub(super) async fn accept(self: Rc<Self>, gateway: Rc<Gateway>, backlog: Backlog) {
         let endpoint = self.endpoint.clone();
-        let serve = move |connection, _| serve_connection(connection, Rc::clone(&gateway), backlog.clone());
-        tunnel::accept(endpoint, move |peer| self.admit(peer), serve).await;
+        let without_credit = Arc::clone(&self.without_credit);
+        let paths = Arc::clone(&self.shared.paths);
+        let serve = move |connection, peer: PeerIdentity| {
+            let path = paths.add(&peer.node, &connection);
+            let serving = serve_connection(connection, Rc::clone(&gateway), backlog.clone());
+            async move {
+                serving.await;
+                drop(path);
+            }
+        };
+        tunnel::accept(endpoint, Some(without_credit), move |peer| self.admit(peer), serve).await;
     }
 
     /// Maintains a tunnel to each target.
@@ -73,6 +85,7 @@ impl WorkerEndpoint {
             .inspect_err(|error| tracing::debug!(%node, worker, %error, "cannot dial a worker"))
             .ok()?;
         let begun = self.world.clock.now();
+        let _path = self.shared.paths.add(node, &connection);
         tunnel.set_connection(Some(connection.clone()));
         let reason = tunnel::until_closed(&connection, &peer, admit).await;
         tunnel.set_connection(None);
@@ -91,6 +104,11 @@ impl WorkerEndpoint {
         let mesh = MeshAddress { base: target.base, workers: target.workers };
         let address = worker_address(&snapshot.here.node, self.index as u16, mesh).unwrap_or(target.base);
         let expect = ExpectedPeer::node(target.node.clone(), target.region.clone());
-        Dial { address, expect, expected_rtt: target.expected_rtt, carries: TunnelPurpose::Requests }
+        Dial {
+            address,
+            expect,
+            expected_rtt: target.expected_rtt,
+            carries: TunnelPurpose::Requests(self.congestion),
+        }
     }
 }

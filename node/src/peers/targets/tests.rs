@@ -24,7 +24,13 @@ fn mesh() -> Rc<Mesh> {
         policy_digest: [0; 32],
         exceptions: ExceptionsDigest::NONE,
     };
-    let tracking = Tracking::new(world.clone(), &us, &snapshot.policy.fleet, (report, Exceptions::default()));
+    let tracking = Tracking::new(
+        world.clone(),
+        Arc::default(),
+        &us,
+        &snapshot.policy.fleet,
+        (report, Exceptions::default()),
+    );
     let parts = MeshParts {
         world,
         shared: Arc::new(NodeState::new(snapshot, 1).0),

@@ -30,6 +30,7 @@ fn start() -> (Rc<Tracking>, Arc<NodeState>, Task) {
     let world = World::system();
     let tracking = Tracking::new(
         world,
+        Arc::default(),
         &"us".parse().unwrap(),
         &snapshot.policy.fleet,
         (report(0.0), Exceptions::default()),

@@ -23,7 +23,7 @@ use crate::informational::InformationalSender;
 use crate::message::BodyError;
 use crate::relay::{RelayHandler, serve_connection};
 use crate::response_body::ResponseBody;
-use crate::testing::{Pair, as_http, collect, eventually, fields, frames, pair, run, target};
+use crate::testing::{Pair, as_http, backlog, collect, eventually, fields, frames, pair, run, target};
 use crate::tunnel::Backlog;
 use crate::upstream::testing::{Endless, channel};
 
@@ -105,7 +105,7 @@ struct Edge {
 
 impl Edge {
     async fn of(server: Option<Rc<Script>>) -> Self {
-        Self::with(server, [(); 2].map(|()| Backlog::new(Arc::default()))).await
+        Self::with(server, [(); 2].map(|()| backlog())).await
     }
 
     /// Creates an edge with these backlogs of the edge and of the node.
@@ -493,6 +493,7 @@ fn stream_of_another_kind_is_reset() {
 }
 
 mod acceptance;
+mod credit;
 mod slow_readers;
 
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);

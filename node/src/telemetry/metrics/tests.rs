@@ -198,3 +198,25 @@ fn no_counter_falls_when_a_tenant_loses_its_label() {
         assert_eq!(rest(), ["20", "6", "3"], "counts stay with the shared label");
     });
 }
+
+#[test]
+fn tunnel_metrics_count_what_a_peer_has_acknowledged_until_its_last_tunnel_closes() {
+    run(async {
+        let metrics = metrics(10).await;
+        let pair = pair().await;
+        let path = metrics.sources.shared.paths.add(&"edge-1".parse().unwrap(), &pair.node.connection);
+        let delivered = || {
+            let text = metrics.now().text();
+            let samples = text
+                .lines()
+                .filter(|line| line.starts_with("graticule_tunnel_delivered_bytes_total{peer=\"edge-1\""));
+            samples.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>()
+        };
+        let mut stream = pair.node.connection.open_uni().await.unwrap();
+        stream.write_all(&vec![0; 1_000_000]).await.unwrap();
+        crate::testing::eventually("all is acknowledged", || delivered() >= 1_000_000).await;
+        assert!(delivered() < 1_100_000, "{}", delivered());
+        drop(path);
+        assert_eq!(delivered(), 0);
+    });
+}

@@ -39,7 +39,7 @@ async fn refused_with(refusal: PeerRefusal, by_dialler: bool) -> (String, Option
     let seen = Rc::clone(&at_acceptor);
     let _accepting = task::spawn("accepting", async move {
         let admit = move |_: &PeerIdentity| if by_dialler { Ok(()) } else { Err(refusal) };
-        accept(accepting, admit, move |connection, _| {
+        accept(accepting, None, admit, move |connection, _| {
             let seen = Rc::clone(&seen);
             async move { *seen.borrow_mut() = PeerRefusal::of(&connection.closed().await) }
         })
@@ -175,7 +175,8 @@ fn certificate_of_other_authority_or_node_is_refused() {
         let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
         let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
         let serving = at_node.clone();
-        let _accepting = task::spawn("accepting", accept(serving, |_| Ok(()), |_, _| std::future::pending()));
+        let _accepting =
+            task::spawn("accepting", accept(serving, None, |_| Ok(()), |_, _| std::future::pending()));
         let other = ExpectedPeer::node("node-2".parse().unwrap(), "eu".parse().unwrap());
         let error = dial(&at_edge, &edge, Dial { expect: other, ..dial_to(&at_node) }, |_| Ok(()));
         assert!(matches!(error.await, Err(PeeringError::Refused(text)) if text.contains("node-2")));
@@ -235,6 +236,7 @@ fn unfinished_handshakes_do_not_block_peers() {
         let counted = Rc::clone(&served);
         let accepting = accept(
             at_node.clone(),
+            None,
             |_| Ok(()),
             move |connection, _| {
                 counted.set(counted.get() + 1);
@@ -261,8 +263,10 @@ fn unauthentic_packets_are_not_reported_as_refused_peers() {
         let authority = authority("atlas");
         let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
         let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
-        let _accepting =
-            task::spawn("accepting", accept(at_node.clone(), |_| Ok(()), |_, _| std::future::pending()));
+        let _accepting = task::spawn(
+            "accepting",
+            accept(at_node.clone(), None, |_| Ok(()), |_, _| std::future::pending()),
+        );
         let packets = first_packets(40).await;
         let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
         for mut packet in packets {

@@ -2,13 +2,15 @@
 
 use super::{Reset, code};
 use crate::message::BodyError;
+use crate::tunnel::Session;
 use crate::tunnel::backlog::{Backlog, Chunks, Read, Watched, WatchedBody};
 use bytes::Bytes;
-use graticule_node_core::framing::{BodyLength, Decoder, FramingError, PREFACE_BYTES, Protocol, StreamKind};
+use graticule_node_core::framing::{Decoder, FramingError, PREFACE_BYTES, Protocol, StreamKind};
 use quinn::RecvStream;
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
 /// The error if the next frame of a stream cannot be read.
@@ -90,14 +92,16 @@ impl<P: Protocol> FrameReader<P> {
         Self { source: Source::Own(Some(stream)), decoder, ahead: Bytes::new() }
     }
 
-    /// Lets `backlog` monitor how fast a body of this length is read.
+    /// Lets `backlog` monitor how fast the body is read, and grant its credit. The head must be the last
+    /// frame that was returned.
     #[must_use]
-    pub(crate) fn watched_by(mut self, backlog: &Backlog, length: BodyLength, body: WatchedBody) -> Self {
-        if Backlog::is_for(length)
+    pub(crate) fn watched_by(mut self, backlog: &Backlog, session: &Rc<Session>, body: WatchedBody) -> Self {
+        if Backlog::is_for(body.length)
             && let Source::Own(stream) = &mut self.source
             && let Some(stream) = stream.take()
         {
-            self.source = Source::Watched(backlog.watch(stream, length, body));
+            let offset = self.decoder.undecoded_bytes() + self.ahead.len();
+            self.source = Source::Watched(backlog.watch(session, stream, offset as u64, body));
         }
         self
     }
@@ -129,6 +133,9 @@ impl<P: Protocol> FrameReader<P> {
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<P::Frame>, ReadError>> {
         loop {
             if let Some(frame) = self.decoder.next().map_err(ReadError::Frame)? {
+                if let Source::Watched(watched) = &self.source {
+                    watched.passed_on(self.decoder.undecoded_bytes() + self.ahead.len());
+                }
                 return Poll::Ready(Ok(Some(frame)));
             }
             if !self.ahead.is_empty() {

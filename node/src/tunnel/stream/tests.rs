@@ -1,22 +1,37 @@
 //! Tests frames over QUIC streams, with regular ends and resets from both sides.
 
+use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use graticule_node_core::framing::{ResponseDecoder, ResponseFrame, StreamKind};
+use graticule_node_core::slots::ClientKey;
 use http::StatusCode;
 use quinn::RecvStream;
 
 use super::*;
-use crate::testing::{Pair, eventually, fields, pair, run};
+use crate::testing::{LOOPBACK, Pair, backlog, eventually, fields, pair, run};
+use crate::tunnel::WatchedBody;
 
 /// Opens a stream. Returns a writer at the node, a reader of its response at the edge, and the other
 /// direction.
 async fn stream(pair: &Pair) -> (FrameWriter, FrameReader<framing::ResponseProtocol>, RecvStream) {
+    stream_of(pair, Session::start(pair.node.connection.clone())).await
+}
+
+/// Like [`stream`], in this session of the node.
+async fn stream_of(
+    pair: &Pair,
+    session: Rc<Session>,
+) -> (FrameWriter, FrameReader<framing::ResponseProtocol>, RecvStream) {
     let (mut sender, receiver) = pair.edge.connection.open_bi().await.unwrap();
     sender.write_all(b"x").await.unwrap();
     let (back, incoming) = pair.node.connection.accept_bi().await.unwrap();
     let reader = FrameReader::new(receiver, ResponseDecoder::new(false));
-    (FrameWriter::new(pair.node.connection.clone(), back, BytesMut::new()), reader, incoming)
+    (FrameWriter::new(session, back, BytesMut::new()), reader, incoming)
+}
+
+fn tenant() -> TenantId {
+    "acme".parse().unwrap()
 }
 
 fn head(body: BodyLength) -> (StatusCode, Headers, BodyLength) {
@@ -51,6 +66,7 @@ fn bytes(frames: &[ResponseFrame]) -> usize {
 fn finished_response_is_complete() {
     run(async {
         let pair = pair().await;
+        let [at_edge, at_node] = [&pair.edge, &pair.node].map(|end| Session::start(end.connection.clone()));
         for (body, size) in [
             (BodyLength::None, 0),
             (BodyLength::Known(3), 3),
@@ -58,16 +74,26 @@ fn finished_response_is_complete() {
             (BodyLength::Known(100_000), 100_000),
             (BodyLength::Unknown, 1_000_000),
         ] {
-            let (mut writer, reader, _incoming) = stream(&pair).await;
+            let (mut writer, mut reader, _incoming) = stream_of(&pair, Rc::clone(&at_node)).await;
             let writing = async {
                 writer.accepted().await.unwrap();
                 begin(&mut writer, body);
-                writer.data(Bytes::from(vec![1; size])).await.unwrap();
+                writer.data(&tenant(), Bytes::from(vec![1; size])).await.unwrap();
                 writer.finish().await.unwrap();
             };
-            let ((frames, end), ()) = tokio::join!(read(reader), writing);
+            let reading = async {
+                assert_eq!(reader.next().await.unwrap(), Some(ResponseFrame::Accepted));
+                assert!(matches!(reader.next().await.unwrap(), Some(ResponseFrame::Head(_))));
+                let client = ClientKey::of(LOOPBACK.ip());
+                read(reader.watched_by(
+                    &backlog(),
+                    &at_edge,
+                    WatchedBody { client, length: body, is_response: true },
+                ))
+                .await
+            };
+            let ((frames, end), ()) = tokio::join!(reading, writing);
             assert!(end.is_ok(), "{end:?}");
-            assert_eq!(frames[0], ResponseFrame::Accepted);
             assert_eq!(bytes(&frames), size);
         }
     });
@@ -81,7 +107,7 @@ fn dropped_writer_resets_stream() {
             let (mut writer, reader, _incoming) = stream(&pair).await;
             writer.accepted().await.unwrap();
             begin(&mut writer, body);
-            writer.data(Bytes::from_static(b"abc")).await.unwrap();
+            writer.data(&tenant(), Bytes::from_static(b"abc")).await.unwrap();
             drop(writer);
             let (_, end) = read(reader).await;
             let error = end.expect_err("it is no end");
@@ -102,7 +128,7 @@ fn wrong_body_length_is_an_error() {
             let (mut writer, reader, _incoming) = stream(&pair).await;
             writer.accepted().await.unwrap();
             begin(&mut writer, BodyLength::Known(length));
-            writer.data(Bytes::from_static(b"abc")).await.unwrap();
+            writer.data(&tenant(), Bytes::from_static(b"abc")).await.unwrap();
             writer.finish().await.unwrap();
             let (_, end) = read(reader).await;
             assert!(matches!(end, Err(ReadError::Frame(_))), "{length}: {end:?}");
@@ -137,7 +163,7 @@ fn trailers_end_body_and_invalid_ones_are_dropped() {
             let (mut writer, reader, _incoming) = stream(&pair).await;
             writer.accepted().await.unwrap();
             begin(&mut writer, BodyLength::Unknown);
-            writer.data(Bytes::from_static(b"abc")).await.unwrap();
+            writer.data(&tenant(), Bytes::from_static(b"abc")).await.unwrap();
             writer.trailers(&trailers);
             writer.finish().await.unwrap();
             let (frames, end) = read(reader).await;
@@ -225,7 +251,10 @@ fn stop_is_sent_only_if_reader_is_dropped_before_end() {
             let (mut writer, mut reader, _incoming) = stream(&pair).await;
             writer.accepted().await.unwrap();
             begin(&mut writer, body);
-            writer.data(Bytes::from(vec![1; usize::from(body != BodyLength::None) * 3])).await.unwrap();
+            writer
+                .data(&tenant(), Bytes::from(vec![1; usize::from(body != BodyLength::None) * 3]))
+                .await
+                .unwrap();
             writer.finish().await.unwrap();
             while !reader.decoder.is_complete() {
                 reader.next().await.unwrap();
@@ -249,24 +278,28 @@ fn at_once<F: Future>(future: F) -> Poll<F::Output> {
 fn urgent_data_is_sent_while_long_bodies_are_blocked() {
     run(async {
         let pair = pair().await;
+        let session = Session::start(pair.node.connection.clone());
         let mut streams = Vec::new();
         for _ in 0..40 {
-            streams.push(stream(&pair).await);
+            streams.push(stream_of(&pair, Rc::clone(&session)).await);
         }
         let mut urgent = streams.split_off(20);
         let long = Bytes::from(vec![1; 512 * 1024]);
         let blocked = |(writer, ..): &mut (FrameWriter, _, _)| {
             begin(writer, BodyLength::Unknown);
-            at_once(writer.data(long.clone())).is_pending()
+            at_once(writer.data(&tenant(), long.clone())).is_pending()
         };
         assert!(streams.iter_mut().all(blocked));
         for (writer, ..) in &mut streams {
-            assert!(at_once(writer.data(long.clone())).is_pending(), "there is no room left");
+            assert!(at_once(writer.data(&tenant(), long.clone())).is_pending(), "there is no room left");
         }
         for (writer, ..) in &mut urgent {
             assert!(matches!(at_once(writer.accepted()), Poll::Ready(Ok(()))));
             begin(writer, BodyLength::Known(1_000));
-            assert!(matches!(at_once(writer.data(Bytes::from(vec![1; 1_000]))), Poll::Ready(Ok(()))));
+            assert!(matches!(
+                at_once(writer.data(&tenant(), Bytes::from(vec![1; 1_000]))),
+                Poll::Ready(Ok(()))
+            ));
         }
     });
 }
@@ -275,10 +308,10 @@ fn urgent_data_is_sent_while_long_bodies_are_blocked() {
 fn long_bodies_have_lower_priority() {
     run(async {
         let pair = pair().await;
-        for (size, priority) in [(10, 0), (URGENT_BYTES_MAX - 1, 0), (URGENT_BYTES_MAX, BULK)] {
+        for (size, priority) in [(10, 0), (63 * 1024, 0), (64 * 1024, BULK)] {
             let (mut writer, ..) = stream(&pair).await;
             begin(&mut writer, BodyLength::Unknown);
-            writer.data(Bytes::from(vec![1; size])).await.unwrap();
+            writer.data(&tenant(), Bytes::from(vec![1; size])).await.unwrap();
             assert_eq!(writer.stream.priority().unwrap(), priority, "{size}");
         }
     });

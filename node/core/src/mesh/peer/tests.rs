@@ -34,6 +34,48 @@ fn says(heard: u64, report: Report) -> Probe {
     Probe { report, ..answer(heard) }
 }
 
+/// Returns a peer at this distance whose probes have stopped after the first.
+fn without_probes(rtt: Duration) -> Peer {
+    let mut peer = Peer::new(rtt);
+    peer.connected(at(0));
+    peer.probe_sent(1, at(1));
+    peer
+}
+
+#[test]
+fn peer_that_acknowledges_requests_is_not_suspect_although_all_probes_fail() {
+    for rtt in [ms(1), ms(20), ms(100), ms(250)] {
+        let mut peer = without_probes(rtt);
+        for now in (1..100).map(|step| at(step * 60_000)) {
+            peer.acknowledged(now - ms(60));
+            peer.request_timed_out(now - acceptance_timeout(rtt), now);
+            peer.heard(&Probe { deaf: true, ..answer(0) }, now);
+            peer.handle_timeout(now, Duration::ZERO);
+            assert_eq!(peer.condition(), Condition::Usable, "{rtt:?} at {now:?}");
+        }
+    }
+}
+
+#[test]
+fn peer_that_dies_on_a_busy_link_is_suspect_in_time_and_awaited_for_a_second() {
+    for rtt in [ms(1), ms(20), ms(100), ms(250)] {
+        let mut peer = without_probes(rtt);
+        let death = at(5_000_000);
+        peer.acknowledged(death + rtt / 2);
+        peer.handle_timeout(death + rtt / 2, Duration::ZERO);
+        assert_eq!(peer.awaited_until(), None);
+        let suspected = peer.poll_timeout().unwrap();
+        assert!(suspected + SLACK <= death + (3 * rtt).max(ms(250)), "{rtt:?}: {suspected:?}");
+        for now in [suspected, suspected + ms(500)] {
+            peer.handle_timeout(now, Duration::ZERO);
+            assert_eq!(
+                (peer.condition(), peer.awaited_until()),
+                (Condition::Suspect, Some(suspected + ms(1_000)))
+            );
+        }
+    }
+}
+
 /// A peer on a simulated link. It answers all probes that it receives before `dies_at`.
 struct Link {
     peer: Peer,

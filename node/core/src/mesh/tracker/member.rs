@@ -60,6 +60,7 @@ impl Member {
             load: self.peer.load(),
             rtt: self.peer.rtt(),
             acceptance_timeout: self.peer.acceptance_timeout(),
+            awaited_until: self.peer.awaited_until(),
         }
     }
 
