@@ -138,7 +138,9 @@ impl Backbone {
         match self.phase {
             Phase::Growing => {
                 let delivered = self.round.delivered_within(self.path_rtt(), self.last_rate);
-                self.window = self.window.max(delivered.saturating_mul(2));
+                // The library spreads a window over most of a round trip, which delays a burst that hardly fits.
+                let gain = if acknowledgement.is_backlogged { 2 } else { 3 };
+                self.window = self.window.max(delivered.saturating_mul(gain));
             }
             Phase::Cruising { .. } if now >= self.next_drain => {
                 if acknowledgement.is_backlogged {
@@ -175,7 +177,8 @@ impl Backbone {
         self.round.end(now);
         let round = std::mem::replace(&mut self.round, Round::new(now));
         let path_rtt = self.path_rtt();
-        let is_congested = self.loss.detect_congestion(&round) || round.is_marked();
+        let is_shared = self.foreign_delay > path_rtt / 8;
+        let is_congested = self.loss.detect_congestion(&round, is_shared) || round.is_marked();
         let is_below_capacity = round.sent_bytes() < bytes_in(self.rate(), path_rtt);
         if is_below_capacity || self.phase == Phase::Growing && !is_congested {
             self.loss.learn_background(&round);

@@ -24,16 +24,18 @@ impl Default for LossModel {
 }
 
 impl LossModel {
-    /// Adds a round, and returns whether it shows congestion.
-    pub(super) fn detect_congestion(&mut self, round: &Round) -> bool {
+    /// Adds a round, and returns whether it shows congestion. `is_shared` is whether other flows queue at the bottleneck.
+    pub(super) fn detect_congestion(&mut self, round: &Round, is_shared: bool) -> bool {
+        let tolerated = if is_shared { SHARED_TOLERATED_SHARE } else { TOLERATED_SHARE };
         let packets = Packets::of(round);
         let kept = RECENT_PACKETS / (RECENT_PACKETS + packets.sent);
         let recent = Packets {
             sent: self.recent.sent * kept + packets.sent,
             lost: self.recent.lost * kept + packets.lost,
         };
-        let is_congested =
-            packets.lost > LOST_PACKETS_MAX || self.is_excessive(packets) || self.is_excessive(recent);
+        let is_congested = packets.lost > LOST_PACKETS_MAX
+            || self.is_excessive(packets, tolerated)
+            || self.is_excessive(recent, tolerated);
         self.recent = if is_congested { Packets::default() } else { recent };
         is_congested
     }
@@ -43,7 +45,7 @@ impl LossModel {
         let packets = Packets::of(round);
         let share = packets.lost / packets.sent.max(1.0);
         // A few packets can have any share by chance.
-        if share <= BACKGROUND_SHARE_MAX || !self.is_excessive(packets) {
+        if share <= BACKGROUND_SHARE_MAX || !self.is_excessive(packets, TOLERATED_SHARE) {
             let weight = (packets.sent / (packets.sent + BACKGROUND_PACKETS)).min(0.5);
             self.background_share += (share - self.background_share) * weight;
             self.background_share = self.background_share.min(BACKGROUND_SHARE_MAX);
@@ -57,8 +59,8 @@ impl LossModel {
     }
 
     /// Returns whether more were lost than chance explains, by two standard deviations.
-    fn is_excessive(self, packets: Packets) -> bool {
-        let tolerated = packets.sent * (self.background_share + TOLERATED_SHARE);
+    fn is_excessive(self, packets: Packets, tolerated_share: f64) -> bool {
+        let tolerated = packets.sent * (self.background_share + tolerated_share);
         packets.lost > tolerated + 2.0 * tolerated.sqrt() + 2.0
     }
 }
@@ -100,6 +102,8 @@ impl Ceiling {
 const BACKGROUND_SHARE_MAX: f64 = 0.1;
 /// The loss beyond the background that is no congestion yet, as in version 3 of BBR.
 const TOLERATED_SHARE: f64 = 0.02;
+/// The same beside other flows. TCP with the first version of BBR causes this much loss and ignores it.
+const SHARED_TOLERATED_SHARE: f64 = 0.1;
 /// The most in one round. The QUIC library closes a connection if a stream has more than 1,024 gaps, and a gap lasts for
 /// up to two rounds.
 const LOST_PACKETS_MAX: f64 = 400.0;
