@@ -3,7 +3,7 @@
 //! As in BBR, the window follows a model of the path, its delivery rate and its shortest round trip, and not the loss of
 //! single packets. The QUIC library derives its pacing rate from the window, so the window is the only output.
 //!
-//! - **Growing:** the window is twice what was delivered in the last round trip, until a queue forms.
+//! - **Growing:** the rate doubles in each round trip, until a queue forms.
 //! - **Cruising:** the window is the bandwidth-delay product and a small reserve, which is all that waits at the bottleneck.
 //! - **Draining:** every few seconds, the window is less than that product for one round trip. The delay that remains is
 //!   the queue of other flows. The tunnel then queues as much as they do, which gives it about half of a shared link.
@@ -136,12 +136,7 @@ impl Backbone {
         }
         self.round.record(acknowledgement, now);
         match self.phase {
-            Phase::Growing => {
-                let delivered = self.round.delivered_within(self.path_rtt(), self.last_rate);
-                // The library spreads a window over most of a round trip, which delays a burst that hardly fits.
-                let gain = if acknowledgement.is_backlogged { 2 } else { 3 };
-                self.window = self.window.max(delivered.saturating_mul(gain));
-            }
+            Phase::Growing => self.grow(rtt),
             Phase::Cruising { .. } if now >= self.next_drain => {
                 if acknowledgement.is_backlogged {
                     self.drain(now);
@@ -173,6 +168,21 @@ impl Backbone {
         *self = Self { window, full_at: Some(now), lowered_at: now, ..Self::new(now) };
     }
 
+    /// The library spreads a window over most of a round trip, so only three times the delivered data doubles the rate.
+    /// As soon as there is a queue, twice is the limit, which a queue of one round trip still holds.
+    fn grow(&mut self, rtt: Duration) {
+        let path_rtt = self.path_rtt();
+        let delivered = self.round.delivered_within(path_rtt, self.last_rate);
+        let delay = rtt.saturating_sub(path_rtt + self.foreign_delay + JITTER);
+        if delay <= path_rtt / 16 {
+            self.window = self.window.max(delivered.saturating_mul(3));
+        } else if delay > path_rtt / 4 && self.round.was_backlogged() {
+            self.window = delivered.saturating_mul(2).max(self.window.min(INITIAL_WINDOW_BYTES));
+        } else {
+            self.window = self.window.max(delivered.saturating_mul(2));
+        }
+    }
+
     fn end_round(&mut self, now: Moment) {
         self.round.end(now);
         let round = std::mem::replace(&mut self.round, Round::new(now));
@@ -187,7 +197,7 @@ impl Backbone {
         if lowest_rtt <= path_rtt + path_rtt / 8 {
             self.rtt_min_seen_at = now;
         }
-        self.foreign_delay = self.foreign_delay.min(lowest_rtt.saturating_sub(path_rtt));
+        self.foreign_delay = self.foreign_delay.min(round.mean_rtt().saturating_sub(path_rtt));
         self.record_rate(&round);
         self.update_ceiling(&round, is_congested, now);
         self.advance(&round, is_congested, now);
@@ -250,7 +260,9 @@ impl Backbone {
                     self.rtt_min = Some(lowest_rtt);
                     self.rtt_min_seen_at = now;
                 }
-                self.foreign_delay = lowest_rtt.saturating_sub(self.path_rtt() + JITTER);
+                // Other flows make the queue oscillate, so the mean counts, unless the queue was nearly empty at times.
+                let delay = |rtt: Duration| rtt.saturating_sub(self.path_rtt() + JITTER);
+                self.foreign_delay = delay(round.mean_rtt()).min(delay(lowest_rtt) * 3);
                 self.schedule_drain(now);
                 self.cruise(0);
             }
