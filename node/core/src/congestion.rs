@@ -131,7 +131,7 @@ impl Backbone {
     pub fn handle_acknowledgement(&mut self, acknowledgement: Acknowledgement, now: Moment) {
         let rtt = now.since(acknowledgement.sent_at);
         self.rtt_min = Some(self.rtt_min.map_or(rtt, |rtt_min| rtt_min.min(rtt)));
-        if self.round.is_over(acknowledgement.sent_at, now) {
+        if self.round.is_over(acknowledgement.sent_at, now) || LossModel::is_heavy(&self.round) {
             self.end_round(now);
         }
         self.round.record(acknowledgement, now);
@@ -175,11 +175,10 @@ impl Backbone {
         let delivered = self.round.delivered_within(path_rtt, self.last_rate);
         let delay = rtt.saturating_sub(path_rtt + self.foreign_delay + JITTER);
         if delay <= path_rtt / 16 {
-            self.window = self.window.max(delivered.saturating_mul(3));
+            let excess = delivered.saturating_mul(2).min(delivered / 2 + GROWTH_BYTES);
+            self.window = self.window.max(delivered.saturating_add(excess));
         } else if delay > path_rtt / 4 && self.round.was_backlogged() {
             self.window = delivered.saturating_mul(2).max(self.window.min(INITIAL_WINDOW_BYTES));
-        } else {
-            self.window = self.window.max(delivered.saturating_mul(2));
         }
     }
 
@@ -276,8 +275,13 @@ impl Backbone {
 
     fn cruising_window(&self) -> u64 {
         let path_rtt = self.path_rtt();
-        let rtt = path_rtt + path_rtt / 16 + JITTER + self.foreign_delay * 2;
-        let window = self.loss.compensate(bytes_in(self.rate(), rtt));
+        let rtt = path_rtt + (path_rtt / 16).max(JITTER) + self.foreign_delay * 2;
+        let mut rates = self.rates;
+        rates.sort_unstable();
+        // With a queue, the highest rate is that of acknowledgements that have arrived in a bunch.
+        let has_queue = self.phase == Phase::Cruising { spare_rounds: 0 } && self.foreign_delay.is_zero();
+        let rate = rates[RATE_ROUNDS - if has_queue { 2 } else { 1 }].max(self.rate() / 8 * 7);
+        let window = self.loss.compensate(bytes_in(rate, rtt));
         // This part of the reserve is relatively larger for slower tunnels, so that those on one link converge to equal rates.
         window.saturating_add(window.saturating_mul(CONVERGENCE_BYTES).isqrt().min(window / 10))
     }
@@ -314,7 +318,7 @@ fn bytes_in(rate: u64, duration: Duration) -> u64 {
 }
 
 /// The window of a new tunnel, which carries all tenants of a region from its first moment.
-pub const INITIAL_WINDOW_BYTES: u64 = 256 * 1024;
+pub const INITIAL_WINDOW_BYTES: u64 = 384 * 1024;
 /// How long the peer may delay an acknowledgement. On a slow link, longer delays would release bursts that fill its queue.
 pub const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(5);
 /// More than the ten packets after which the peer acknowledges without delay.
@@ -328,6 +332,8 @@ const CONVERGENCE_BYTES: u64 = 2 * PACKET_BYTES;
 pub const PATH_RTT_MIN: Duration = Duration::from_millis(5);
 /// The delay that timers and busy processes add to a round trip.
 const JITTER: Duration = Duration::from_millis(2);
+/// A large window grows by less than its size, which bounds the packets that are lost when it overshoots.
+const GROWTH_BYTES: u64 = 4 * 1024 * 1024;
 const RATE_ROUNDS: usize = 6;
 /// After more rounds than this without a queue, the path has become faster.
 const SPARE_ROUNDS_MAX: u8 = 2;

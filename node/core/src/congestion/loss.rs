@@ -33,11 +33,16 @@ impl LossModel {
             sent: self.recent.sent * kept + packets.sent,
             lost: self.recent.lost * kept + packets.lost,
         };
-        let is_congested = packets.lost > LOST_PACKETS_MAX
+        let is_congested = Self::is_heavy(round)
             || self.is_excessive(packets, tolerated)
             || self.is_excessive(recent, tolerated);
         self.recent = if is_congested { Packets::default() } else { recent };
         is_congested
+    }
+
+    /// Returns whether a round has lost so much that the window must be lowered before its end.
+    pub(super) fn is_heavy(round: &Round) -> bool {
+        round.lost_bytes() > LOST_PACKETS_MAX * PACKET_BYTES
     }
 
     /// Learns from a round that has not filled the path. Rounds with more packets have more weight.
@@ -103,9 +108,9 @@ const BACKGROUND_SHARE_MAX: f64 = 0.1;
 /// The loss beyond the background that is no congestion yet, as in version 3 of BBR.
 const TOLERATED_SHARE: f64 = 0.02;
 /// The same beside other flows. TCP with the first version of BBR causes this much loss and ignores it.
-const SHARED_TOLERATED_SHARE: f64 = 0.1;
+const SHARED_TOLERATED_SHARE: f64 = 0.15;
 /// The most in one round. The QUIC library closes a connection if a stream has more than 1,024 gaps, and a gap lasts for
 /// up to two rounds.
-const LOST_PACKETS_MAX: f64 = 400.0;
+const LOST_PACKETS_MAX: u64 = 500;
 const RECENT_PACKETS: f64 = 200.0;
 const BACKGROUND_PACKETS: f64 = 500.0;
