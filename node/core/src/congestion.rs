@@ -6,7 +6,7 @@
 //! - **Growing:** the rate doubles in each round trip, until a queue forms.
 //! - **Cruising:** the window is the bandwidth-delay product and a small reserve, which is all that waits at the bottleneck.
 //! - **Draining:** every few seconds, the window is less than that product for one round trip. The delay that remains is
-//!   the queue of other flows. The tunnel then queues as much as they do, which gives it about half of a shared link.
+//!   the queue of other flows. The tunnel then queues a little more than they do, which gives it about half of a shared link.
 //! - **Loss** lowers the window only if it clearly exceeds the loss of the path without load.
 //!
 //! All tunnels drain at the same times of the clock, so that they do not take each other's queues for those of other flows.
@@ -122,6 +122,7 @@ impl Backbone {
         if self.full_at.is_some_and(|full_at| now.since(full_at) > FULL_MEMORY) {
             self.full_at = None;
             self.ceiling = None;
+            self.foreign_delay = Duration::ZERO;
             self.phase = Phase::Growing;
             self.window = self.window.max(INITIAL_WINDOW_BYTES);
         }
@@ -196,7 +197,6 @@ impl Backbone {
         if lowest_rtt <= path_rtt + path_rtt / 8 {
             self.rtt_min_seen_at = now;
         }
-        self.foreign_delay = self.foreign_delay.min(round.mean_rtt().saturating_sub(path_rtt));
         self.record_rate(&round);
         self.update_ceiling(&round, is_congested, now);
         self.advance(&round, is_congested, now);
@@ -261,7 +261,10 @@ impl Backbone {
                 }
                 // Other flows make the queue oscillate, so the mean counts, unless the queue was nearly empty at times.
                 let delay = |rtt: Duration| rtt.saturating_sub(self.path_rtt() + JITTER);
-                self.foreign_delay = delay(round.mean_rtt()).min(delay(lowest_rtt) * 3);
+                let measured = delay(round.mean_rtt()).min(delay(lowest_rtt) * 3);
+                // They may have been draining, too.
+                let remembered = (self.foreign_delay / 3 * 2).saturating_sub(JITTER * 2);
+                self.foreign_delay = if is_deep { measured } else { measured.max(remembered) };
                 self.schedule_drain(now);
                 self.cruise(0);
             }
@@ -275,7 +278,7 @@ impl Backbone {
 
     fn cruising_window(&self) -> u64 {
         let path_rtt = self.path_rtt();
-        let rtt = path_rtt + (path_rtt / 16).max(JITTER) + self.foreign_delay * 2;
+        let rtt = path_rtt + (path_rtt / 16).max(JITTER) + self.foreign_delay * 5 / 2;
         let mut rates = self.rates;
         rates.sort_unstable();
         // With a queue, the highest rate is that of acknowledgements that have arrived in a bunch.
