@@ -277,16 +277,15 @@ impl Backbone {
     }
 
     fn cruising_window(&self) -> u64 {
-        let path_rtt = self.path_rtt();
-        let rtt = path_rtt + (path_rtt / 16).max(JITTER) + self.foreign_delay * 5 / 2;
         let mut rates = self.rates;
         rates.sort_unstable();
         // With a queue, the highest rate is that of acknowledgements that have arrived in a bunch.
         let has_queue = self.phase == Phase::Cruising { spare_rounds: 0 } && self.foreign_delay.is_zero();
         let rate = rates[RATE_ROUNDS - if has_queue { 2 } else { 1 }].max(self.rate() / 8 * 7);
-        let window = self.loss.compensate(bytes_in(rate, rtt));
-        // This part of the reserve is relatively larger for slower tunnels, so that those on one link converge to equal rates.
-        window.saturating_add(window.saturating_mul(CONVERGENCE_BYTES).isqrt().min(window / 10))
+        let window = self.loss.compensate(bytes_in(rate, self.path_rtt() + self.foreign_delay * 5 / 2));
+        // The reserve is relatively larger for slower tunnels, so that those on one link converge to equal rates.
+        let converging = window.saturating_mul(CONVERGENCE_BYTES).isqrt().min(window / 7) + 2 * PACKET_BYTES;
+        window.saturating_add(converging.max(window / 18).max(bytes_in(rate, JITTER)))
     }
 
     fn drain(&mut self, now: Moment) {
@@ -330,7 +329,7 @@ const WINDOW_BYTES_MIN: u64 = 12 * PACKET_BYTES;
 pub const WINDOW_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// The size of a full packet on the Internet.
 const PACKET_BYTES: u64 = 1_452;
-const CONVERGENCE_BYTES: u64 = 2 * PACKET_BYTES;
+const CONVERGENCE_BYTES: u64 = 8 * PACKET_BYTES;
 /// Shorter round trips say more about the scheduling of processes than about the path.
 pub const PATH_RTT_MIN: Duration = Duration::from_millis(5);
 /// The delay that timers and busy processes add to a round trip.
