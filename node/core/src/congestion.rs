@@ -190,7 +190,7 @@ impl Backbone {
         let is_shared = self.foreign_delay > path_rtt / 8;
         let is_congested = self.loss.detect_congestion(&round, is_shared) || round.is_marked();
         let is_below_capacity = round.sent_bytes() < bytes_in(self.rate(), path_rtt);
-        if is_below_capacity || self.phase == Phase::Growing && !is_congested {
+        if is_below_capacity || self.full_at.is_none() && !is_congested {
             self.loss.learn_background(&round);
         }
         let lowest_rtt = round.lowest_rtt().unwrap_or(path_rtt);
@@ -234,7 +234,8 @@ impl Backbone {
                 let has_queue = round.was_backlogged() && lowest_rtt > idle_rtt + path_rtt / 8 + JITTER;
                 if has_queue || is_congested {
                     self.full_at = Some(now);
-                    self.drain(now);
+                    self.schedule_drain(now);
+                    self.cruise(0);
                 }
             }
             Phase::Cruising { .. } if !round.was_backlogged() => {}
@@ -244,8 +245,8 @@ impl Backbone {
                 if has_queue || self.ceiling.is_some() {
                     self.full_at = Some(now);
                     self.cruise(0);
-                } else if spare_rounds < SPARE_ROUNDS_MAX {
-                    self.cruise(spare_rounds + 1);
+                } else if spare_rounds < SPARE_ROUNDS_MAX || !self.is_rate_rising() {
+                    self.cruise((spare_rounds + 1).min(SPARE_ROUNDS_MAX));
                 } else {
                     self.phase = Phase::Growing;
                 }
@@ -269,6 +270,11 @@ impl Backbone {
                 self.cruise(0);
             }
         }
+    }
+
+    /// A queue can be too short to be seen. Then only the rate shows whether the path has room.
+    fn is_rate_rising(&self) -> bool {
+        self.rates[0] > self.rates[2] + self.rates[2] / 32
     }
 
     fn cruise(&mut self, spare_rounds: u8) {
