@@ -73,6 +73,8 @@ async fn serve(mut connection: DuplexStream, reply: fn(u32) -> Reply, bodies: Rc
     connection.read_exact(&mut [0; 24]).await.unwrap();
     write(&mut connection, SETTINGS, 0, 0, &[]).await;
     let mut bytes = 0;
+    // A further GOAWAY must not raise this (RFC 9113, section 6.8).
+    let mut last_processed = None;
     while let Some(Frame { kind, flags, stream, payload }) = read(&mut connection).await {
         let here = reply(stream / 2);
         match (kind, here) {
@@ -80,6 +82,7 @@ async fn serve(mut connection: DuplexStream, reply: fn(u32) -> Reply, bodies: Rc
             (HEADERS, Reply::Refuse) => write(&mut connection, RESET, 0, stream, &7_u32.to_be_bytes()).await,
             (HEADERS, Reply::GoAway | Reply::GoAwayAfter) => {
                 let last = if here == Reply::GoAway { stream.saturating_sub(2) } else { stream };
+                let last = *last_processed.get_or_insert(last);
                 write(&mut connection, GOAWAY, 0, 0, &[last.to_be_bytes(), [0; 4]].concat()).await;
                 if here == Reply::GoAwayAfter {
                     return;
