@@ -21,6 +21,7 @@ pub mod gate;
 pub mod headers;
 pub mod history;
 pub mod http1;
+pub mod http2_windows;
 pub mod lease;
 pub mod mesh;
 pub mod metrics;
