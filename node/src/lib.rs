@@ -12,6 +12,7 @@ pub mod documents;
 pub mod gateway;
 pub mod history;
 pub mod http1;
+mod http2;
 pub mod informational;
 pub mod ingress;
 mod issuers;

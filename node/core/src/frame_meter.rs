@@ -76,6 +76,7 @@ pub struct FrameMeter {
     header_bytes: usize,
     /// The number of bytes before the next header.
     skipped: usize,
+    has_settings_ack: bool,
 }
 
 impl FrameMeter {
@@ -90,7 +91,13 @@ impl FrameMeter {
             header: [0; HEADER_BYTES],
             header_bytes: 0,
             skipped: PREFACE.len(),
+            has_settings_ack: false,
         }
+    }
+
+    /// Returns whether the client has acknowledged a SETTINGS frame.
+    pub fn has_settings_ack(&self) -> bool {
+        self.has_settings_ack
     }
 
     /// Counts the frames in `bytes`, which were received in `second`, a monotonic count. Returns the
@@ -129,7 +136,10 @@ impl FrameMeter {
             }
             RST_STREAM => increment(&mut self.resets, limits.resets_per_second_max, Flood::Resets),
             // Acknowledgements are no flood, because this node determines their number.
-            PING | SETTINGS if flags & ACK != 0 => Ok(()),
+            PING | SETTINGS if flags & ACK != 0 => {
+                self.has_settings_ack |= kind == SETTINGS;
+                Ok(())
+            }
             DATA | HEADERS | CONTINUATION | WINDOW_UPDATE => Ok(()),
             _ => increment(
                 &mut self.control_frames,

@@ -149,7 +149,7 @@ impl<H: Handler> Server<H> {
         mut client: Client,
     ) {
         watch.open();
-        let io = ClientIo::new(ClientStream::new(self.taking(stream), Rc::clone(&watch), None));
+        let io = ClientIo::new(ClientStream::new(self.taking(stream), Rc::clone(&watch)));
         client.early = Some(InformationalWriter::Http1(watch.early().clone()));
         let end = tokio::select! {
             biased;

@@ -3,7 +3,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use h2::{Reason, RecvStream};
@@ -11,6 +11,7 @@ use http::Request;
 
 use super::responder::Responder;
 use super::stream::ClientStream;
+use crate::http2::ReceiveWindows;
 
 mod duplex;
 mod keep_alive;
@@ -23,15 +24,29 @@ pub(super) use response::{StreamTimeouts, respond};
 pub(super) type Connection = h2::server::Connection<ClientStream, Bytes>;
 
 /// Passes each request of one connection to `accept` until the connection closes.
-pub(super) struct Requests<F> {
+pub(super) struct Requests<'a, F> {
     connection: Connection,
     keep_alive: KeepAlive,
+    windows: &'a ReceiveWindows,
     accept: F,
 }
 
-impl<F: FnMut(Request<RecvStream>, Responder) + Unpin> Requests<F> {
-    pub(super) fn new(connection: Connection, keep_alive: KeepAlive, accept: F) -> Self {
-        Self { connection, keep_alive, accept }
+impl<'a, F: FnMut(Request<RecvStream>, Responder) + Unpin> Requests<'a, F> {
+    pub(super) fn new(
+        connection: Connection,
+        keep_alive: KeepAlive,
+        windows: &'a ReceiveWindows,
+        accept: F,
+    ) -> Self {
+        Self { connection, keep_alive, windows, accept }
+    }
+
+    /// Polls the connection. Returns `None` if it should be shut down to free its windows for others.
+    pub(super) fn poll_while_wanted(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<(), h2::Error>>> {
+        match Pin::new(&mut *self).poll(cx) {
+            Poll::Pending if self.windows.should_close() => Poll::Ready(None),
+            polled => polled.map(Some),
+        }
     }
 
     /// Starts a graceful shutdown: sends GOAWAY, and completes once every request that was received has
@@ -41,19 +56,25 @@ impl<F: FnMut(Request<RecvStream>, Responder) + Unpin> Requests<F> {
     }
 }
 
-impl<F: FnMut(Request<RecvStream>, Responder) + Unpin> Future for Requests<F> {
+impl<F: FnMut(Request<RecvStream>, Responder) + Unpin> Future for Requests<'_, F> {
     type Output = Result<(), h2::Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { connection, keep_alive, accept } = &mut *self;
+        let Self { connection, keep_alive, windows, accept } = &mut *self;
         if keep_alive.poll_timeout(cx).is_ready() {
             tracing::debug!("client did not respond to PING in time; closing its connection");
             connection.abrupt_shutdown(Reason::NO_ERROR);
         }
-        while let Some(accepted) = ready!(connection.poll_accept(cx)) {
-            let (request, response) = accepted?;
-            accept(request, Responder::new(response));
+        loop {
+            match connection.poll_accept(cx) {
+                Poll::Ready(Some(accepted)) => {
+                    let (request, response) = accepted?;
+                    accept(request, Responder::new(response));
+                }
+                Poll::Ready(None) => return Poll::Ready(Ok(())),
+                Poll::Pending if windows.apply(connection) => {}
+                Poll::Pending => return Poll::Pending,
+            }
         }
-        Poll::Ready(Ok(()))
     }
 }

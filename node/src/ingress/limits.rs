@@ -42,10 +42,11 @@ impl IngressLimits {
     /// Returns the configuration of HTTP/2 connections, with every available limit.
     pub(super) fn http2(&self) -> server::Builder {
         let limits = self.http2;
+        let windows = limits.windows().sizes();
         let mut builder = server::Builder::new();
         builder
-            .initial_window_size(limits.stream_window_bytes)
-            .initial_connection_window_size(limits.connection_window_bytes)
+            .initial_window_size(windows.stream_bytes)
+            .initial_connection_window_size(windows.connection_bytes)
             .enable_connect_protocol()
             .max_concurrent_streams(limits.streams_max)
             .max_frame_size(limits.frame_bytes_max)

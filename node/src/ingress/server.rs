@@ -8,6 +8,7 @@ use h2::server;
 use super::Handler;
 use super::limits::{Deadlines, IngressLimits};
 use super::shutdown_notice::ShutdownSignal;
+use crate::http2::SharedBudget;
 use crate::ticker::Ticker;
 
 /// Serves the connections of one worker.
@@ -15,6 +16,7 @@ pub(super) struct Server<H> {
     pub(super) limits: IngressLimits,
     pub(super) deadlines: Deadlines,
     pub(super) http2: server::Builder,
+    pub(super) window_budget: SharedBudget,
     pub(super) handler: Rc<H>,
     pub(super) ticker: Ticker,
     pub(super) closing: ShutdownSignal,
@@ -23,7 +25,8 @@ pub(super) struct Server<H> {
 impl<H: Handler> Server<H> {
     pub(super) fn new(limits: IngressLimits, handler: Rc<H>, closing: ShutdownSignal) -> Self {
         let (deadlines, http2) = (limits.deadlines(), limits.http2());
-        Self { limits, deadlines, http2, handler, ticker: Ticker::default(), closing }
+        let window_budget = SharedBudget::default();
+        Self { limits, deadlines, http2, window_budget, handler, ticker: Ticker::default(), closing }
     }
 }
 

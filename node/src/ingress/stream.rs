@@ -13,6 +13,7 @@ use super::connection_monitor::ConnectionMonitor;
 use super::informational::InformationalQueue;
 use super::lingering_close::LingeringClose;
 use super::probe::ProbedStream;
+use crate::http2::ReceiveWindows;
 use crate::world::{Stream, WriteTimeoutStream};
 
 /// The protocol of a connection, as detected from its first bytes.
@@ -80,19 +81,31 @@ pub(super) struct ClientStream {
     stream: ProbedStream,
     watch: Rc<ConnectionMonitor>,
     meter: Option<FrameMeter>,
+    /// The windows of an HTTP/2 connection, until the client has acknowledged the settings.
+    unacknowledged: Option<Rc<ReceiveWindows>>,
     parting: LingeringClose,
 }
 
 impl ClientStream {
-    /// Creates a stream from which `opening` has already been read. With `frames`, HTTP/2 frames are
-    /// metered.
+    /// Creates a stream from which `opening` has already been read.
     pub(super) fn new(
         (opening, stream): (Opening, WriteTimeoutStream),
         watch: Rc<ConnectionMonitor>,
-        frames: Option<FrameLimits>,
     ) -> Self {
-        let (stream, meter) = (ProbedStream::new(stream), frames.map(FrameMeter::new));
-        Self { opening, is_half_closed: false, stream, watch, meter, parting: LingeringClose::default() }
+        Self {
+            opening,
+            is_half_closed: false,
+            stream: ProbedStream::new(stream),
+            watch,
+            meter: None,
+            unacknowledged: None,
+            parting: LingeringClose::default(),
+        }
+    }
+
+    /// Meters HTTP/2 frames, and reports the first round trip to `windows`.
+    pub(super) fn metered(self, frames: FrameLimits, windows: &Rc<ReceiveWindows>) -> Self {
+        Self { meter: Some(FrameMeter::new(frames)), unacknowledged: Some(Rc::clone(windows)), ..self }
     }
 
     fn poll_early(
@@ -152,11 +165,14 @@ impl AsyncRead for ClientStream {
         if read.is_empty() {
             return Poll::Ready(Ok(()));
         }
-        let Self { watch, meter, .. } = &mut *self;
+        let Self { watch, meter, unacknowledged, .. } = &mut *self;
         watch.has_read(read);
         if let Some(meter) = meter {
             let metered = meter.read(read, watch.second());
             metered.inspect_err(|flood| watch.record_flood(*flood)).map_err(io::Error::other)?;
+            if let Some(windows) = unacknowledged.take_if(|_| meter.has_settings_ack()) {
+                windows.record_acknowledgement();
+            }
         }
         Poll::Ready(Ok(()))
     }

@@ -21,6 +21,7 @@ mod http2;
 mod paused;
 mod shutdown_notice;
 mod tls;
+mod windows;
 
 /// Responds with the client's address and the size of the request body.
 #[derive(Default)]

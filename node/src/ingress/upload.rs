@@ -13,6 +13,7 @@ use http_body::{Body, Frame, SizeHint};
 
 use super::informational::InformationalWriter;
 use super::remainder::Remainder;
+use crate::http2::{MeteredStream, ReceiveWindows};
 use crate::message::BodyError;
 
 /// The body of a client's request.
@@ -35,7 +36,7 @@ struct Http1Body {
 
 #[derive(Debug)]
 struct Http2Body {
-    stream: RecvStream,
+    stream: MeteredStream,
     /// The number of unread bytes; `None` if the length is unknown.
     unread: Option<u64>,
     /// Sends 100 Continue when the body is first read; `None` if the client does not expect it.
@@ -87,6 +88,7 @@ impl Upload {
     /// bytes, if known; `continue_writer` sends 100 Continue to a client that expects it.
     pub(super) fn http2(
         stream: RecvStream,
+        windows: &Rc<ReceiveWindows>,
         length: Option<u64>,
         continue_writer: Option<InformationalWriter>,
     ) -> (Self, Option<UploadCounter>) {
@@ -95,7 +97,7 @@ impl Upload {
         }
         let progress = UploadCounter::default();
         let body = Http2Body {
-            stream,
+            stream: MeteredStream::new(stream, windows),
             unread: length,
             continue_writer,
             data_ended: false,
@@ -132,8 +134,6 @@ impl Http2Body {
         if !self.data_ended {
             match ready!(self.stream.poll_data(cx)) {
                 Some(Ok(data)) => {
-                    // This fails only on a closed stream, which needs no flow-control window.
-                    let _ = self.stream.flow_control().release_capacity(data.len());
                     self.unread = self.unread.map(|bytes| bytes.saturating_sub(data.len() as u64));
                     self.progress.record(data.len(), self.stream.is_end_stream());
                     return Poll::Ready(Some(Ok(Frame::data(data))));

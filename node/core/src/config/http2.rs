@@ -4,11 +4,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::document::diagnostics::{Diagnostics, Location};
-use crate::document::settings::{combined, default, settings};
+use crate::document::settings::{combined, default, optional, settings};
 use crate::document::table_reader::Table;
 use crate::document::toml_tree::Node;
 use crate::document::value_readers::{count, duration};
 use crate::frame_meter::FrameLimits;
+use crate::http2_windows::{ConnectionWindows, WindowSizes};
 
 settings! {
     /// The limits of one HTTP/2 connection. None of them is left to the defaults of the HTTP library.
@@ -16,10 +17,10 @@ settings! {
     pub struct Http2Limits {
         /// Maximum number of concurrent streams.
         streams_max: u32 = default(100, count(COUNTS));
-        /// Flow-control window of a stream, in bytes.
-        stream_window_bytes: u32 = default(256 << 10, count(WINDOW_BYTES));
-        /// Flow-control window of the connection, in bytes.
-        connection_window_bytes: u32 = default(1 << 20, count(WINDOW_BYTES));
+        /// Fixed flow-control window of a stream, in bytes.
+        stream_window_bytes: Option<u32> = optional(count(WINDOW_BYTES));
+        /// Fixed flow-control window of the connection, in bytes.
+        connection_window_bytes: Option<u32> = optional(count(WINDOW_BYTES));
         /// Maximum size of a frame from the client, in bytes.
         frame_bytes_max: u32 = default(FRAME_BYTES, count(FRAME_BYTES..=(1 << 24) - 1));
         /// Maximum size of the decoder's table for header compression (HPACK), in bytes.
@@ -51,6 +52,16 @@ fn frame_limits(table: &Table<'_>) -> FrameLimits {
 }
 
 impl Http2Limits {
+    /// Returns the windows of a new connection. They grow only if neither is configured.
+    pub fn windows(&self) -> ConnectionWindows {
+        let initial = WindowSizes {
+            stream_bytes: self.stream_window_bytes.unwrap_or(256 << 10),
+            connection_bytes: self.connection_window_bytes.unwrap_or(1 << 20),
+        };
+        let may_grow = self.stream_window_bytes.is_none() && self.connection_window_bytes.is_none();
+        ConnectionWindows::of_client(initial, may_grow)
+    }
+
     /// Returns the limits of an empty table, for tests. Never `None`, because every limit has a default.
     pub fn unconfigured() -> Option<Self> {
         Self::read(&Diagnostics::new(""), &Node::empty_table(Location::Document))

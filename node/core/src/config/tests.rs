@@ -175,7 +175,7 @@ format = "json"
     assert_eq!(config.ingress.limits.sniff_timeout.as_secs(), 1);
     let http2 = config.ingress.http2;
     assert_eq!((http2.streams_max, http2.ping_interval.as_secs()), (7, 5));
-    assert_eq!((http2.frames.resets_per_second_max, http2.stream_window_bytes), (9, 65_535));
+    assert_eq!((http2.frames.resets_per_second_max, http2.stream_window_bytes), (9, Some(65_535)));
     assert_eq!(http2.error_resets_max, Http2Limits::unconfigured().unwrap().error_resets_max);
     assert_eq!(config.geo.overrides[&"203.0.113.0/24".parse().unwrap()], Some("DE".parse().unwrap()));
     assert_eq!(config.geo.overrides[&"2001:db8::/32".parse().unwrap()], None);

@@ -1,5 +1,6 @@
 //! Serves a client connection with HTTP/2.
 
+use crate::http2::{MeteredStream, ReceiveWindows};
 use crate::ingress::connection_monitor::{ConnectionMonitor, Phase};
 use crate::ingress::http2::{self, KeepAlive, PingTimes};
 use crate::ingress::informational::InformationalWriter;
@@ -19,6 +20,7 @@ use graticule_node_core::shared::Rejection;
 use graticule_node_runtime::pinned_in_place;
 use h2::RecvStream;
 use http::{HeaderMap, Method, Request, header};
+use std::future::poll_fn;
 use std::rc::Rc;
 use tokio::time::timeout;
 
@@ -31,7 +33,9 @@ impl<H: Handler> Server<H> {
     ) {
         watch.await_preface();
         let frames = self.limits.http2.frames;
-        let stream = ClientStream::new(self.taking(stream), Rc::clone(&watch), Some(frames));
+        let windows = ReceiveWindows::new(self.limits.http2.windows(), &self.window_budget);
+        windows.register_driver().await;
+        let stream = ClientStream::new(self.taking(stream), Rc::clone(&watch)).metered(frames, &windows);
         let mut connection = match self.in_time(&watch, self.http2.handshake(stream)).await {
             Some(Ok(connection)) => connection,
             Some(Err(error)) => return tracing::debug!(%error, "HTTP/2 handshake with a client failed"),
@@ -40,11 +44,11 @@ impl<H: Handler> Server<H> {
         watch.await_settings();
         let times = PingTimes::of(&self.limits.http2);
         let keep_alive = KeepAlive::new(&watch, times, self.ticker.alarm(), connection.ping_pong());
-        let accept = |request, responder| self.handle_http2(request, responder, &watch, &client);
-        let mut requests = http2::Requests::new(connection, keep_alive, accept);
+        let accept = |request, responder| self.handle_http2(request, responder, &watch, &windows, &client);
+        let mut requests = http2::Requests::new(connection, keep_alive, &windows, accept);
         let ended = tokio::select! {
             biased;
-            ended = &mut requests => Some(ended),
+            ended = poll_fn(|cx| requests.poll_while_wanted(cx)) => ended,
             () = self.closing.begun() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
             phase = watch.expired() => {
                 if phase == Phase::Settings {
@@ -85,6 +89,7 @@ impl<H: Handler> Server<H> {
         request: Request<RecvStream>,
         responder: Responder,
         watch: &Rc<ConnectionMonitor>,
+        windows: &Rc<ReceiveWindows>,
         client: &Client,
     ) {
         let activity = watch.begin(false);
@@ -93,9 +98,9 @@ impl<H: Handler> Server<H> {
         let (method, version, fields) = (parts.method, parts.version, Headers::from(&parts.headers));
         let continue_writer = fields.contains("expect").then(|| early.clone());
         let ((body, upload), input) = if method == Method::CONNECT {
-            ((Upload::empty(), None), Some(stream))
+            ((Upload::empty(), None), Some(Box::new(MeteredStream::new(stream, windows))))
         } else {
-            (Upload::http2(stream, content_length(&parts.headers), continue_writer), None)
+            (Upload::http2(stream, windows, content_length(&parts.headers), continue_writer), None)
         };
         let info = RequestInfo { version, is_head: method == Method::HEAD, remainder: None };
         // h2 does not limit the number of headers.

@@ -5,19 +5,21 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
-use h2::{Reason, RecvStream, SendStream};
+use h2::SendStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::http2::{MeteredStream, poll_send_capacity};
 
 /// Both directions of one upgraded stream.
 pub(super) struct Duplex {
     output: SendStream<Bytes>,
-    input: RecvStream,
+    input: MeteredStream,
     /// Data that was received from `input` and has not been read from this stream yet.
     unread: Bytes,
 }
 
 impl Duplex {
-    pub(super) fn new(output: SendStream<Bytes>, input: RecvStream) -> Self {
+    pub(super) fn new(output: SendStream<Bytes>, input: MeteredStream) -> Self {
         Self { output, input, unread: Bytes::new() }
     }
 }
@@ -37,8 +39,6 @@ impl AsyncRead for Duplex {
         let length = self.unread.len().min(buffer.remaining());
         buffer.put_slice(&self.unread[..length]);
         self.unread.advance(length);
-        // This fails only on a closed stream, which needs no flow-control window.
-        let _ = self.input.flow_control().release_capacity(length);
         Poll::Ready(Ok(()))
     }
 }
@@ -62,18 +62,4 @@ impl AsyncWrite for Duplex {
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.output.send_data(Bytes::new(), true).map_err(io::Error::other))
     }
-}
-
-/// Ready when flow control permits more data on the stream. Fails if the stream is closed.
-pub(super) fn poll_send_capacity(
-    stream: &mut SendStream<Bytes>,
-    cx: &mut Context<'_>,
-) -> Poll<Result<(), h2::Error>> {
-    while stream.capacity() == 0 {
-        match ready!(stream.poll_capacity(cx)) {
-            Some(room) => drop(room?),
-            None => return Poll::Ready(Err(Reason::STREAM_CLOSED.into())),
-        }
-    }
-    Poll::Ready(Ok(()))
 }

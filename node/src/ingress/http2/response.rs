@@ -1,6 +1,5 @@
 //! Sends one HTTP/2 response: its head, its body as flow control permits, and its trailers.
 
-use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -9,12 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_core::headers::Headers;
 use graticule_node_runtime::StallTimer;
-use h2::{Reason, RecvStream, SendStream};
+use h2::{Reason, SendStream};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body::{Body, Frame};
 use tokio::time::sleep;
 
-use super::duplex::{Duplex, poll_send_capacity};
+use super::duplex::Duplex;
+use crate::http2::{MeteredStream, poll_send_capacity, reset_reason};
 use crate::ingress::pending_response::TrackedBody;
 use crate::ingress::responder::Responder;
 use crate::ingress::upload::UploadCounter;
@@ -37,7 +37,7 @@ pub(in crate::ingress) struct StreamTimeouts {
 pub(in crate::ingress) async fn respond(
     response: impl Future<Output = Response<TrackedBody>>,
     responder: Responder,
-    input: Option<RecvStream>,
+    input: Option<Box<MeteredStream>>,
     upload: Option<UploadCounter>,
     timeouts: StreamTimeouts,
 ) {
@@ -52,7 +52,7 @@ pub(in crate::ingress) async fn respond(
     let length = body.size_hint().exact().filter(|_| !end_of_stream && upgrade.is_none());
     let ended = match (responder.send(head(status, &fields, length), end_of_stream), upgrade) {
         (Ok(stream), Some((upgrade, input))) => {
-            upgrade.carry(Duplex::new(stream, input), Bytes::new(), timeouts.upgrade).await;
+            upgrade.carry(Duplex::new(stream, *input), Bytes::new(), timeouts.upgrade).await;
             Ok(())
         }
         (Ok(mut stream), None) => {
@@ -157,36 +157,3 @@ impl SendBody<'_> {
 
 /// How long after a complete response a stream is reset whose request is not complete.
 const RESET_DELAY: Duration = Duration::from_secs(1);
-
-/// Returns the reason with which an HTTP/2 backend reset its stream if that caused `error`, and
-/// `INTERNAL_ERROR` if not.
-fn reset_reason(error: &(dyn Error + 'static)) -> Reason {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        if let Some(reason) = error.downcast_ref().and_then(h2::Error::reason) {
-            return reason;
-        }
-        cause = error.source();
-    }
-    Reason::INTERNAL_ERROR
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[derive(Debug, thiserror::Error)]
-    #[error("cannot read the body")]
-    struct Wrapped(#[source] h2::Error);
-
-    #[test]
-    fn reset_of_a_backend_is_passed_on_with_its_reason() {
-        assert_eq!(reset_reason(&h2::Error::from(Reason::CANCEL)), Reason::CANCEL);
-        assert_eq!(reset_reason(&Wrapped(Reason::ENHANCE_YOUR_CALM.into())), Reason::ENHANCE_YOUR_CALM);
-    }
-
-    #[test]
-    fn other_failures_are_internal_errors() {
-        assert_eq!(reset_reason(&std::io::Error::other("connection reset")), Reason::INTERNAL_ERROR);
-    }
-}
