@@ -5,7 +5,7 @@ use std::pin::pin;
 
 use graticule_node_core::framing::INFORMATIONAL_MAX;
 use graticule_node_core::headers::{self, Headers};
-use http::{Request, StatusCode};
+use http::StatusCode;
 use tokio::sync::mpsc;
 
 /// One informational response.
@@ -47,14 +47,6 @@ impl InformationalChannel {
 }
 
 impl InformationalSender {
-    /// Registers a callback with the HTTP library that queues the informational responses to `request`.
-    pub fn listen<B>(&self, request: &mut Request<B>) {
-        let listener = self.clone();
-        hyper::ext::on_informational(request, move |response| {
-            listener.receive(response.status(), response.headers().into());
-        });
-    }
-
     /// Removes the hop-by-hop headers from an informational response of a backend and queues it.
     pub fn receive(&self, status: StatusCode, mut headers: Headers) {
         // The edge sends `100 Continue` itself, if the client expects it.

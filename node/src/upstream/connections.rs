@@ -23,6 +23,7 @@ use tokio::task::coop::unconstrained;
 
 use super::Trust;
 use crate::body::RequestBody;
+use crate::http2::SharedBudget;
 use crate::informational::InformationalSender;
 use crate::message::{Response, UpstreamRequest};
 use crate::task::{self, Task};
@@ -64,6 +65,7 @@ pub struct Connections {
     trust: Trust,
     backends: Rc<Backends>,
     handles: Rc<PoolHandles>,
+    window_budget: SharedBudget,
     _sweeper: Task,
 }
 
@@ -150,7 +152,14 @@ impl Connections {
         // The sweep polls every idle connection, which exceeds tokio's default budget for a task.
         let sweeping = unconstrained(sweeper::run(Rc::clone(&backends), Rc::clone(&handles)));
         let sweeper = task::spawn("backend connections", sweeping);
-        Self { world: world.clone(), trust: links.trust, backends, handles, _sweeper: sweeper }
+        Self {
+            world: world.clone(),
+            trust: links.trust,
+            backends,
+            handles,
+            window_budget: SharedBudget::default(),
+            _sweeper: sweeper,
+        }
     }
 
     /// Returns the number of this worker's requests to `backend`, from its selection to the end of the

@@ -4,7 +4,6 @@ use graticule_node_core::headers::ConnectionAuth;
 
 use super::connection::Connection;
 use super::in_flight::InFlight;
-use super::uploads::UploadGuard;
 
 /// One request on one connection. Dropping this closes the connection, or the stream of a shared one;
 /// [`finish`](Self::finish) keeps the connection.
@@ -12,7 +11,6 @@ use super::uploads::UploadGuard;
 pub(super) struct Exchange {
     pub(super) connection: Connection,
     pub(super) in_flight: InFlight,
-    pub(super) wanted: UploadGuard,
     /// Whether the connection serves no other exchange, for example because it may be authenticated for
     /// one client.
     pub(super) is_single_use: bool,
@@ -22,7 +20,7 @@ impl Exchange {
     /// Creates an exchange without sending anything.
     pub(super) fn new(in_flight: InFlight, connection: Connection, auth: ConnectionAuth) -> Self {
         let is_single_use = auth != ConnectionAuth::None;
-        Self { connection, in_flight, wanted: UploadGuard::new(None), is_single_use }
+        Self { connection, in_flight, is_single_use }
     }
 
     /// Ends the exchange after the whole response. The connection is kept for another request if this
@@ -49,12 +47,6 @@ impl Exchange {
     /// Returns the connection to read the response body from it.
     pub(super) fn connection_mut(&mut self) -> &mut Connection {
         &mut self.connection
-    }
-
-    /// Abandons an upgraded stream whose data the backend does not read. The HTTP library would keep an
-    /// HTTP/2 stream in this state for ever, so its connection is retired.
-    pub(super) fn abandon_blocked_stream(&self) {
-        self.retire_shared();
     }
 
     /// Records that the response ended early.

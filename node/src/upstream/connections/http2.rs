@@ -1,33 +1,38 @@
 //! HTTP/2 connections to one backend: shared by requests, opened one at a time.
 
 use std::cell::{Cell, RefCell};
-use std::error::Error as _;
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::rc::{Rc, Weak};
-use std::time::Duration;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
 
+use bytes::Bytes;
 use graticule_node_core::Reason;
 use graticule_node_core::headers::{ConnectionAuth, UpgradeConversion, upgrade_to_connect};
-use http::{Request, Response};
-use hyper::body::Incoming;
-use hyper::client::conn::TrySendError;
-use hyper::client::conn::http2::{Builder, Connection, SendRequest};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use graticule_node_core::http2_windows::{ConnectionWindows, WindowSizes};
+use h2::client::{Builder, ResponseFuture, SendRequest};
+use h2::{RecvStream, SendStream};
+use http::{Request, Response, header};
 use tokio::sync::Mutex;
 
 use super::OutgoingRequest;
 use super::settings_frame::SettingsDetector;
 use super::upload::Upload;
-use super::uploads::{ConnectionExecutor, ConnectionTasks, UploadProgress};
+use super::uploads::ConnectionUploads;
+use crate::http2::{MeteredStream, ReceiveWindows, SharedBudget};
 use crate::message::UpstreamRequest;
 use crate::task::{self, Task};
 use crate::upstream::transport::ConnectError;
 use crate::world::Stream;
 
+mod bodies;
+mod driver;
 mod messages;
 
+pub(super) use bodies::ReceiveBody;
+use bodies::SendBody;
+pub(super) use driver::ConnectionState;
 pub(super) use messages::{head, request};
 
 /// The HTTP/2 connections of one worker to one backend.
@@ -40,21 +45,16 @@ pub(super) struct Http2Connections {
 
 #[derive(Debug)]
 struct SharedConnection {
-    sender: SendRequest<Upload>,
-    /// Provides the backend's settings. Only the driver has a strong reference, because the HTTP library
-    /// considers a connection open while any exists.
-    connection: Weak<RefCell<ConnectionDriver>>,
-    streams: Cell<u32>,
+    sender: RefCell<SendRequest<Bytes>>,
+    state: Rc<ConnectionState>,
+    may_grow: bool,
     /// The number of ticks without a stream.
     idle: Cell<u32>,
     /// Whether the connection accepts no new streams, and closes with its last one.
     retired: Cell<bool>,
+    uploads: ConnectionUploads,
     _driver: Task,
-    /// The tasks that the HTTP library runs for the connection, until this is dropped.
-    running: Rc<ConnectionTasks>,
 }
-
-type ConnectionDriver = Connection<TokioIo<SettingsDetector>, Upload, ConnectionExecutor>;
 
 /// What a request sends, which determines the connections that it can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,21 @@ pub(super) enum RequestContent {
 /// A reserved stream on a connection, released when this is dropped.
 #[derive(Debug)]
 pub(super) struct StreamPermit {
+    /// Sends the rest of the request's body. Unless it ends with the permit, it can wait for ever for a
+    /// backend that does not read.
+    sending: Option<Task>,
     of: Rc<SharedConnection>,
+}
+
+/// Why a request got no response.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    /// The connection had ended before any byte of the request was written.
+    #[error("connection is closed")]
+    Closed,
+    /// The request or its stream has failed.
+    #[error(transparent)]
+    Stream(#[from] h2::Error),
 }
 
 impl RequestContent {
@@ -90,16 +104,20 @@ impl RequestContent {
 impl Http2Connections {
     /// Reserves a stream on an open connection, if one has room. Data also needs room in the
     /// connection's flow control window, which bodies that the backend does not read may have exhausted.
+    /// A connection whose windows have grown is left to the streams that it has, because a new one would
+    /// get a large window before its reader has shown that it keeps up.
     pub(super) fn permit(&self, load: RequestContent) -> Option<StreamPermit> {
         if load == RequestContent::Authentication {
             return None;
         }
         let mut open = self.open.borrow_mut();
-        open.retain(|shared| !shared.sender.is_closed() && !shared.retired.get());
+        open.retain(|shared| shared.is_usable());
         let fits = |shared: &&Rc<SharedConnection>| {
-            shared.is_ready() && (load == RequestContent::Head || !shared.running.is_blocked())
+            shared.has_room()
+                && shared.state.windows.is_initial()
+                && (load == RequestContent::Head || !shared.uploads.is_blocked())
         };
-        open.iter().find(fits).map(|shared| StreamPermit::on(Rc::clone(shared)))
+        open.iter().find(fits).and_then(StreamPermit::on)
     }
 
     /// Reserves a stream on a connection that `connect` opens, or on one that was opened while this
@@ -107,12 +125,13 @@ impl Http2Connections {
     pub(super) async fn open(
         &self,
         load: RequestContent,
+        budget: &SharedBudget,
         connect: impl Future<Output = Result<Stream, ConnectError>>,
     ) -> Result<StreamPermit, Option<ConnectError>> {
         if load == RequestContent::Authentication {
             let stream = connect.await.map_err(Some)?;
             // The connection is not shared, so it closes with the request.
-            return Ok(StreamPermit::on(Rc::new(handshake(stream).await.map_err(Some)?)));
+            return StreamPermit::on(&handshake(stream, budget, true).await.map_err(Some)?).ok_or(None);
         }
         let _turn = self.opening.lock().await;
         if let Some(permit) = self.permit(load) {
@@ -122,16 +141,18 @@ impl Http2Connections {
             return self.least_used().ok_or(None);
         }
         let stream = connect.await.map_err(Some)?;
-        let shared = Rc::new(handshake(stream).await.map_err(Some)?);
+        let growing = self.open.borrow().iter().filter(|shared| shared.may_grow).count();
+        let shared = handshake(stream, budget, growing < GROWING_CONNECTIONS_MAX).await.map_err(Some)?;
         self.open.borrow_mut().push(Rc::clone(&shared));
-        Ok(StreamPermit::on(shared))
+        StreamPermit::on(&shared).ok_or(None)
     }
 
-    /// Reserves a stream on the connection with the fewest streams.
+    /// Reserves a stream on the connection with the fewest streams, preferably one with initial windows.
     fn least_used(&self) -> Option<StreamPermit> {
         let open = self.open.borrow();
-        let ready = open.iter().filter(|shared| shared.is_ready());
-        ready.min_by_key(|shared| shared.streams.get()).map(|shared| StreamPermit::on(Rc::clone(shared)))
+        let mut ready: Vec<_> = open.iter().filter(|shared| shared.has_room()).collect();
+        ready.sort_by_key(|shared| (!shared.state.windows.is_initial(), shared.state.streams.get()));
+        ready.into_iter().find_map(StreamPermit::on)
     }
 
     /// Closes connections that were idle for `ticks_max` ticks. Called once per tick. Returns whether
@@ -139,124 +160,148 @@ impl Http2Connections {
     pub(super) fn sweep(&self, ticks_max: u32) -> bool {
         let mut open = self.open.borrow_mut();
         open.retain(|shared| {
-            let idle = if shared.streams.get() == 0 { shared.idle.get() + 1 } else { 0 };
+            let idle = if shared.state.streams.get() == 0 { shared.idle.get() + 1 } else { 0 };
             shared.idle.set(idle);
-            idle < ticks_max && !shared.sender.is_closed() && !shared.retired.get()
+            idle < ticks_max && shared.is_usable()
         });
         !open.is_empty()
     }
 }
 
 impl SharedConnection {
-    fn is_ready(&self) -> bool {
-        self.has_room() && self.sender.is_ready()
+    fn is_usable(&self) -> bool {
+        !self.retired.get() && !self.is_closed()
+    }
+
+    /// Returns whether the connection has ended, the backend has sent GOAWAY, or no stream ID is left.
+    fn is_closed(&self) -> bool {
+        // This sender opens no streams, so it never has to wait for one.
+        let ready = self.sender.borrow_mut().poll_ready(&mut Context::from_waker(Waker::noop()));
+        matches!(ready, Poll::Ready(Err(_)))
     }
 
     /// Returns whether the backend allows another stream. An excess request might wait for hours behind
     /// upgrades.
     fn has_room(&self) -> bool {
-        let streams = self.streams.get();
-        let allows = |connection: Rc<RefCell<ConnectionDriver>>| {
-            (streams as usize) < connection.borrow().current_max_send_streams()
-        };
-        streams < STREAMS_MAX && self.connection.upgrade().is_some_and(allows)
+        let streams = self.state.streams.get();
+        streams < STREAMS_MAX && (streams as usize) < self.sender.borrow().current_max_send_streams()
     }
 }
 
 /// Starts HTTP/2 over `stream`, and waits for the backend's settings.
-async fn handshake(stream: Stream) -> Result<SharedConnection, ConnectError> {
-    let running = Rc::<ConnectionTasks>::default();
-    let builder = builder(&running);
-    let (stream, greeting) = SettingsDetector::listen(stream);
+async fn handshake(
+    stream: Stream,
+    budget: &SharedBudget,
+    may_grow: bool,
+) -> Result<Rc<SharedConnection>, ConnectError> {
+    let windows = ReceiveWindows::new(ConnectionWindows::of_backend(INITIAL_WINDOWS, may_grow), budget);
+    let state = ConnectionState::new(windows);
+    let (stream, greeting) = SettingsDetector::listen(stream, Rc::clone(&state));
     let refused = |error| ConnectError::Untrusted(io::Error::other(error));
-    let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(refused)?;
-    let connection = Rc::new(RefCell::new(connection));
-    let asked = Rc::downgrade(&connection);
-    let driver = task::spawn("backend connection", async move {
-        if let Err(error) = poll_fn(|cx| Pin::new(&mut *connection.borrow_mut()).poll(cx)).await {
-            tracing::debug!(%error, "backend connection ended");
-        }
-    });
+    let (sender, connection) = builder().handshake(stream).await.map_err(refused)?;
+    let driver = task::spawn("backend connection", driver::drive(connection, Rc::clone(&state)));
     // Fails if the backend does not use HTTP/2 or is about to shut down, because it has sent no
     // settings.
     greeting.await.map_err(|_| ConnectError::Unreachable(io::ErrorKind::UnexpectedEof.into()))?;
-    Ok(SharedConnection {
-        sender,
-        connection: asked,
-        streams: Cell::new(0),
+    Ok(Rc::new(SharedConnection {
+        sender: RefCell::new(sender),
+        state,
+        may_grow,
         idle: Cell::new(0),
         retired: Cell::new(false),
+        uploads: ConnectionUploads::default(),
         _driver: driver,
-        running,
-    })
+    }))
 }
 
-fn builder(running: &Rc<ConnectionTasks>) -> Builder<ConnectionExecutor> {
-    let mut builder = Builder::new(running.executor());
+fn builder() -> Builder {
+    let mut builder = Builder::new();
     builder
-        .timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(STREAM_WINDOW_BYTES * STREAMS_MAX)
+        .enable_push(false)
+        .initial_max_send_streams(STREAMS_MAX as usize)
+        .initial_window_size(INITIAL_WINDOWS.stream_bytes)
+        .initial_connection_window_size(INITIAL_WINDOWS.connection_bytes)
+        .max_send_buffer_size(SEND_BUFFER_BYTES_MAX)
         .max_header_list_size(RESPONSE_HEAD_BYTES_MAX)
-        .max_concurrent_reset_streams(RESET_STREAMS_MAX);
+        .max_concurrent_reset_streams(RESET_STREAMS_MAX)
+        .max_local_error_reset_streams(Some(ERROR_RESETS_MAX));
     builder
 }
 
 impl StreamPermit {
-    fn on(of: Rc<SharedConnection>) -> Self {
-        of.streams.set(of.streams.get() + 1);
-        Self { of }
+    /// Reserves a stream, unless the connection's windows have no room for it.
+    fn on(shared: &Rc<SharedConnection>) -> Option<Self> {
+        let state = &shared.state;
+        state.windows.try_open_stream().then(|| {
+            state.streams.set(state.streams.get() + 1);
+            Self { sending: None, of: Rc::clone(shared) }
+        })
     }
 
-    /// Sends a request. The error contains the request if no byte of it was written.
-    pub(super) fn send(
-        &mut self,
-        request: Request<Upload>,
-    ) -> impl Future<Output = Result<Response<Incoming>, Error>> + use<> {
-        if let Some(progress) = request.body().progress() {
-            progress.set_connection(&self.of.running);
+    /// Sends the head of a request. `end_of_stream` means that no data follows.
+    pub(super) fn send_head(
+        &self,
+        request: Request<()>,
+        end_of_stream: bool,
+    ) -> Result<(ResponseFuture, SendStream<Bytes>), Error> {
+        // A sender whose stream has to wait for the backend's limit refuses further requests.
+        let mut sender = self.of.sender.borrow().clone();
+        let sent = sender.send_request(request, end_of_stream);
+        sent.map_err(|error| if self.of.is_closed() { Error::Closed } else { Error::Stream(error) })
+    }
+
+    /// Sends a request's body, or the data of an upgraded stream, until this is dropped.
+    pub(super) fn send_body(&mut self, stream: SendStream<Bytes>, upload: Upload, is_upgraded: bool) {
+        let progress = upload.progress();
+        let mut sending = SendBody::new(stream, upload, is_upgraded);
+        // Most bodies are sent at once, and need no task.
+        if Pin::new(&mut sending).poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            self.sending = Some(task::spawn("backend stream", sending));
+            if let Some(progress) = progress {
+                self.of.uploads.track(progress);
+            }
         }
-        self.of.sender.clone().try_send_request(request)
     }
 
-    /// Tracks the data of an upgraded stream like a body.
-    pub(super) fn track_body(&self, upgraded: &Rc<UploadProgress>) {
-        self.of.running.track_body(Rc::clone(upgraded));
+    /// Returns the body of the response on this stream.
+    pub(super) fn receive_body(&self, response: Response<RecvStream>) -> ReceiveBody {
+        let length = response.headers().get(header::CONTENT_LENGTH);
+        let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        ReceiveBody::new(MeteredStream::new(response.into_body(), &self.of.state.windows), length)
     }
 
-    /// Prevents new streams on the connection, which closes with its last one: the only way to abandon a
-    /// blocked one.
+    /// Prevents new streams on the connection, which closes with its last one.
     pub(super) fn retire(&self) {
         self.of.retired.set(true);
     }
 
     /// Returns whether the backend has announced that it supports upgrades.
     pub(super) fn supports_upgrades(&self) -> bool {
-        let connection = self.of.connection.upgrade();
-        connection.is_some_and(|connection| connection.borrow().is_extended_connect_protocol_enabled())
+        self.of.sender.borrow().is_extended_connect_protocol_enabled()
     }
 }
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
-        self.of.streams.set(self.of.streams.get() - 1);
+        let state = &self.of.state;
+        state.streams.set(state.streams.get() - 1);
+        state.windows.close_stream();
     }
 }
 
-/// Why a request got no response.
-pub(super) type Error = TrySendError<Request<Upload>>;
-
-/// Returns whether the backend has not processed a request, so that any request may be sent again: no
-/// byte of it was written, or the backend has reported it (RFC 9113, section 8.7).
-pub(super) fn is_unprocessed(error: &Error) -> bool {
-    let cause = error.error().source().and_then(|cause| cause.downcast_ref::<h2::Error>());
-    // A GOAWAY fails only the streams after its last stream ID, which the backend has not processed.
-    let is_reported = cause.is_some_and(|error| {
-        error.is_remote() && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
-    });
-    is_reported || error.message().is_some()
+impl Error {
+    /// Returns whether the backend has not processed the request, so that any request may be sent again:
+    /// no byte of it was written, or the backend has reported it (RFC 9113, section 8.7).
+    pub(super) fn is_unprocessed(&self) -> bool {
+        match self {
+            Self::Closed => true,
+            // A GOAWAY fails only the streams after its last stream ID, which the backend has not processed.
+            Self::Stream(error) => {
+                error.is_remote()
+                    && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
+            }
+        }
+    }
 }
 
 /// Determines how to request an upgrade (RFC 8441); `None` if the request asks for none.
@@ -275,15 +320,18 @@ pub(super) fn upgrade(
 
 /// The maximum number of streams on one connection. Servers allow 100 unless they declare another limit.
 const STREAMS_MAX: u32 = 100;
-/// The number of bytes that a backend may send of a response while the client does not read. The
-/// connection window has room for all streams, so that slow clients do not block others; an adaptive
-/// window does not.
-const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+/// The number of bytes that a backend may send while clients do not read. The connection's window has room
+/// for all streams, so that slow clients do not block others.
+const INITIAL_WINDOWS: WindowSizes =
+    WindowSizes { stream_bytes: 256 << 10, connection_bytes: (256 << 10) * STREAMS_MAX };
 /// The maximum number of connections of one worker to one backend.
 const CONNECTIONS_MAX: usize = 32;
-/// The interval of keep-alive pings on a connection with requests, and the timeout of their responses.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many of them may grow their windows. The others accept new streams even if the budget is used up.
+const GROWING_CONNECTIONS_MAX: usize = 16;
+/// The maximum number of bytes of a request's body that wait to be written.
+const SEND_BUFFER_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of streams that are reset because of the backend's errors, while a connection exists.
+const ERROR_RESETS_MAX: usize = 1_024;
 /// The maximum size of a response's head, and of its trailers.
 const RESPONSE_HEAD_BYTES_MAX: u32 = 64 * 1024;
 /// The maximum number of reset streams whose last frames may still arrive.

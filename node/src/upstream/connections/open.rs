@@ -35,7 +35,8 @@ impl Connections {
             Protocol::Http1 => open_http1(connect).await.map_err(Some),
             Protocol::Http2 => {
                 // The timeout includes the wait for another request that is opening a connection.
-                let opened = tokio::time::timeout(limit, backend.multiplexed.open(load, connect)).await;
+                let opening = backend.multiplexed.open(load, &self.window_budget, connect);
+                let opened = tokio::time::timeout(limit, opening).await;
                 opened.unwrap_or(Err(Some(ConnectError::TimedOut))).map(Connection::Http2)
             }
         };

@@ -1,16 +1,15 @@
 //! The body of a backend's response, with the connection that it is read from.
 
-use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use hyper::body::Incoming;
 
 use super::connection::Connection;
 use super::exchange::Exchange;
 use super::http1::Http1;
+use super::http2::ReceiveBody;
 use super::upgraded::Upgraded;
 use crate::message::BodyError;
 
@@ -28,8 +27,10 @@ enum Source {
     /// The connection of the exchange, until the body has ended.
     Http1,
     /// A stream of a shared connection.
-    Http2(Box<Incoming>),
-    /// A connection or stream that has switched protocols.
+    Http2(Box<ReceiveBody>),
+    /// A stream of a shared connection that has switched protocols.
+    UpgradedHttp2(Box<ReceiveBody>),
+    /// An HTTP/1.1 connection that has switched protocols.
     Upgraded(Box<Upgraded>),
 }
 
@@ -40,7 +41,7 @@ impl PooledBody {
     }
 
     /// Creates the body of a response over HTTP/2.
-    pub(super) fn http2(incoming: Incoming, exchange: Exchange) -> Self {
+    pub(super) fn http2(incoming: ReceiveBody, exchange: Exchange) -> Self {
         Self::new(Source::Http2(Box::new(incoming)), exchange)
     }
 
@@ -64,15 +65,10 @@ impl PooledBody {
     pub(super) fn upgraded(upgraded: Upgraded, exchange: Exchange) -> Self {
         Self { source: Source::Upgraded(Box::new(upgraded)), exchange: Some(Box::new(exchange)) }
     }
-}
 
-impl Drop for PooledBody {
-    fn drop(&mut self) {
-        if let (Source::Upgraded(upgraded), Some(exchange)) = (&self.source, &self.exchange)
-            && upgraded.is_blocked()
-        {
-            exchange.abandon_blocked_stream();
-        }
+    /// Creates the body of an upgraded HTTP/2 stream.
+    pub(super) fn upgraded_http2(incoming: ReceiveBody, exchange: Exchange) -> Self {
+        Self::new(Source::UpgradedHttp2(Box::new(incoming)), exchange)
     }
 }
 
@@ -88,17 +84,8 @@ impl Body for PooledBody {
         let frame = match (&mut body.source, body.exchange.as_deref_mut().map(Exchange::connection_mut)) {
             (Source::Http1, Some(Connection::Http1(connection))) => ready!(connection.poll_frame(cx)),
             (Source::Http1, _) => return Poll::Ready(None),
-            (Source::Http2(incoming), connection) => {
-                let frame =
-                    ready!(Pin::new(&mut **incoming).poll_frame(cx)).map(|frame| frame.map_err(Into::into));
-                // The HTTP library treats a stream that was reset with NO_ERROR as one that has ended.
-                let is_truncated = frame.is_none() && connection.is_some() && !incoming.is_end_stream();
-                if is_truncated {
-                    Some(Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()))
-                } else {
-                    frame
-                }
-            }
+            (Source::Http2(incoming), _) => ready!(incoming.poll_frame(cx)),
+            (Source::UpgradedHttp2(incoming), _) => return incoming.poll_upgraded(cx),
             (Source::Upgraded(upgraded), _) => {
                 let piece = ready!(upgraded.poll_piece(cx))?;
                 return Poll::Ready((!piece.is_empty()).then(|| Ok(Frame::data(piece))));
@@ -121,7 +108,7 @@ impl Body for PooledBody {
         match &self.source {
             Source::Http1 => self.connection().is_none_or(Http1::is_end_stream),
             Source::Http2(incoming) => incoming.is_end_stream(),
-            Source::Upgraded(_) => false,
+            Source::Upgraded(_) | Source::UpgradedHttp2(_) => false,
         }
     }
 
@@ -129,7 +116,7 @@ impl Body for PooledBody {
         match &self.source {
             Source::Http1 => self.connection().map_or_else(|| SizeHint::with_exact(0), Http1::size_hint),
             Source::Http2(incoming) => incoming.size_hint(),
-            Source::Upgraded(_) => SizeHint::new(),
+            Source::Upgraded(_) | Source::UpgradedHttp2(_) => SizeHint::new(),
         }
     }
 }

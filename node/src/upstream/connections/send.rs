@@ -1,7 +1,7 @@
 //! Sends one request on one connection, and waits for the head of its response.
 
 use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use graticule_node_core::Reason;
 use graticule_node_core::headers;
 use graticule_node_core::retry::Failure;
 use http::StatusCode;
-use hyper::body::Incoming;
+use http_body::Body;
 
 use super::connection::Connection;
 use super::exchange::Exchange;
@@ -18,7 +18,6 @@ use super::response_body::PooledBody;
 use super::response_timeout::ResponseTimeout;
 use super::upgraded::Upgraded;
 use super::upload::Upload;
-use super::uploads::UploadGuard;
 use super::{OutgoingRequest, Sent, http2};
 use crate::body::{self, ReplayRetention};
 use crate::message::Response;
@@ -32,7 +31,6 @@ impl Exchange {
             return Box::pin(self.run_http2(outgoing, limit)).await;
         };
         let upload = Upload::begin(outgoing, ReplayRetention::Repeatable);
-        self.wanted = UploadGuard::new(upload.progress());
         let head = match connection.send(outgoing, upload, is_last, limit).await {
             Ok(head) => head,
             Err(error) => return Err(self.failed_http1(&error)),
@@ -62,52 +60,48 @@ impl Exchange {
         let Connection::Http2(permit) = &mut self.connection else { return Err(BROKEN) };
         let asked = http2::upgrade(outgoing.request, permit).transpose().map_err(Failure::sent)?;
         let upload = Upload::begin(outgoing, ReplayRetention::UntilProcessed);
-        let progress = upload.progress();
-        self.wanted = UploadGuard::new(progress.clone());
-        let mut sending = pin!(permit.send(http2::request(outgoing, asked.as_ref(), upload, tls)));
-        let mut timeout = ResponseTimeout::new(limit, progress, None);
-        let sent = poll_fn(|cx| match sending.as_mut().poll(cx) {
+        let mut timeout = ResponseTimeout::new(limit, upload.progress(), None);
+        let request = http2::request(outgoing, asked.as_ref(), &upload, tls);
+        let end_of_stream = asked.is_none() && upload.is_end_stream();
+        let (mut response, stream) = match permit.send_head(request, end_of_stream) {
+            Ok(sent) => sent,
+            Err(error) => return Err(self.failed_http2(&error, outgoing)),
+        };
+        let mut upgrade = None;
+        match asked {
+            Some(conversion) => upgrade = Some((conversion, stream)),
+            None if end_of_stream => drop((stream, upload)),
+            None => permit.send_body(stream, upload, false),
+        }
+        let sent = poll_fn(|cx| match Pin::new(&mut response).poll(cx) {
             Poll::Pending => timeout.poll(cx).map(|()| None),
             Poll::Ready(sent) => Poll::Ready(Some(sent)),
         });
         let response = match sent.await.ok_or(LATE)? {
             Ok(response) => response,
-            Err(error) => return Err(self.failed_http2(&error, outgoing)),
+            Err(error) => return Err(self.failed_http2(&error.into(), outgoing)),
         };
-        let Some((status, headers)) = http2::head(&response) else {
+        let Some((mut status, mut headers)) = http2::head(&response) else {
             self.warn_of_ambiguous_response();
             return Err(BROKEN);
         };
         if headers::is_connection_authenticated(&headers) {
-            self.retire_shared();
+            permit.retire();
         }
-        // The HTTP library accepts only 200 as agreement to an upgrade. Passing on another success would
-        // deny that there is one.
-        match asked {
+        let body = permit.receive_body(response);
+        // Only 200 without content is agreement to an upgrade. Passing on another success would deny that
+        // there is one.
+        match upgrade {
             None if status == StatusCode::SWITCHING_PROTOCOLS => Err(BROKEN),
-            Some(asked) if status == StatusCode::OK => {
-                let (mut status, mut headers) = (status, headers);
-                asked.answer(&mut status, &mut headers);
-                Ok(Response::from_parts(status, headers, self.upgrade_http2(response, outgoing).await?))
+            Some((conversion, stream)) if status == StatusCode::OK && body.size_hint().lower() == 0 => {
+                let input = outgoing.body.reader(ReplayRetention::Nothing).ok_or(BROKEN)?;
+                permit.send_body(stream, Upload::streaming(input), true);
+                conversion.answer(&mut status, &mut headers);
+                Ok(Response::from_parts(status, headers, PooledBody::upgraded_http2(body, self)))
             }
             Some(_) if status.is_success() => Err(BROKEN),
-            _ => Ok(Response::from_parts(status, headers, PooledBody::http2(response.into_body(), self))),
+            _ => Ok(Response::from_parts(status, headers, PooledBody::http2(body, self))),
         }
-    }
-
-    /// Takes the stream over after the backend has agreed to an upgrade.
-    async fn upgrade_http2(
-        self,
-        mut response: http::Response<Incoming>,
-        outgoing: &OutgoingRequest<'_>,
-    ) -> Result<PooledBody, Failure> {
-        let stream = hyper::upgrade::on(&mut response).await.map_err(|_| BROKEN)?;
-        let input = outgoing.body.reader(ReplayRetention::Nothing).ok_or(BROKEN)?;
-        let upgraded = Upgraded::http2(stream, input);
-        if let Connection::Http2(permit) = &self.connection {
-            permit.track_body(upgraded.progress());
-        }
-        Ok(PooledBody::upgraded(upgraded, self))
     }
 
     fn warn_of_ambiguous_response(&self) {
@@ -133,15 +127,13 @@ impl Exchange {
 
     /// Returns why there is no response over HTTP/2.
     fn failed_http2(&self, error: &http2::Error, outgoing: &OutgoingRequest<'_>) -> Failure {
-        tracing::debug!(error = %error.error(), "no response from backend");
-        let is_unprocessed = http2::is_unprocessed(error);
+        tracing::debug!(%error, "no response from backend");
+        let is_unprocessed = error.is_unprocessed();
         if is_unprocessed {
             self.retire_shared();
         }
         if is_unprocessed && outgoing.body.is_whole() {
             Failure::unprocessed(Reason::BackendFailed)
-        } else if error.error().is_user() {
-            Failure::sent(body::fault(error.error()))
         } else {
             BROKEN
         }

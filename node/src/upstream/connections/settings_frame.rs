@@ -1,27 +1,33 @@
-//! Detects when the server's SETTINGS frame has arrived on an HTTP/2 connection.
+//! Detects what the HTTP library does not report: when a backend's SETTINGS frames arrive, and when it last
+//! sent anything.
 
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
+use super::http2::ConnectionState;
 use crate::world::Stream;
 
 /// A connection that signals when its first frame has been read: the server's SETTINGS (RFC 9113,
-/// section 3.4), whose arrival the HTTP library does not report.
+/// section 3.4). It reports reads, and the acknowledgement of this node's settings, to `state`.
 pub(super) struct SettingsDetector {
     stream: Stream,
-    greeting: Option<FirstFrame>,
+    state: Rc<ConnectionState>,
+    greeting: Option<oneshot::Sender<()>>,
+    /// The frame that is being read; `None` after the acknowledgement.
+    frame: Option<PartialFrame>,
 }
 
-/// The first frame while it is incomplete.
-struct FirstFrame {
+#[derive(Default)]
+struct PartialFrame {
     head: [u8; HEAD_BYTES],
     seen: usize,
-    tell: oneshot::Sender<()>,
 }
 
 impl fmt::Debug for SettingsDetector {
@@ -33,28 +39,39 @@ impl fmt::Debug for SettingsDetector {
 impl SettingsDetector {
     /// Wraps `stream`. The receiver completes when the settings have arrived; it fails if the connection
     /// ends before.
-    pub(super) fn listen(stream: Stream) -> (Self, oneshot::Receiver<()>) {
-        let (tell, told) = oneshot::channel();
-        let greeting = FirstFrame { head: [0; HEAD_BYTES], seen: 0, tell };
-        (Self { stream, greeting: Some(greeting) }, told)
+    pub(super) fn listen(stream: Stream, state: Rc<ConnectionState>) -> (Self, oneshot::Receiver<()>) {
+        let (sender, receiver) = oneshot::channel();
+        (Self { stream, state, greeting: Some(sender), frame: Some(PartialFrame::default()) }, receiver)
     }
 
-    fn hear(&mut self, bytes: &[u8]) {
-        if let Some(greeting) = self.greeting.take_if(|greeting| greeting.is_complete_with(bytes)) {
-            // The receiver may have been dropped.
-            let _ = greeting.tell.send(());
+    fn scan(&mut self, mut bytes: &[u8]) {
+        while let Some(head) = self.frame.as_mut().and_then(|frame| frame.complete(&mut bytes)) {
+            if let Some(greeting) = self.greeting.take() {
+                // The receiver may have been dropped.
+                let _ = greeting.send(());
+            }
+            let [_, _, _, kind, flags, ..] = head;
+            if kind == SETTINGS && flags & ACK != 0 {
+                self.state.windows.record_acknowledgement();
+                self.frame = None;
+            }
         }
     }
 }
 
-impl FirstFrame {
-    fn is_complete_with(&mut self, bytes: &[u8]) -> bool {
-        let missing = self.head.iter_mut().skip(self.seen);
-        missing.zip(bytes).for_each(|(head, byte)| *head = *byte);
-        self.seen = self.seen.saturating_add(bytes.len());
+impl PartialFrame {
+    /// Consumes `bytes` up to the end of the frame. If that is reached, returns the frame's header and
+    /// begins the next frame.
+    fn complete(&mut self, bytes: &mut &[u8]) -> Option<[u8; HEAD_BYTES]> {
+        for (head, byte) in self.head.iter_mut().skip(self.seen).zip(*bytes) {
+            *head = *byte;
+        }
         let [high, middle, low, ..] = self.head;
-        let payload = u32::from_be_bytes([0, high, middle, low]) as usize;
-        self.seen >= HEAD_BYTES + payload
+        let length = HEAD_BYTES + u32::from_be_bytes([0, high, middle, low]) as usize;
+        let taken = bytes.len().min(length - self.seen);
+        *bytes = &bytes[taken..];
+        self.seen += taken;
+        (self.seen == length).then(|| std::mem::take(self).head)
     }
 }
 
@@ -66,8 +83,9 @@ impl AsyncRead for SettingsDetector {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        if self.greeting.is_some() {
-            self.hear(&buffer.filled()[before..]);
+        if buffer.filled().len() > before {
+            self.state.last_read.set(Instant::now());
+            self.scan(&buffer.filled()[before..]);
         }
         read
     }
@@ -101,25 +119,35 @@ impl AsyncWrite for SettingsDetector {
 
 /// The length of a frame header, which begins with the length of the payload.
 const HEAD_BYTES: usize = 9;
+const SETTINGS: u8 = 4;
+const ACK: u8 = 1;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_core::http2_windows::{ConnectionWindows, WindowSizes};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
+    use crate::http2::{ReceiveWindows, SharedBudget};
     use crate::testing::run;
 
     /// A SETTINGS frame with one value, and the header of the next frame.
     const FRAMES: &[u8] = b"\0\0\x06\x04\0\0\0\0\0\0\x08\0\0\0\x01\0\0\0\x04\x01\0\0\0\0";
     const SETTINGS_BYTES: usize = HEAD_BYTES + 6;
 
+    fn state() -> Rc<ConnectionState> {
+        let sizes = WindowSizes { stream_bytes: 65_535, connection_bytes: 65_535 };
+        let windows = ConnectionWindows::of_backend(sizes, true);
+        ConnectionState::new(ReceiveWindows::new(windows, &SharedBudget::default()))
+    }
+
     #[test]
     fn settings_are_reported_with_their_last_byte() {
         run(async {
             for piece in [1, 4, HEAD_BYTES, SETTINGS_BYTES - 1, SETTINGS_BYTES, FRAMES.len()] {
                 let (here, mut there) = tokio::io::duplex(64);
-                let (mut greeted, mut told) = SettingsDetector::listen(Box::new(here));
+                let (mut greeted, mut told) = SettingsDetector::listen(Box::new(here), state());
                 let mut read = 0;
                 for bytes in FRAMES.chunks(piece) {
                     if read < SETTINGS_BYTES {
@@ -140,7 +168,7 @@ mod tests {
     fn connection_that_ends_early_reports_no_settings() {
         run(async {
             let (here, mut there) = tokio::io::duplex(64);
-            let (mut greeted, told) = SettingsDetector::listen(Box::new(here));
+            let (mut greeted, told) = SettingsDetector::listen(Box::new(here), state());
             there.write_all(&FRAMES[..HEAD_BYTES]).await.unwrap();
             drop(there);
             greeted.read_to_end(&mut Vec::new()).await.unwrap();

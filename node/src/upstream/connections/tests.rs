@@ -125,6 +125,7 @@ mod streams;
 mod unprocessed;
 mod upgrades;
 mod uploads;
+mod windows;
 
 mod choice {
     use super::*;

@@ -1,19 +1,16 @@
-//! A connection or stream to a backend that has switched protocols, and carries bytes in both
+//! An HTTP/1.1 connection to a backend that has switched protocols, and carries bytes in both
 //! directions.
 
 use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::pin;
-use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
-use super::uploads::{UploadHandle, UploadProgress};
 use crate::body::{AdaptiveBuffer, Reader};
 use crate::message::BodyError;
 use crate::task::{self, Task};
@@ -25,8 +22,6 @@ pub(super) struct Upgraded {
     /// Data that arrived together with the head of the response.
     opening: Bytes,
     pieces: AdaptiveBuffer,
-    /// The progress of the client's data.
-    progress: Rc<UploadProgress>,
     _sending: Task,
 }
 
@@ -40,35 +35,13 @@ impl Upgraded {
     /// Sends `input` through the stream of an HTTP/1.1 connection, and reads from it. `opening` was
     /// already received.
     pub(super) fn http1(stream: Stream, opening: Bytes, input: Reader) -> Self {
-        Self::new(stream, opening, input)
-    }
-
-    /// Sends `input` through an HTTP/2 stream, and reads from it.
-    pub(super) fn http2(stream: hyper::upgrade::Upgraded, input: Reader) -> Self {
-        Self::new(Box::new(TokioIo::new(stream)), Bytes::new(), input)
-    }
-
-    fn new(stream: Stream, opening: Bytes, input: Reader) -> Self {
         let (reader, writer) = tokio::io::split(stream);
-        let progress = UploadProgress::new();
-        progress.set_awaiting_client();
-        let on_its_way = UploadHandle(Rc::clone(&progress));
         let sending = task::spawn("upgraded backend connection", async move {
-            if let Err(error) = send(input, writer, &on_its_way.0).await {
+            if let Err(error) = send(input, writer).await {
                 tracing::debug!(%error, "upgraded backend connection ended early");
             }
         });
-        Self { reader, opening, pieces: AdaptiveBuffer::default(), progress, _sending: sending }
-    }
-
-    /// Returns whether data of the client waits for the backend to read it.
-    pub(super) fn is_blocked(&self) -> bool {
-        self.progress.waits_for_backend()
-    }
-
-    /// Returns the progress of the client's data.
-    pub(super) fn progress(&self) -> &Rc<UploadProgress> {
-        &self.progress
+        Self { reader, opening, pieces: AdaptiveBuffer::default(), _sending: sending }
     }
 
     /// Returns the next bytes, which are empty at the end of the stream.
@@ -83,17 +56,11 @@ impl Upgraded {
 
 /// Sends all of `input`, and then shuts down this direction. If `input` fails, the other half closes the
 /// stream.
-async fn send(
-    mut input: Reader,
-    mut writer: WriteHalf<Stream>,
-    progress: &UploadProgress,
-) -> Result<(), BodyError> {
+async fn send(mut input: Reader, mut writer: WriteHalf<Stream>) -> Result<(), BodyError> {
     while let Some(frame) = input.frame().await {
         let Ok(piece) = frame?.into_data() else { continue };
-        progress.set_awaiting_backend();
         writer.write_all(&piece).await?;
         writer.flush().await?;
-        progress.set_awaiting_client();
     }
     Ok(writer.shutdown().await?)
 }

@@ -26,7 +26,12 @@ impl Upload {
     /// nothing is sent until the backend has switched protocols.
     pub(super) fn begin(outgoing: &OutgoingRequest<'_>, keep: ReplayRetention) -> Self {
         let reader = if outgoing.request.is_upgrade { None } else { outgoing.body.reader(keep) };
-        reader.map_or(Self::Empty, |reader| Self::Streaming(reader, UploadHandle(UploadProgress::new())))
+        reader.map_or(Self::Empty, Self::streaming)
+    }
+
+    /// Returns a body that sends what `reader` yields.
+    pub(super) fn streaming(reader: Reader) -> Self {
+        Self::Streaming(reader, UploadHandle(UploadProgress::new()))
     }
 
     /// Returns the progress of the body; `None` if there is nothing to send.
@@ -47,7 +52,7 @@ impl Body for Upload {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let Self::Streaming(reader, sending) = self.get_mut() else { return Poll::Ready(None) };
-        sending.ask();
+        sending.0.set_awaiting_client();
         let frame = ready!(Pin::new(reader).poll_frame(cx));
         sending.0.set_awaiting_backend();
         Poll::Ready(frame)

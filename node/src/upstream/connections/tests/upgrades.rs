@@ -348,10 +348,10 @@ async fn client_disconnect_ends_a_stream_blocked_by_the_backend() {
     assert_eq!(ended.get(), 0, "it waits");
     drop((input, response));
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!((ended.get(), backend.seen.open.get()), (1, 0));
+    assert_eq!((ended.get(), backend.seen.open.get()), (1, 1));
     let (_input, request) = ask_for("echo");
     let response = send(&connections, &[backend.address], &pool_of_http2(), 0, request).await.unwrap();
-    assert_eq!((response.status(), backend.seen.connections.get()), (StatusCode::SWITCHING_PROTOCOLS, 2));
+    assert_eq!((response.status(), backend.seen.connections.get()), (StatusCode::SWITCHING_PROTOCOLS, 1));
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
