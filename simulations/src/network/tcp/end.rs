@@ -133,10 +133,13 @@ impl End {
             register(&mut self.writer, cx);
             return Poll::Pending;
         }
-        let bytes = slices.iter().flat_map(|slice| slice.iter().copied());
-        let bytes: Bytes = bytes.take(self.window_bytes).collect();
-        self.window_bytes -= bytes.len();
-        Poll::Ready(Ok(bytes))
+        let mut bytes = Vec::new();
+        for slice in slices {
+            let taken = slice.len().min(self.window_bytes);
+            bytes.extend_from_slice(&slice[..taken]);
+            self.window_bytes -= taken;
+        }
+        Poll::Ready(Ok(bytes.into()))
     }
 
     /// Closes the sending direction. Returns whether it was open.
