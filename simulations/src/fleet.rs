@@ -171,6 +171,11 @@ impl Fleet {
         self.journal.receipts_from(position)
     }
 
+    /// Returns the bytes of request bodies that all backends have received, by the name of their load.
+    pub(crate) fn uploaded_bytes(&self) -> BTreeMap<String, u64> {
+        self.journal.uploaded_bytes()
+    }
+
     /// Returns all requests that backends have received, in order.
     pub fn received(&self) -> Vec<ReceivedRequest> {
         self.journal.receipts()

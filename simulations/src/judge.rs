@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::outcome::{Answer, Bucket, Latency, Misses, ObjectiveResult};
-use crate::scenario::{Objective, Scenario};
+use crate::scenario::{Load, Objective, Scenario};
 
 mod measure;
 mod misses;
+mod traffic;
 mod words;
 
 use measure::{Measured, measure};
+pub use traffic::Traffic;
 
 /// A request as observed by its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,10 +59,10 @@ pub enum Fate {
 impl Sample {
     /// Returns whether an objective selects this request.
     fn is_subject_to(&self, objective: &Objective, scenario: &Scenario) -> bool {
-        let load = &scenario.loads[self.load];
-        objective.tenant.as_ref().is_none_or(|tenant| *tenant == load.tenant)
-            && objective.load.as_ref().is_none_or(|name| *name == load.name)
-            && objective.from <= self.sent
+        // A request contributes to the traffic for as long as it is in flight.
+        let last = if objective.demand.is_about_traffic() { self.sent + self.took } else { self.sent };
+        objective.selects(&scenario.loads[self.load])
+            && objective.from <= last
             // Because of timer resolution, the last request can be sent exactly at the end.
             && (self.sent < objective.until || objective.until == scenario.duration)
     }
@@ -116,15 +118,34 @@ impl Fate {
     }
 }
 
-/// Evaluates every objective of the scenario.
-pub fn verdicts(scenario: &Scenario, samples: &[Sample]) -> Vec<ObjectiveResult> {
-    scenario.objectives.iter().map(|objective| verdict(scenario, objective, samples)).collect()
+/// Evaluates every objective of the scenario. `traffic` has the traffic in the periods of those objectives
+/// that are about it, by their positions.
+pub fn verdicts(
+    scenario: &Scenario,
+    samples: &[Sample],
+    traffic: &BTreeMap<usize, Traffic>,
+) -> Vec<ObjectiveResult> {
+    let none = Traffic::default();
+    let objectives = scenario.objectives.iter().enumerate();
+    objectives
+        .map(|(position, objective)| {
+            verdict(scenario, objective, samples, traffic.get(&position).unwrap_or(&none))
+        })
+        .collect()
 }
 
-fn verdict(scenario: &Scenario, objective: &Objective, samples: &[Sample]) -> ObjectiveResult {
+fn verdict(
+    scenario: &Scenario,
+    objective: &Objective,
+    samples: &[Sample],
+    traffic: &Traffic,
+) -> ObjectiveResult {
     let samples: Vec<_> = samples.iter().filter(|sample| sample.is_subject_to(objective, scenario)).collect();
-    let measured =
-        if samples.is_empty() { Measured::nothing("no requests") } else { measure(objective, &samples) };
+    let measured = if samples.is_empty() {
+        Measured::nothing("no requests")
+    } else {
+        measure(scenario, objective, &samples, traffic)
+    };
     let misses = if measured.met { Misses::default() } else { misses::misses(scenario, objective, &samples) };
     ObjectiveResult {
         objective: words::words(objective, scenario.duration),
@@ -151,7 +172,7 @@ pub fn buckets(scenario: &Scenario, samples: &[Sample], bucket: Duration) -> Vec
 
 /// Returns the latency of the answered requests of every load, in total and per interval.
 pub fn latencies(scenario: &Scenario, samples: &[Sample], bucket: Duration) -> Vec<Latency> {
-    let of_load = |(position, load): (usize, &crate::scenario::Load)| {
+    let of_load = |(position, load): (usize, &Load)| {
         let samples: Vec<_> = samples.iter().filter(|sample| sample.load == position).collect();
         let served = samples.iter().filter(|sample| sample.fate.is_served());
         let answers: Vec<_> = served.map(|sample| Answer { sent: sample.sent, took: sample.took }).collect();

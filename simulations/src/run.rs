@@ -2,6 +2,7 @@
 //! result.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Once;
@@ -13,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Simulation;
 use crate::fleet::Fleet;
-use crate::judge::Sample;
+use crate::judge::{Sample, Traffic};
 use crate::outcome::{Outcome, StartFacts};
 use crate::scenario::Scenario;
 
@@ -32,6 +33,7 @@ mod records;
 mod summary;
 #[cfg(test)]
 mod testing;
+mod traffic;
 mod truth;
 mod wallet;
 mod watch;
@@ -56,6 +58,10 @@ struct RunContext {
     samples: RefCell<Vec<Sample>>,
     /// When each load's requests were sent, by request number.
     sent: RefCell<Vec<Vec<Duration>>>,
+    /// The bytes of successful responses that each load's clients have received.
+    downloaded_bytes: RefCell<Vec<u64>>,
+    /// The traffic in the periods of objectives, by their positions.
+    traffic: RefCell<BTreeMap<usize, Traffic>>,
     /// The credentials of each load's requests.
     wallets: RefCell<Vec<Wallet>>,
     /// The number of requests whose clients are still waiting.
@@ -152,6 +158,11 @@ pub(crate) async fn perform(
     for load in 0..stage.scenario.loads.len() {
         task::spawn_detached("load", clients::play(Rc::clone(&stage), load));
     }
+    for (position, objective) in stage.scenario.objectives.iter().enumerate() {
+        if objective.demand.is_about_traffic() {
+            task::spawn_detached("traffic", traffic::measure(Rc::clone(&stage), position));
+        }
+    }
     sleep_until(stage.zero + stage.scenario.duration).await;
     stage.until_answered().await;
     growth::check(&stage);
@@ -170,6 +181,8 @@ impl RunContext {
             zero: Instant::now(),
             samples: RefCell::default(),
             sent: RefCell::new(vec![Vec::new(); scenario.loads.len()]),
+            downloaded_bytes: RefCell::new(vec![0; scenario.loads.len()]),
+            traffic: RefCell::default(),
             wallets: RefCell::new(scenario.loads.iter().map(|load| Wallet::new(&scenario, load)).collect()),
             waiting: Cell::default(),
             invariant_checks: Cell::default(),

@@ -40,7 +40,7 @@ pub use gate::{Access, Consumer, Gate, Networks, Requirement, Route};
 pub use impairment::{BackendFault, Checks, LinkImpairment};
 pub use issuer::IssuerFault;
 pub use load::Load;
-pub(crate) use load::{MARK, marked};
+pub(crate) use load::{BODY_BYTES_MAX, MARK, marked};
 pub use objective::{Demand, Objective};
 pub use read::schema;
 pub use rules::{Permission, PlaceSet, Receive, Rules, Unknown};

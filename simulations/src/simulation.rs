@@ -1,5 +1,6 @@
 //! A simulation: a runtime with paused time, and a network of hosts.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
@@ -17,7 +18,7 @@ use tokio::time::timeout;
 use crate::entropy;
 use crate::host::Host;
 use crate::names::NameTable;
-use crate::network::link::Link;
+use crate::network::link::{Link, QueueCounts};
 use crate::network::{Network, Recording, SentTraffic};
 
 /// A handle to a running simulation. Clones refer to the same simulation.
@@ -94,6 +95,11 @@ impl Simulation {
     /// Sets the addresses of a DNS name for all hosts. Without addresses, the name does not exist.
     pub fn name(&self, name: &str, addresses: &[IpAddr]) {
         self.names.set(name, addresses.to_vec());
+    }
+
+    /// Returns the counts of the queues of all links so far, by the numbers of their hosts.
+    pub(crate) fn queue_counts(&self) -> BTreeMap<[u64; 2], QueueCounts> {
+        self.network.enter(|state| state.wire.links.queue_counts())
     }
 
     /// Returns the number of TCP connections.

@@ -1,5 +1,5 @@
 //! Simulated backends: they record the requests that they receive, and respond with the name of their
-//! region.
+//! region, or with as many bytes as a request asks for.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +27,7 @@ use tokio::time::Instant;
 
 use crate::Process;
 use crate::plan::{CHECK_PATH, RegionPlan};
-use crate::scenario::{BackendFault, Checks};
+use crate::scenario::{BODY_BYTES_MAX, BackendFault, Checks, marked};
 
 /// A request as received by a backend. Health checks are not recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +59,8 @@ pub(crate) struct Journal(Rc<BackendState>);
 #[derive(Debug, Default)]
 struct BackendState {
     receipts: RefCell<Vec<ReceivedRequest>>,
+    /// The bytes of request bodies that have arrived, by the name of their load.
+    uploaded_bytes: RefCell<BTreeMap<String, u64>>,
     faults: RefCell<BTreeMap<u64, ActiveBackendFault>>,
     changed: Notify,
 }
@@ -78,6 +81,11 @@ impl Journal {
     /// Returns the requests from `position` on.
     pub(crate) fn receipts_from(&self, position: usize) -> Vec<ReceivedRequest> {
         self.0.receipts.borrow().get(position..).unwrap_or_default().to_vec()
+    }
+
+    /// Returns the bytes of request bodies that have arrived so far, by the name of their load.
+    pub(crate) fn uploaded_bytes(&self) -> BTreeMap<String, u64> {
+        self.0.uploaded_bytes.borrow().clone()
     }
 
     /// Starts a fault of the backends in these regions, for requests to `host` or for all requests.
@@ -195,10 +203,12 @@ impl Backend {
 
     async fn answer(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
         let (head, body) = request.into_parts();
+        let response_bytes =
+            head.headers.get(X_RESPONSE_BYTES).and_then(|value| value.to_str().ok()?.parse().ok());
         let receipt = self.receipt(head);
         let is_check = receipt.target == CHECK_PATH;
         let (trouble, errors) = self.journal.trouble(&self.region, &receipt.host, is_check);
-        let body_bytes = body.collect().await?.to_bytes().len();
+        let body_bytes = self.read(body, &receipt.target).await?;
         if !is_check {
             self.journal.0.receipts.borrow_mut().push(ReceivedRequest { body_bytes, ..receipt });
         }
@@ -206,7 +216,21 @@ impl Backend {
         if !latency.is_zero() {
             tokio::time::sleep(latency).await;
         }
-        Ok(self.response(errors))
+        Ok(self.response(response_bytes, errors))
+    }
+
+    /// Reads the body of a request to `target`, and counts it as it arrives. Returns its length.
+    async fn read(&self, mut body: Incoming, target: &str) -> Result<usize, hyper::Error> {
+        let mut length = 0;
+        while let Some(frame) = body.frame().await {
+            let bytes = frame?.data_ref().map_or(0, Bytes::len);
+            length += bytes;
+            if let Some((load, _)) = marked(target) {
+                *self.journal.0.uploaded_bytes.borrow_mut().entry(load.to_owned()).or_default() +=
+                    bytes as u64;
+            }
+        }
+        Ok(length)
     }
 
     /// Returns the record of a request whose head arrives now. Its body is not counted yet.
@@ -229,13 +253,20 @@ impl Backend {
     }
 
     /// Returns a response, which has status 500 with the probability `errors`.
-    fn response(&self, errors: f64) -> Response<Full<Bytes>> {
-        let mut response = Response::new(Full::new(Bytes::from(self.region.clone())));
+    fn response(&self, body_bytes: Option<u32>, errors: f64) -> Response<Full<Bytes>> {
+        let body = body_bytes.map_or_else(|| Bytes::from(self.region.clone()), filler);
+        let mut response = Response::new(Full::new(body));
         if errors > 0.0 && self.chance.borrow_mut().random::<f64>() < errors {
             *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         }
         response
     }
+}
+
+/// Returns a body of this length, up to [`BODY_BYTES_MAX`]. All such bodies share their memory.
+pub(crate) fn filler(bytes: u32) -> Bytes {
+    static ZEROS: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; BODY_BYTES_MAX as usize]);
+    Bytes::from_static(&ZEROS[..bytes.min(BODY_BYTES_MAX) as usize])
 }
 
 fn other_headers(headers: &HeaderMap) -> Vec<(String, String)> {
@@ -245,6 +276,8 @@ fn other_headers(headers: &HeaderMap) -> Vec<(String, String)> {
         .collect()
 }
 
+/// The header with which a request asks for a response body of some length.
+pub(crate) const X_RESPONSE_BYTES: &str = "x-response-bytes";
 /// Headers that every request has. Keeping them would multiply the memory of a long run.
 const USUAL_HEADERS: [&str; 9] = [
     "content-length",

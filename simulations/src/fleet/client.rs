@@ -37,29 +37,32 @@ impl Answer {
 /// Connects, sends a request and reads the complete response. Fails if this is impossible within 30 s.
 pub(super) async fn ask(world: &World, to: SocketAddr, request: Request<Full<Bytes>>) -> io::Result<Answer> {
     let began = Instant::now();
-    let asking = async { exchange(world.net.connect(to).await?, request).await };
-    let (status, headers, body) = timeout(ANSWER_TIME_MAX, asking).await??;
-    Ok(Answer { status, headers, body, took: began.elapsed() })
+    let mut body = Vec::new();
+    let keep = |_, data: &[u8]| body.extend_from_slice(data);
+    let asking = async { ask_over(world.net.connect(to).await?, request, keep).await };
+    let answer = timeout(ANSWER_TIME_MAX, asking).await??;
+    Ok(Answer { body: body.into(), took: began.elapsed(), ..answer })
 }
 
 /// Sends a request over a connection and reads the response, without a time limit. Fails if it is
-/// incomplete.
-pub(crate) async fn ask_over(stream: Stream, request: Request<Full<Bytes>>) -> io::Result<Answer> {
-    let began = Instant::now();
-    let (status, headers, body) = exchange(stream, request).await?;
-    Ok(Answer { status, headers, body, took: began.elapsed() })
-}
-
-async fn exchange(
+/// incomplete. `receive` gets the status and each piece of the body as it arrives; the body of the result
+/// is empty.
+pub(crate) async fn ask_over(
     stream: Stream,
     request: Request<Full<Bytes>>,
-) -> io::Result<(StatusCode, HeaderMap, Bytes)> {
+    mut receive: impl FnMut(StatusCode, &[u8]),
+) -> io::Result<Answer> {
+    let began = Instant::now();
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
     // A connection error also fails the request, so it is ignored here.
     let _connection = task::spawn("client connection", async move { drop(connection.await) });
-    let (parts, body) = sender.send_request(request).await.map_err(broken)?.into_parts();
-    let body = body.collect().await.map_err(broken)?.to_bytes();
-    Ok((parts.status, parts.headers, body))
+    let (parts, mut body) = sender.send_request(request).await.map_err(broken)?.into_parts();
+    while let Some(frame) = body.frame().await {
+        if let Some(data) = frame.map_err(broken)?.data_ref() {
+            receive(parts.status, data);
+        }
+    }
+    Ok(Answer { status: parts.status, headers: parts.headers, body: Bytes::new(), took: began.elapsed() })
 }
 
 fn broken(error: impl Error + Send + Sync + 'static) -> io::Error {

@@ -1,10 +1,11 @@
 //! Measures the value that an objective limits.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{Sample, misses};
-use crate::scenario::{Demand, Objective};
+use super::{Sample, Traffic, misses};
+use crate::scenario::{Demand, Objective, Scenario};
 use crate::words::milliseconds;
 
 /// A measured value, and whether it meets the objective.
@@ -20,8 +21,8 @@ impl Measured {
         Self { met: false, value: None, text: text.to_owned() }
     }
 
-    fn share(value: f64, least: f64) -> Self {
-        Self { met: value >= least, value: Some(value), text: format!("{:.3} %", value * 100.0) }
+    fn share(value: f64, limits: RangeInclusive<f64>) -> Self {
+        Self { met: limits.contains(&value), value: Some(value), text: format!("{:.3} %", value * 100.0) }
     }
 
     fn time(value_ms: f64, most: Duration) -> Self {
@@ -29,11 +30,19 @@ impl Measured {
     }
 }
 
-/// Measures an objective over its requests, of which there is at least one.
-pub(super) fn measure(objective: &Objective, samples: &[&Sample]) -> Measured {
+/// Measures an objective over its requests, of which there is at least one, and the traffic in its period.
+pub(super) fn measure(
+    scenario: &Scenario,
+    objective: &Objective,
+    samples: &[&Sample],
+    traffic: &Traffic,
+) -> Measured {
+    let seconds = objective.until.saturating_sub(objective.from).as_secs_f64();
+    let selected_bytes =
+        || traffic.body_bytes_of(scenario.loads.iter().filter(|load| objective.selects(load))) as f64;
     let served = || samples.iter().filter(|sample| sample.fate.is_served()).count() as f64;
     match &objective.demand {
-        Demand::Availability { least } => Measured::share(served() / samples.len() as f64, *least),
+        Demand::Availability { least } => Measured::share(served() / samples.len() as f64, *least..=1.0),
         Demand::Recovery { within, slower_than } => recovery_time(objective, samples, *slower_than)
             .map_or_else(
                 || Measured::nothing("not recovered by the end"),
@@ -43,12 +52,24 @@ pub(super) fn measure(objective: &Objective, samples: &[&Sample]) -> Measured {
         Demand::Latency { quantile, most } => nth(&served_times(samples.iter().copied()), *quantile)
             .map_or_else(|| Measured::nothing("none served"), |nth| Measured::time(nth, *most)),
         Demand::Throughput { least, most } => {
-            let rate = served() / objective.until.saturating_sub(objective.from).as_secs_f64();
+            let rate = served() / seconds;
             let met = (*least..=most.unwrap_or(f64::MAX)).contains(&rate);
             Measured { met, value: Some(rate), text: format!("{rate:.1} per second") }
         }
         Demand::Served { by, least } => share_answered_by(samples, by)
-            .map_or_else(|| Measured::nothing("none answered"), |share| Measured::share(share, *least)),
+            .map_or_else(|| Measured::nothing("none answered"), |share| Measured::share(share, *least..=1.0)),
+        Demand::Goodput { least } => {
+            let rate = selected_bytes() / seconds;
+            Measured { met: rate >= *least, value: Some(rate), text: format!("{rate:.0} bytes/s") }
+        }
+        Demand::GoodputShare { least, most } => match traffic.body_bytes_of(&scenario.loads) {
+            0 => Measured::nothing("no bodies"),
+            all => Measured::share(selected_bytes() / all as f64, *least..=*most),
+        },
+        Demand::QueueDrops { most } => traffic.dropped_share_max().map_or_else(
+            || Measured::nothing("no packets on a link with limited bandwidth"),
+            |share| Measured::share(share, 0.0..=*most),
+        ),
     }
 }
 
@@ -100,7 +121,10 @@ fn nth(sorted: &[f64], quantile: f64) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use crate::judge::{Fate, Sample, verdicts};
+    use std::collections::BTreeMap;
+
+    use crate::judge::{Fate, Sample, Traffic, verdicts};
+    use crate::network::link::QueueCounts;
     use crate::outcome::ObjectiveResult;
     use crate::testing::{ms, scenario};
 
@@ -126,8 +150,17 @@ mod tests {
     }
 
     fn judged(keys: &str, samples: &[Sample]) -> ObjectiveResult {
+        judged_with(keys, samples, Traffic::default())
+    }
+
+    fn judged_with(keys: &str, samples: &[Sample], traffic: Traffic) -> ObjectiveResult {
         let objective = format!("objective = [{{ {keys} }}]");
-        verdicts(&scenario(&[&OTHERS[..], &[objective.as_str()]].concat()), samples).remove(0)
+        verdicts(
+            &scenario(&[&OTHERS[..], &[objective.as_str()]].concat()),
+            samples,
+            &BTreeMap::from([(0, traffic)]),
+        )
+        .remove(0)
     }
 
     #[test]
@@ -174,5 +207,68 @@ mod tests {
             ["", ", tenant = 'shop'", ", tenant = 'other'", ", load = 'x-shop'"].map(selected),
             [7, 3, 4, 2]
         );
+    }
+
+    /// Evaluates an objective from 1 s until 5 s, in which the loads have moved 1,000, 2,000 and 5,000 bytes.
+    fn judged_by_bodies(keys: &str) -> ObjectiveResult {
+        let loads = [("web", 1_000), ("x-shop", 2_000), ("y-other", 5_000)];
+        let body_bytes = loads.map(|(load, bytes)| (load.to_owned(), bytes)).into();
+        let all = [0, 1, 2].map(|load| samples(load, &[200; 2])).concat();
+        judged_with(
+            &format!("from = '1s', until = '5s', {keys}"),
+            &all,
+            Traffic { body_bytes, ..Traffic::default() },
+        )
+    }
+
+    #[test]
+    fn goodput_is_the_rate_of_the_selected_bodies_in_the_period() {
+        let of = |selection: &str| judged_by_bodies(&format!("kind = 'goodput', least = 750{selection}"));
+        let results = ["", ", tenant = 'shop'", ", load = 'web'"].map(of);
+        assert_eq!(
+            results.map(|result| (result.value, result.met)),
+            [(Some(2_000.0), true), (Some(750.0), true), (Some(250.0), false)]
+        );
+    }
+
+    #[test]
+    fn share_of_goodput_has_two_limits() {
+        let within =
+            |limits: &str| judged_by_bodies(&format!("kind = 'goodput-share', tenant = 'shop', {limits}"));
+        assert_eq!(within("least = 0").value, Some(0.375));
+        assert!(within("least = 0.375, most = 0.375").met);
+        assert!(!within("least = 0.38").met);
+        assert!(!within("least = 0, most = 0.37").met);
+    }
+
+    #[test]
+    fn queue_drops_are_those_of_the_worst_link() {
+        let counts =
+            [(1_000, 10), (100, 25), (0, 0)].map(|(offered, dropped)| QueueCounts { offered, dropped });
+        let queues = (0..).map(|host| [host, 9]).zip(counts).collect();
+        let traffic = Traffic { queues, ..Traffic::default() };
+        let at_most = |most: &str| {
+            judged_with(&format!("kind = 'queue-drops', most = {most}"), &samples(0, &[200]), traffic.clone())
+        };
+        assert_eq!(at_most("1").value, Some(0.25));
+        assert!(at_most("0.25").met && !at_most("0.24").met);
+    }
+
+    #[test]
+    fn shares_of_no_traffic_are_missed() {
+        for keys in ["kind = 'queue-drops', most = 1", "kind = 'goodput-share', load = 'web', least = 0"] {
+            let result = judged(keys, &samples(0, &[200]));
+            assert!(!result.met && result.value.is_none(), "{result:?}");
+        }
+    }
+
+    #[test]
+    fn objectives_about_traffic_select_the_requests_in_flight() {
+        let mut samples = samples(0, &[200; 6]);
+        samples[0].took = ms(9_000);
+        let selected = |kind: &str| {
+            judged(&format!("kind = '{kind}', least = 0, from = '2s', until = '4s'"), &samples).requests
+        };
+        assert_eq!(["throughput", "goodput"].map(selected), [2, 3]);
     }
 }

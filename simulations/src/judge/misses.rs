@@ -41,7 +41,11 @@ fn against<'s>(objective: &Objective, samples: &[&'s Sample]) -> Vec<&'s Sample>
 fn contradicts(objective: &Objective, sample: &Sample) -> bool {
     let lacks = |names: &[String], name: &str| !names.iter().any(|known| known == name);
     match &objective.demand {
-        Demand::Availability { .. } | Demand::Throughput { .. } => !sample.fate.is_served(),
+        Demand::Availability { .. }
+        | Demand::Throughput { .. }
+        | Demand::Goodput { .. }
+        | Demand::GoodputShare { .. }
+        | Demand::QueueDrops { .. } => !sample.fate.is_served(),
         Demand::Recovery { within, slower_than } => {
             sample.has_failed(*slower_than) && after(objective, sample) > *within
         }

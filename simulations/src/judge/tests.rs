@@ -54,7 +54,7 @@ fn sample(number: u64, fate: Fate) -> Sample {
 /// Evaluates an objective over ten requests, one per second, with the results that `fate` returns.
 fn judged(objective: &str, fate: impl Fn(u64) -> Fate) -> ObjectiveResult {
     let samples: Vec<_> = (0..10).map(|number| sample(number, fate(number))).collect();
-    verdicts(&scenario(objective), &samples).remove(0)
+    verdicts(&scenario(objective), &samples, &BTreeMap::new()).remove(0)
 }
 
 fn served(region: &str) -> Fate {
@@ -197,7 +197,7 @@ fn an_objective_without_requests_is_missed() {
 fn a_request_sent_exactly_at_the_end_is_counted() {
     let scenario = scenario("kind = \"availability\"\nleast = 1");
     let late = Sample { sent: scenario.duration, ..sample(0, Fate::NoAnswer) };
-    assert_eq!(verdicts(&scenario, &[late]).remove(0).requests, 1);
+    assert_eq!(verdicts(&scenario, &[late], &BTreeMap::new()).remove(0).requests, 1);
 }
 
 #[test]

@@ -41,6 +41,9 @@ fn limit(demand: &Demand) -> String {
         Demand::Throughput { least, most: None } => format!("at least {least} per second"),
         Demand::Throughput { least, most: Some(most) } => format!("{least} to {most} per second"),
         Demand::Served { by, least } => format!("at least {} by {}", percent(*least), by.join(", ")),
+        Demand::Goodput { least } => format!("at least {least} bytes/s"),
+        Demand::GoodputShare { least, most } => format!("{} to {}", percent(*least), percent(*most)),
+        Demand::QueueDrops { most } => format!("at most {}", percent(*most)),
     }
 }
 
@@ -101,5 +104,18 @@ mod tests {
         ] {
             assert_eq!(said(demand, whose, time), expected);
         }
+    }
+
+    #[test]
+    fn objectives_about_traffic_state_their_units() {
+        let demands = [
+            Demand::Goodput { least: 7.5e6 },
+            Demand::GoodputShare { least: 0.4, most: 0.6 },
+            Demand::QueueDrops { most: 0.02 },
+        ];
+        assert_eq!(
+            demands.each_ref().map(limit),
+            ["at least 7500000 bytes/s", "40 % to 60 %", "at most 2 %"]
+        );
     }
 }

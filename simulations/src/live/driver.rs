@@ -1,5 +1,6 @@
 //! Controls and observes a fleet of real processes.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use tokio::time::sleep;
 use super::files;
 use super::fleet::LiveFleet;
 use crate::fleet::{ReceivedRequest, TenantPlan, geo};
+use crate::network::link::QueueCounts;
 use crate::run::driver::{Client, Driver, PeerConditions};
 use crate::run::recorder::EventRecorder;
 use crate::scenario::{BackendFault, GeoFault};
@@ -60,6 +62,14 @@ impl Driver for Live {
 
     fn received_from(&self, position: usize) -> Vec<ReceivedRequest> {
         self.fleet.journal.receipts_from(position)
+    }
+
+    fn uploaded_bytes(&self) -> BTreeMap<String, u64> {
+        self.fleet.journal.uploaded_bytes()
+    }
+
+    fn queue_counts(&self) -> BTreeMap<[u64; 2], QueueCounts> {
+        self.fleet.network.queue_counts()
     }
 
     fn take_access_log(&self, node: &str) -> Vec<u8> {

@@ -9,7 +9,7 @@ use graticule::world::{Clock, World};
 
 use crate::Link;
 use crate::fleet::FleetPlan;
-use crate::network::link::Path;
+use crate::network::link::{Path, QueueCounts};
 
 /// The links between all nodes, by their positions in the fleet. Cheap to clone.
 #[derive(Clone)]
@@ -36,6 +36,14 @@ impl LiveNetwork {
         if let Some(path) = self.paths().get_mut(&(from, to)) {
             path.link = link;
         }
+    }
+
+    /// Returns the counts of every direction so far, by the positions of its nodes.
+    pub(super) fn queue_counts(&self) -> BTreeMap<[u64; 2], QueueCounts> {
+        self.paths()
+            .iter()
+            .map(|((from, to), path)| ([*from as u64, *to as u64], path.queue_counts))
+            .collect()
     }
 
     /// Returns how datagrams are delivered from a node to one that it dials, and the responses.

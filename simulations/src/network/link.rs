@@ -26,9 +26,11 @@ pub struct Link {
     pub duplicates: f64,
     /// The share of datagrams that are held back until later ones have overtaken them, 0 to 1.
     pub reordered: f64,
-    /// Bandwidth in bytes per second; unlimited if `None`. Packets that would wait in the queue for too
-    /// long are lost.
+    /// Bandwidth in bytes per second; unlimited if `None`.
     pub bytes_per_second: Option<u64>,
+    /// The length of the queue in front of a limited bandwidth. Packets that would take longer to pass it
+    /// are dropped.
+    pub queue: Duration,
     /// Whether all packets are lost.
     pub cut: bool,
 }
@@ -45,6 +47,7 @@ impl Link {
             duplicates: 0.0,
             reordered: 0.0,
             bytes_per_second: None,
+            queue: QUEUE_DEFAULT,
             cut: false,
         }
     }
@@ -67,6 +70,16 @@ pub(crate) struct Path {
     free_at: Moment,
     /// When all earlier packets have left the last queue.
     left_at: Moment,
+    pub(crate) queue_counts: QueueCounts,
+}
+
+/// The packets that have reached the queue in front of a limited bandwidth.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct QueueCounts {
+    /// All of them. Packets that are lost at random do not reach the queue.
+    pub(crate) offered: u64,
+    /// Those that it dropped because it was full.
+    pub(crate) dropped: u64,
 }
 
 /// The delivery of one packet.
@@ -100,6 +113,14 @@ impl Links {
         self.path(hosts, from, to).cross(bytes, now)
     }
 
+    /// Returns the counts of every direction so far, by the numbers of its hosts.
+    pub(crate) fn queue_counts(&self) -> BTreeMap<[u64; 2], QueueCounts> {
+        self.paths
+            .iter()
+            .map(|((from, to), path)| ([from.number(), to.number()], path.queue_counts))
+            .collect()
+    }
+
     fn path(&mut self, hosts: &Hosts, from: HostId, to: HostId) -> &mut Path {
         let seed = self.seed;
         self.paths.entry((from, to)).or_insert_with(|| {
@@ -113,7 +134,13 @@ impl Path {
     /// Creates the direction between two hosts with these numbers.
     pub(crate) fn new(link: Link, seed: u64, hosts: [u64; 2]) -> Self {
         let chance = generator(seed, Purpose::Link, &hosts);
-        Self { link, chance, free_at: Moment::default(), left_at: Moment::default() }
+        Self {
+            link,
+            chance,
+            free_at: Moment::default(),
+            left_at: Moment::default(),
+            queue_counts: QueueCounts::default(),
+        }
     }
 
     /// Returns how a packet of this many bytes, sent now, is delivered; `None` if it is lost.
@@ -139,7 +166,9 @@ impl Path {
         let Some(rate) = self.link.bytes_per_second else { return Some(Duration::ZERO) };
         let leaves = self.free_at.max(now) + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
         let queued = leaves.since(now);
-        if queued > QUEUE_TIME_MAX {
+        self.queue_counts.offered += 1;
+        if queued > self.link.queue {
+            self.queue_counts.dropped += 1;
             return None;
         }
         self.free_at = leaves;
@@ -151,8 +180,8 @@ impl Path {
 const FIBRE_KM_PER_SECOND: f64 = 299_792.458 * 2.0 / 3.0;
 /// Minimum latency, also within a host: time must advance, or a loop over the network would never end.
 const LATENCY_MIN: Duration = Duration::from_micros(50);
-/// Maximum time that a packet waits for bandwidth, which is the capacity of the router's queue.
-const QUEUE_TIME_MAX: Duration = Duration::from_millis(250);
+/// The length of a router's queue, unless a fault sets another.
+pub(crate) const QUEUE_DEFAULT: Duration = Duration::from_millis(250);
 /// How long a datagram is held back so that others overtake it.
 const OVERTAKING_TIME: Duration = Duration::from_millis(20);
 
@@ -237,6 +266,20 @@ mod tests {
         let passages = passages(|link| link.bytes_per_second = Some(100_000), (40, Duration::ZERO));
         let late: Vec<_> = passages.into_iter().flatten().map(|passage| passage.late.as_millis()).collect();
         assert_eq!(late, (1..=25).map(|nth| 5 + 10 * nth).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn queue_holds_packets_for_its_length_and_counts_those_that_it_drops() {
+        let here = point(0.0, 0.0);
+        let link = Link { bytes_per_second: Some(100_000), queue: 50 * MS, ..Link::between(here, here) };
+        let mut path = Path::new(link, 1, [0, 1]);
+        let delivered = (0..8).filter_map(|_| path.cross(1_000, Moment::default())).count();
+        assert_eq!(delivered, 5);
+        assert_eq!(path.queue_counts, QueueCounts { offered: 8, dropped: 3 });
+
+        path.link.loss = 1.0;
+        assert_eq!(path.cross(1_000, Moment::default()), None);
+        assert_eq!(path.queue_counts, QueueCounts { offered: 8, dropped: 3 }, "random loss is not counted");
     }
 
     #[test]

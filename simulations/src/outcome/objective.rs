@@ -15,8 +15,8 @@ pub struct ObjectiveResult {
     pub met: bool,
     /// The measured value for people.
     pub measured: String,
-    /// The measured value: a share, or milliseconds. `None` if there was nothing to measure, or no
-    /// recovery.
+    /// The measured value: a share, milliseconds, or a rate per second. `None` if there was nothing to
+    /// measure, or no recovery.
     pub value: Option<f64>,
     /// The number of requests that were evaluated.
     pub requests: u64,

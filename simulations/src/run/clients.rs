@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule::task;
 use graticule::world::Stream;
-use http::{Request, header};
+use http::{Request, StatusCode, header};
 use http_body_util::Full;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -17,6 +17,7 @@ use super::driver::Client;
 use super::invariants;
 use crate::chance::{Purpose, generator};
 use crate::fleet::TenantPlan;
+use crate::fleet::backend::{X_RESPONSE_BYTES, filler};
 use crate::fleet::client::{Answer, ask_over};
 use crate::judge::{Fate, Sample};
 use crate::scenario::{Load, MARK};
@@ -26,14 +27,22 @@ use crate::words::millis;
 pub(super) async fn play(stage: Rc<RunContext>, position: usize) {
     let mut chance = generator(stage.seed, Purpose::Load, &[position as u64]);
     let load = &stage.scenario.loads[position];
-    for (number, at) in (0u64..).zip(load.moments(&mut chance)) {
+    let in_flight = Rc::new(Cell::new(0));
+    for at in load.moments(&mut chance) {
         sleep_until(stage.zero + at).await;
+        if load.in_flight_max.is_some_and(|max| in_flight.get() >= max) {
+            continue;
+        }
         let stage = Rc::clone(&stage);
+        let in_flight = Rc::clone(&in_flight);
+        let number = stage.sent.borrow()[position].len() as u64;
+        in_flight.set(in_flight.get() + 1);
         stage.sent.borrow_mut()[position].push(stage.now());
         stage.wallets.borrow_mut()[position].draw(&stage, load);
         stage.waiting.set(stage.waiting.get() + 1);
         task::spawn_detached("client", async move {
             ask(&stage, position, number).await;
+            in_flight.set(in_flight.get() - 1);
             stage.waiting.set(stage.waiting.get() - 1);
         });
     }
@@ -142,7 +151,12 @@ impl SimulatedRequest<'_> {
     }
 
     async fn exchange(&self, stream: Stream, client: &Client) -> io::Result<Answer> {
-        ask_over(stream, request(self.stage, self.load, self.number, client)?).await
+        let count = |status: StatusCode, data: &[u8]| {
+            if status.is_success() {
+                self.stage.downloaded_bytes.borrow_mut()[self.load] += data.len() as u64;
+            }
+        };
+        ask_over(stream, request(self.stage, self.load, self.number, client)?, count).await
     }
 }
 
@@ -162,14 +176,16 @@ fn request(
     let host = stage.scenario.fleet.tenant(&load.tenant).map(TenantPlan::host).unwrap_or_default();
     let joint = if load.path.contains('?') { '&' } else { '?' };
     let target = format!("{}{joint}{MARK}{}/{number}", load.path, load.name);
-    let body = Bytes::from(vec![b'x'; load.body_bytes as usize]);
     let mut request = Request::builder().method(load.method.clone()).uri(target).header(header::HOST, host);
     request = request.header(TRACEPARENT, trace_of(position, number));
     request = stage.wallets.borrow()[position].present(number, request);
     if let Some(told) = client.told {
         request = request.header(X_FORWARDED_FOR, told.to_string());
     }
-    request.body(Full::new(body)).map_err(io::Error::other)
+    if let Some(bytes) = load.response_bytes {
+        request = request.header(X_RESPONSE_BYTES, bytes);
+    }
+    request.body(Full::new(filler(load.body_bytes))).map_err(io::Error::other)
 }
 
 /// Determines the result of a request from the response headers.

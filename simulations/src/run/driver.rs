@@ -22,6 +22,7 @@ use http_body_util::Full;
 use crate::Link;
 use crate::fleet::issuer::Issuer;
 use crate::fleet::{Answer, ReceivedRequest, TenantPlan};
+use crate::network::link::QueueCounts;
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
 
@@ -42,6 +43,12 @@ pub(crate) trait Driver {
 
     /// Returns the requests that all backends have received, in order, starting at `position`.
     fn received_from(&self, position: usize) -> Vec<ReceivedRequest>;
+
+    /// Returns the bytes of request bodies that all backends have received, by the name of their load.
+    fn uploaded_bytes(&self) -> BTreeMap<String, u64>;
+
+    /// Returns the counts of the queues of links so far, by numbers that identify sender and receiver.
+    fn queue_counts(&self) -> BTreeMap<[u64; 2], QueueCounts>;
 
     /// Returns the complete lines that a node has written to its access log since the last call.
     fn take_access_log(&self, node: &str) -> Vec<u8>;

@@ -21,6 +21,7 @@ use http_body_util::Full;
 use super::driver::{Client, Driver, PeerConditions};
 use crate::fleet::issuer::Issuer;
 use crate::fleet::{Answer, Fleet, HTTP_PORT, Machine, ReceivedRequest, TenantPlan};
+use crate::network::link::QueueCounts;
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
 use crate::{Link, Simulation};
@@ -66,6 +67,14 @@ impl Driver for Memory {
 
     fn received_from(&self, position: usize) -> Vec<ReceivedRequest> {
         self.fleet.received_from(position)
+    }
+
+    fn uploaded_bytes(&self) -> BTreeMap<String, u64> {
+        self.fleet.uploaded_bytes()
+    }
+
+    fn queue_counts(&self) -> BTreeMap<[u64; 2], QueueCounts> {
+        self.simulation.queue_counts()
     }
 
     fn take_access_log(&self, node: &str) -> Vec<u8> {

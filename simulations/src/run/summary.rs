@@ -30,7 +30,7 @@ impl RunContext {
             again: self.driver.world().command(&scenario.name, self.seed),
             passed: false,
             duration_ms: scenario.duration.as_millis() as u64,
-            objectives: judge::verdicts(scenario, samples),
+            objectives: judge::verdicts(scenario, samples, &self.traffic.borrow()),
             violations: Vec::new(),
             invariant_checks: self.invariant_checks.get(),
             nodes: nodes(scenario),

@@ -23,6 +23,7 @@ use super::{RunContext, faults, invariants};
 use crate::Link;
 use crate::fleet::{ReceivedRequest, TenantPlan};
 use crate::judge::{Fate, Sample};
+use crate::network::link::QueueCounts;
 use crate::outcome::{Outcome, World};
 use crate::scenario::{BackendFault, GeoFault};
 pub(super) use crate::testing::ms;
@@ -193,6 +194,14 @@ impl Driver for Rc<FakeFleet> {
 
     fn received_from(&self, position: usize) -> Vec<ReceivedRequest> {
         self.state.borrow().receipts[position..].to_vec()
+    }
+
+    fn uploaded_bytes(&self) -> BTreeMap<String, u64> {
+        BTreeMap::new()
+    }
+
+    fn queue_counts(&self) -> BTreeMap<[u64; 2], QueueCounts> {
+        BTreeMap::new()
     }
 
     fn take_access_log(&self, node: &str) -> Vec<u8> {

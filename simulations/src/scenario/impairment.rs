@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use graticule_node_core::document::reading::{Located, Node};
+
 use super::context::{Context, entry};
 use super::table::{Table, Written, written};
 use super::values::{boolean, integer, one_of, share, span};
@@ -22,6 +24,8 @@ written! {
         pub reordered: f64 = share().optional(),
         /// Bandwidth in bytes per second; unlimited if absent.
         pub bytes_per_second: Option<u64> = integer::<u64>(1_000..=1_000_000_000_000).optional(),
+        /// The longest time that a packet waits for the bandwidth before it is dropped; 250 ms if absent.
+        pub queue: Option<Duration> = span().optional().check(check_queue),
     }
 }
 
@@ -56,6 +60,17 @@ pub(super) fn impairment(table: &mut Table<'_>) -> Option<LinkImpairment> {
         table.source?.0.diagnostics.error_with(table.location(), "a link without a fault", help);
     }
     Some(impairment)
+}
+
+fn check_queue(context: &Context<'_>, fault: &Node, queue: &Located<Option<Duration>>) {
+    if queue.value.is_some() && entry(fault, "bytes_per_second").is_none() {
+        let message = "packets only queue on a link with limited bandwidth";
+        context.diagnostics.error_with(
+            queue.location,
+            message,
+            "add `bytes_per_second`, or leave `queue` out",
+        );
+    }
 }
 
 pub(super) fn backend_fault(table: &mut Table<'_>) -> Option<BackendFault> {
@@ -94,6 +109,14 @@ mod tests {
     fn fault_of_a_link_must_have_an_effect() {
         assert_error(&[&link("")], "a link without a fault");
         assert_error(&[&link(", loss = 0")], "a link without a fault");
+    }
+
+    #[test]
+    fn queue_needs_a_bandwidth() {
+        assert_error(&[&link(", queue = '50ms'")], "add `bytes_per_second`");
+        let limited = scenario(&[&link(", queue = '50ms', bytes_per_second = 1000")]);
+        let Fault::Link { impairment, .. } = limited.faults[0].fault else { panic!() };
+        assert_eq!(impairment.queue, Some(ms(50)));
     }
 
     #[test]

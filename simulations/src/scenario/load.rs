@@ -37,9 +37,13 @@ written! {
         /// The credentials of the clients.
         pub caller: Caller = Flat(Caller::visit),
         /// The length of each request's body in bytes.
-        pub body_bytes: u32 = integer(0..=BODY_BYTES_MAX).or("0"),
+        pub body_bytes: u32 = integer(0..=BODY_BYTES_MAX.into()).or("0"),
+        /// The length of each response's body in bytes; a few bytes if absent.
+        pub response_bytes: Option<u32> = integer::<u32>(0..=BODY_BYTES_MAX.into()).optional(),
         /// The distribution of arrival times.
         pub arrivals: Arrivals = Flat(arrivals),
+        /// Arrivals are skipped while this many requests of the load are in flight; no limit if absent.
+        pub in_flight_max: Option<u32> = integer::<u32>(1..=IN_FLIGHT_MAX).optional(),
         /// The clients' timeout for connection and complete response together.
         pub timeout: Duration = time(TIMEOUTS).or("10s"),
         /// When the load starts.
@@ -99,6 +103,17 @@ impl Load {
         self.arrivals.rate_max() * self.until.saturating_sub(self.from).as_secs_f64()
     }
 
+    /// Returns the length of the bodies of one request and its response together, in bytes.
+    pub(crate) fn exchange_bytes(&self) -> u32 {
+        self.body_bytes + self.response_bytes.unwrap_or(0)
+    }
+
+    /// Returns the approximate maximum of the bytes of bodies in flight, if a request takes a second.
+    pub(crate) fn bytes_per_second_max(&self) -> f64 {
+        let requests = self.arrivals.rate_max().min(self.in_flight_max.map_or(f64::MAX, f64::from));
+        requests * f64::from(self.exchange_bytes())
+    }
+
     /// Returns the approximate maximum number of requests.
     pub fn requests_max(&self) -> f64 {
         let whole = self.until.saturating_sub(self.from).as_secs_f64();
@@ -133,7 +148,9 @@ const METHODS: &[(&str, &Method)] = &[
 ];
 /// Characters that are allowed in path and query besides letters and digits (RFC 3986).
 const URI_SIGNS: &[u8] = b"-._~!$&'()*+,;=:@/?%";
-const BODY_BYTES_MAX: i64 = 16 << 20;
+/// Maximum length of the body of a request or a response.
+pub(crate) const BODY_BYTES_MAX: u32 = 64 << 20;
+const IN_FLIGHT_MAX: i64 = 100_000;
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_mins(5);
 
 #[cfg(test)]
@@ -155,6 +172,22 @@ mod tests {
             (ms(0), ms(100_000), None, false)
         );
         assert_eq!(load.arrivals, Arrivals::Poisson { per_second: 10.0 });
+    }
+
+    #[test]
+    fn responses_have_up_to_64_mib() {
+        let sized = |bytes: u32| {
+            is_valid(&["load.web.per_second = 1", &format!("load.web.response_bytes = {bytes}")])
+        };
+        assert_eq!([0, 64 << 20, (64 << 20) + 1].map(sized), [true, true, false]);
+        assert_eq!(scenario(&[]).loads[0].response_bytes, None);
+    }
+
+    #[test]
+    fn limit_of_requests_in_flight_is_optional_and_not_zero() {
+        assert_eq!(scenario(&[]).loads[0].in_flight_max, None);
+        assert_eq!(scenario(&["load.web.in_flight_max = 8"]).loads[0].in_flight_max, Some(8));
+        assert!(!is_valid(&["load.web.in_flight_max = 0"]));
     }
 
     #[test]

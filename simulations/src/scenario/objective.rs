@@ -74,6 +74,55 @@ written! {
             /// The maximum; no limit if absent.
             most: Option<f64> = number(0.0..=1e9).optional(),
         },
+        /// On average, this many bytes of bodies per second arrive at clients and backends in the period.
+        Goodput as "goodput" {
+            /// The minimum, in bytes per second.
+            least: f64 = number(0.0..=1e12).required("1_000_000"),
+        },
+        /// The tenant or load has this share of the goodput of all loads in the period.
+        GoodputShare as "goodput-share" {
+            /// The minimum.
+            least: f64 = share().required("0.4").check(check_selects_some),
+            /// The maximum.
+            most: f64 = share().or("1"),
+        },
+        /// No queue of a link with limited bandwidth drops more than this share of its packets in the period.
+        QueueDrops as "queue-drops" {
+            /// The share.
+            most: f64 = share().required("0.02").check(check_selects_all),
+        },
+    }
+}
+
+impl Objective {
+    /// Returns whether it applies to the requests of a load.
+    pub(crate) fn selects(&self, load: &Load) -> bool {
+        self.tenant.as_ref().is_none_or(|tenant| *tenant == load.tenant)
+            && self.load.as_ref().is_none_or(|name| *name == load.name)
+    }
+}
+
+impl Demand {
+    /// Returns whether it is about what crosses the network during the period, and not about the results
+    /// of the requests that are sent in it.
+    pub(crate) fn is_about_traffic(&self) -> bool {
+        matches!(self, Self::Goodput { .. } | Self::GoodputShare { .. } | Self::QueueDrops { .. })
+    }
+}
+
+/// Reports a share of all loads, which is always 1.
+fn check_selects_some(context: &Context<'_>, objective: &Node, _least: &Located<f64>) {
+    if entry(objective, "tenant").or(entry(objective, "load")).is_none() {
+        let message = "all loads together always have the whole goodput";
+        context.diagnostics.error_with(objective.location, message, "add `tenant` or `load`");
+    }
+}
+
+/// Reports a selection of requests in an objective about packets.
+fn check_selects_all(context: &Context<'_>, objective: &Node, _most: &Located<f64>) {
+    for selection in ["tenant", "load"].into_iter().filter_map(|key| entry(objective, key)) {
+        let message = "a queue drops the packets of all tenants and loads alike";
+        context.diagnostics.error_with(selection.location, message, format!("leave `{}` out", selection.key));
     }
 }
 
@@ -144,8 +193,31 @@ mod tests {
             ("latency", "most"),
             ("served", "by"),
             ("throughput", "least"),
+            ("goodput", "least"),
+            ("goodput-share", "least"),
+            ("queue-drops", "most"),
         ] {
             assert_error(&[&format!("objective = [{{ kind = '{kind}' }}]")], &format!("missing key `{key}`"));
         }
+    }
+
+    #[test]
+    fn share_of_goodput_needs_a_tenant_or_a_load() {
+        let share = "kind = 'goodput-share', least = 0.4";
+        assert_error(&[&format!("objective = [{{ {share} }}]")], "add `tenant` or `load`");
+        for selection in ["tenant = 'shop'", "load = 'web'"] {
+            assert_eq!(
+                demand(&format!("{share}, {selection}")),
+                Demand::GoodputShare { least: 0.4, most: 1.0 }
+            );
+        }
+    }
+
+    #[test]
+    fn drops_of_queues_belong_to_no_tenant_or_load() {
+        let drops =
+            |selection: &str| format!("objective = [{{ kind = 'queue-drops', most = 0.1, {selection} }}]");
+        assert_error(&[&drops("tenant = 'shop'")], "leave `tenant` out");
+        assert_error(&[&drops("load = 'web'")], "leave `load` out");
     }
 }

@@ -185,7 +185,7 @@ fn limit_loads(context: &Context<'_>) -> Option<()> {
     let loads = &context.loads;
     let requests: f64 = loads.iter().map(Load::requests_max).sum();
     let draws: f64 = loads.iter().map(Load::draws_max).sum();
-    let bytes: f64 = loads.iter().map(|load| load.arrivals.rate_max() * f64::from(load.body_bytes)).sum();
+    let bytes: f64 = loads.iter().map(Load::bytes_per_second_max).sum();
     let (message, help) = if requests > REQUESTS_MAX {
         let message = format!("its loads have {requests:.0} requests, and there may be {REQUESTS_MAX:.0}");
         (message, "shorten `duration`, or lower `per_second`")
@@ -196,7 +196,7 @@ fn limit_loads(context: &Context<'_>) -> Option<()> {
         let most = BODY_BYTES_PER_SECOND_MAX;
         let message =
             format!("its loads send {bytes:.0} bytes of bodies a second, and there may be {most:.0}");
-        (message, "lower `body_bytes` or `per_second`")
+        (message, "lower `body_bytes`, `response_bytes`, `per_second` or `in_flight_max`")
     } else {
         return Some(());
     };
@@ -282,5 +282,13 @@ mod tests {
         let body = "load.web.body_bytes = 1048576";
         assert!(is_valid(&[body, "load.web.per_second = 64"]));
         assert_error(&[body, "load.web.per_second = 65"], "bytes of bodies a second");
+    }
+
+    #[test]
+    fn responses_count_as_bodies_as_far_as_they_can_be_in_flight() {
+        let large = "load.web.response_bytes = 8388608";
+        assert_error(&[large], "bytes of bodies a second");
+        assert!(is_valid(&[large, "load.web.in_flight_max = 8"]));
+        assert_error(&[large, "load.web.in_flight_max = 9"], "bytes of bodies a second");
     }
 }

@@ -160,3 +160,15 @@ fn overlapping_impairments_add_latency_lose_independently_and_keep_the_lowest_ba
     assert_eq!(link_at(3_500), (ms(210), 0.5, Some(5_000)));
     assert_eq!(link_at(4_500), (ms(10), 0.0, None));
 }
+
+#[test]
+fn overlapping_impairments_have_the_queue_of_the_lowest_bandwidth() {
+    let link = |keys: &str| format!("kind = 'link', from = ['eu-1'], to = ['us-1'], {keys}");
+    let run = run(&[
+        &link("at = '1s', bytes_per_second = 5000, queue = '40ms'"),
+        &link("at = '2s', for = '1s', bytes_per_second = 1000"),
+        &link("at = '3s', bytes_per_second = 9000, queue = '10ms'"),
+    ]);
+    let queue_at = |time_ms| run.advance_to(ms(time_ms)).fleet().links["eu-1>us-1"].queue;
+    assert_eq!([1_500, 2_500, 3_500].map(queue_at), [40, 250, 40].map(ms));
+}

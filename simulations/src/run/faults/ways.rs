@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::Link;
+use crate::network::link::QUEUE_DEFAULT;
 use crate::run::RunContext;
 use crate::run::truth::{Component, parts_of};
 use crate::scenario::{Fault, LinkImpairment};
@@ -62,15 +63,19 @@ impl LinkFaults {
 impl LinkFault {
     /// Returns a link with the effects of this fault in addition to its own.
     fn applied_to(&self, link: Link) -> Link {
-        let LinkImpairment { latency, jitter, loss, duplicates, reordered, bytes_per_second } =
+        let LinkImpairment { latency, jitter, loss, duplicates, reordered, bytes_per_second, queue } =
             self.impairment;
+        // Packets queue at the narrowest point.
+        let is_bottleneck =
+            bytes_per_second.is_some_and(|own| link.bytes_per_second.is_none_or(|other| own < other));
         Link {
             latency: link.latency + latency,
             jitter: link.jitter + jitter,
             loss: 1.0 - (1.0 - link.loss) * (1.0 - loss),
             duplicates: link.duplicates.max(duplicates),
             reordered: link.reordered.max(reordered),
-            bytes_per_second: [link.bytes_per_second, bytes_per_second].into_iter().flatten().min(),
+            bytes_per_second: if is_bottleneck { bytes_per_second } else { link.bytes_per_second },
+            queue: if is_bottleneck { queue.unwrap_or(QUEUE_DEFAULT) } else { link.queue },
             cut: link.cut || self.cut,
         }
     }

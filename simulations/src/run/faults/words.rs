@@ -73,6 +73,7 @@ fn impairment_words(impairment: &LinkImpairment) -> String {
         }
     }
     words.extend(impairment.bytes_per_second.map(|rate| format!("{rate} bytes/s")));
+    words.extend(impairment.queue.map(|queue| format!("a queue of {queue:?}")));
     words.join(", ")
 }
 

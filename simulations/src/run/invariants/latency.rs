@@ -51,12 +51,12 @@ impl FinishedRequest<'_> {
         promised.max(SUSPECTED_WITHIN_MIN) + told + MOMENT + self.stage.driver.delay_max()
     }
 
-    /// Returns whether a fault can delay the response, or the edge sends bodies so large that other requests
-    /// wait behind them.
+    /// Returns whether a fault can delay the response, or the edge relays bodies so large that other
+    /// requests wait behind them.
     fn may_be_delayed(&self) -> bool {
         let scenario = &self.stage.scenario;
         let is_behind_bodies = scenario.loads.iter().any(|load| {
-            load.body_bytes > BODY_BYTES_QUICK
+            load.exchange_bytes() > BODY_BYTES_QUICK
                 && load.edges.contains(&self.sample.last_edge)
                 && (load.from..load.until + SETTLED).contains(&self.sample.sent)
         });
@@ -177,5 +177,11 @@ mod tests {
         assert_eq!(behind(12_001, "eu-1"), NONE);
         assert_eq!(behind(12_000, "eu-1"), DELAYED);
         assert_eq!(behind(12_001, "eu-2"), DELAYED);
+    }
+
+    #[test]
+    fn large_responses_may_take_longer() {
+        assert_eq!(answered(&["load.web.response_bytes = 12001"], &slow("eu-1", 1_000)), NONE);
+        assert_eq!(answered(&["load.web.response_bytes = 12000"], &slow("eu-1", 1_000)), DELAYED);
     }
 }
