@@ -6,14 +6,24 @@ use std::fs;
 use graticule_tests::{Source, sources, workspace};
 
 /// All crates of the workspace, each with the crates of the workspace on which it may depend.
-const CRATES: [(&str, &[&str]); 16] = [
+const CRATES: [(&str, &[&str]); 17] = [
     // The console has no privileges: it uses the admin API like any other client.
     ("admin-tui", &["graticule-node-api"]),
     ("geo", &[]),
     ("gossip/core", &["graticule-geo"]),
     ("node/time", &[]),
     ("node/raft", &["graticule-node-time"]),
-    ("node/core", &["graticule-geo", "graticule-gossip-core", "graticule-node-raft", "graticule-node-time"]),
+    ("node/shared", &["graticule-node-time"]),
+    (
+        "node/core",
+        &[
+            "graticule-geo",
+            "graticule-gossip-core",
+            "graticule-node-raft",
+            "graticule-node-shared",
+            "graticule-node-time",
+        ],
+    ),
     ("node/compression", &["graticule-node-core"]),
     ("node/api", &["graticule-geo", "graticule-gossip-core"]),
     ("gossip", &["graticule-gossip-core"]),
@@ -61,8 +71,16 @@ const CRATES: [(&str, &[&str]); 16] = [
 ];
 
 /// Crates without I/O. Time and random numbers are arguments.
-const PURE: [&str; 7] =
-    ["geo", "gossip/core", "node/api", "node/compression", "node/core", "node/raft", "node/time"];
+const PURE: [&str; 8] = [
+    "geo",
+    "gossip/core",
+    "node/api",
+    "node/compression",
+    "node/core",
+    "node/raft",
+    "node/shared",
+    "node/time",
+];
 
 #[test]
 fn crates_depend_only_on_allowed_crates() {

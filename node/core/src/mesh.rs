@@ -28,6 +28,7 @@ mod traffic;
 pub use backoff::Backoff;
 pub use cost::{Cost, LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT, rtt_by_distance};
 pub use exceptions::{ExceptionSet, Exceptions, ExceptionsDigest, TenantLookup};
+pub use graticule_node_shared::PeerId;
 pub use load::Load;
 pub use peer::Peer;
 pub use ports::worker_address;
@@ -86,10 +87,6 @@ impl RegionState {
         self.load >= LOAD_HARD_LIMIT
     }
 }
-
-/// The number of a peer within this process. The number of a removed peer is reused as late as possible.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PeerId(pub u32);
 
 /// The state of one peer, as used by routing decisions.
 #[derive(Debug, Clone, PartialEq)]

@@ -28,7 +28,7 @@ mod signer;
 mod tenant;
 
 pub use address_mask::AddressMask;
-pub use budget::{Budget, BudgetLimit, Quota, Rate, RateError};
+pub use budget::{Budget, BudgetLimit};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
 };
@@ -45,6 +45,7 @@ pub use gate::{
     HttpsUrl, Inherited, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, NetworkDenial,
     NetworkList, Networks, OriginPattern, Page, Respond, SignatureFault, TokenIssuer, TokenKeys, Written,
 };
+pub use graticule_node_shared::{Quota, Rate, RateError};
 pub use id::{TenantId, TenantIdError};
 pub use limits::RequestLimits;
 pub use path_prefix::PathPrefix;

@@ -1,42 +1,14 @@
-//! Lock-free state that the workers of one node share, model-checked with loom.
+//! Lock-free state that the workers of one node share.
 //!
-//! Nothing here blocks. All other shared state is in the snapshot, which is replaced as a whole.
+//! Types whose interleavings matter come from `graticule-node-shared`, where loom checks them.
 
-mod breaker;
-mod client_buckets;
-mod drain;
-mod in_flight;
-mod rate_limiter;
-mod recent_max;
-mod rejections;
 mod request_counters;
-mod retry_budget;
-mod slot_waiters;
-mod streak;
-mod suspects;
-mod token_bucket;
 
-#[cfg(all(test, loom))]
-mod loom_tests;
+pub(crate) use std::sync::atomic;
 
-pub use breaker::{Breaker, BreakerGuard};
-pub use client_buckets::ClientBuckets;
-pub use drain::Drain;
-pub use in_flight::{InFlight, InFlightGauges, InFlightGuard};
-pub use rate_limiter::RateLimit;
-pub use recent_max::RecentMax;
-pub use rejections::{Rejection, RejectionCounts};
+pub use graticule_node_shared::{
+    Breaker, BreakerGuard, ClientBuckets, Drain, InFlight, InFlightGauges, InFlightGuard, RateLimit,
+    RecentMax, Refill, Rejection, RejectionCounts, RetryBudget, SlotWaiter, SlotWaiters, Streak, StreakEvent,
+    Suspects, TokenBucket,
+};
 pub use request_counters::{DURATION_BOUNDS_MS, RequestCounters, TenantCounters, Totals};
-pub use retry_budget::RetryBudget;
-pub use slot_waiters::{SlotWaiter, SlotWaiters};
-pub use streak::{Streak, StreakEvent};
-pub use suspects::Suspects;
-pub use token_bucket::{Refill, TokenBucket};
-
-/// The atomic types used here: those of loom when models are checked.
-pub(crate) mod atomic {
-    #[cfg(loom)]
-    pub(crate) use loom::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
-    #[cfg(not(loom))]
-    pub(crate) use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
-}

@@ -125,7 +125,7 @@ impl fmt::Display for PoolId {
 /// In the order of the counters of [`PoolEventCounts`].
 const LABELS: [&str; 5] = ["check-failed", "check-recovered", "ejected", "returned", "admitted"];
 
-#[cfg(all(test, not(loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

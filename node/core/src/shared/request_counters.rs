@@ -259,5 +259,5 @@ pub const DURATION_BOUNDS_MS: [u64; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1
 /// One for each bound, and one for everything above.
 const BUCKETS: usize = DURATION_BOUNDS_MS.len() + 1;
 
-#[cfg(all(test, not(loom)))]
+#[cfg(test)]
 mod tests;

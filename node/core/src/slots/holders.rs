@@ -119,7 +119,7 @@ const HOLDERS_MAX: usize = 4_096;
 const SET_HOLDERS_MAX: usize = 4;
 const SETS: usize = HOLDERS_MAX / SET_HOLDERS_MAX;
 
-#[cfg(all(test, not(loom)))]
+#[cfg(test)]
 mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 

@@ -56,7 +56,7 @@ impl EvictionCounts {
 /// The labels of [`Stalled`], in the order of its variants.
 const STALLED: [&str; 3] = ["upload", "answer", "idle"];
 
-#[cfg(all(test, not(loom)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

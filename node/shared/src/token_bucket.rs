@@ -7,8 +7,9 @@
 
 use std::time::Duration;
 
-use super::atomic::{AtomicU64, Ordering};
-use crate::Moment;
+use graticule_node_time::Moment;
+
+use crate::atomic::{AtomicU64, Ordering};
 
 /// A lock-free token bucket.
 #[derive(Debug)]
@@ -156,7 +157,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::policy::Rate;
+    use crate::Rate;
 
     fn set(bucket: &TokenBucket, per_second: u32, capacity: u32, now_ms: u64) {
         let refill =

@@ -1,6 +1,6 @@
 //! Limits retries to one for every five successful requests.
 
-use super::atomic::{AtomicU32, AtomicU64, Ordering};
+use crate::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// The retry budget of one tenant at one node.
 ///

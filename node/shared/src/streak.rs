@@ -1,6 +1,6 @@
 //! Counts the consecutive failures of requests to one backend, at all workers together.
 
-use super::atomic::{AtomicU32, Ordering};
+use crate::atomic::{AtomicU32, Ordering};
 
 /// The number of failures since the last success. While it is zero, a success only takes one read.
 #[derive(Debug, Default)]

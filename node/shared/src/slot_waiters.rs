@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use super::atomic::{AtomicU64, Ordering};
+use crate::atomic::{AtomicU64, Ordering};
 
 /// The requests of all workers that wait for a slot of a pool. Any worker can free a slot for a waiting
 /// request, and exactly one does.

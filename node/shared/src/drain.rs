@@ -1,6 +1,6 @@
 //! Whether the node is draining, and whether it still accepts new requests.
 
-use super::atomic::{AtomicU32, Ordering, fence};
+use crate::atomic::{AtomicU32, Ordering, fence};
 
 /// The drain state of a node, which all workers read.
 ///

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use super::atomic::{AtomicU32, AtomicU64, Ordering};
+use crate::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// Counts what all workers of a node have in flight at one pool, up to a limit.
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 //! Counts client connections that were closed before their first request, by reason.
 
-use super::atomic::{AtomicU64, Ordering};
+use crate::atomic::{AtomicU64, Ordering};
 
 /// The reason why the node closes a connection before its first request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

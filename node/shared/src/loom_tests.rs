@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use graticule_node_time::Moment;
 use loom::sync::atomic::{AtomicBool, Ordering};
 use loom::thread;
 
 use super::*;
-use crate::Moment;
-use crate::mesh::PeerId;
 
 #[test]
 fn limit_holds_for_two_threads_and_no_count_leaks() {
@@ -261,7 +260,7 @@ fn worker_never_mixes_the_parameters_of_two_refills() {
 #[test]
 fn last_token_of_a_client_is_taken_once() {
     loom::model(|| {
-        let quota = crate::policy::Quota { rate: "1/h".parse().unwrap(), burst: 2 };
+        let quota = Quota { rate: "1/h".parse().unwrap(), burst: 2 };
         let table = Arc::new(ClientBuckets::new(1));
         let take = move || table.take(7, quota, Moment::default()).is_ok();
         assert!(take());

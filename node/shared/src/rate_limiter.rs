@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::atomic::{AtomicU64, Ordering};
-use crate::Moment;
+use graticule_node_time::Moment;
+
+use crate::atomic::{AtomicU64, Ordering};
 
 /// Limits the rate of events at all workers of a node together. In any period, events <= rate x period +
 /// rate.

@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
-use super::atomic::{AtomicU64, Ordering};
-use crate::Moment;
-use crate::policy::Quota;
+use graticule_node_time::Moment;
+
+use crate::Quota;
+use crate::atomic::{AtomicU64, Ordering};
 
 /// A lock-free, set-associative table of token buckets. Keys must be uniformly distributed hashes.
 #[derive(Debug)]

@@ -1,8 +1,12 @@
 //! Reports peers that have not responded to a worker in time.
 
-use super::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::Moment;
-use crate::mesh::PeerId;
+use graticule_node_time::Moment;
+
+use crate::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The number of a peer within this process. The number of a removed peer is reused as late as possible.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PeerId(pub u32);
 
 /// One slot per peer, which workers mark, and which the control runtime reads and clears.
 #[derive(Debug)]

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::atomic::{AtomicU64, Ordering};
-use crate::Moment;
+use graticule_node_time::Moment;
+
+use crate::atomic::{AtomicU64, Ordering};
 
 /// The longest duration of the last minute. One thread records durations, and any thread can read the
 /// maximum.

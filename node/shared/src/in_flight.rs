@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::atomic::{AtomicU32, Ordering};
+use crate::atomic::{AtomicU32, Ordering};
 
 /// One gauge for each worker of a node.
 #[derive(Debug)]
