@@ -109,6 +109,7 @@ async fn lose_region(simulation: Simulation) -> Seen {
 
 #[test]
 fn recording_of_a_lost_region_is_replayed_to_the_same_frames() {
+    crate::logging::init();
     let Seen { recording, frames } = Simulation::run(7, lose_region).unwrap();
     let (first, last) = (&frames[8], &frames[frames.len() - 1]);
     assert!(

@@ -46,6 +46,7 @@ fn story<T: Send + 'static>(
     nodes_per_region: u8,
     tell: impl AsyncFnOnce(Simulation, Rc<Fleet>) -> T + Send + 'static,
 ) -> T {
+    crate::logging::init();
     Simulation::run(seed, move |simulation| async move {
         let fleet = Rc::new(Fleet::start(&simulation, &plan(nodes_per_region)).await.unwrap());
         fleet.wait_until_connected(10 * SECOND).await.unwrap();

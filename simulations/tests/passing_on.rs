@@ -37,6 +37,7 @@ fn plan() -> FleetPlan {
 
 #[test]
 fn admin_requests_reach_nodes_without_a_tunnel_through_neighbours() {
+    crate::logging::init();
     Simulation::run(1, async |simulation| {
         let fleet = Fleet::start(&simulation, &plan()).await.unwrap();
         fleet.wait_until_agreed(Duration::from_mins(1)).await.unwrap();

@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use std::fmt;
 use std::future::{Future, poll_fn};
 use std::task::Poll;
 use std::time::Duration;
@@ -15,8 +14,6 @@ use graticule_sim::fleet::{Answer, Fleet, FleetPlan, ReceivedRequest, RegionPlan
 use http::{Method, Request};
 use http_body_util::Full;
 use tokio::time::{Instant, sleep, sleep_until};
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::FormatTime;
 
 const EU: &str = "eu-central-1";
 const US: &str = "us-east-1";
@@ -82,10 +79,7 @@ fn story<T: Send + 'static>(
     (seed, third): (u64, &'static str),
     tell: impl AsyncFnOnce(Simulation, Fleet) -> T + Send + 'static,
 ) -> T {
-    let filter = tracing_subscriber::EnvFilter::from_default_env();
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_timer(VirtualTime).with_test_writer();
-    // Another test may have initialised logging already.
-    let _ = log.try_init();
+    crate::logging::init();
     Simulation::run(seed, move |simulation| async move {
         let fleet = Fleet::start(&simulation, &plan(third)).await.unwrap();
         let met = fleet.wait_until_connected(10 * SECOND).await.unwrap();
@@ -93,16 +87,6 @@ fn story<T: Send + 'static>(
         tell(simulation, fleet).await
     })
     .unwrap()
-}
-
-struct VirtualTime;
-
-impl FormatTime for VirtualTime {
-    fn format_time(&self, w: &mut Writer<'_>) -> fmt::Result {
-        // Every simulation starts just before its thread logs the first line.
-        thread_local!(static ORIGIN: tokio::time::Instant = tokio::time::Instant::now());
-        write!(w, "{:>10.3}", ORIGIN.with(tokio::time::Instant::elapsed).as_secs_f64())
-    }
 }
 
 /// Returns the reason from a refusal's problem+json, which must match its `Proxy-Status`.

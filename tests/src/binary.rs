@@ -20,7 +20,8 @@ pub struct CommandOutput {
     pub stderr: String,
 }
 
-/// Returns the path of `graticule`, which is in the same target directory as this test.
+/// Returns the path of `graticule`, which is in the directory that `BINARIES` names, or else in the same
+/// target directory as this test.
 pub fn graticule() -> PathBuf {
     built("graticule")
 }
@@ -33,10 +34,11 @@ pub fn graticule_sim() -> PathBuf {
 fn built(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the path of this test");
     let profile = test.parent().and_then(|deps| deps.parent()).expect("a target directory");
-    let binary = profile.join(format!("{name}{}", std::env::consts::EXE_SUFFIX));
+    let directory = std::env::var_os("BINARIES").map_or_else(|| profile.to_owned(), PathBuf::from);
+    let binary = directory.join(format!("{name}{}", std::env::consts::EXE_SUFFIX));
     assert!(
         binary.is_file(),
-        "{} is missing: run `cargo build --workspace --bins` first, or all tests with `cargo test --workspace`",
+        "{} is missing: run the tests with `cargo test --workspace --test system`, which builds it",
         binary.display()
     );
     binary

@@ -5,10 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use graticule::identity::{IdentityFiles, ca};
-use graticule::local_fleet::wan::Relays;
-use graticule::local_fleet::{self, PeerAddresses, Settings, fleet_document, link_between};
+use graticule_local_fleet::wan::Relays;
+use graticule_local_fleet::{self as local_fleet, PeerAddresses, Settings, fleet_document, link_between};
 use graticule_node_api::{Why, WhyQuery, client};
+use graticule_node_identity::{IdentityFiles, ca};
 use tempfile::TempDir;
 
 use crate::certificates::self_signed;

@@ -1,8 +1,8 @@
 //! Black-box tests: real binaries, real clients.
 //!
 //! A test describes a [`Plan`], starts it as a [`Fleet`] of processes, sends requests, and checks what
-//! arrived at the [`Backend`]s, which run inside the test. [`run_test`] runs one test at a time, with a
-//! time limit.
+//! arrived at the [`Backend`]s, which run inside the test. [`run_test`] runs tests side by side, and
+//! [`run_test_alone`] those that depend on timing.
 
 mod backend;
 mod binary;
@@ -36,8 +36,8 @@ pub use clock::{now, wall};
 pub use configurable_backend::{BackendBehaviour, BackendProtocol, ConfigurableBackend};
 pub use fleet::{AdditionalNode, Fleet};
 pub use fleet_with_history::FleetWithHistory;
-pub use graticule::identity::IdentityFiles as Certificate;
-pub use graticule::local_fleet::{AP_SOUTHEAST, EU_CENTRAL, Region, US_EAST};
+pub use graticule_local_fleet::{AP_SOUTHEAST, EU_CENTRAL, Region, US_EAST};
+pub use graticule_node_identity::IdentityFiles as Certificate;
 pub use issuer::Issuer;
 pub use load::{Load, Outcome, Step, expect_all_served};
 pub use node::{Node, resident_bytes};
@@ -48,5 +48,5 @@ pub use readiness_aware_clients::ReadinessAwareClients;
 pub use recorder::{Record, Recorded, Recorder};
 pub use single_backend_fleet::{SingleBackendFleet, raw_backend, read_head};
 pub use source::{Source, sources, workspace};
-pub use timed_test::{eventually, run_test};
+pub use timed_test::{eventually, run_test, run_test_alone};
 pub use upgrading::{UpgradedStream, Upgrading};

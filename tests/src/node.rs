@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use graticule::local_fleet;
+use graticule_local_fleet as local_fleet;
 use graticule_node_api::client;
 
 use crate::{eventually, graticule};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use graticule::local_fleet::{Region, at};
+use graticule_local_fleet::{Region, at};
 
 use crate::Fleet;
 

@@ -1,16 +1,28 @@
-//! Runs tests one at a time, on one thread, and with a time limit.
+//! Runs tests side by side or alone, each on one thread and with a time limit.
 
 use std::fmt::Debug;
 use std::future::Future;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use crate::now;
 
-/// Runs a test that starts processes. Other tests of the same binary wait until it ends, and it fails
-/// after `limit`.
+/// Runs a test that starts processes, beside others of its kind. It fails after `limit`.
 pub fn run_test(limit: Duration, test: impl Future<Output = ()>) {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    run_within(limit, test);
+}
+
+/// Runs a test while no other one has processes. It fails after `limit`, not counting the wait for its turn.
+///
+/// This is for tests that depend on timing, for those whose load would delay the nodes of other tests (a
+/// peer is suspect after 250 ms), and for programs that choose their own ports.
+pub fn run_test_alone(limit: Duration, test: impl Future<Output = ()>) {
+    let _exclusive = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
+    run_within(limit, test);
+}
+
+fn run_within(limit: Duration, test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build_local(tokio::runtime::LocalOptions::default())
@@ -37,6 +49,6 @@ pub async fn eventually<T, E: Debug>(
     }
 }
 
-/// Held while a test runs, because concurrent tests would slow each other down.
-static ALONE: Mutex<()> = Mutex::new(());
+/// Held while a test runs. It works only among the tests of one process, as `cargo test` runs them.
+static MACHINE: RwLock<()> = RwLock::new(());
 const PAUSE: Duration = Duration::from_millis(50);

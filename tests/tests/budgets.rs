@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use graticule_node_api::{Budget, BudgetQuery, Reported, client};
 use graticule_tests::{
     AP_SOUTHEAST, Connection, EU_CENTRAL, Fleet, FleetWithHistory, Load, Outcome, Plan, Step, TestRequest,
-    US_EAST, ask, eventually, run, run_test,
+    US_EAST, ask, eventually, run, run_test, run_test_alone,
 };
 use http::Method;
 
@@ -27,7 +27,7 @@ fn client_address(number: u8) -> IpAddr {
 
 #[test]
 fn rejection_names_the_budget_and_leaves_the_connection_usable() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let fleet = single_node("logins = { rate = '2/h', path_prefix = '/login', per = 'address' }").await;
         let edge = fleet.edge("eu-central");
         for (client, connection) in
@@ -103,7 +103,7 @@ fn request_is_in_flight_until_its_response_ends() {
 
 #[test]
 fn flood_from_many_addresses_leaves_slots_for_another_tenant() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let plan =
             Plan::new([EU_CENTRAL]).tenant("acme", &tenant("acme", "")).tenant("beta", &tenant("beta", ""));
         let mut fleet = Fleet::prepare(plan).await;
@@ -126,7 +126,7 @@ fn flood_from_many_addresses_leaves_slots_for_another_tenant() {
 
 #[test]
 fn three_regions_share_one_strict_budget_also_without_their_first_steward() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let document = tenant("acme", "all = { rate = '500/s', burst = 100, strict = true }");
         let published =
             FleetWithHistory::start(Plan::new([EU_CENTRAL, US_EAST, AP_SOUTHEAST]).tenant("acme", &document))

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use graticule_tests::{
     Connection, TestRequest, TestResponse, Tls, ask, consecutive_ports, eventually, graticule, now, run,
-    run_test,
+    run_test_alone,
 };
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 #[test]
 fn json_line_describes_a_working_fleet() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let begun = now();
         let mut demo = Demo::start(&["--for", "30s", "--no-wan-delay"]).await;
         demo.is_as_documented();
@@ -31,7 +31,7 @@ fn json_line_describes_a_working_fleet() {
 
 #[test]
 fn interrupt_stops_all_processes() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let base = consecutive_ports(120);
         let base_text = base.to_string();
         let mut demo = Demo::start(&["--nodes-per-region", "1", "--port", &base_text]).await;
@@ -47,7 +47,7 @@ fn interrupt_stops_all_processes() {
 
 #[test]
 fn killed_demo_leaves_no_processes() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let mut demo = Demo::start(&["--nodes-per-region", "1", "--no-wan-delay"]).await;
         demo.signal("KILL").await;
         timeout(PATIENCE, demo.process.wait()).await.expect("a killed process ends").unwrap();
@@ -59,7 +59,7 @@ fn killed_demo_leaves_no_processes() {
 
 #[test]
 fn text_output_shows_requests_and_commands_to_try() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let ran = run(["demo", "--for", "1s", "--no-wan-delay"]).await.succeeded();
         let text = &ran.stdout;
         for client in ["134.76.10.46", "18.9.22.69", "137.132.21.27", "2001:638:607::1"] {
@@ -76,7 +76,7 @@ fn text_output_shows_requests_and_commands_to_try() {
 
 #[test]
 fn printed_commands_change_a_rule_on_all_nodes() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let mut command = Command::new(graticule());
         command.args(["demo", "--nodes-per-region", "1", "--no-wan-delay"]);
         let mut process =

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use graticule_tests::{
     EU_CENTRAL, EU_WEST, Fleet, Load, Outcome, Plan, Step, TestRequest, US_EAST, ask, eventually, now,
-    run_test,
+    run_test_alone,
 };
 use http::Method;
 use tokio::time::sleep;
 
 #[test]
 fn requests_fail_over_to_the_next_compliant_region() {
-    run_test(Duration::from_mins(3), async {
+    run_test_alone(Duration::from_mins(3), async {
         let mut fleet = fleet().await;
         let load = Load::start(&edges(&fleet), CLIENTS, mix(), PAUSE);
         sleep(Duration::from_secs(2)).await;
@@ -28,7 +28,7 @@ fn requests_fail_over_to_the_next_compliant_region() {
         sleep(Duration::from_secs(3)).await;
         let outcomes = load.stop().await;
 
-        let run_test = FailoverOutcome {
+        let run_test_alone = FailoverOutcome {
             fleet: &fleet,
             outcomes,
             first_kill,
@@ -36,21 +36,21 @@ fn requests_fail_over_to_the_next_compliant_region() {
             second_kill,
             second_detected,
         };
-        println!("{}", run_test.figures());
-        run_test.before_anything_the_nearest_region_serves();
-        run_test.next_region_serves_requests();
-        run_test.everything_that_can_be_repeated_is_answered();
-        run_test.few_requests_fail_after_detection();
-        run_test.nothing_that_must_not_be_repeated_is_done_twice();
-        run_test.without_a_compliant_region_the_refusal_says_so();
-        run_test.fallback_requests_are_served();
-        run_test.forbidden_regions_receive_no_requests();
+        println!("{}", run_test_alone.figures());
+        run_test_alone.before_anything_the_nearest_region_serves();
+        run_test_alone.next_region_serves_requests();
+        run_test_alone.everything_that_can_be_repeated_is_answered();
+        run_test_alone.few_requests_fail_after_detection();
+        run_test_alone.nothing_that_must_not_be_repeated_is_done_twice();
+        run_test_alone.without_a_compliant_region_the_refusal_says_so();
+        run_test_alone.fallback_requests_are_served();
+        run_test_alone.forbidden_regions_receive_no_requests();
     });
 }
 
 #[test]
 fn recovered_region_is_used_again() {
-    run_test(Duration::from_mins(2), async {
+    run_test_alone(Duration::from_mins(2), async {
         let mut fleet = fleet().await;
         kill(&mut fleet, "eu-west");
         kill(&mut fleet, "eu-central");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use graticule_node_api::client;
 use graticule_tests::frames::{END_HEADERS, END_STREAM, HEADERS, PREFACE, SETTINGS, frame};
-use graticule_tests::{Backend, Fleet, SingleBackendFleet, eventually, run_test};
+use graticule_tests::{Backend, Fleet, SingleBackendFleet, eventually, run_test_alone};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -45,7 +45,7 @@ fn unsent_request_bodies_do_not_block_other_clients() {
 /// Checks that another client is served while `attack` occupies the slots: at the edge of the pool's own
 /// region, and at one that relays through a tunnel.
 fn others_are_served(attack: impl AsyncFn(SocketAddr) -> Vec<TcpStream>) {
-    run_test(Duration::from_mins(2), async {
+    run_test_alone(Duration::from_mins(2), async {
         let backend = Backend::start("eu-central");
         let pool = format!("limits = {{ requests_max = {SLOTS} }}");
         let fleet = SingleBackendFleet { pool: &pool, ..SingleBackendFleet::default() }

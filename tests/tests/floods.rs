@@ -7,7 +7,9 @@ use std::time::Duration;
 use graticule_tests::frames::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, frame,
 };
-use graticule_tests::{Connection, EU_CENTRAL, Node, Plan, TestRequest, US_EAST, ask, eventually, run_test};
+use graticule_tests::{
+    Connection, EU_CENTRAL, Node, Plan, TestRequest, US_EAST, ask, eventually, run_test_alone,
+};
 use http::StatusCode;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -70,7 +72,7 @@ fn floods() -> [Flood; 5] {
 
 #[test]
 fn flood_is_cut_off_and_other_clients_are_served() {
-    run_test(Duration::from_mins(2), async {
+    run_test_alone(Duration::from_mins(2), async {
         let fleet = Plan::new([EU_CENTRAL, US_EAST]).tenant("eu-only", &rules()).start().await;
         let edge = fleet.nodes.iter().find(|node| node.region == "us-east").unwrap();
         let mut bystander = Connection::open_http2(edge.http).await.unwrap();

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::{Stream, StreamExt, stream};
-use graticule_tests::{Fleet, SingleBackendFleet, TestRequest, ask, consecutive_ports, eventually, run_test};
+use graticule_tests::{
+    Fleet, SingleBackendFleet, TestRequest, ask, consecutive_ports, eventually, run_test, run_test_alone,
+};
 use http::uri::PathAndQuery;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -113,7 +115,7 @@ fn refusal_has_a_grpc_status() {
 
 #[test]
 fn deadline_ends_the_call_at_client_and_backend() {
-    run_test(Duration::from_mins(1), async {
+    run_test_alone(Duration::from_mins(1), async {
         let (fleet, in_flight) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut request = message("");
@@ -128,7 +130,7 @@ fn deadline_ends_the_call_at_client_and_backend() {
 
 #[test]
 fn cancelled_call_ends_at_the_backend() {
-    run_test(Duration::from_mins(1), async {
+    run_test_alone(Duration::from_mins(1), async {
         let (fleet, in_flight) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut client = client(&fleet, edge).await;

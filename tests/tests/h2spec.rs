@@ -4,14 +4,14 @@ use std::ffi::OsStr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use graticule_tests::{EU_CENTRAL, Plan, run_test};
+use graticule_tests::{EU_CENTRAL, Plan, run_test_alone};
 use tokio::process::Command;
 
 #[test]
 #[ignore = "needs h2spec: run .ci/h2spec, which installs it"]
 fn h2spec_suite_passes() {
     let h2spec = std::env::var_os("H2SPEC").expect("H2SPEC names the program");
-    run_test(Duration::from_mins(5), async {
+    run_test_alone(Duration::from_mins(5), async {
         // h2spec sends the IP address as the host.
         let rules = "[[match]]\nhost = \"127.0.0.1\"\n[residency]\nallow = [\"any\"]";
         let fleet = Plan::new([EU_CENTRAL]).tenant("suite", rules).certificate(&["localhost"]).start().await;

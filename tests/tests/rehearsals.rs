@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use graticule_tests::{eventually, graticule_sim, run_test};
+use graticule_tests::{eventually, graticule_sim, run_test_alone};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 #[test]
 fn scenario_runs_with_processes_and_is_evaluated() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let rehearsal = Rehearsal::of(SMALL);
         let output = rehearsal.command(&["live", "small.toml", "--json"]).output().await.unwrap();
         let outcome = outcome(&output);
@@ -37,7 +37,7 @@ fn scenario_runs_with_processes_and_is_evaluated() {
 
 #[test]
 fn unsupported_fault_is_rejected_before_the_start() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let clock = "[[fault]]\nat = \"1s\"\nkind = \"clock\"\nnodes = [\"any\"]\ndrift_ppm = 9\n";
         let rehearsal = Rehearsal::of(&format!("{SMALL}\n{clock}"));
         let output = rehearsal.command(&["live", "small.toml"]).output().await.unwrap();
@@ -54,7 +54,7 @@ fn unsupported_fault_is_rejected_before_the_start() {
 
 #[test]
 fn output_of_a_node_that_cannot_start_is_shown() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let rehearsal = Rehearsal::of(SMALL);
         let broken = rehearsal.0.path().join("broken");
         fs::write(&broken, "#!/bin/sh\necho 'no such luck' >&2\nexit 7\n").unwrap();
@@ -70,7 +70,7 @@ fn output_of_a_node_that_cannot_start_is_shown() {
 
 #[test]
 fn signal_stops_all_processes() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         for signal in ["INT", "TERM"] {
             let rehearsal = Rehearsal::of(SMALL);
             let mut process = rehearsal.started().await;
@@ -84,7 +84,7 @@ fn signal_stops_all_processes() {
 
 #[test]
 fn killed_run_leaves_no_processes() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let rehearsal = Rehearsal::of(SMALL);
         let mut process = rehearsal.started().await;
         send(&process, "KILL").await;
@@ -101,7 +101,7 @@ const AGREEMENT: Duration = Duration::from_millis(300);
 #[test]
 #[ignore = "takes two minutes; .ci/live runs it"]
 fn memory_and_processes_agree_on_the_recovery_time() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let rehearsal = Rehearsal::of("");
         let mut recovered = Vec::new();
         for world in ["run", "live"] {

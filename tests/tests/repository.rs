@@ -66,8 +66,8 @@ const CRATES: [(&str, &[&str]); 17] = [
             "graticule-node-core",
         ],
     ),
-    // It tests processes. The library starts them, and the other crate has the types of the admin API.
-    ("tests", &["graticule", "graticule-node-api"]),
+    // It tests processes, and does not link the node.
+    ("tests", &["graticule-local-fleet", "graticule-node-api", "graticule-node-identity"]),
 ];
 
 /// Crates without I/O. Time and random numbers are arguments.
@@ -250,6 +250,20 @@ fn no_file_is_called_mod_rs() {
     let old: Vec<_> =
         sources().into_iter().map(|source| source.path).filter(|path| path.ends_with("/mod.rs")).collect();
     assert!(old.is_empty(), "put the module `foo` into foo.rs, and its submodules into foo/: {old:?}");
+}
+
+/// Cargo does not discover these files, so one that `main.rs` lacks would never run.
+#[test]
+fn every_test_file_is_part_of_its_program() {
+    for (directory, programs) in
+        [("tests/tests/", &["main"][..]), ("simulations/tests/", &["main", "version"])]
+    {
+        let main = fs::read_to_string(workspace().join(directory).join("main.rs")).unwrap();
+        for (name, _) in files_in(directory) {
+            let is_run = programs.contains(&name.as_str()) || main.contains(&format!("\nmod {name};"));
+            assert!(is_run, "add `mod {name};` to {directory}main.rs");
+        }
+    }
 }
 
 /// Returns the imports between the top-level modules of the node.

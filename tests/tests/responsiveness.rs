@@ -11,11 +11,13 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use graticule_tests::{EU_CENTRAL, Fleet, Node, Plan, TestRequest, TestResponse, ask, eventually, run_test};
+use graticule_tests::{
+    EU_CENTRAL, Fleet, Node, Plan, TestRequest, TestResponse, ask, eventually, run_test_alone,
+};
 
 #[test]
 fn document_change_does_not_block_control_runtime() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL])).await;
         let (tenants, backend) = (fleet.documents().join("tenants"), fleet.backends[0].address.to_string());
         (0..TENANTS).for_each(|number| write_tenant(&tenants, number, 1, &backend));

@@ -3,19 +3,20 @@
 
 use std::collections::HashMap;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use graticule_node_api::DrainQuery;
 use graticule_node_api::client;
 use graticule_tests::{
     AP_SOUTHEAST, EU_CENTRAL, Fleet, Outcome, Plan, ReadinessAwareClients, Region, Step, TestRequest,
-    US_EAST, ask, eventually, expect_all_served, graticule, run, run_test,
+    US_EAST, ask, eventually, expect_all_served, graticule, run, run_test_alone,
 };
 use http::Method;
 
 #[test]
 fn no_request_fails_while_every_node_is_replaced() {
-    run_test(Duration::from_mins(3), async {
+    run_test_alone(Duration::from_mins(3), async {
         let mut fleet = fleet(&[EU_CENTRAL, US_EAST]).await;
         let load = ReadinessAwareClients::start(&fleet.nodes, 12, mix(), Duration::from_millis(20));
         replace_all(&mut fleet).await;
@@ -28,7 +29,7 @@ fn no_request_fails_while_every_node_is_replaced() {
 #[ignore = "takes minutes"]
 fn of_a_hundred_thousand_requests_none_fails_while_six_nodes_are_replaced() {
     const REQUESTS: usize = 100_000;
-    run_test(Duration::from_mins(15), async {
+    run_test_alone(Duration::from_mins(15), async {
         let mut fleet = fleet(&[EU_CENTRAL, US_EAST, AP_SOUTHEAST]).await;
         let load = ReadinessAwareClients::start(&fleet.nodes, 48, mix(), Duration::ZERO);
         let mut rounds = 0;
@@ -53,14 +54,15 @@ fn no_request_fails_while_previous_release_is_replaced() {
     const REQUESTS: usize = 50_000;
     let previous = std::env::var_os("PREVIOUS_RELEASE")
         .expect("PREVIOUS_RELEASE must name the binary of the previous release");
-    run_test(Duration::from_mins(10), async {
+    run_test_alone(Duration::from_mins(10), async {
         let (previous, current) = (Path::new(&previous), graticule());
+        let ntlm_reason = ntlm_reason_of(previous);
         let mut fleet = fleet_running(&[EU_CENTRAL, US_EAST], previous).await;
         let load = ReadinessAwareClients::start(&fleet.nodes, 24, mostly_fast_mix(), Duration::ZERO);
         let mut rounds = 0;
         while rounds == 0 || load.asked() < REQUESTS {
             replace_region(&mut fleet, "eu-central", &current).await;
-            refusals_are_understood(&fleet).await;
+            refusals_are_understood(&fleet, ntlm_reason).await;
             replace_region(&mut fleet, "us-east", &current).await;
             replace_region(&mut fleet, "us-east", previous).await;
             replace_region(&mut fleet, "eu-central", previous).await;
@@ -80,12 +82,17 @@ async fn replace_region(fleet: &mut Fleet, region: &str, program: &Path) {
     }
 }
 
-/// Checks that clients of the previous release get the closest known reason instead of one that it does
-/// not know.
-async fn refusals_are_understood(fleet: &Fleet) {
+/// Returns the reason that a release reports for NTLM. 0.1.0 does not know it, and gets the closest one.
+fn ntlm_reason_of(program: &Path) -> &'static str {
+    let version = Command::new(program).arg("--version").output().expect("the release can be run").stdout;
+    if version.starts_with(b"graticule 0.1.0") { "not-supported" } else { "ntlm-not-supported" }
+}
+
+/// Checks that clients of the previous release get a reason that it knows.
+async fn refusals_are_understood(fleet: &Fleet, previous_reason: &str) {
     let ntlm_negotiation = "NTLM TlRMTVNTUAABAAAAB4IIogAAAAAAAAAAAAAAAAAAAAAGAbEdAAAADw==";
     let asked = TestRequest::get("berlin.example", "/").header("authorization", ntlm_negotiation);
-    for (edge, expected) in [("us-east", "not-supported"), ("eu-central", "ntlm-not-supported")] {
+    for (edge, expected) in [("us-east", previous_reason), ("eu-central", "ntlm-not-supported")] {
         let response = ask(fleet.edge(edge), &asked).await;
         assert_eq!(response.refusal().as_deref(), Some(expected), "at {edge}: {response:?}");
     }
@@ -93,7 +100,7 @@ async fn refusals_are_understood(fleet: &Fleet) {
 
 #[test]
 fn drain_command_can_be_cancelled() {
-    run_test(Duration::from_mins(1), async {
+    run_test_alone(Duration::from_mins(1), async {
         let mut fleet = fleet(&[EU_CENTRAL, US_EAST]).await;
         let admin = fleet.node("us-east-1").admin.to_string();
         let told = run(["drain", "eu-central-1", "--admin", &admin]).await;
@@ -129,7 +136,7 @@ fn drain_command_can_be_cancelled() {
 
 #[test]
 fn second_signal_stops_a_node_immediately() {
-    run_test(Duration::from_mins(1), async {
+    run_test_alone(Duration::from_mins(1), async {
         let mut fleet = fleet(&[EU_CENTRAL]).await;
         let node = &mut fleet.nodes[0];
         node.set("drain.delay=20s");

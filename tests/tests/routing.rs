@@ -10,14 +10,14 @@ use std::time::Duration;
 use graticule_node_api::Why;
 use graticule_tests::{
     AP_SOUTHEAST, Connection, EU_CENTRAL, EU_WEST, Fleet, Plan, TestRequest, UK, US_EAST, UnsentBody, ask,
-    eventually, run_test,
+    eventually, run_test, run_test_alone,
 };
 use http::Method;
 use tokio::time::timeout;
 
 #[test]
 fn requests_are_served_in_the_nearest_allowed_region() {
-    run_test(Duration::from_mins(4), async {
+    run_test_alone(Duration::from_mins(4), async {
         let mut fleet = fleet().await;
         check(&fleet, "all regions healthy", &all_healthy()).await;
 

@@ -1,11 +1,13 @@
 //! Loading arbitrary bytes as documents never panics, and errors have diagnostics.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use graticule_node_core::document::{Source, load};
-use libfuzzer_sys::fuzz_target;
 
-// The input is a fleet document, then tenant documents, separated by lines of `---`.
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+/// The input is a fleet document, then tenant documents, separated by lines of `---`.
+pub(crate) fn fuzz(input: &[u8]) {
     let mut sources = split(input)
         .into_iter()
         .enumerate()
@@ -15,7 +17,7 @@ fuzz_target!(|input: &[u8]| {
     if let Err(diagnostics) = load(&fleet, &tenants) {
         assert!(!diagnostics.is_empty(), "refused without a reason");
     }
-});
+}
 
 fn split(input: &[u8]) -> Vec<&[u8]> {
     let mut parts = Vec::new();

@@ -1,5 +1,5 @@
 //! Untrusted peers cannot forge the client address, neither for this node nor for the next hop.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::net::IpAddr;
 
@@ -7,11 +7,13 @@ use graticule_node_core::headers::{
     ClientAddressHeader, ClientAddressRule, Headers, client_address, forward_client_address, strip_hop_by_hop,
 };
 use http::HeaderName;
-use libfuzzer_sys::fuzz_target;
 
-// The first byte selects the rule and the peer. Lines follow, each with one byte for the header name,
-// and the value.
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+/// The first byte selects the rule and the peer. Lines follow, each with one byte for the header name,
+/// and the value.
+pub(crate) fn fuzz(input: &[u8]) {
     let Some((first, lines)) = input.split_first() else { return };
     let rule = rule(*first);
     let trusted = first & 4 != 0;
@@ -38,7 +40,7 @@ fuzz_target!(|input: &[u8]| {
         let next = client_address(&sent, IpAddr::from([10, 7, 7, 7]), &rule);
         assert!(next == client || next.is_none(), "{next:?} after {client:?}");
     }
-});
+}
 
 fn rule(choice: u8) -> ClientAddressRule {
     let header = match choice & 3 {

@@ -1,5 +1,5 @@
 //! Decoders of tunnel streams never panic, and their results do not depend on how the stream is split.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::fmt::Debug;
 
@@ -8,10 +8,12 @@ use graticule_node_core::framing::{
     AdminAnswerDecoder, AdminCallDecoder, ExceptionsDecoder, FramingError, HeadForm, Probe, RequestDecoder,
     RequestFrame, ResponseDecoder, ResponseFrame, decode_gossip, encode_exceptions,
 };
-use libfuzzer_sys::fuzz_target;
 
-// The first byte selects the decoder, and the second one the chunk size. The rest is the stream.
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+/// The first byte selects the decoder, and the second one the chunk size. The rest is the stream.
+pub(crate) fn fuzz(input: &[u8]) {
     let [which, piece, stream @ ..] = input else { return };
     let stream = Bytes::copy_from_slice(stream);
     let piece = usize::from(*piece).max(1);
@@ -25,7 +27,7 @@ fuzz_target!(|input: &[u8]| {
         6 => same(&stream, piece, drain!(AdminAnswerDecoder::new())),
         _ => drop(decode_gossip(stream)),
     }
-});
+}
 
 /// Returns a function that decodes a split stream to all its frames and the result of its end.
 macro_rules! drain {

@@ -1,6 +1,6 @@
 //! Arbitrary tokens, key sets, lists and request targets never cause a panic, and no token without a valid signature
 //! is accepted.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -13,10 +13,12 @@ use graticule_node_core::gate::{issuer, rewritten_target, verify_token};
 use graticule_node_core::path;
 use graticule_node_core::policy::{Gate, KeySet};
 use http::uri::PathAndQuery;
-use libfuzzer_sys::fuzz_target;
 
-// The first byte selects what the rest is.
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+/// The first byte selects what the rest is.
+pub(crate) fn fuzz(input: &[u8]) {
     match input {
         [b't', parts @ ..] => token(parts),
         [b'k', json @ ..] => key_set(json),
@@ -24,7 +26,7 @@ fuzz_target!(|input: &[u8]| {
         [b'/', ..] => target(input),
         _ => {}
     }
-});
+}
 
 /// Verifies the input as it is, and with each of its lines encoded as one part.
 fn token(input: &[u8]) {
@@ -56,8 +58,10 @@ fn target(input: &[u8]) {
 
 fn load(list: &[u8]) -> Option<Arc<Gate>> {
     let files = [("list.txt", list), ("keys.json", KEYS.as_bytes())];
-    let files = BTreeMap::from(files.map(|(path, contents)| (path.to_owned(), Bytes::copy_from_slice(contents))));
-    let loaded = load_with_files(&Source::new("fleet.toml", FLEET), &[Source::new("a.toml", TENANT)], Arc::new(files));
+    let files =
+        BTreeMap::from(files.map(|(path, contents)| (path.to_owned(), Bytes::copy_from_slice(contents))));
+    let loaded =
+        load_with_files(&Source::new("fleet.toml", FLEET), &[Source::new("a.toml", TENANT)], Arc::new(files));
     loaded.ok()?.policy.tenants[0].gate.clone()
 }
 
@@ -68,4 +72,5 @@ const TENANT: &str = "version = 1\nid = 'a'\nmatch = [{ host = 'a.example' }]\nr
 pools.de.backends = ['127.0.0.1:1']\naccess = 'consumers'\nnetworks.deny = ['file:list.txt']
 consumers.staff = { issuer = 'i', audience = ['a'], claims.realm.roles = 'r', jwks = 'file:keys.json' }
 route = [{ path_prefix = '/a/b', rewrite = '/v2' }]";
-const KEYS: &str = r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
+const KEYS: &str =
+    r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;

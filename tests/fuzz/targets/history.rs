@@ -1,6 +1,6 @@
 //! Messages between voters and other messages about the history are decoded without a panic, and never make
 //! a replica or a catalogue panic.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use std::time::Duration;
 
@@ -10,11 +10,13 @@ use graticule_node_core::history::replica::{Replica, SavedLog, VoterId, VoterMes
 use graticule_node_core::history::{
     Catalogue, DocumentsInForce, Entry, Notice, Request, Response, SignerKey,
 };
-use libfuzzer_sys::fuzz_target;
 
-// The first byte is odd if the replica founds a history. Messages follow, each preceded by its sender, the
-// time that passes before it in units of 10 ms, and its length in two bytes.
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+/// The first byte is odd if the replica founds a history. Messages follow, each preceded by its sender, the
+/// time that passes before it in units of 10 ms, and its length in two bytes.
+pub(crate) fn fuzz(input: &[u8]) {
     catalogue(input);
     let mut input = Bytes::copy_from_slice(input);
     let mut now = Moment::from_millis(1_000_000);
@@ -36,7 +38,7 @@ fuzz_target!(|input: &[u8]| {
         }
         drop(replica.output());
     }
-});
+}
 
 /// Handles the input as every kind of message about the history. Nothing in it has a valid signature, so no
 /// document may come into force.

@@ -1,5 +1,5 @@
 //! Parsing a backend's response does not depend on how it is split, and its body can be forwarded.
-#![no_main]
+#![cfg_attr(not(test), no_main)]
 
 use bytes::BytesMut;
 use graticule_node_core::headers::Headers;
@@ -7,7 +7,6 @@ use graticule_node_core::http1::{
     BodyDecoder, BodyPart, Framing, HeadReader, read_response, write_chunk_size, write_last_chunk,
 };
 use http::StatusCode;
-use libfuzzer_sys::fuzz_target;
 
 /// The result of reading a response up to its end or its first error.
 #[derive(Debug, Default, PartialEq)]
@@ -18,8 +17,11 @@ struct Response {
     has_ended: bool,
 }
 
-// The first byte says whether the request was HEAD, and how the rest is split.
-fuzz_target!(|input: &[u8]| {
+#[cfg(not(test))]
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
+
+/// The first byte says whether the request was HEAD, and how the rest is split.
+pub(crate) fn fuzz(input: &[u8]) {
     let Some((first, input)) = input.split_first() else { return };
     let is_head = first & 0x80 != 0;
     let response = read(input, input.len().max(1), is_head);
@@ -36,7 +38,7 @@ fuzz_target!(|input: &[u8]| {
     read_body(&mut BodyDecoder::new(Framing::Chunked), &mut output, &mut sent);
     assert!(sent.has_ended && output.is_empty());
     assert_eq!((sent.data, sent.trailers.unwrap_or_default()), (response.data, trailers));
-});
+}
 
 fn read(input: &[u8], piece_bytes: usize, is_head: bool) -> Response {
     let (mut response, mut buffer, mut reader) =

@@ -1,0 +1,19 @@
+//! The program `simulator`: tests that run nodes in simulations. They need an optimised build.
+
+mod cli;
+mod clients;
+mod console;
+mod determinism;
+mod fair;
+mod forty_nodes;
+mod history;
+mod history_store;
+mod leaving;
+mod logging;
+mod passing_on;
+mod planted;
+mod planted_policies;
+mod policies;
+mod regressions;
+mod schema;
+mod three_nodes;

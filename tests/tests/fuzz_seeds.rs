@@ -1,0 +1,60 @@
+//! Runs every fuzz target on its seeds, so that the targets keep working between runs of the fuzzer.
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::fs;
+
+use graticule_tests::workspace;
+
+#[path = "../fuzz/targets/documents.rs"]
+mod documents;
+#[path = "../fuzz/targets/forwarded.rs"]
+mod forwarded;
+#[path = "../fuzz/targets/framing.rs"]
+mod framing;
+#[path = "../fuzz/targets/gate.rs"]
+mod gate;
+#[path = "../fuzz/targets/history.rs"]
+mod history;
+#[path = "../fuzz/targets/http1.rs"]
+mod http1;
+
+#[test]
+fn documents_seeds_pass() {
+    replay("documents", documents::fuzz);
+}
+
+#[test]
+fn forwarded_seeds_pass() {
+    replay("forwarded", forwarded::fuzz);
+}
+
+#[test]
+fn framing_seeds_pass() {
+    replay("framing", framing::fuzz);
+}
+
+#[test]
+fn gate_seeds_pass() {
+    replay("gate", gate::fuzz);
+}
+
+#[test]
+fn history_seeds_pass() {
+    replay("history", history::fuzz);
+}
+
+#[test]
+fn http1_seeds_pass() {
+    replay("http1", http1::fuzz);
+}
+
+fn replay(target: &str, fuzz: fn(&[u8])) {
+    let directory = workspace().join("tests/fuzz/seeds").join(target);
+    let seeds: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(!seeds.is_empty(), "{target} has no seeds");
+    for seed in seeds {
+        println!("{}", seed.display());
+        fuzz(&fs::read(seed).unwrap());
+    }
+}

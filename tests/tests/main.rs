@@ -1,0 +1,37 @@
+//! The program `system`: tests that start processes, and the rules of the repository.
+
+mod backend_certificates;
+mod budgets;
+mod cli;
+mod client_certificates;
+mod compression;
+mod cycles;
+mod demo;
+mod failover;
+mod fairness;
+mod floods;
+mod fuzz_seeds;
+mod grpc;
+mod h2spec;
+mod history;
+mod history_migration;
+mod http2;
+mod interface;
+mod peers;
+mod policy_examples;
+mod pools;
+mod rehearsals;
+mod repository;
+mod request_policies;
+mod responsiveness;
+mod rolling;
+mod routing;
+mod semantics;
+mod smuggling;
+mod socket_activation;
+mod streaming;
+mod supervision;
+mod telemetry;
+mod tls;
+mod upgrades;
+mod usage;
