@@ -1,10 +1,15 @@
 # An image of a node that runs with `--read-only --cap-drop ALL`; see docs/packages.md.
 FROM rust:1.95-bookworm AS build
+# Profile-guided optimisation needs these, and two cores.
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends haproxy nghttp2-client nginx openssl python3 wrk \
+    && rustup component add llvm-tools
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cargo build --locked --release \
-    && install -D --strip -t /programs target/release/graticule target/release/graticule-sim target/release/graticule-tui
+    node="$(node/packaging/optimize --if-possible)" \
+    && cargo build --locked --profile dist --package graticule-sim --package graticule-tui \
+    && install -D --strip -t /programs "$node" target/dist/graticule-sim target/dist/graticule-tui
 
 FROM debian:bookworm-slim
 # checkov:skip=CKV_DOCKER_2:The address and TLS of the admin API are configurable; orchestrators probe /v1/health.

@@ -42,8 +42,11 @@ def install_missing(others=None):
     command = ["apt-get", "install", "--yes", "--no-install-recommends", *missing]
     with services_not_started():
         done = subprocess.run(command, env=environment, capture_output=True, text=True)
+        if done.returncode != 0:
+            subprocess.run(["apt-get", "update"], env=environment, capture_output=True)
+            done = subprocess.run(command, env=environment, capture_output=True, text=True)
     if done.returncode != 0:
-        raise Unable(f"`{' '.join(command)}` failed; perhaps `apt-get update` first:\n{done.stderr[-2000:]}")
+        raise Unable(f"`{' '.join(command)}` failed:\n{done.stderr[-2000:]}")
 
 
 @contextlib.contextmanager
@@ -65,16 +68,28 @@ def find(command):
     return shutil.which(command, path=os.environ.get("PATH", "") + ":/usr/local/sbin:/usr/sbin:/sbin")
 
 
-def build_graticule(profile="release", programs=("graticule",)):
-    """Builds binaries with a profile of Cargo.toml and returns the path of `graticule`, which the others are next to."""
-    command = ["cargo", "build", "--workspace", "--profile", profile]
-    command += [part for program in programs for part in ("--bin", program)]
-    say(f"building: {' '.join(command)}")
-    if subprocess.run(command, cwd=REPOSITORY, stdout=sys.stderr).returncode != 0:
-        raise Unable(f"`{' '.join(command)}` failed")
+def build_graticule(profile=None, programs=("graticule",)):
+    """Builds binaries with a profile of Cargo.toml and returns the path of `graticule`, which the others are next to.
+
+    Without a profile, it builds only the node, as for packages: with profile-guided optimisation if possible.
+    """
+    if profile is None:
+        return Path(build([str(REPOSITORY / "node/packaging/optimize"), "--if-possible"]))
+    # One package at a time, so that none enables features of another's dependencies.
+    for program in programs:
+        build(["cargo", "build", "--profile", profile, "--package", program, "--bin", program])
     command = ["cargo", "metadata", "--format-version", "1", "--no-deps"]
     metadata = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=True)
     return Path(json.loads(metadata.stdout)["target_directory"]) / profile / "graticule"
+
+
+def build(command):
+    """Runs a command in the repository, and returns its standard output."""
+    say(f"building: {' '.join(command)}")
+    done = subprocess.run(command, cwd=REPOSITORY, stdout=subprocess.PIPE, text=True)
+    if done.returncode != 0:
+        raise Unable(f"`{' '.join(command)}` failed")
+    return done.stdout.strip()
 
 
 def until(what, holds, seconds_max=300):
