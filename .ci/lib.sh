@@ -1,13 +1,16 @@
 # shellcheck shell=bash
-# Functions that the checks of packages and deployments share. Source this file in the root of the repository.
+# Functions that the checks share. Source this file in the root of the repository.
 
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
-tools="$target/tools"
+cache="$(realpath -m "${XDG_CACHE_HOME:-$HOME/.cache}/graticule")"
+tools="$cache/tools"
+# The exit status of a check that cannot run on this machine, wholly or in part.
+SKIPPED=77
 export CHECKPOINT_DISABLE=1 AWS_EC2_METADATA_DISABLED=true TF_IN_AUTOMATION=1 TF_INPUT=0 PYTHONDONTWRITEBYTECODE=1
 
 say() { echo "$(basename "$0"): $*"; }
 fail() { say "FAILED: $*" >&2 && exit 1; }
-skip() { say "SKIPPED: $*"; }
+skip() { say "SKIPPED: $*" && exit "$SKIPPED"; }
 has() { command -v "$1" >/dev/null; }
 
 # Runs a command, and shows its output only if it fails.
@@ -27,16 +30,53 @@ eventually() {
 
 # Puts the programs in $BINARIES first in PATH; by default, those of a debug build.
 use_programs() {
-    [ -n "${BINARIES:-}" ] || quietly cargo test --locked --workspace --test version --test cli --test console --no-run
+    # With a test among the targets, dependencies have the same features as in `cargo test`, and are not compiled again.
+    [ -n "${BINARIES:-}" ] || cargo build --quiet --locked --workspace --bins --test system
     BINARIES="$(realpath "${BINARIES:-$target/debug}")"
     export BINARIES PATH="$BINARIES:$PATH"
 }
 
+# The same with optimised programs by default, which keep overflow checks and debug assertions.
+use_optimised_programs() {
+    [ -n "${BINARIES:-}" ] || optimised_cargo build --quiet --bins --test simulator
+    BINARIES="${BINARIES:-$target/overlay/debug}"
+    use_programs
+}
+
+# Runs Cargo with the settings of the profile `simulation`. The profile itself would compile all dependencies again, in
+# its own directory. As an overlay on `dev`, the settings change only the crates of the workspace.
+optimised_cargo() { # COMMAND ARGUMENT...
+    CARGO_BUILD_BUILD_DIR="$target" cargo "$1" --locked --workspace --target-dir "$target/overlay" \
+        --config profile.dev.opt-level=2 --config profile.dev.debug=false "${@:2}"
+}
+
+# Runs a command that runs tests, and fails if its filter matches none.
+at_least_one_test() { # COMMAND...
+    local log status=0
+    log="$(mktemp)"
+    "$@" | tee "$log" && grep -q '^test result: .*\. [1-9][0-9]* passed' "$log" || status=$?
+    rm "$log"
+    [ "$status" = 0 ] || fail "a test failed, or none ran: $*"
+}
+
+run_ignored_tests() { # FILTER CARGO-OPTION...
+    at_least_one_test cargo test --locked --workspace "${@:2}" -- --ignored --nocapture "$1"
+}
+
+release_commit() { # VERSION
+    case "$1" in
+    0.1.0) echo 167e1f37ef11192cc3546166cbe916a00a05bccf ;;
+    0.2.0) echo 7e899999f31b034d59814a8b8fac7b26f4460151 ;;
+    *) fail "unknown release $1" ;;
+    esac
+}
+
 use_debian_package() { # COMMAND [PACKAGE]
     has "$1" && return
-    [ "$(id -u)" = 0 ] && has apt-get || return
-    local install=(apt-get install --yes --no-install-recommends "${2:-$1}")
-    "${install[@]}" >/dev/null 2>&1 || { quietly apt-get update && quietly "${install[@]}"; }
+    has apt-get || return
+    local apt=(apt-get) install=(install --yes --no-install-recommends "${2:-$1}")
+    [ "$(id -u)" = 0 ] || apt=(sudo apt-get)
+    "${apt[@]}" "${install[@]}" >/dev/null 2>&1 || { quietly "${apt[@]}" update && quietly "${apt[@]}" "${install[@]}"; }
 }
 
 use_conda_package() { # NAME VERSION; installs into $tools/NAME-VERSION
@@ -46,18 +86,33 @@ use_conda_package() { # NAME VERSION; installs into $tools/NAME-VERSION
         quietly micromamba create --yes --no-deps --prefix "$prefix" --channel conda-forge "$1=$2" && touch "$prefix/installed"
 }
 
+use_python_package() { # NAME VERSION; puts its program first in PATH
+    local prefix="$tools/$1-$2"
+    if [ ! -e "$prefix/installed" ]; then
+        python3 -m venv --clear "$prefix" && quietly "$prefix/bin/pip" install --no-compile "$1==$2" &&
+            mkdir "$prefix/program" && ln -s "../bin/$1" "$prefix/program" && touch "$prefix/installed" || return
+    fi
+    export PATH="$prefix/program:$PATH"
+}
+
+# Runs `go build` or `go install` without optimisation, which takes less time.
+unoptimised_go() { # COMMAND ARGUMENT...
+    CGO_ENABLED=0 quietly go "$1" -buildvcs=false -gcflags='all=-N -l' "${@:2}"
+}
+
+use_go_program() { # NAME MODULE@VERSION; prefers a program in PATH
+    local directory="$tools/$1-${2#*@}"
+    export PATH="$PATH:$directory"
+    has "$1" || GOBIN="$directory" unoptimised_go install "$2"
+}
+
 use_terraform() {
     local version=1.15.5
     use_conda_package terraform "$version" && export PATH="$tools/terraform-$version/bin:$PATH"
     has terraform && [[ "$(terraform version 2>/dev/null)" = "Terraform v${version%.*}."* ]]
 }
 
-use_step_ca() {
-    export PATH="$PATH:$tools"
-    # Without optimisation, the build takes less time.
-    has step-ca || GOBIN="$tools" CGO_ENABLED=0 quietly go install -gcflags='all=-N -l' \
-        github.com/smallstep/certificates/cmd/step-ca@v0.30.2
-}
+use_step_ca() { use_go_program step-ca github.com/smallstep/certificates/cmd/step-ca@v0.30.2; }
 
 # Creates a minimal Debian system with systemd. The download is cached.
 create_debian_root() { # DIRECTORY

@@ -1,0 +1,195 @@
+# shellcheck shell=bash disable=SC2154 # lib.sh sets the variables.
+# Selects, runs and records the steps that `.ci/run` lists.
+
+main() {
+    parse_arguments "$@"
+    check_prerequisites
+    mkdir -p "$cache/passed"
+    exec 9>"$cache/lock"
+    flock --nonblock 9 || { echo "ci: waiting for another run that uses $cache" && flock 9; }
+    enter_stable_copy
+    # With --all, the steps that pass leave a file here until the whole run has passed.
+    progress="$cache/progress/$tree"
+    scratch="$(mktemp -d)"
+    : >"$scratch/results"
+    trap finish EXIT
+    trap 'exit 130' HUP INT TERM
+
+    if [ "${#selected[@]}" -gt 0 ]; then
+        every_step
+        return
+    fi
+    first_steps
+    start_background
+    foreground_steps
+    echo "ci: waiting for the steps in the background"
+    join_background
+    last_steps
+    [ -z "$all" ] || rm -rf "$cache/progress"
+}
+
+every_step() { first_steps; background_steps; foreground_steps; last_steps; }
+
+parse_arguments() {
+    all="" fuzz_seconds="" listing="" background="" selected=()
+    local argument
+    for argument; do
+        case "$argument" in
+        --all) all=1 ;;
+        --list) listing=1 every_step && exit ;;
+        -h | --help) sed -n '2,/^set /s/^# \?//p' .ci/run && exit ;;
+        *[!0-9]* | "")
+            grep -qxF -- "$argument" <<<"$(listing=1 every_step | cut -d ' ' -f 1)" ||
+                { echo "ci: unknown step or option '$argument'; see .ci/run --list and --help" >&2 && exit 2; }
+            selected+=("$argument")
+            ;;
+        *) fuzz_seconds="$argument" ;;
+        esac
+    done
+}
+
+check_prerequisites() {
+    need "Rust; see rust-version in Cargo.toml" cargo --version
+    need "rustfmt; run rustup component add rustfmt" cargo fmt --version
+    need "clippy; run rustup component add clippy" cargo clippy --version
+    need "a C compiler; install cc, or name one in CC" "${CC:-cc}" --version
+    need "Go, which builds h2spec, step-ca and a collector" go version
+    need "Python 3" python3 --version
+    need "curl" curl --version
+    need "git, and a checkout with a commit" git rev-parse HEAD
+    [ -z "$all$fuzz_seconds" ] || need "a C++ compiler for libFuzzer; install c++, or name one in CXX" "${CXX:-c++}" --version
+}
+
+need() { # DESCRIPTION COMMAND...
+    "${@:2}" >/dev/null 2>&1 || { echo "ci: missing: $1" >&2 && exit 2; }
+}
+
+# Copies the checkout with its uncommitted changes to the cache, sets $tree to the hash of its contents, and enters the
+# copy. Only files whose contents differ get a new modification time, so Cargo builds incrementally even for a fresh clone.
+enter_stable_copy() {
+    local checkout="$PWD" copy="$cache/source"
+    # Git sets these for hooks, and they would direct the commands below to the checkout.
+    unset GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE
+    git init --quiet --initial-branch=main "$copy"
+    cd "$copy" || exit
+    # An interrupted run can leave locks behind.
+    rm -f .git/*.lock
+    git fetch --quiet --no-tags --no-auto-gc --update-shallow "$checkout" HEAD
+    git update-ref HEAD FETCH_HEAD
+    tree="$(
+        export GIT_DIR="$copy/.git" GIT_INDEX_FILE="$copy/.git/checkout-index" GIT_WORK_TREE="$checkout"
+        cd "$checkout" && rm -f "$GIT_INDEX_FILE" && git read-tree HEAD && git add --all && git write-tree
+    )"
+    git read-tree -u --reset "$tree"
+    git clean --quiet --force -d
+
+    # No other copy of the sources may use this directory: Cargo would take its builds for those of this copy.
+    target="$cache/target"
+    export CARGO_TARGET_DIR="$target"
+    unset BINARIES CARGO_BUILD_BUILD_DIR
+}
+
+always() { # NAME COMMAND...
+    if is_selected "$1" always; then run_step "$@"; fi
+}
+
+only_with_all() { # NAME COMMAND...
+    is_selected "$1" "with --all" || return 0
+    if [ -n "$all" ] || [ "${#selected[@]}" -gt 0 ]; then run_step "$@"; else record "$1" "skipped: needs --all"; fi
+}
+
+# Runs a step unless it has passed with the same command, script, compiler and inputs.
+on_change() { # NAME 'INPUT...' COMMAND...
+    is_selected "$1" "when these change: $2" || return 0
+    local name="$1" inputs input hashes passed
+    read -ra inputs <<<"$2 .ci/lib.sh"
+    shift 2
+    [[ "$1" != .ci/* ]] || inputs+=("$1")
+    # A path that has moved must not silently stop being an input.
+    for input in "${inputs[@]}"; do
+        git cat-file -e "$tree:$input" 2>/dev/null || { echo "ci: $input does not exist; update the inputs of $name in .ci/run" >&2 && exit 2; }
+    done
+    hashes="$(git ls-tree -r "$tree" -- "${inputs[@]}")"
+    passed="$cache/passed/$name-$(sha256sum <<<"$* $(rustc --version) ${PROVIDER_MIRROR:-} $hashes" | cut -c 1-32)"
+    if [ -z "$all" ] && [ -e "$passed" ]; then
+        record "$name" "skipped: inputs unchanged"
+        return
+    fi
+    is_resumed "$name" || rm -f "$passed"
+    run_step "$name" "$@"
+    [ "$result" != passed ] || touch "$passed"
+}
+
+# Returns whether the command line includes a step. With --list, prints the step instead.
+is_selected() { # NAME WHEN
+    [ -z "$listing" ] || { printf '%-16s %s\n' "$1" "$2" && return 1; }
+    [ "${#selected[@]}" = 0 ] || [[ " ${selected[*]} " = *" $1 "* ]]
+}
+
+is_resumable() { [ -n "$all" ] && [ "${#selected[@]}" = 0 ]; }
+is_resumed() { is_resumable && [ -e "$progress/$1" ]; } # NAME
+
+# Sets $result, and exits if the step fails.
+run_step() { # NAME COMMAND...
+    local name="$1" status wall user system TIMEFORMAT='%0R %0U %0S'
+    shift
+    # The background has failed.
+    ! grep -q FAILED "$scratch/results" || exit 1
+    if is_resumed "$name"; then
+        record "$name" "skipped: done before resuming"
+        return
+    fi
+    echo "ci: $name"
+    # In a condition such as `|| status=$?`, a step that is a function would continue after an error. Descriptor 9 is
+    # closed, so that a process that survives its step does not hold the lock.
+    set +e
+    { time (set -e; "$@") 2>&8 8>&- 9>&-; } 8>&2 2>"$scratch/$name.time"
+    status=$?
+    set -e
+    read -r wall user system < <(tail -1 "$scratch/$name.time")
+    case "$status" in
+    0) record "$name" passed "$wall" $((user + system)) ;;
+    "$SKIPPED") record "$name" "skipped: cannot run here" "$wall" $((user + system)) ;;
+    *) record "$name" "FAILED with status $status" "$wall" $((user + system)) && exit 1 ;;
+    esac
+    if [ "$status" = 0 ] && is_resumable; then mkdir -p "$progress" && touch "$progress/$name"; fi
+}
+
+record() { # NAME RESULT [SECONDS CPU-SECONDS]
+    result="$2"
+    echo "ci: $1 $2${3:+ ($3 s)}"
+    printf '%-16s %7s %7s  %s\n' "$1" "${3:--}" "${4:--}" "$2" >>"$scratch/results"
+}
+
+start_background() {
+    set -m # The job gets a process group, so that all of it can be stopped.
+    {
+        set +m
+        renice -n 19 -p "$BASHPID" >/dev/null
+        background_steps
+    } </dev/null >"$scratch/background" 2>&1 9>&- &
+    background=$!
+    set +m
+}
+
+join_background() {
+    local status=0
+    wait "$background" || status=$?
+    background=""
+    cat "$scratch/background"
+    return "$status"
+}
+
+finish() {
+    local status=$? verdict=passed
+    if [ -n "$background" ]; then
+        kill -- "-$background" 2>/dev/null || true
+        cat "$scratch/background"
+    fi
+    [ "$status" = 0 ] || verdict=FAILED
+    printf '\n%-16s %7s %7s  %s\n' step seconds CPU result
+    tee "$cache/durations" <"$scratch/results"
+    echo "ci: $verdict after $((SECONDS / 60)) min $((SECONDS % 60)) s; steps passed: $(grep -c ' passed$' "$scratch/results")," \
+        "skipped: $(grep -c ' skipped: ' "$scratch/results")"
+    rm -rf "$scratch"
+}
