@@ -70,7 +70,7 @@ enter_stable_copy() {
     local checkout="$PWD" copy="$cache/source"
     # Git sets these for hooks, and they would direct the commands below to the checkout.
     unset GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE
-    git init --quiet --initial-branch=main "$copy"
+    git -c init.defaultBranch=main init --quiet "$copy"
     cd "$copy" || exit
     # An interrupted run can leave locks behind.
     rm -f .git/*.lock
@@ -140,10 +140,9 @@ run_step() { # NAME COMMAND...
         return
     fi
     echo "ci: $name"
-    # In a condition such as `|| status=$?`, a step that is a function would continue after an error. Descriptor 9 is
-    # closed, so that a process that survives its step does not hold the lock.
+    # In a condition such as `|| status=$?`, a step that is a function would continue after an error.
     set +e
-    { time (set -e; "$@") 2>&8 8>&- 9>&-; } 8>&2 2>"$scratch/$name.time"
+    { time isolated "$@" 2>&8; } 8>&2 2>"$scratch/$name.time"
     status=$?
     set -e
     read -r wall user system < <(tail -1 "$scratch/$name.time")
@@ -154,6 +153,9 @@ run_step() { # NAME COMMAND...
     esac
     if [ "$status" = 0 ] && is_resumable; then mkdir -p "$progress" && touch "$progress/$name"; fi
 }
+
+# Descriptor 9 is closed, so that a process that survives its step does not hold the lock.
+isolated() { (set -e; "$@") 8>&- 9>&-; } # COMMAND...
 
 record() { # NAME RESULT [SECONDS CPU-SECONDS]
     result="$2"
