@@ -31,7 +31,7 @@ eventually() {
 # Puts the programs in $BINARIES first in PATH; by default, those of a debug build.
 use_programs() {
     # With a test among the targets, dependencies have the same features as in `cargo test`, and are not compiled again.
-    [ -n "${BINARIES:-}" ] || cargo build --quiet --locked --workspace --bins --test system
+    [ -n "${BINARIES:-}" ] || cargo build --quiet --locked --workspace --profile test --bins --test system
     BINARIES="$(realpath "${BINARIES:-$target/debug}")"
     export BINARIES PATH="$BINARIES:$PATH"
 }
@@ -44,11 +44,15 @@ use_optimised_programs() {
 }
 
 # Runs Cargo with the settings of the profile `simulation`. The profile itself would compile all dependencies again, in
-# its own directory. As an overlay on `dev`, the settings change only the crates of the workspace.
+# its own directory. As an overlay on `test`, the settings change only the crates of the workspace.
 optimised_cargo() { # COMMAND ARGUMENT...
     CARGO_BUILD_BUILD_DIR="$target" cargo "$1" --locked --workspace --target-dir "$target/overlay" \
-        --config profile.dev.opt-level=2 --config profile.dev.debug=false "${@:2}"
+        --profile test --config profile.test.opt-level=2 --config profile.test.debug=false "${@:2}"
 }
+
+# Runs clippy or rustdoc with the macros and build scripts that the tests have built. `--profile test` would do that too,
+# but it makes clippy check only the tests.
+lint_cargo() { cargo "$1" --locked --workspace --config 'profile.dev.package."*".opt-level=2' "${@:2}"; } # COMMAND ARGUMENT...
 
 # Runs a command that runs tests, and fails if its filter matches none.
 at_least_one_test() { # COMMAND...
