@@ -54,7 +54,7 @@ fn replay(target: &str, fuzz: fn(&[u8])) {
     let seeds: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!seeds.is_empty(), "{target} has no seeds");
     for seed in seeds {
-        println!("{}", seed.display());
+        eprintln!("{}", seed.display());
         fuzz(&fs::read(seed).unwrap());
     }
 }

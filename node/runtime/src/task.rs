@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use pin_project_lite::pin_project;
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::JoinHandle;
 
 mod background;
 mod polls;
@@ -35,22 +35,6 @@ impl Task {
     /// Returns whether the task has finished or panicked.
     pub fn has_ended(&self) -> bool {
         self.0.is_finished()
-    }
-
-    /// Returns a handle that can abort the task.
-    pub fn end(&self) -> End {
-        End(self.0.abort_handle())
-    }
-}
-
-/// A handle that can abort a task without owning it.
-#[derive(Debug)]
-pub struct End(AbortHandle);
-
-impl End {
-    /// Aborts the task. Has no effect if the task has finished.
-    pub fn now(self) {
-        self.0.abort();
     }
 }
 

@@ -116,10 +116,10 @@ impl Controller for TunnelController {
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
         match &mut self.control {
             Control::Backbone(backbone) if is_persistent => {
-                backbone.handle_outage(self.congestion.moment(now))
+                backbone.handle_outage(self.congestion.moment(now));
             }
             Control::Backbone(backbone) if lost_bytes == 0 => {
-                backbone.handle_mark(self.congestion.moment(sent))
+                backbone.handle_mark(self.congestion.moment(sent));
             }
             Control::Backbone(backbone) => backbone.handle_loss(lost_bytes, self.congestion.moment(sent)),
             Control::Cubic(cubic) => cubic.on_congestion_event(now, sent, is_persistent, lost_bytes),

@@ -135,12 +135,11 @@ fn join<F>(frames: Vec<F>, split: impl Fn(&F) -> Option<Bytes>, data: impl Fn(By
     let mut joined = Vec::new();
     let mut pending = Vec::new();
     for frame in frames {
-        match split(&frame) {
-            Some(piece) => pending.extend_from_slice(&piece),
-            None => {
-                flush(&mut pending, &mut joined, &data);
-                joined.push(frame);
-            }
+        if let Some(piece) = split(&frame) {
+            pending.extend_from_slice(&piece);
+        } else {
+            flush(&mut pending, &mut joined, &data);
+            joined.push(frame);
         }
     }
     flush(&mut pending, &mut joined, &data);

@@ -114,7 +114,7 @@ fn reader_that_catches_up_is_not_behind() {
     progress.check(false);
     progress.take(600);
     progress.check(false);
-    assert_eq!(progress, Progress { checks_behind: 2, taken_bytes: 600, left_bytes: 400 });
+    assert_eq!(progress, Progress { checks_behind: 2, taken_bytes: 600, left_bytes: 400, growth_bytes: 0 });
     progress.check(true);
     assert_eq!(progress, Progress::new(400));
 }
@@ -128,7 +128,7 @@ proptest! {
             .into_iter()
             .map(|(number, checks_behind, taken_bytes, left_bytes)| Stream {
                 client: client(number),
-                progress: Progress { checks_behind, taken_bytes, left_bytes },
+                progress: Progress { checks_behind, taken_bytes, left_bytes, growth_bytes: 0 },
             })
             .collect();
         let evicted = LIMITS.select(&streams);
