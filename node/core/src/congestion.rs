@@ -139,7 +139,8 @@ impl Backbone {
         match self.phase {
             Phase::Growing => self.grow(rtt),
             Phase::Cruising { .. } if now >= self.next_drain => {
-                if acknowledgement.is_backlogged {
+                // A tunnel that was idle at that time has missed the drain of the others.
+                if acknowledgement.is_backlogged && now.since(self.next_drain) < self.path_rtt() {
                     self.drain(now);
                 }
                 self.schedule_drain(now);
@@ -296,7 +297,7 @@ impl Backbone {
 
     fn drain(&mut self, now: Moment) {
         let is_deep = now.since(self.rtt_min_seen_at) > RTT_MIN_MEMORY;
-        let product = bytes_in(self.last_rate, self.path_rtt());
+        let product = bytes_in(self.last_rate.max(self.rate() / 2), self.path_rtt());
         self.window = if is_deep { product / 2 } else { (product / 8 * 7).saturating_sub(4 * PACKET_BYTES) };
         self.phase = Phase::Draining { is_deep };
         self.round = Round::new(now);

@@ -12,14 +12,14 @@ use http::Method;
 
 use crate::budget::Budgets;
 use crate::gate::{self, Answer, ScreenedRequest};
-use crate::mesh::{MeshState, TenantLookup};
+use crate::mesh::{MeshState, PeerId, PeerState, TenantLookup};
 use crate::path::NormalizedPath;
 use crate::policy::{
     AddressMask, Content, Permission, Policy, PoolIndex, Residency, Tenant, TenantId, TenantIndex,
 };
 use crate::pool::{Availability, PoolStates};
 use crate::shared::RequestCounters;
-use crate::{Reason, RegionIndex, RegionSet};
+use crate::{Moment, Reason, RegionIndex, RegionSet};
 
 mod decision;
 mod location;
@@ -155,6 +155,31 @@ pub fn explain(
         Stages { snapshot, request: &request, tenant, document, is_explained: true }.run(&mut rationale)
     });
     ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
+}
+
+/// Returns until when a request for which no region was found waits for a suspect node that could serve it; `None` if
+/// no such node is awaited any longer, except those in `tried`.
+pub fn awaited_until(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    tried: &[PeerId],
+    now: Moment,
+) -> Option<Moment> {
+    let awaited =
+        |peer: &PeerState| peer.awaited_until.filter(|until| *until > now && !tried.contains(&peer.id));
+    // While a region is down, its requests are refused without the cost of an explanation.
+    snapshot.mesh.regions.iter().flat_map(|region| &region.peers).find_map(awaited)?;
+    let rationale = identify_and_route(snapshot, request, true).rationale;
+    let sought = TenantLookup::new(&snapshot.policy.tenant(rationale.tenant?)?.id);
+    // A region has no healthy backend if its usable nodes have none. A suspect one may have.
+    let regions = rationale.candidates.iter().filter(|candidate| {
+        matches!(candidate.verdict, Verdict::Suspect | Verdict::NoHealthyBackend)
+            && candidate.region != snapshot.here.region
+    });
+    let peers = regions
+        .filter_map(|candidate| snapshot.mesh.region(candidate.region))
+        .flat_map(|region| &region.peers);
+    peers.filter(|peer| !peer.exceptions.contains(&sought)).filter_map(awaited).max()
 }
 
 /// Decides whether this node serves a request that another node has relayed to it. It never relays it

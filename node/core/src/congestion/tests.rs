@@ -132,6 +132,18 @@ fn tunnel_takes_a_burst_that_it_has_carried_before_in_two_round_trips() {
 }
 
 #[test]
+fn transfer_after_a_pause_has_the_rate_of_the_last_one() {
+    let mut link = tunnel(200, 100);
+    link.run(3.0);
+    link.flows[0].backlog_bytes = 0;
+    link.run(5.0);
+    link.flows[0].backlog_bytes = u64::MAX;
+    link.run(0.1);
+    let report = link.run(0.4);
+    assert!(report.shares[0] > 0.9, "{report:?}");
+}
+
+#[test]
 fn congestion_is_forgotten_while_a_tunnel_is_idle() {
     let mut link = tunnel(2, 50);
     link.run(5.0);

@@ -1,7 +1,6 @@
 //! Selects the node of the chosen region to which the edge relays a request.
 
-use super::{Rationale, Snapshot, Verdict, two_choices};
-use crate::Moment;
+use super::two_choices;
 use crate::mesh::{PeerId, PeerState, RegionState, TenantLookup};
 use crate::policy::TenantId;
 
@@ -20,28 +19,6 @@ pub fn choose<'r>(
     let sought = TenantLookup::new(tenant);
     let able = region.peers.iter().filter(|peer| peer.can_serve(&sought) && !tried.contains(&peer.id));
     two_choices::pick(able, |peer| in_flight(peer.id), chance)
-}
-
-/// Returns until when a request for which no region was found waits for a suspect node that could serve it; `None` if
-/// there is no such node except those in `tried`.
-pub fn awaited_until(
-    snapshot: &Snapshot,
-    rationale: &Rationale,
-    tenant: &TenantId,
-    tried: &[PeerId],
-) -> Option<Moment> {
-    let sought = TenantLookup::new(tenant);
-    // A region has no healthy backend if its usable nodes have none. A suspect one may have.
-    let candidates = rationale
-        .candidates
-        .iter()
-        .filter(|candidate| matches!(candidate.verdict, Verdict::Suspect | Verdict::NoHealthyBackend));
-    let remote = candidates.filter(|candidate| candidate.region != snapshot.here.region);
-    let peers = remote
-        .filter_map(|candidate| snapshot.mesh.region(candidate.region))
-        .flat_map(|region| &region.peers);
-    let able = peers.filter(|peer| !peer.exceptions.contains(&sought) && !tried.contains(&peer.id));
-    able.filter_map(|peer| peer.awaited_until).max()
 }
 
 #[cfg(test)]

@@ -539,3 +539,21 @@ mod content {
         assert_eq!(serve_with(&snapshot), Err(Reason::NoCompliantRegion));
     }
 }
+
+#[test]
+fn request_waits_only_for_suspect_nodes_that_may_serve_it() {
+    let at = Moment::from_millis;
+    let suspect = |id, until| PeerState { awaited_until: Some(at(until)), ..peer(id, Condition::Suspect) };
+    let without_backends = PeerState { exceptions: exceptions(&["shop"]), ..suspect(3, 3_000) };
+    let mut snapshot = snapshot(policy(3, vec![document("shop", &[&[1]])]), 0);
+    Arc::make_mut(&mut snapshot.mesh).regions = vec![
+        region_state(0, 0.0, Vec::new()),
+        region_state(10, 0.0, vec![suspect(1, 1_000), suspect(2, 2_000), without_backends]),
+        region_state(10, 0.0, vec![suspect(4, 4_000)]),
+    ];
+    let headers = Headers::new();
+    let request = request("shop.example", &headers);
+    assert_eq!(awaited_until(&snapshot, &request, &[], at(0)), Some(at(2_000)));
+    assert_eq!(awaited_until(&snapshot, &request, &[PeerId(2)], at(0)), Some(at(1_000)));
+    assert_eq!(awaited_until(&snapshot, &request, &[], at(2_000)), None);
+}

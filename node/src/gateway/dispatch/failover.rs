@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::{Pending, Sent};
 use crate::gateway::SharedSnapshot;
-use graticule_node_core::decide::{Decision, Rationale, decide, peers};
+use graticule_node_core::decide::{Decision, Rationale, awaited_until, decide};
 use graticule_node_core::mesh::{SUSPECT_WAIT_MAX, TenantLookup};
 use graticule_node_core::policy::Tenant;
 use graticule_node_core::retry::{Alternative, Attempt, Cost, Step, Target};
@@ -58,12 +58,13 @@ impl Pending {
         rationale: &Rationale,
     ) -> Option<Instant> {
         let tenant = snapshot.policy.tenant(rationale.tenant?)?;
-        let awaited_until = peers::awaited_until(snapshot, rationale, &tenant.id, &self.tried_peers)?;
+        let moment = self.gateway.world.clock.now();
+        let awaited_until = awaited_until(snapshot, &self.request(self.tried), &self.tried_peers, moment)?;
         let now = Instant::now();
         let wait_max =
             tenant.limits.request_timeout.map_or(SUSPECT_WAIT_MAX, |timeout| timeout.min(SUSPECT_WAIT_MAX));
         let own_limit = *self.waiting_since.get_or_insert(now) + wait_max;
-        let until = own_limit.min(now + awaited_until.since(self.gateway.world.clock.now()));
+        let until = own_limit.min(now + awaited_until.since(moment));
         Some(self.deadline.map_or(until, |deadline| deadline.min(until))).filter(|until| *until > now)
     }
 
