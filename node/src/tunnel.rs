@@ -3,8 +3,9 @@
 mod backlog;
 mod congestion;
 mod endpoint;
+mod gauges;
 mod limiter;
-mod path;
+mod paths;
 mod peering;
 mod session;
 mod shutdown_reason;
@@ -15,7 +16,7 @@ mod transport;
 pub use backlog::{AbortedStreamCount, Backlog, WatchedBody};
 pub use congestion::Congestion;
 pub use endpoint::{EndpointError, bind, without_credit};
-pub use path::{PathSummary, Paths};
+pub use paths::{PathSummary, Paths};
 pub use peering::{
     CONNECT_DEADLINE, Dial, PeeringError, accept, admit, dial, dial_with_restart, until_closed,
 };

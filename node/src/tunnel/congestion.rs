@@ -10,7 +10,7 @@ use quinn::Connection;
 use quinn::congestion::{Controller, ControllerFactory, Cubic};
 use quinn_proto::RttEstimator;
 
-use super::path::PathGauges;
+use super::gauges::PathGauges;
 use crate::world::World;
 
 /// Creates the congestion controllers of request tunnels.

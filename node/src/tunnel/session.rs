@@ -10,7 +10,7 @@ use graticule_node_core::framing::{HeadForm, ProtocolVersion};
 use quinn::Connection;
 
 use super::congestion;
-use super::path::PathGauges;
+use super::gauges::PathGauges;
 use super::transport::{SEND_WINDOW_BYTES, URGENT_SEND_WINDOW_BYTES};
 use crate::identity::protocol_version;
 use crate::task::{self, Task};

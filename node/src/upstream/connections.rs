@@ -35,6 +35,7 @@ mod exchange;
 mod handle;
 mod http1;
 mod http2;
+mod http2_state;
 mod in_flight;
 mod open;
 mod response_body;

@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 
 use super::written;
 use crate::message::BodyError;
+use crate::tunnel::gauges::PathGauges;
 use crate::tunnel::kind;
-use crate::tunnel::path::PathGauges;
 
 /// The credit of the long bodies in one tunnel, in both directions.
 #[derive(Debug)]

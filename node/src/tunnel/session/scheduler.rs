@@ -15,7 +15,7 @@ use graticule_node_core::policy::TenantId;
 use quinn::Connection;
 use tokio::sync::{Notify, oneshot};
 
-use crate::tunnel::path::PathGauges;
+use crate::tunnel::gauges::PathGauges;
 
 /// The order in which the streams of one tunnel write their bodies.
 #[derive(Debug)]

@@ -17,6 +17,7 @@ use http::{Request, Response, header};
 use tokio::sync::Mutex;
 
 use super::OutgoingRequest;
+use super::http2_state::ConnectionState;
 use super::settings_frame::SettingsDetector;
 use super::upload::Upload;
 use super::uploads::ConnectionUploads;
@@ -32,7 +33,6 @@ mod messages;
 
 pub(super) use bodies::ReceiveBody;
 use bodies::SendBody;
-pub(super) use driver::ConnectionState;
 pub(super) use messages::{head, request};
 
 /// The HTTP/2 connections of one worker to one backend.

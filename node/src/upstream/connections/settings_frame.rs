@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::http2::ConnectionState;
+use super::http2_state::ConnectionState;
 use crate::world::Stream;
 
 /// A connection that signals when its first frame has been read: the server's SETTINGS (RFC 9113,

@@ -1,6 +1,5 @@
 //! Drives an HTTP/2 connection to a backend: its frames, its windows, and keep-alive pings.
 
-use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -10,24 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::client::Connection;
 use h2::{Ping, PingPong};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{sleep_until, timeout};
 
-use crate::http2::ReceiveWindows;
+use crate::upstream::connections::http2_state::ConnectionState;
 use crate::upstream::connections::settings_frame::SettingsDetector;
-
-/// The state of a connection that its task, its socket and its requests share.
-#[derive(Debug)]
-pub(in crate::upstream::connections) struct ConnectionState {
-    pub(in crate::upstream::connections) windows: Rc<ReceiveWindows>,
-    pub(in crate::upstream::connections) last_read: Cell<Instant>,
-    pub(super) streams: Cell<u32>,
-}
-
-impl ConnectionState {
-    pub(in crate::upstream::connections) fn new(windows: Rc<ReceiveWindows>) -> Rc<Self> {
-        Rc::new(Self { windows, last_read: Cell::new(Instant::now()), streams: Cell::new(0) })
-    }
-}
 
 /// Runs a connection until it ends, or the backend does not respond to a ping.
 pub(super) async fn drive(mut connection: Connection<SettingsDetector, Bytes>, state: Rc<ConnectionState>) {

@@ -1,14 +1,10 @@
-//! What the congestion controllers of request tunnels observe, for their workers and for the control runtime.
+//! What the congestion controller of a request tunnel observes, for its worker and for the control runtime.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use graticule_gossip_core::NodeName;
 use graticule_node_core::mesh::{Limit, TrafficCounts};
-use quinn::Connection;
 use tokio::sync::Notify;
 
 /// The state of the sending direction of one tunnel. Only the thread of its worker changes it.
@@ -115,88 +111,15 @@ impl PathGauges {
         }
     }
 
-    fn counts(&self) -> TrafficCounts {
+    pub(super) fn counts(&self) -> TrafficCounts {
         TrafficCounts {
             delivered_bytes: self.delivered_bytes.each_ref().map(|bytes| bytes.load(Relaxed)),
             lost_bytes: self.lost_bytes.load(Relaxed),
         }
     }
 
-    fn acknowledged_at(&self) -> Instant {
+    pub(super) fn acknowledged_at(&self) -> Instant {
         self.created_at + Duration::from_micros(self.acknowledged_micros.load(Relaxed))
-    }
-}
-
-/// The request tunnels of all workers, dialled or accepted, by peer. Workers take the lock only when a tunnel opens or
-/// closes.
-#[derive(Debug, Default)]
-pub struct Paths(Mutex<BTreeMap<NodeName, PeerPaths>>);
-
-#[derive(Debug, Default)]
-struct PeerPaths {
-    open: Vec<Arc<PathGauges>>,
-    /// The counts of tunnels that were closed while others remained.
-    closed: TrafficCounts,
-}
-
-/// The request tunnels to one peer, taken together.
-#[derive(Debug, Clone)]
-pub struct PathSummary {
-    /// The peer.
-    pub node: NodeName,
-    /// What they have sent since the first of them was opened.
-    pub counts: TrafficCounts,
-    /// The sum of their congestion windows.
-    pub window_bytes: u64,
-}
-
-/// Keeps a tunnel in [`Paths`] until this is dropped.
-#[derive(Debug)]
-pub struct PathGuard {
-    paths: Arc<Paths>,
-    node: NodeName,
-    gauges: Arc<PathGauges>,
-}
-
-impl Paths {
-    /// Adds a request tunnel to `node`.
-    pub fn add(self: &Arc<Self>, node: &NodeName, connection: &Connection) -> Option<PathGuard> {
-        let gauges = super::congestion::gauges(connection)?;
-        self.lock().entry(node.clone()).or_default().open.push(Arc::clone(&gauges));
-        Some(PathGuard { paths: Arc::clone(self), node: node.clone(), gauges })
-    }
-
-    /// Returns how long ago `node` last acknowledged a packet; `None` if there is no tunnel to it.
-    pub fn since_acknowledgement(&self, node: &NodeName) -> Option<Duration> {
-        let latest = self.lock().get(node)?.open.iter().map(|gauges| gauges.acknowledged_at()).max()?;
-        Some(tokio::time::Instant::now().into_std().saturating_duration_since(latest))
-    }
-
-    /// Returns the tunnels of each peer, ordered by its name.
-    pub fn summaries(&self) -> Vec<PathSummary> {
-        let summary = |(node, paths): (&NodeName, &PeerPaths)| PathSummary {
-            node: node.clone(),
-            counts: paths.open.iter().fold(paths.closed, |counts, gauges| counts + gauges.counts()),
-            window_bytes: paths.open.iter().map(|gauges| gauges.window_bytes()).sum(),
-        };
-        self.lock().iter().map(summary).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeName, PeerPaths>> {
-        // Every change leaves the table valid, even if its thread panics.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for PathGuard {
-    fn drop(&mut self) {
-        let mut by_peer = self.paths.lock();
-        let Some(paths) = by_peer.get_mut(&self.node) else { return };
-        paths.open.retain(|gauges| !Arc::ptr_eq(gauges, &self.gauges));
-        paths.closed = paths.closed + self.gauges.counts();
-        if paths.open.is_empty() {
-            by_peer.remove(&self.node);
-        }
     }
 }
 
