@@ -166,8 +166,8 @@ fn decision_stages_do_not_import_each_other() {
 }
 
 /// Modules that every module of the node may import.
-const GROUND: [&str; 7] =
-    ["body", "http1", "informational", "message", "node_state", "response_body", "tunnel"];
+const GROUND: [&str; 8] =
+    ["body", "http1", "http2", "informational", "message", "node_state", "response_body", "tunnel"];
 
 /// Modules that connect others: the node itself, and the command line.
 const JOINS: [&str; 3] = ["cli", "main", "node"];
