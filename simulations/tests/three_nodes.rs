@@ -233,7 +233,9 @@ fn a_crashed_region_gets_no_requests_and_its_tenants_fail_over_where_allowed() {
         }
         for TimedResponse { after, answer } in &dead_end {
             assert_eq!((answer.status.as_u16(), &*reason(answer)), (503, "no-compliant-region"), "{after:?}");
-            assert!(answer.took < 15 * MS || *after < promised, "{:?} after {after:?}", answer.took);
+            // Requests wait for their only region during the first second in which it is suspect.
+            let refused_at = (promised + SECOND).max(*after) + 15 * MS;
+            assert!(*after + answer.took < refused_at, "{:?} after {after:?}", answer.took);
         }
         for TimedResponse { after, answer } in &global {
             assert_eq!((answer.status.as_u16(), &*answer.text()), (200, "us-east"), "after {after:?}");
@@ -244,7 +246,6 @@ fn a_crashed_region_gets_no_requests_and_its_tenants_fail_over_where_allowed() {
         let why = fleet.why(US, "berlin").await.unwrap();
         assert_eq!(why.reason.as_deref(), Some("no-compliant-region"));
         let verdicts: Vec<_> = why.candidates.iter().map(|candidate| &*candidate.verdict).collect();
-        // Requests sent before the crash was detected have waited for the end of the connection, 5 s.
         assert!(
             matches!(verdicts[..], ["suspect" | "unreachable", "forbidden", "forbidden"]),
             "{verdicts:?}"

@@ -12,7 +12,7 @@ use crate::theme::Level;
 pub(super) const SCREEN: Screen = Screen {
     name: "tunnels",
     summary: "connections of every node to its peers",
-    columns: |_| titles(&["FROM", "TO", "CONDITION", "RTT MS", "LOSS %", "MB/S", "LIMIT", "LOAD", "REASON"]),
+    columns: |_| titles(&["FROM", "TO", "CONDITION", "RTT MS", "LOSS %", "MB/S", "LOAD", "LIMIT OR REASON"]),
     lists: &[List::Tunnels],
     rows,
     detail: |fleet, key| value(fleet.tunnels.items.get(key)),
@@ -35,6 +35,7 @@ fn row(key: &str, Reported { reporter, item: tunnel, .. }: &Reported<Tunnel>) ->
     // Requests have far more packets than probes, and show the loss more exactly.
     let loss =
         traffic.map(|traffic| traffic.loss).or(tunnel.loss).filter(|_| tunnel.condition != "unreachable");
+    let cause = tunnel.reason.as_deref().or(traffic.map(|traffic| traffic.limit.as_str()));
     let cells = vec![
         Cell::text(reporter.as_str()),
         Cell::text(tunnel.node.as_str()),
@@ -44,11 +45,8 @@ fn row(key: &str, Reported { reporter, item: tunnel, .. }: &Reported<Tunnel>) ->
             Cell::number(loss * 100.0, 1).at_if(Level::Warning, loss >= LOSS_WARNING)
         }),
         Cell::optional(traffic, |traffic| Cell::number(traffic.bytes_per_second / 1e6, 2)),
-        Cell::optional(traffic, |traffic| {
-            Cell::text(&traffic.limit).at_if(Level::Warning, traffic.limit == "loss")
-        }),
         regions::load(tunnel.load),
-        Cell::text(tunnel.reason.as_deref().unwrap_or_default()),
+        Cell::text(cause.unwrap_or_default()).at_if(Level::Warning, cause == Some("loss")),
     ];
     Row { key: key.to_owned(), cells }
 }

@@ -74,6 +74,7 @@ pub async fn send<M: Fn() -> bool>(
     exchange.accepted(&*world.clock, || suspect(sent)).await?;
     let accepted = world.clock.now();
     tunnel.answered(sent, accepted);
+    session.received();
     let head = exchange.head().await?;
     Ok(answer(head, client, &session, exchange.reader, accepted, (guard, uploading)))
 }

@@ -175,6 +175,7 @@ async fn begin<S: RelayHandler>(
 ) -> Result<Result<AdmittedRequest<S::Admission>, Reason>, BodyError> {
     let head = within(HEAD_TIMEOUT, read_head(receiver)).await;
     let (head, reader) = head.ok_or("a stream was opened, but no head arrived in time")??;
+    edge.session.received();
     let admission = match edge.server.admit(&head, edge.address) {
         Ok(admission) => admission,
         Err(reason) => return Ok(Err(reason)),

@@ -175,6 +175,7 @@ impl Watched {
             None => ready!(self.reader.poll(cx)),
         };
         if let Ok(Some([first, second])) = &read {
+            self.reader.session.received();
             self.reader.offset.set(self.reader.offset.get() + (first.len() + second.len()) as u64);
         }
         Poll::Ready(Some(read))

@@ -1,7 +1,7 @@
 //! What the congestion controller of a request tunnel observes, for its worker and for the control runtime.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::time::{Duration, Instant};
 
 use graticule_node_core::mesh::{Limit, TrafficCounts};
@@ -11,7 +11,9 @@ use tokio::sync::Notify;
 #[derive(Debug)]
 pub(super) struct PathGauges {
     created_at: Instant,
-    /// When the last acknowledgement arrived, in microseconds after `created_at`.
+    /// Whether anything was read from the peer since the time in `acknowledged_micros`.
+    has_received: AtomicBool,
+    /// When the last acknowledgement arrived that proves the peer to be alive, in microseconds after `created_at`.
     acknowledged_micros: AtomicU64,
     window_bytes: AtomicU64,
     delivered_bytes: [AtomicU64; Limit::ALL.len()],
@@ -29,6 +31,7 @@ impl PathGauges {
     pub(super) fn new(now: Instant, window_bytes: u64) -> Self {
         Self {
             created_at: now,
+            has_received: AtomicBool::new(false),
             acknowledged_micros: AtomicU64::new(0),
             window_bytes: AtomicU64::new(window_bytes),
             delivered_bytes: Default::default(),
@@ -56,10 +59,18 @@ impl PathGauges {
         self.set_unsent(0);
     }
 
-    /// Records an acknowledgement, after which the congestion window has `window_bytes`.
+    /// Records that a head, a part of a body or credit was read from the peer.
+    pub(super) fn received(&self) {
+        self.has_received.store(true, Relaxed);
+    }
+
+    /// Records an acknowledgement, after which the congestion window has `window_bytes`. It proves that packets pass in
+    /// both directions, and the data before it that the peer processes requests.
     pub(super) fn acknowledged(&self, now: Instant, window_bytes: u64) {
-        self.acknowledged_micros
-            .store(now.saturating_duration_since(self.created_at).as_micros() as u64, Relaxed);
+        if self.has_received.swap(false, Relaxed) {
+            self.acknowledged_micros
+                .store(now.saturating_duration_since(self.created_at).as_micros() as u64, Relaxed);
+        }
         self.window_bytes.store(window_bytes, Relaxed);
     }
 

@@ -51,6 +51,11 @@ impl Session {
         &self.connection
     }
 
+    /// Records that the peer has sent a request, or has responded to one.
+    pub fn received(&self) {
+        self.gauges.received();
+    }
+
     /// Returns the encoding of heads that the peer supports.
     pub fn head_form(&self) -> HeadForm {
         self.version.head_form()

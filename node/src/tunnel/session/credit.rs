@@ -108,6 +108,7 @@ impl Credits {
         let mut bytes = [0; Credit::BYTES];
         loop {
             stream.read_exact(&mut bytes).await?;
+            self.gauges.received();
             let credit = Credit::decode(bytes);
             // Other streams have ended in the meantime.
             if let Some(grant) = self.received.borrow().get(&credit.stream) {
