@@ -74,7 +74,10 @@ enter_stable_copy() {
     cd "$copy" || exit
     # An interrupted run can leave locks behind.
     rm -f .git/*.lock
-    git fetch --quiet --no-tags --no-auto-gc --update-shallow "$checkout" HEAD
+    local depth=--update-shallow
+    # An earlier run may have copied a shallow clone.
+    [ ! -e .git/shallow ] || depth=--unshallow
+    git fetch --quiet --no-tags --no-auto-gc "$depth" "$checkout" HEAD
     git update-ref HEAD FETCH_HEAD
     tree="$(
         export GIT_DIR="$copy/.git" GIT_INDEX_FILE="$copy/.git/checkout-index" GIT_WORK_TREE="$checkout"
@@ -140,6 +143,7 @@ run_step() { # NAME COMMAND...
         return
     fi
     echo "ci: $name"
+    rm -f "$progress/$name"
     # In a condition such as `|| status=$?`, a step that is a function would continue after an error.
     set +e
     { time isolated "$@" 2>&8; } 8>&2 2>"$scratch/$name.time"
