@@ -49,6 +49,8 @@ pub struct Backbone {
     rtt_min_seen_at: Moment,
     /// The delay that the queues of other flows add to a round trip.
     foreign_delay: Duration,
+    /// The percentage by which the cruising window is enlarged, because pauses of a busy machine or jitter leave it unused.
+    slack_percent: u64,
     loss: LossModel,
     /// When the path was last known to be full; `None` if that is so long ago that it may have changed.
     full_at: Option<Moment>,
@@ -99,6 +101,7 @@ impl Backbone {
             rtt_min: None,
             rtt_min_seen_at: now,
             foreign_delay: Duration::ZERO,
+            slack_percent: 0,
             loss: LossModel::default(),
             full_at: None,
             lowered_at: Moment::default(),
@@ -241,6 +244,7 @@ impl Backbone {
             }
             Phase::Cruising { .. } if !round.was_backlogged() => {}
             Phase::Cruising { spare_rounds } => {
+                self.update_slack(lowest_rtt);
                 // The mean, because every pause of the sender empties the queue for a moment.
                 let has_queue = round.mean_rtt() > idle_rtt + path_rtt / 32 + JITTER / 2;
                 if has_queue || self.ceiling.is_some() {
@@ -273,6 +277,18 @@ impl Backbone {
         }
     }
 
+    /// If much less than the window is delivered in a round trip although the queue runs empty, a window that follows the
+    /// rate would shrink with every round.
+    fn update_slack(&mut self, lowest_rtt: Duration) {
+        let path_rtt = self.path_rtt();
+        let is_unused = bytes_in(self.last_rate, path_rtt) < self.window / 7 * 6;
+        if is_unused && self.ceiling.is_none() && lowest_rtt <= path_rtt + path_rtt / 50 + JITTER / 2 {
+            self.slack_percent = (self.slack_percent + self.slack_percent / 4 + 5).min(SLACK_PERCENT_MAX);
+        } else {
+            self.slack_percent /= 2;
+        }
+    }
+
     /// A queue can be too short to be seen. Then only the rate shows whether the path has room.
     fn is_rate_rising(&self) -> bool {
         self.rates[0] > self.rates[2] + self.rates[2] / 32
@@ -292,7 +308,8 @@ impl Backbone {
         let window = self.loss.compensate(bytes_in(rate, self.path_rtt() + self.foreign_delay * 5 / 2));
         // The reserve is relatively larger for slower tunnels, so that those on one link converge to equal rates.
         let converging = window.saturating_mul(CONVERGENCE_BYTES).isqrt().min(window / 7) + 2 * PACKET_BYTES;
-        window.saturating_add(converging.max(window / 18).max(bytes_in(rate, JITTER)))
+        let slack = window / 100 * self.slack_percent;
+        window.saturating_add(converging.max(window / 18).max(bytes_in(rate, JITTER)) + slack)
     }
 
     fn drain(&mut self, now: Moment) {
@@ -343,6 +360,7 @@ pub const PATH_RTT_MIN: Duration = Duration::from_millis(5);
 const JITTER: Duration = Duration::from_millis(2);
 /// A large window grows by less than its size, which bounds the packets that are lost when it overshoots.
 const GROWTH_BYTES: u64 = 4 * 1024 * 1024;
+const SLACK_PERCENT_MAX: u64 = 150;
 const RATE_ROUNDS: usize = 6;
 /// After more rounds than this without a queue, the path has become faster.
 const SPARE_ROUNDS_MAX: u8 = 2;

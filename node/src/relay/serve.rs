@@ -1,10 +1,9 @@
 //! Serves relayed requests that arrive through tunnels.
 
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::net::IpAddr;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
-use std::task::Poll;
 use std::time::Duration;
 
 use graticule_node_core::Reason;
@@ -17,7 +16,7 @@ use graticule_node_core::slots::ClientKey;
 use graticule_node_runtime::pinned_in_place;
 use http::StatusCode;
 use http_body::{Body, Frame};
-use quinn::{Connection, RecvStream, SendStream, WriteError};
+use quinn::{Connection, RecvStream, SendStream};
 
 use super::TunnelBody;
 use super::limit::within;
@@ -232,7 +231,7 @@ async fn pass_on(
         writer.set_length(BodyLength::Unknown);
     }
     loop {
-        let Some(frame) = next_or_flush(&mut writer, body).await? else { break };
+        let Some(frame) = writer.next_frame(body).await? else { break };
         match frame.map(Frame::into_data) {
             Err(error) => {
                 tracing::debug!(%error, "backend response ended early");
@@ -244,21 +243,6 @@ async fn pass_on(
         }
     }
     Ok(writer.finish().await?)
-}
-
-type NextFrame = Option<Result<Frame<bytes::Bytes>, BodyError>>;
-
-/// Returns the next frame. If it is not available yet, flushes the writer before waiting for it.
-async fn next_or_flush(writer: &mut FrameWriter, body: &mut ResponseBody) -> Result<NextFrame, WriteError> {
-    let ready = poll_fn(|cx| match Pin::new(&mut *body).poll_frame(cx) {
-        Poll::Ready(frame) => Poll::Ready(Some(frame)),
-        Poll::Pending => Poll::Ready(None),
-    });
-    if let Some(frame) = ready.await {
-        return Ok(frame);
-    }
-    writer.flush().await?;
-    Ok(poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await)
 }
 
 /// How long a peer may take to send a request's head after it has opened the stream.

@@ -2,14 +2,16 @@
 
 use graticule_node_core::policy::TenantId;
 use http_body::Frame;
-use http_body_util::BodyExt;
 
 use crate::body::Reader;
 use crate::tunnel::{FrameWriter, Reset};
 
 /// Sends everything that `body` yields through `writer`, as data of `tenant`.
 pub(super) async fn send(tenant: TenantId, mut body: Reader, mut writer: FrameWriter) {
-    while let Some(frame) = body.frame().await {
+    // If a write fails, the peer has its response ready and has stopped reading. The response shows why.
+    loop {
+        let Ok(frame) = writer.next_frame(&mut body).await else { return };
+        let Some(frame) = frame else { break };
         let sent = match frame.map(Frame::into_data) {
             Err(error) => {
                 tracing::debug!(%error, "the client's body ended early");
@@ -21,11 +23,9 @@ pub(super) async fn send(tenant: TenantId, mut body: Reader, mut writer: FrameWr
                 Ok(())
             }
         };
-        // A peer that has its response ready stops reading, and the response shows why.
         if sent.is_err() {
             return;
         }
     }
-    // As above, an error means that the peer has a response.
     let _ = writer.finish().await;
 }

@@ -1,7 +1,9 @@
 //! Reads and writes the frames of a tunnel's streams, and handles resets from both sides.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use graticule_node_core::Reason;
@@ -10,6 +12,7 @@ use graticule_node_core::framing::{self, BodyLength, Credit, FramingError, Respo
 use graticule_node_core::headers::Headers;
 use graticule_node_core::policy::TenantId;
 use http::{HeaderMap, StatusCode};
+use http_body::{Body, Frame};
 use quinn::{SendStream, VarInt, WriteError};
 
 use super::session::{Session, StreamCredit, written};
@@ -111,7 +114,8 @@ impl FrameWriter {
         head.encode(self.session.head_form(), &mut self.buffer)
     }
 
-    /// Sends a part of the body of `tenant`, as fast as its credit and its share of the tunnel allow.
+    /// Sends a part of the body of `tenant`, as fast as its credit and its share of the tunnel allow. A small part
+    /// stays in the buffer, so the following one must be fetched with [`next_frame`](Self::next_frame).
     pub async fn data(&mut self, tenant: &TenantId, mut chunk: Bytes) -> Result<(), WriteError> {
         while !chunk.is_empty() {
             let mut bytes = chunk.len().min(self.session.scheduler.part_bytes_max());
@@ -134,6 +138,18 @@ impl FrameWriter {
         Ok(())
     }
 
+    /// Returns the next frame of `body`. If it is not available yet, sends the buffered frames before waiting for it.
+    pub async fn next_frame<B: Body + Unpin>(
+        &mut self,
+        body: &mut B,
+    ) -> Result<Option<Result<Frame<B::Data>, B::Error>>, WriteError> {
+        if let Poll::Ready(frame) = poll_fn(|cx| Poll::Ready(Pin::new(&mut *body).poll_frame(cx))).await {
+            return Ok(frame);
+        }
+        self.flush().await?;
+        Ok(poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await)
+    }
+
     /// Returns how many more bytes the peer has room for.
     fn credit_bytes(&mut self) -> u64 {
         if self.credit.is_none()
@@ -146,6 +162,7 @@ impl FrameWriter {
     }
 
     async fn wait_for_credit(&mut self) -> Result<(), WriteError> {
+        self.flush().await?;
         let Some(credit) = &self.credit else { return Ok(()) };
         tokio::select! {
             biased;
@@ -171,8 +188,11 @@ impl FrameWriter {
         // Cannot fail, because parts are far below the maximum length.
         let _ = framing::encode_data_header(part.len(), &mut self.buffer);
         if part.len() <= COPY_BYTES_MAX {
+            // The library searches all unacknowledged writes of a stream for each packet, so tiny ones are joined.
             self.buffer.extend_from_slice(&part);
-            self.flush().await?;
+            if self.buffer.len() >= JOINED_BYTES_MAX {
+                self.flush().await?;
+            }
         } else {
             let bytes = self.buffer.len() + part.len();
             let mut both = [self.buffer.split().freeze(), part];
@@ -272,6 +292,8 @@ const MESSAGE_BYTES_MAX: usize = 2 * 1024;
 const BULK: i32 = -1;
 /// Parts up to this size are copied, which is cheaper than sending a second chunk.
 const COPY_BYTES_MAX: usize = 2 * 1024;
+/// Copied parts are written once this much is buffered.
+const JOINED_BYTES_MAX: usize = 8 * 1024;
 
 #[cfg(test)]
 mod tests;

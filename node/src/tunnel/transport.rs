@@ -55,7 +55,7 @@ pub(super) fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
         .datagram_send_buffer_size(PROBES_BYTES_MAX)
         .enable_segmentation_offload(true);
     if let TunnelPurpose::Requests(congestion) = settings.carries {
-        config.congestion_controller_factory(Arc::new(congestion));
+        config.congestion_controller_factory(Arc::new(congestion)).packet_threshold(REORDERED_PACKETS_MAX);
     }
     // Acknowledgements are delayed so that they are sent with the next packet of data, as far as the
     // library permits. This saves a third of the traffic on a control tunnel.
@@ -92,6 +92,8 @@ pub fn close_text(error: &ConnectionError) -> String {
 
 const CREDIT_ID_PREFIX: &[u8] = b"credit/1";
 const RANDOM_ID_BYTES: usize = 12;
+/// By how many others a packet may be overtaken until it counts as lost. It also does after 9/8 of a round trip.
+const REORDERED_PACKETS_MAX: u32 = 16;
 /// The number of packets after which an acknowledgement is sent at once.
 const UNACKNOWLEDGED_MAX: u32 = 10;
 /// Size of the send and receive buffers for probes. If they are full, the oldest probes are dropped.

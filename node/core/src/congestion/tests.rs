@@ -46,6 +46,20 @@ fn random_loss_is_not_taken_for_congestion() {
 }
 
 #[test]
+fn tunnel_on_a_busy_machine_still_fills_its_path() {
+    for (megabits, rtt_ms, pause_ms) in [(40, 100, 30), (200, 100, 10), (100, 40, 10)] {
+        let mut link = tunnel(megabits, rtt_ms);
+        link.pause_max = Duration::from_millis(pause_ms);
+        link.run(5.0);
+        let report = link.run(10.0);
+        assert!(
+            report.shares[0] > 0.8 && report.dropped < 0.02,
+            "{megabits} Mbit/s, {rtt_ms} ms: {report:?}"
+        );
+    }
+}
+
+#[test]
 fn link_with_a_short_queue_is_not_flooded() {
     for (megabits, rtt_ms) in [(100, 100), (40, 250)] {
         let mut link = tunnel(megabits, rtt_ms);

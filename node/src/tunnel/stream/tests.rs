@@ -316,3 +316,21 @@ fn long_bodies_have_lower_priority() {
         }
     });
 }
+
+#[test]
+fn tiny_parts_are_joined() {
+    run(async {
+        let pair = pair().await;
+        let (mut writer, reader, _incoming) = stream(&pair).await;
+        writer.accepted().await.unwrap();
+        begin(&mut writer, BodyLength::Unknown);
+        let mut writes = 0;
+        for _ in 0..10_000 {
+            writer.data(&tenant(), Bytes::from_static(b"x")).await.unwrap();
+            writes += usize::from(writer.buffer.is_empty());
+        }
+        assert!(writes < 100, "{writes}");
+        writer.finish().await.unwrap();
+        assert_eq!(bytes(&read(reader).await.0), 10_000);
+    });
+}

@@ -14,6 +14,8 @@ pub(super) struct Link {
     pub(super) queue: Duration,
     /// The share of packets that are lost at random.
     pub(super) loss: f64,
+    /// The longest pause of the senders' machine. Pauses take about half of its time.
+    pub(super) pause_max: Duration,
     pub(super) flows: Vec<Flow>,
     pub(super) now: Moment,
     /// When the queue will be empty, in seconds.
@@ -63,6 +65,7 @@ impl Link {
             rtt,
             queue: rtt,
             loss: 0.0,
+            pause_max: Duration::ZERO,
             flows: Vec::new(),
             now,
             busy_until: 0.0,
@@ -97,6 +100,9 @@ impl Link {
         let mut waits = Vec::new();
         while self.now < end {
             self.now = self.now + TICK;
+            if !self.pause_max.is_zero() && self.random() < 2.0 * TICK.div_duration_f64(self.pause_max) {
+                self.now = self.now + self.pause_max.mul_f64(self.random());
+            }
             // No flow is always first at the queue.
             let first = self.random() * flows.len() as f64;
             for is_later in [true, false] {
