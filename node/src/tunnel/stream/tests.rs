@@ -324,12 +324,12 @@ fn tiny_parts_are_joined() {
         let (mut writer, reader, _incoming) = stream(&pair).await;
         writer.accepted().await.unwrap();
         begin(&mut writer, BodyLength::Unknown);
-        let mut writes = 0;
+        let mut flushes = 0;
         for _ in 0..10_000 {
             writer.data(&tenant(), Bytes::from_static(b"x")).await.unwrap();
-            writes += usize::from(writer.buffer.is_empty());
+            flushes += usize::from(writer.buffer.is_empty());
         }
-        assert!(writes < 100, "{writes}");
+        assert!(flushes < 100, "{flushes}");
         writer.finish().await.unwrap();
         assert_eq!(bytes(&read(reader).await.0), 10_000);
     });
