@@ -3,7 +3,6 @@
 mod cli;
 mod clients;
 mod console;
-mod determinism;
 mod fair;
 mod forty_nodes;
 mod history;

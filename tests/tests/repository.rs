@@ -256,7 +256,7 @@ fn no_file_is_called_mod_rs() {
 #[test]
 fn every_test_file_is_part_of_its_program() {
     for (directory, programs) in
-        [("tests/tests/", &["main"][..]), ("simulations/tests/", &["main", "version"])]
+        [("tests/tests/", &["main"][..]), ("simulations/tests/", &["main", "determinism", "version"])]
     {
         let main = fs::read_to_string(workspace().join(directory).join("main.rs")).unwrap();
         for (name, _) in files_in(directory) {
