@@ -13,6 +13,7 @@ mod client_scheme;
 mod connection_auth;
 mod cookies;
 mod forwarded;
+pub mod gateway_mark;
 mod hop_by_hop;
 mod host;
 mod kind;

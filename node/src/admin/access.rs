@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::{Problem, Route, Session};
 use graticule_node_core::Moment;
 use graticule_node_core::config::{AdminRole, AdminToken};
+use graticule_node_core::headers::gateway_mark;
 
 use super::{AdminState, host, problem, problems};
 
@@ -23,6 +24,8 @@ pub struct Access {
     is_loopback: bool,
     /// Whether the warning about calls to an untrusted host has been logged.
     has_warned: AtomicBool,
+    /// Whether the warning about calls through a gateway node has been logged.
+    has_warned_of_gateway: AtomicBool,
     /// The number of calls that are currently permitted, and the time of the last call. Only callers of
     /// this API contend for the lock.
     calls: Mutex<(f64, Moment)>,
@@ -36,8 +39,26 @@ impl Access {
             tokens,
             is_loopback: listen.to_canonical().is_loopback(),
             has_warned: AtomicBool::new(false),
+            has_warned_of_gateway: AtomicBool::new(false),
             calls: Mutex::new((CALLS_BURST, Moment::default())),
         }
+    }
+
+    /// Refuses a call that a gateway node has sent or forwarded, because tenants decide where those go. Logs
+    /// only the first one, because any client can repeat it.
+    fn check_not_through_gateway(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        if !gateway_mark::is_in(headers) {
+            return Ok(());
+        }
+        if !self.has_warned_of_gateway.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                host = headers.get(header::HOST).and_then(|host| host.to_str().ok()),
+                "refused an admin call that came through a gateway node; remove this address from the tenant's \
+                 document that names it"
+            );
+        }
+        let detail = "the admin API accepts no requests that came through a gateway node; call it directly";
+        Err(problem(403, "through-gateway", "Request through a gateway", detail.to_owned()))
     }
 
     /// Checks the untrusted host that a call names, if there is one. Without tokens, an API on a
@@ -118,9 +139,12 @@ impl Access {
     }
 }
 
-/// Middleware for all routes. Open routes such as health probes are always served; the others require a
-/// sufficient role and are rate-limited.
+/// Middleware for all routes. No route is served through a gateway node. Open routes such as health probes need
+/// nothing else; the others require a sufficient role and are rate-limited.
 pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
+    if let Err(problem) = state.access.check_not_through_gateway(request.headers()) {
+        return refusal(problem);
+    }
     let route = Route::of(request.uri().path());
     if route.is_some_and(Route::is_open) {
         return next.run(request).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_core::gate::issuer::{discovery_url, key_set_url};
+use graticule_node_core::headers::gateway_mark;
 use graticule_node_core::policy::{HttpsUrl, KeyLocation, KeySet, KeySource};
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Empty, Limited};
@@ -64,6 +65,7 @@ async fn exchange(world: &World, tls: &TlsConnector, url: &HttpsUrl) -> Result<B
     let request = Request::get(url.target.as_str())
         .header(header::HOST, url.authority.as_str())
         .header(header::ACCEPT, "application/json, application/jwk-set+json")
+        .header(gateway_mark::NAME, gateway_mark::VALUE)
         .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")));
     let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
     if response.status() != StatusCode::OK {

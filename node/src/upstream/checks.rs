@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_core::headers::gateway_mark;
 use graticule_node_core::pool::{
     CheckFailure, MemberId, NameEvent, Names, PoolEvent, PoolEventCounts, PoolStates, Pools, Resolved,
 };
 use graticule_node_core::shared::StreakEvent;
 use graticule_node_core::{Moment, Policy};
+use http::header::USER_AGENT;
+use http::{Method, Request};
 use tokio::sync::{mpsc, watch};
 
 use super::Trust;
@@ -310,6 +313,12 @@ const REBUILD_INTERVAL_PER_POOL: Duration = Duration::from_micros(100);
 /// Converts any protocol error to `CheckFailure::Broken`.
 fn broken<E>(_: E) -> CheckFailure {
     CheckFailure::Broken
+}
+
+/// Begins the request of a check, with the headers that identify its sender.
+fn request(method: Method, uri: &str) -> http::request::Builder {
+    let request = Request::builder().method(method).uri(uri);
+    request.header(USER_AGENT, AGENT).header(gateway_mark::NAME, gateway_mark::VALUE)
 }
 
 const AGENT: &str = concat!("graticule/", env!("CARGO_PKG_VERSION"));

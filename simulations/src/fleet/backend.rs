@@ -279,7 +279,7 @@ fn other_headers(headers: &HeaderMap) -> Vec<(String, String)> {
 /// The header with which a request asks for a response body of some length.
 pub(crate) const X_RESPONSE_BYTES: &str = "x-response-bytes";
 /// Headers that every request has. Keeping them would multiply the memory of a long run.
-const USUAL_HEADERS: [&str; 9] = [
+const USUAL_HEADERS: [&str; 10] = [
     "content-length",
     "forwarded",
     "host",
@@ -288,5 +288,6 @@ const USUAL_HEADERS: [&str; 9] = [
     "x-forwarded-for",
     "x-forwarded-host",
     "x-forwarded-proto",
+    "x-graticule-gateway",
     "x-request-id",
 ];

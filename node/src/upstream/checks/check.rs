@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use graticule_node_core::policy::{CheckKind, Protocol};
 use graticule_node_core::pool::{CheckFailure, CheckTarget};
-use http::header::{CONNECTION, HOST, USER_AGENT};
-use http::{Request, StatusCode};
+use http::header::{CONNECTION, HOST};
+use http::{Method, StatusCode};
 use http_body_util::Empty;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::TokioIo;
 
-use super::{AGENT, broken, grpc};
+use super::{broken, grpc, request};
 use crate::task;
 use crate::upstream::Trust;
 use crate::upstream::executor::LocalExecutor;
@@ -59,8 +59,8 @@ fn passes(status: StatusCode) -> Result<(), CheckFailure> {
 }
 
 async fn http1_status(stream: Stream, path: &str, host: &str) -> Result<StatusCode, CheckFailure> {
-    let request = Request::get(path).header(HOST, host).header(CONNECTION, "close");
-    let request = request.header(USER_AGENT, AGENT).body(Empty::<Bytes>::new()).map_err(broken)?;
+    let request = request(Method::GET, path).header(HOST, host).header(CONNECTION, "close");
+    let request = request.body(Empty::<Bytes>::new()).map_err(broken)?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
     // The connection closes when this function returns. The request reports its errors.
     let _driver = task::spawn("health check", async move { drop(connection.await) });
@@ -73,7 +73,7 @@ async fn http2_status(
     (host, tls): (&str, bool),
 ) -> Result<StatusCode, CheckFailure> {
     let scheme = if tls { "https" } else { "http" };
-    let request = Request::get(format!("{scheme}://{host}{path}")).header(USER_AGENT, AGENT);
+    let request = request(Method::GET, &format!("{scheme}://{host}{path}"));
     let request = request.body(Empty::<Bytes>::new()).map_err(broken)?;
     let handshake = http2::handshake(LocalExecutor, TokioIo::new(stream));
     let (mut sender, connection) = handshake.await.map_err(broken)?;

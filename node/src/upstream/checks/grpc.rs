@@ -2,14 +2,14 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use graticule_node_core::pool::CheckFailure;
-use http::header::{CONTENT_TYPE, TE, USER_AGENT};
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::header::{CONTENT_TYPE, TE};
+use http::{HeaderMap, Method, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
 
-use super::{AGENT, broken};
+use super::{broken, request};
 use crate::task;
 use crate::upstream::executor::LocalExecutor;
 use crate::world::Stream;
@@ -21,10 +21,9 @@ pub(super) async fn check_service(
     (host, tls): (&str, bool),
 ) -> Result<(), CheckFailure> {
     let scheme = if tls { "https" } else { "http" };
-    let request = Request::post(format!("{scheme}://{host}/grpc.health.v1.Health/Check"))
+    let request = request(Method::POST, &format!("{scheme}://{host}/grpc.health.v1.Health/Check"))
         .header(CONTENT_TYPE, "application/grpc")
         .header(TE, "trailers")
-        .header(USER_AGENT, AGENT)
         .body(Full::new(encode_health_request(service)))
         .map_err(broken)?;
     let handshake = http2::handshake(LocalExecutor, TokioIo::new(stream));

@@ -5,6 +5,7 @@ use crate::message::UpstreamRequest;
 use crate::upstream::connections::OutgoingRequest;
 use crate::upstream::connections::upload::{Upload, anticipates_content};
 use bytes::BytesMut;
+use graticule_node_core::headers::gateway_mark;
 use graticule_node_core::http1::{Framing, RequestLine, write_request_head};
 use http_body::Body;
 
@@ -26,6 +27,7 @@ pub(super) fn writer(
     };
     let line = RequestLine { method, target: target.as_str() };
     write_request_head(&mut head, line, headers, framing, connection_options(outgoing.request, is_last));
+    gateway_mark::add_to_head(&mut head);
     MessageWriter::new(head, framing, upload)
 }
 

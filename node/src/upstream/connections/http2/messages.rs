@@ -3,7 +3,7 @@
 use crate::message::UpstreamRequest;
 use crate::upstream::connections::OutgoingRequest;
 use crate::upstream::connections::upload::{Upload, anticipates_content};
-use graticule_node_core::headers::{self, Headers, UpgradeConversion};
+use graticule_node_core::headers::{self, Headers, UpgradeConversion, gateway_mark};
 use graticule_node_core::http1::correct_content_length;
 use h2::RecvStream;
 use h2::ext::Protocol;
@@ -34,6 +34,7 @@ pub(in crate::upstream::connections) fn request(
             request.headers_mut().append(name, value);
         }
     }
+    gateway_mark::add(request.headers_mut());
     if let Some(asked) = asked {
         request.extensions_mut().insert(Protocol::from(asked.protocol()));
     } else if let Some(length) = upload.size_hint().exact()
@@ -66,4 +67,25 @@ pub(in crate::upstream::connections) fn head(
     }
     correct_content_length(response.status(), &mut fields);
     Some((response.status(), fields))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::body::{ReplayRetention, RequestBody};
+
+    #[test]
+    fn request_has_the_mark_of_the_gateway_once() {
+        let head = UpstreamRequest {
+            method: Method::GET,
+            target: "/".parse().unwrap(),
+            authority: "shop.example".parse().unwrap(),
+            headers: Headers::from_iter([("x-graticule-gateway", "0")]),
+            is_upgrade: false,
+        };
+        let outgoing = OutgoingRequest { request: &head, body: &RequestBody::default(), listener: None };
+        let sent =
+            request(&outgoing, None, &Upload::begin(&outgoing, ReplayRetention::UntilProcessed), false);
+        assert_eq!(sent.headers().get_all("x-graticule-gateway").iter().collect::<Vec<_>>(), ["1"]);
+    }
 }

@@ -4,7 +4,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
-/// Sends a request and returns its header lines as the backend receives them, sorted and without `host`.
+/// Sends a request and returns its header lines as the backend receives them, sorted and without `host` and
+/// the mark of the gateway.
 async fn head<B>(request: Request<B>) -> Vec<String>
 where
     B: Body<Data = Bytes> + Send + 'static,
@@ -27,6 +28,7 @@ where
     let (response, (head, _stream)) = tokio::join!(send(&connections, &backends, &pool, 0, request), reading);
     assert!(response.is_ok());
     let mut lines: Vec<_> = head.trim_end().lines().skip(1).map(str::to_owned).collect();
+    assert_eq!(lines.pop().unwrap(), "x-graticule-gateway: 1");
     lines.retain(|line| !line.starts_with("host"));
     lines.sort_unstable();
     lines
