@@ -26,6 +26,7 @@ mod check;
 mod control;
 mod fault;
 mod generation;
+mod guarded_net;
 mod reload;
 mod resources;
 mod shutdown;
@@ -97,7 +98,7 @@ impl Node {
         Self::start_in(world, config, Threads::Own, GossipCodec::Bytes).await
     }
 
-    /// Checks a configuration and the files that it names without writing files or binding sockets.
+    /// Checks a configuration and the files that it names without writing files or listening.
     /// Returns errors that would prevent the start of the node or affect some of its clients, and
     /// warnings about probable mistakes.
     pub fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {

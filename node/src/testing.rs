@@ -183,8 +183,12 @@ pub(crate) fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[Pe
     };
     let regions = policy.fleet.regions.iter().map(state).collect();
     let region = region.parse().unwrap();
-    let CheckedPolicy { policy, pools } =
-        CheckedPolicy::unchecked(Arc::new(policy), &region, graticule_node_core::Moment::default());
+    let CheckedPolicy { policy, pools } = CheckedPolicy::unchecked(
+        Arc::new(policy),
+        &region,
+        graticule_node_core::pool::Pools::default(),
+        graticule_node_core::Moment::default(),
+    );
     Snapshot {
         policy,
         locator: Arc::new(Locator::default()),

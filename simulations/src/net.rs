@@ -1,7 +1,7 @@
 //! Simulated sockets of one host.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -31,6 +31,10 @@ impl Net for MemoryNet {
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
         Ok(Box::new(tcp::MemoryStream::connect(&self.network, self.life, address).await?))
+    }
+
+    fn is_local(&self, address: IpAddr) -> io::Result<bool> {
+        Ok(self.network.enter(|state| state.wire.hosts.owns(self.life.host, address)))
     }
 
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {

@@ -26,7 +26,8 @@ fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
 
 fn row(key: &str, Reported { reporter, item: Event { time_ms, change }, .. }: &Reported<Event>) -> Row {
     let is = change.is.as_deref();
-    let is_bad = matches!(is, None | Some("dead" | "suspect" | "unreachable" | "failed" | "ejected"));
+    let is_bad =
+        matches!(is, None | Some("dead" | "suspect" | "unreachable" | "failed" | "ejected" | "refused"));
     let cells = vec![
         Cell::text(time_of_day(*time_ms)),
         Cell::text(reporter.as_str()),

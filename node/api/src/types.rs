@@ -181,14 +181,14 @@ pub struct PoolBackend {
     pub weight: u32,
     /// Whether the backend receives requests.
     pub healthy: bool,
-    /// `usable`, `failed` (its health check fails), `unchecked` (it is new and has not been checked) or
-    /// `ejected` (requests to it failed).
+    /// `usable`, `failed` (its health check fails), `unchecked` (it is new and has not been checked),
+    /// `ejected` (requests to it failed) or `refused` (the node does not connect to this address).
     pub condition: String,
     /// The remaining time of the ejection in milliseconds, if the backend is ejected.
     pub ejected_for_ms: Option<u64>,
     /// The number of failed requests since the last successful one.
     pub failures: u32,
-    /// The reason for the last failure.
+    /// The reason for the last failure, or for the refusal.
     pub last_failure: Option<String>,
 }
 

@@ -73,6 +73,10 @@ pub struct Why {
     /// The tenant's request policies that concern the request, in the order in which they are applied.
     #[serde(default)]
     pub stages: Vec<WhyStage>,
+    /// The first of the tenant's backends in the edge's region that the edge does not connect to, each with the
+    /// reason.
+    #[serde(default)]
+    pub refused_backends: Vec<String>,
 }
 
 /// A request policy in the response to `GET /v1/why`.

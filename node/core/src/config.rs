@@ -15,6 +15,7 @@ use crate::document::{Diagnostic, Source};
 use crate::shutdown::ShutdownSettings;
 
 mod admin;
+mod backends;
 mod drain;
 mod geo;
 mod history;
@@ -28,6 +29,7 @@ mod setting_locations;
 mod usage;
 
 pub use admin::{AdminConfig, AdminRole, AdminToken};
+pub use backends::BackendsConfig;
 pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;
@@ -59,9 +61,8 @@ settings! {
         mesh: MeshConfig = required(MESH_EXAMPLE, MeshConfig::read);
         /// The address and the access tokens of the admin API.
         admin: AdminConfig = section(admin::read);
-        /// The directory with the certificates that pools present to backends, as `TENANT/NAME.pem` and
-        /// `TENANT/NAME.key`.
-        client_certificates: Option<PathBuf> = within("client_certificates", optional(path)) => "backends";
+        /// The connections to backends.
+        backends: BackendsConfig = section(BackendsConfig::read);
         /// The DNS servers that resolve the names of backends; the system's own if there are none.
         dns_servers: Vec<SocketAddr> = within("servers", default(Vec::new(), values(8, address))) => "dns";
         /// The sources for geolocation of IP addresses.
@@ -152,7 +153,7 @@ impl NodeConfig {
             .into_iter()
             .chain(certificates)
             .chain(&mut self.admin.certificates)
-            .chain(&mut self.client_certificates)
+            .chain(&mut self.backends.client_certificates)
             .chain(log)
             .chain(&mut self.geo.databases)
             .for_each(|path| *path = directory.join(&*path));

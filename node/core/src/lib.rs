@@ -12,6 +12,7 @@ pub mod compression;
 pub mod config;
 pub mod congestion;
 pub mod decide;
+pub mod destination;
 pub mod document;
 pub mod fair_queue;
 pub mod forecast;

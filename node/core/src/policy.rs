@@ -20,6 +20,7 @@ mod fleet;
 mod gate;
 mod id;
 mod limits;
+mod network_set;
 mod path_prefix;
 mod pool;
 mod prefix_match;
@@ -48,6 +49,8 @@ pub use gate::{
 pub use graticule_node_shared::{Quota, Rate, RateError};
 pub use id::{TenantId, TenantIdError};
 pub use limits::RequestLimits;
+pub use network_set::NetworkSet;
+pub(crate) use network_set::reached_address;
 pub use path_prefix::PathPrefix;
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HealthCheck, Pool,

@@ -25,7 +25,7 @@ pub use health::{Health, Transition};
 pub use names::{Family, NameEvent, Names, Resolved};
 pub use peak_ewma::PeakEwma;
 pub use plan::{CheckTarget, Plan};
-pub use pools::Pools;
+pub use pools::{Pools, RefusedBackend};
 pub use request_key::request_key;
 pub use state::{Condition, Loads, Member, MemberId, PoolCounts, PoolState, SelectionContext};
 pub use states::{Availability, PoolStates, TenantPools};

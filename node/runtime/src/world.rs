@@ -6,7 +6,7 @@
 use std::fmt::{self, Debug};
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -56,6 +56,9 @@ pub trait Net: Debug + Send + Sync {
 
     /// Opens a TCP connection. The caller must set a deadline.
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream>;
+
+    /// Returns whether `address` is one of this machine. Sends nothing.
+    fn is_local(&self, address: IpAddr) -> io::Result<bool>;
 
     /// Binds a UDP socket for QUIC.
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>>;

@@ -170,10 +170,13 @@ fn backends(pool: &PoolState, now: Moment) -> Vec<api::PoolBackend> {
         condition: backend_condition(member).to_owned(),
         ejected_for_ms: match member.condition {
             Condition::Ejected(until) => Some(until.since(now).as_millis() as u64),
-            Condition::Usable | Condition::Failed | Condition::Unchecked => None,
+            Condition::Usable | Condition::Failed | Condition::Unchecked | Condition::Refused(_) => None,
         },
         failures: member.streak.failures(),
-        last_failure: Fault::from_number(member.streak.last()).map(|fault| fault.to_string()),
+        last_failure: match member.refusal() {
+            Some(refusal) => Some(format!("refused: {refusal}")),
+            None => Fault::from_number(member.streak.last()).map(|fault| fault.to_string()),
+        },
     };
     pool.members().iter().enumerate().map(backend).collect()
 }
@@ -185,6 +188,7 @@ pub(super) fn backend_condition(member: &Member) -> &'static str {
         Condition::Failed => "failed",
         Condition::Unchecked => "unchecked",
         Condition::Ejected(_) => "ejected",
+        Condition::Refused(_) => "refused",
     }
 }
 

@@ -5,6 +5,7 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, Problem, Why, WhyQuery};
 use graticule_node_core::decide::{self, ClientCountry, Decision, ExplainedDecision, explain};
 use graticule_node_core::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
+use graticule_node_core::policy::TenantIndex;
 use graticule_node_core::{RegionIndex, Snapshot};
 
 use super::why_gate::{self, Request};
@@ -72,7 +73,15 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         limiters.filter(|limiter| limiter.budget.covers_path(&request.path.path, &request.path.alternatives));
     let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).collect();
     let names = RegionNames { snapshot: &snapshot, own: &state.region };
-    Ok(Why { budgets, stages: gate.stages, ..describe(&names, &decided, &request) })
+    let refused_backends = refused_backends(&snapshot, tenant);
+    Ok(Why { budgets, stages: gate.stages, refused_backends, ..describe(&names, &decided, &request) })
+}
+
+fn refused_backends(snapshot: &Snapshot, tenant: TenantIndex) -> Vec<String> {
+    let pools = snapshot.pools.of(tenant).into_iter().flat_map(|known| known.pools.iter().flatten());
+    let members = pools.flat_map(|pool| pool.members());
+    let refused = members.filter_map(|member| Some(format!("{}: {}", member.address, member.refusal()?)));
+    refused.take(REFUSED_BACKENDS_MAX).collect()
 }
 
 /// Finds the names of regions. An index that is not in the fleet stands for the node's own region.
@@ -127,6 +136,7 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         candidates: rationale.candidates.iter().map(|candidate| names.candidate(*candidate)).collect(),
         budgets: Vec::new(),
         stages: Vec::new(),
+        refused_backends: Vec::new(),
     }
 }
 
@@ -138,6 +148,7 @@ fn country_label(country: ClientCountry) -> String {
     }
 }
 
+const REFUSED_BACKENDS_MAX: usize = 8;
 const PATH: &str = "/v1/why";
 
 #[cfg(test)]

@@ -157,6 +157,7 @@ fn why() -> Why {
         verdict: verdict.to_owned(),
     };
     Why {
+        refused_backends: Vec::new(),
         edge: "edge-1".parse().unwrap(),
         edge_region: "us".parse().unwrap(),
         tenant: "acme".to_owned(),

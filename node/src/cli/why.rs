@@ -65,11 +65,12 @@ pub(crate) fn explain(why: &Why) -> String {
     let Why { tenant, path, edge, edge_region, .. } = why;
     let record = if why.record_here { "may" } else { "may not" };
     format!(
-        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request\n\n{}{}{}",
+        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request\n\n{}{}{}{}",
         outcome(why),
         country(why),
         stages(why),
         candidates(why),
+        refused_backends(why),
         budgets(why)
     )
 }
@@ -103,6 +104,14 @@ fn candidates(why: &Why) -> String {
         ]
     };
     table(&["REGION", "TIER", "COST MS", "VERDICT"], &why.candidates.iter().map(row).collect::<Vec<_>>())
+}
+
+/// Returns the refused backends after an empty line; nothing if there are none.
+fn refused_backends(why: &Why) -> String {
+    if why.refused_backends.is_empty() {
+        return String::new();
+    }
+    format!("\n\nbackends that this edge refuses:\n{}", why.refused_backends.join("\n"))
 }
 
 /// Returns the table of budgets after an empty line, with their first warning; nothing if there are none.

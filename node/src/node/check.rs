@@ -4,8 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use graticule_node_core::config::NodeConfig;
+use graticule_node_core::destination::DestinationRules;
 use graticule_node_core::document::{Diagnostic, LoadedDocuments};
 
+use super::guarded_net::GuardedNet;
 use super::resources::certificates::{load_identity, read_certificates, unlisted};
 use super::{StartError, reload, warnings};
 use crate::certificates::Certificates;
@@ -14,7 +16,7 @@ use crate::identity::Identity;
 use crate::upstream::ClientCertificateStore;
 use crate::world::World;
 
-/// Checks a configuration and the files that it names without writing files or binding sockets. Returns
+/// Checks a configuration and the files that it names without writing files or listening. Returns
 /// errors that would prevent the start of the node or affect some of its clients, and warnings about
 /// probable mistakes.
 pub(super) fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
@@ -61,15 +63,18 @@ impl Check<'_> {
             .collect()
     }
 
-    /// Returns what is wrong with the TLS files that documents name, and with budgets that need a history.
+    /// Returns what is wrong with the TLS files and addresses that documents name, and with budgets that need a history.
     fn document_warnings(&self, loaded: &LoadedDocuments, identity: Option<&Identity>) -> Vec<Diagnostic> {
         let mut warnings = self.directory.authority_warnings(&loaded.documents, self.world.clock.wall());
         let tenants = loaded.documents.tenants.iter().filter(|_| self.config.history.is_none());
         warnings.extend(tenants.filter_map(|tenant| tenant.approximate_budget_warning()).take(1));
         if let Some(identity) = identity {
-            let directory = self.config.client_certificates.clone();
+            let directory = self.config.backends.client_certificates.clone();
             let store = ClientCertificateStore { directory, region: identity.own().region };
             warnings.extend(store.faults(self.world, &loaded.documents));
+            let net = GuardedNet::new(Arc::clone(&self.world.net), DestinationRules::of(self.config));
+            let tenants = loaded.documents.tenants.iter();
+            warnings.extend(tenants.flat_map(|tenant| tenant.refused_destinations(&store.region, &net)));
         }
         warnings
     }

@@ -138,6 +138,7 @@ impl LocalTasks {
         HealthCheckerConfig {
             world: resources.world.clone(),
             region: self.admin.region.clone(),
+            destinations: resources.net.clone(),
             trust: resources.pools.trust.clone(),
             events: Arc::clone(&resources.shared.pool_events),
             background: Arc::clone(&self.background),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use graticule_gossip_core::Generation;
 use graticule_node_core::Policy;
 use graticule_node_core::config::NodeConfig;
+use graticule_node_core::destination::DestinationRules;
 use graticule_node_core::mesh::PeerId;
 use graticule_node_core::policy::TenantId;
 use graticule_node_core::pool::MemberId;
@@ -13,6 +14,7 @@ use graticule_node_core::shared::StreakEvent;
 use quinn::Endpoint;
 use tokio::sync::mpsc;
 
+use super::guarded_net::GuardedNet;
 use super::reload::ReloadSetup;
 use super::{StartError, Threads, generation, worker};
 use crate::certificates::Certificates;
@@ -33,6 +35,8 @@ use files::ReadFiles;
 pub(super) struct Resources {
     /// Its disk has the documents of the history, if the node takes part in it.
     pub(super) world: World,
+    /// The network of `world`.
+    pub(super) net: Arc<GuardedNet>,
     pub(super) config: Arc<NodeConfig>,
     pub(super) threads: Threads,
     pub(super) identity: Identity,
@@ -66,7 +70,9 @@ impl Resources {
     /// Reads all files, and binds the sockets of the control runtime.
     pub(super) async fn open(world: World, config: NodeConfig, threads: Threads) -> Result<Self, StartError> {
         let identity = load_identity(&world, &config)?;
-        let mut loader = Loader { world, config: Arc::new(config), identity, threads };
+        let net = Arc::new(GuardedNet::new(world.net, DestinationRules::of(&config)));
+        let world = World { net: net.clone(), ..world };
+        let mut loader = Loader { world, net, config: Arc::new(config), identity, threads };
         let mut history = loader.open_history().await?;
         let files = loader.read_files(history.as_deref_mut()).await?;
         Self::bind(loader, files, history)
@@ -82,7 +88,7 @@ impl Resources {
         let admin_certificates = load_admin_certificates(world, config, certificates.as_ref())?;
         let (reports, failing) = mpsc::channel(FAILING_MAX);
         let pools = PoolContext { failing: reports, trust: loader.trust(&read.files.loaded.policy) };
-        let Loader { world, config, identity, threads } = loader;
+        let Loader { world, net, config, identity, threads } = loader;
         let files = ReloadSetup {
             world: world.clone(),
             identity: identity.clone(),
@@ -95,6 +101,7 @@ impl Resources {
         let shared = Arc::new(shared);
         Ok(Self {
             world,
+            net,
             config,
             threads,
             identity,
@@ -116,6 +123,7 @@ impl Resources {
 #[derive(Clone)]
 struct Loader {
     world: World,
+    net: Arc<GuardedNet>,
     config: Arc<NodeConfig>,
     identity: Identity,
     threads: Threads,
@@ -157,7 +165,7 @@ impl Loader {
 
     /// Loads the TLS files of the pools of `policy`.
     fn trust(&self, policy: &Policy) -> Trust {
-        let directory = self.config.client_certificates.clone();
+        let directory = self.config.backends.client_certificates.clone();
         let trust = Trust::new(ClientCertificateStore { directory, region: self.identity.own().region });
         // An unusable client certificate affects only its tenant. The first reload logs it.
         trust.adopt(&self.world, &self.config.documents, &[policy]);

@@ -50,6 +50,7 @@ struct Started {
 impl Started {
     async fn start_control(self, codec: GossipCodec) -> Result<Node, StartError> {
         let (addresses, drain_control) = (self.addresses(), self.drain_control());
+        self.resources.net.set_listeners(addresses);
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
         let Recording { access_log, usage, traces } = recording;
         let shared = Arc::clone(&resources.shared);

@@ -1,13 +1,16 @@
 //! Tracks the health and the addresses of backends: one driver checks them, receives reports of failing
 //! requests and looks up names, for all of a region's pools.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_core::destination::DestinationCheck;
 use graticule_node_core::headers::gateway_mark;
 use graticule_node_core::pool::{
-    CheckFailure, MemberId, NameEvent, Names, PoolEvent, PoolEventCounts, PoolStates, Pools, Resolved,
+    CheckFailure, MemberId, NameEvent, Names, PoolEvent, PoolEventCounts, PoolStates, Pools, RefusedBackend,
+    Resolved,
 };
 use graticule_node_core::shared::StreakEvent;
 use graticule_node_core::{Moment, Policy};
@@ -38,10 +41,9 @@ pub struct CheckedPolicy {
 }
 
 impl CheckedPolicy {
-    /// Returns `policy` before the first check: every backend is considered healthy, and names have no
-    /// addresses.
-    pub fn unchecked(policy: Arc<Policy>, region: &RegionName, now: Moment) -> Self {
-        let mut pools = Pools::default();
+    /// Returns `policy` before the first check: every backend that `pools` does not refuse is considered
+    /// healthy, and names have no addresses.
+    pub fn unchecked(policy: Arc<Policy>, region: &RegionName, mut pools: Pools, now: Moment) -> Self {
         pools.adopt(&policy, policy.fleet.region_by_name(region), &Names::default(), now);
         Self { pools: Arc::new(pools.states()), policy }
     }
@@ -54,6 +56,8 @@ pub struct HealthCheckerConfig {
     pub world: World,
     /// The region whose pools are checked; by name, because its index may change with the policy.
     pub region: RegionName,
+    /// Decides which backends are refused.
+    pub destinations: Arc<dyn DestinationCheck>,
     /// The authorities that verify backends' certificates.
     pub trust: Trust,
     /// Counts the events of pools.
@@ -134,6 +138,8 @@ struct Driver {
 struct State {
     pools: Pools,
     names: Names,
+    /// The refused backends, all of which have been logged.
+    refused: BTreeSet<RefusedBackend>,
 }
 
 impl Driver {
@@ -144,10 +150,11 @@ impl Driver {
         checked: watch::Sender<CheckedPolicy>,
     ) -> Self {
         let tasks = Tasks { world: checking.world.clone(), trust: checking.trust.clone(), reports };
+        let pools = Pools::new(Arc::clone(&checking.destinations));
         Self {
             checking,
             policy,
-            state: State::default(),
+            state: State { pools, ..State::default() },
             addresses_changed: false,
             rebuild_from: Moment::default(),
             checks_in_flight: 0,
@@ -166,9 +173,11 @@ impl Driver {
     async fn adopt(&mut self) -> Option<()> {
         let (policy, now) = (Arc::clone(&self.policy), self.now());
         let region = policy.fleet.region_by_name(&self.checking.region);
-        let pools = self.compute(move |State { pools, names }| {
+        let pools = self.compute(move |State { pools, names, refused }| {
             names.adopt(&policy, region, now);
             pools.adopt(&policy, region, names, now);
+            let logged = std::mem::replace(refused, pools.refused().collect());
+            refused.difference(&logged).for_each(log::refused);
             pools.count()
         });
         let pools = u32::try_from(pools.await?).unwrap_or(u32::MAX);
@@ -235,7 +244,7 @@ impl Driver {
     /// Waits until a check, lookup or rebuild is due or an ejection ends. Ignores checks and lookups at
     /// their limit.
     async fn until_due(&self) {
-        let State { pools, names } = &self.state;
+        let State { pools, names, .. } = &self.state;
         let check = pools.poll_check_timeout().filter(|_| self.checks_in_flight < CHECKS_IN_FLIGHT_MAX);
         let lookup = names.poll_timeout().filter(|_| self.lookups_in_flight < LOOKUPS_IN_FLIGHT_MAX);
         let rebuild = self.addresses_changed.then_some(self.rebuild_from);

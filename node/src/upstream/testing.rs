@@ -209,6 +209,9 @@ pub(crate) struct MemoryNet {
 }
 
 impl MemoryNet {
+    /// The address of the machine itself.
+    pub(crate) const OWN_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 7);
+
     /// An address that never responds, not even with a refusal.
     pub(crate) const BLACK_HOLE: SocketAddr =
         SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 80);
@@ -244,6 +247,10 @@ impl Net for MemoryNet {
         let (here, there) = tokio::io::duplex(64 * 1024);
         listener.send(there).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         Ok(Box::new(here))
+    }
+
+    fn is_local(&self, address: std::net::IpAddr) -> io::Result<bool> {
+        Ok(address == Self::OWN_ADDRESS)
     }
 
     fn bind_udp(&self, _: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {

@@ -141,7 +141,7 @@ fn networks(effect: &str) -> impl Fn(&Diagnostics, &Node) -> Option<Vec<IpNet>> 
 }
 
 /// Reads a network such as `10.0.0.0/8`, or a single address.
-fn network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
+pub(super) fn network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
     let written = text(diagnostics, node)?;
     parse_network(&written)
         .map_err(|help| report_invalid_network(diagnostics, node.location, &written, help))

@@ -16,6 +16,7 @@ mod authority_file;
 mod budgets;
 mod claim;
 mod content;
+mod destinations;
 mod gate;
 mod limits;
 mod place;

@@ -14,6 +14,7 @@ struct Sum {
     failed: u64,
     unchecked: u64,
     ejected: u64,
+    refused: u64,
     requests: u64,
     waiting: u64,
     connecting: u64,
@@ -86,10 +87,12 @@ fn retries(saved: &BTreeMap<&str, u64>, counters: &PoolCounters, page: &mut Expo
 fn backends(pools: &PoolSums<'_>, page: &mut Exposition) {
     page.family("graticule_pool_backends", Kind::Gauge, "Backends of a pool, by condition.");
     for ((tenant, pool), sum) in pools {
-        let Sum { usable, failed, unchecked, ejected, .. } = *sum;
+        let Sum { usable, failed, unchecked, ejected, refused, .. } = *sum;
         let conditions =
             [("usable", usable), ("failed", failed), ("unchecked", unchecked), ("ejected", ejected)];
-        for (condition, count) in conditions {
+        // Hardly any pool has refused backends, so the others are spared the series.
+        let refused = (refused > 0).then_some(("refused", refused));
+        for (condition, count) in conditions.into_iter().chain(refused) {
             page.sample(&[("tenant", tenant), ("pool", pool), ("condition", condition)], count as f64);
         }
     }
@@ -178,6 +181,7 @@ impl Sum {
                 Condition::Failed => &mut self.failed,
                 Condition::Unchecked => &mut self.unchecked,
                 Condition::Ejected(_) => &mut self.ejected,
+                Condition::Refused(_) => &mut self.refused,
             } += 1;
         }
         let counts = state.counts();

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::Names;
+use crate::destination::{DestinationCheck, DestinationRefusal};
 use crate::policy::{Backend, BackendHost, HealthCheck, Pool, PoolIndex, TenantIndex};
 use crate::{Policy, RegionIndex};
 
@@ -42,14 +43,21 @@ pub(super) struct PlannedPool {
 pub(super) struct PlannedMember {
     pub(super) address: SocketAddr,
     pub(super) weight: u32,
-    /// The position of its check target; `None` if the pool has no health check.
+    /// The position of its check target; `None` if the pool has no health check, or the backend is refused.
     pub(super) target: Option<usize>,
+    pub(super) refusal: Option<DestinationRefusal>,
 }
 
 impl Plan {
-    /// Creates the plan of `policy` for `region`, with the current addresses of host names.
-    pub fn of(policy: &Policy, region: RegionIndex, names: &Names) -> Self {
-        let mut pools = planned_pools(policy, region, names);
+    /// Creates the plan of `policy` for `region`, with the current addresses of host names. Backends that
+    /// `destinations` refuses are not checked.
+    pub fn of(
+        policy: &Policy,
+        region: RegionIndex,
+        names: &Names,
+        destinations: Option<&dyn DestinationCheck>,
+    ) -> Self {
+        let mut pools = planned_pools(policy, region, names, destinations);
         let check =
             |pool: &PlannedPool| policy.tenant(pool.tenant)?.pool_at(region, pool.index)?.check.as_ref();
         let askers = assign_targets(&mut pools, check);
@@ -88,11 +96,21 @@ impl Plan {
 }
 
 /// Returns the pools of `region`, ordered by tenant and index, without the targets of their members.
-fn planned_pools(policy: &Policy, region: RegionIndex, names: &Names) -> Vec<PlannedPool> {
+fn planned_pools(
+    policy: &Policy,
+    region: RegionIndex,
+    names: &Names,
+    destinations: Option<&dyn DestinationCheck>,
+) -> Vec<PlannedPool> {
     let mut pools = Vec::new();
     for (at, tenant) in (0..).map(TenantIndex).zip(&policy.tenants) {
+        let refusal = |address: SocketAddr| destinations?.refusal(address);
         pools.extend(tenant.pool_indexes().filter_map(|index| {
-            Some(PlannedPool { tenant: at, index, members: members(tenant.pool_at(region, index)?, names) })
+            let mut members = members(tenant.pool_at(region, index)?, names);
+            for member in &mut members {
+                member.refusal = refusal(member.address);
+            }
+            Some(PlannedPool { tenant: at, index, members })
         }));
     }
     pools
@@ -107,14 +125,14 @@ fn assign_targets<'p>(
     let mut askers: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (at, pool) in pools.iter().enumerate() {
         let Some(check) = check_of(pool) else { continue };
-        for member in &pool.members {
+        for member in pool.members.iter().filter(|member| member.refusal.is_none()) {
             askers.entry((member.address, check)).or_default().push(at);
         }
     }
     let positions: BTreeMap<_, _> = askers.keys().enumerate().map(|(at, key)| (*key, at)).collect();
     for pool in pools {
         let Some(check) = check_of(pool) else { continue };
-        for member in &mut pool.members {
+        for member in pool.members.iter_mut().filter(|member| member.refusal.is_none()) {
             member.target = positions.get(&(member.address, check)).copied();
         }
     }
@@ -129,6 +147,7 @@ fn members(pool: &Pool, names: &Names) -> Vec<PlannedMember> {
             address: SocketAddr::new(*address, backend.port),
             weight: backend.weight,
             target: None,
+            refusal: None,
         })
     });
     members.filter(|member| seen.insert(member.address)).take(Pool::BACKENDS_MAX).collect()
@@ -152,7 +171,7 @@ mod tests {
     use crate::{Moment, policy::Backend};
 
     fn plan(pools: Vec<Option<Pool>>) -> Plan {
-        Plan::of(&policy(pools), region(0), &Names::default())
+        Plan::of(&policy(pools), region(0), &Names::default(), None)
     }
 
     fn path(target: &Arc<CheckTarget>) -> &str {
@@ -183,7 +202,7 @@ mod tests {
     #[test]
     fn pools_of_other_regions_are_left_out() {
         let policy = policy(vec![Some(pool(&[1], Some(check("/"))))]);
-        let plan = Plan::of(&policy, region(1), &Names::default());
+        let plan = Plan::of(&policy, region(1), &Names::default(), None);
         assert!(plan.targets().is_empty() && plan.pools().is_empty());
     }
 
@@ -196,7 +215,7 @@ mod tests {
         let mut resolved = Names::default();
         resolved.adopt(&policy, Some(region(0)), Moment::default());
         let weights = |names: &Names| {
-            let plan = Plan::of(&policy, region(0), names);
+            let plan = Plan::of(&policy, region(0), names, None);
             plan.pools()[0].members.iter().map(|member| (member.address, member.weight)).collect::<Vec<_>>()
         };
         assert_eq!(weights(&resolved), [(address(1), 1)]);

@@ -2,6 +2,7 @@
 //! requests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use super::health::HealthStatus;
 use super::plan::{PlannedMember, PlannedPool};
 use super::{AffectedPools, CheckFailure, CheckTarget, Checks, MemberId, Names, Plan, PoolEvent, PoolId};
 use super::{PoolStates, TenantPools, Transition};
+use crate::destination::{DestinationCheck, DestinationRefusal};
 use crate::policy::{Policy, Pool, PoolIndex, TenantId, TenantIndex};
 use crate::shared::StreakEvent;
 use crate::{Moment, RegionIndex};
@@ -28,6 +30,8 @@ use entry::Entry;
 /// depend on the number of pools.
 #[derive(Debug, Default)]
 pub struct Pools {
+    /// Without it, the node's own rules refuse no backend.
+    destinations: Option<Arc<dyn DestinationCheck>>,
     checks: Checks,
     /// In the order of the plan.
     entries: Vec<Entry>,
@@ -42,6 +46,17 @@ pub struct Pools {
     next: u64,
 }
 
+/// A backend that the node does not connect to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RefusedBackend {
+    /// The pool.
+    pub pool: PoolId,
+    /// The address of the backend.
+    pub address: SocketAddr,
+    /// The reason.
+    pub refusal: DestinationRefusal,
+}
+
 /// What the result of a check changes about its target.
 #[derive(Debug, Clone, Copy)]
 struct HealthChange {
@@ -54,10 +69,17 @@ impl Pools {
     /// Minimum time between two [`PoolEvent::BackendFailing`] of the same backend.
     pub const FAILING_PAUSE: Duration = Duration::from_mins(1);
 
+    /// Creates an empty set of pools, whose backends have to pass `destinations`.
+    pub fn new(destinations: Arc<dyn DestinationCheck>) -> Self {
+        Self { destinations: Some(destinations), ..Self::default() }
+    }
+
     /// Replaces policy and addresses. Remaining backends keep their state, and others count as new in
     /// existing pools.
     pub fn adopt(&mut self, policy: &Policy, region: Option<RegionIndex>, names: &Names, now: Moment) {
-        let plan = region.map_or_else(Plan::default, |region| Plan::of(policy, region, names));
+        let plan = region.map_or_else(Plan::default, |region| {
+            Plan::of(policy, region, names, self.destinations.as_deref())
+        });
         self.checks.adopt(plan, now);
         let mut old: Vec<_> = std::mem::take(&mut self.entries).into_iter().map(Some).collect();
         let known = std::mem::take(&mut self.ids);
@@ -169,6 +191,16 @@ impl Pools {
     /// Returns the number of pools.
     pub fn count(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Returns the backends that the node does not connect to.
+    pub fn refused(&self) -> impl Iterator<Item = RefusedBackend> {
+        self.entries.iter().flat_map(|entry| {
+            entry.state().members().iter().filter_map(|member| {
+                let refusal = member.refusal()?;
+                Some(RefusedBackend { pool: entry.id().clone(), address: member.address, refusal })
+            })
+        })
     }
 
     /// Returns the current states of all pools.

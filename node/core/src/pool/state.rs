@@ -11,6 +11,7 @@ use super::maglev::{self, Maglev, TableMember};
 use super::weighted_selection::{WeightedMembers, derive_chance};
 use super::{peak_ewma, slow_start};
 use crate::Moment;
+use crate::destination::DestinationRefusal;
 use crate::policy::{Balance, Pool};
 use crate::shared::{Breaker, Streak};
 
@@ -63,6 +64,8 @@ pub enum Condition {
     Unchecked,
     /// The backend was ejected because too many requests failed. The ejection ends at this time.
     Ejected(Moment),
+    /// The node does not connect to the address, neither for requests nor for health checks.
+    Refused(DestinationRefusal),
 }
 
 /// Counts what all workers have in flight at one pool.
@@ -112,11 +115,16 @@ pub trait Loads {
 }
 
 impl Member {
+    /// Returns why the node does not connect to the backend, if it does not.
+    pub fn refusal(&self) -> Option<DestinationRefusal> {
+        if let Condition::Refused(refusal) = self.condition { Some(refusal) } else { None }
+    }
+
     /// Returns whether the backend is selected for requests. In a panic, ejections are ignored.
     fn receives_requests(&self, panic: bool) -> bool {
         match self.condition {
             Condition::Usable => true,
-            Condition::Failed | Condition::Unchecked => false,
+            Condition::Failed | Condition::Unchecked | Condition::Refused(_) => false,
             Condition::Ejected(_) => panic,
         }
     }

@@ -1,7 +1,7 @@
 //! The machine's sockets.
 
 use std::io::{self, ErrorKind, IoSlice};
-use std::net::{Shutdown, SocketAddr};
+use std::net::{IpAddr, Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -16,6 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{IncomingConnection, Listener, Net, Reset, Stream};
 
 mod inherited;
+mod local_address;
 mod udp;
 
 pub use inherited::InheritedSockets;
@@ -44,6 +45,10 @@ impl Net for SystemNet {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(SystemStream::new(stream)))
+    }
+
+    fn is_local(&self, address: IpAddr) -> io::Result<bool> {
+        local_address::is_local(address)
     }
 
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {

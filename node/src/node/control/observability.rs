@@ -7,6 +7,7 @@ use crate::admin::{self, Access, AdminState, MetricsPage};
 use crate::node::resources::Resources;
 use crate::task::{self, Background, Polls, Task, Threads};
 use crate::telemetry::{self, Export, Metrics, MetricsSources, Resource};
+use crate::world::World;
 
 /// Starts to measure how long tasks block this thread, if only the control runtime runs on it.
 pub(super) fn measure_polls(resources: &Resources) -> Arc<Polls> {
@@ -40,13 +41,15 @@ pub(super) fn export(
     metrics: &Arc<Metrics>,
     background: &Arc<Background>,
 ) -> Option<Task> {
-    let Resources { world, config, identity, .. } = &setup.resources;
+    let Resources { world, net, config, identity, .. } = &setup.resources;
     let (otlp, (counts, spans)) = config.otlp.as_ref().zip(setup.spans.take())?;
     let own = identity.own();
     let resource = Resource { node: own.node, region: own.region };
     let (metrics, background) = (Arc::clone(metrics), Arc::clone(background));
     let export = Export { endpoint: otlp.endpoint.clone(), resource, spans, counts, metrics, background };
-    Some(task::spawn("telemetry export", telemetry::export(world.clone(), export)))
+    // The operator has chosen the collector, so it may have a link-local address.
+    let world = World { net: net.unguarded(), ..world.clone() };
+    Some(task::spawn("telemetry export", telemetry::export(world, export)))
 }
 
 pub(super) fn admin_state(

@@ -10,6 +10,7 @@ use graticule_node_core::budget::Budgets;
 use graticule_node_core::decide::{LocalNode, Snapshot};
 use graticule_node_core::document::{DocumentCache, LoadedDocuments};
 use graticule_node_core::mesh::MeshState;
+use graticule_node_core::pool::Pools;
 use graticule_node_core::shared::RequestCounters;
 
 use super::Loader;
@@ -56,7 +57,7 @@ impl Loader {
         let region = reload::place(&loaded.policy, &own).map_err(StartError::Region)?;
         let policy = Arc::new(loaded.policy.clone());
         let CheckedPolicy { policy, pools } =
-            CheckedPolicy::unchecked(policy, &own.region, world.clock.now());
+            CheckedPolicy::unchecked(policy, &own.region, Pools::new(self.net.clone()), world.clock.now());
         let request_counters = RequestCounters::new(&policy, worker::workers(config));
         // Clients cannot know the machine's uptime to the microsecond.
         let budgets = Arc::new(Budgets::new(&policy, world.clock.now().as_micros()));

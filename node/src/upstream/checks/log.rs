@@ -3,7 +3,7 @@
 use std::io;
 
 use graticule_node_core::policy::CheckKind;
-use graticule_node_core::pool::{CheckTarget, NameEvent, Names, PoolEvent, PoolEventCounts};
+use graticule_node_core::pool::{CheckTarget, NameEvent, Names, PoolEvent, PoolEventCounts, RefusedBackend};
 
 /// Counts and logs an event.
 pub(super) fn event(event: &PoolEvent, counts: &PoolEventCounts) {
@@ -50,6 +50,14 @@ pub(super) fn event(event: &PoolEvent, counts: &PoolEventCounts) {
             );
         }
     }
+}
+
+/// Logs that a backend is refused.
+pub(super) fn refused(RefusedBackend { pool, address, refusal }: &RefusedBackend) {
+    tracing::error!(
+        tenant = %pool.tenant, pool = pool.document_name(), %address, reason = %refusal,
+        "backend is refused and gets no requests"
+    );
 }
 
 /// Logs a change in the resolution of a backend's name.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_geo::Coordinates;
+use graticule_node_core::destination::DestinationRefusal;
 use graticule_node_core::policy::{
     Claims, Digest, DocumentVersion, Fleet, HealthCheck, Permission, Pool, PoolIndex, Region, Tenant,
     TenantIndex,
@@ -63,11 +64,22 @@ fn backend(net: &MemoryNet) -> (Backend, Rc<Cell<u16>>) {
     let backend = Backend::in_memory(net, move |request| {
         assert_eq!(request.uri(), "/healthz");
         assert_eq!(request.headers()["host"], "shop.example");
+        assert!(gateway_mark::is_in(request.headers()));
         let mut response = Response::new(full("fine"));
         *response.status_mut() = answered.get().try_into().unwrap();
         async { response }
     });
     (backend, status)
+}
+
+#[derive(Debug)]
+struct NoLinkLocal;
+
+impl DestinationCheck for NoLinkLocal {
+    fn refusal(&self, address: SocketAddr) -> Option<DestinationRefusal> {
+        matches!(address, SocketAddr::V4(address) if address.ip().is_link_local())
+            .then_some(DestinationRefusal::LinkLocal)
+    }
 }
 
 struct Running {
@@ -80,13 +92,19 @@ struct Running {
 impl Running {
     fn start(net: &Arc<MemoryNet>, policy: Arc<Policy>) -> Self {
         let region: RegionName = "eu".parse().unwrap();
-        let first = CheckedPolicy::unchecked(Arc::clone(&policy), &region, Moment::default());
+        let first = CheckedPolicy::unchecked(
+            Arc::clone(&policy),
+            &region,
+            Pools::new(Arc::new(NoLinkLocal)),
+            Moment::default(),
+        );
         let (checked, receiver) = watch::channel(first);
         let (policy, policies) = watch::channel(policy);
         let (failing, has_failed) = mpsc::channel(16);
         let checking = HealthCheckerConfig {
             world: net.world(),
             region,
+            destinations: Arc::new(NoLinkLocal),
             trust: Trust::default(),
             events: Arc::default(),
             background: Arc::new(Background::start("pools", Threads::This).unwrap()),
@@ -113,6 +131,18 @@ async fn intervals(count: u32) {
 
 async fn first_checks() {
     tokio::time::sleep(Duration::from_millis(2_100)).await;
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn refused_backend_is_never_usable_or_checked() {
+    let net = Arc::new(MemoryNet::default());
+    let (backend, _status) = backend(&net);
+    let refused = "169.254.169.254:80".parse().unwrap();
+    let running = Running::start(&net, policy(&["eu"], &[&[refused, backend.address]]));
+    assert_eq!(running.healthy(), [backend.address]);
+    intervals(2).await;
+    assert_eq!(running.healthy(), [backend.address]);
+    assert_eq!(BTreeSet::from_iter(net.attempts.lock().unwrap().clone()), [backend.address].into());
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
@@ -288,13 +318,19 @@ mod names {
         pool.backends = vec![Named { host: BackendHost::Name("shop.internal".into()), port: 80, weight: 1 }];
         let world = World { names: Arc::clone(&dns) as Arc<dyn Resolution>, ..net.world() };
         let (running, region) = (Arc::new(policy), "eu".parse::<RegionName>().unwrap());
-        let first = CheckedPolicy::unchecked(Arc::clone(&running), &region, Moment::default());
+        let first = CheckedPolicy::unchecked(
+            Arc::clone(&running),
+            &region,
+            Pools::new(Arc::new(NoLinkLocal)),
+            Moment::default(),
+        );
         let (checked, seen) = watch::channel(first);
         let (_policy, policies) = watch::channel(running);
         let (_failing, has_failed) = mpsc::channel(16);
         let checking = HealthCheckerConfig {
             world,
             region,
+            destinations: Arc::new(NoLinkLocal),
             trust: Trust::default(),
             events: Arc::default(),
             background: Arc::new(Background::start("pools", Threads::This).unwrap()),

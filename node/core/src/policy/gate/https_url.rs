@@ -30,7 +30,12 @@ impl HttpsUrl {
 
     /// Returns `HOST:PORT`.
     pub fn host_and_port(&self) -> String {
-        format!("{}:{}", self.authority.host(), self.authority.port_u16().unwrap_or(HTTPS_PORT))
+        format!("{}:{}", self.authority.host(), self.port())
+    }
+
+    /// Returns the port.
+    pub fn port(&self) -> u16 {
+        self.authority.port_u16().unwrap_or(HTTPS_PORT)
     }
 
     /// Returns the name that the server's certificate must have.

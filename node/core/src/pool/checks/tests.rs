@@ -13,7 +13,7 @@ use crate::pool::testing::{address, check, policy, pool, region};
 const START: Moment = Moment::from_millis(10_000);
 
 fn plan(pools: Vec<Option<Pool>>) -> Plan {
-    Plan::of(&policy(pools), region(0), &Names::default())
+    Plan::of(&policy(pools), region(0), &Names::default(), None)
 }
 
 fn adopted(pools: Vec<Option<Pool>>) -> Checks {

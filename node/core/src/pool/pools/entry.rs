@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::{PlannedMember, PlannedPool, Pools};
 use crate::Moment;
+use crate::destination::DestinationRefusal;
 use crate::policy::Pool;
 use crate::pool::ejection::{self, Ejection};
 use crate::pool::health::HealthStatus;
@@ -30,6 +31,7 @@ pub(super) struct EntryMember {
     pub(super) ejection: Ejection,
     address: SocketAddr,
     weight: u32,
+    refusal: Option<DestinationRefusal>,
     streak: Arc<Streak>,
     /// Whether it was added while others were known to be healthy, and its first check has not ended.
     waits: bool,
@@ -57,7 +59,7 @@ impl Entry {
                 EntryMember::new(MemberId(*next), address, existed.then_some(now))
             };
             let member = known.get(&address).cloned().unwrap_or_else(fresh);
-            EntryMember { target: planned.target, weight: planned.weight, ..member }
+            EntryMember { target: planned.target, weight: planned.weight, refusal: planned.refusal, ..member }
         };
         let members = planned.members.iter().map(member).collect();
         let state = Arc::new(PoolState::new(&pool, Vec::new(), false, Arc::clone(&counts), now));
@@ -135,8 +137,9 @@ impl Entry {
     /// Ejects a backend, if possible. Returns when the ejection ends.
     pub(super) fn eject(&mut self, member: usize, now: Moment) -> Option<Moment> {
         let rule = self.pool.ejection?;
-        let out = self.members.iter().filter(|member| member.ejection.is_out()).count();
-        let count = self.members.iter().filter(|member| !member.waits).count();
+        let out =
+            self.members.iter().filter(|member| member.ejection.is_out() && member.refusal.is_none()).count();
+        let count = self.members.iter().filter(|member| !member.waits && member.refusal.is_none()).count();
         let member = self.members.get_mut(member).filter(|member| !member.ejection.is_out())?;
         if !ejection::may_eject(count, out) {
             return None;
@@ -162,8 +165,8 @@ impl Entry {
         let members: Vec<_> = self.members.iter().map(|member| member.seen(&health_status, others)).collect();
         let count = |which: fn(Condition) -> bool| members.iter().filter(|m| which(m.condition)).count();
         let left = count(|condition| condition == Condition::Usable);
-        // Backends that have not served yet do not count as lost.
-        let all = count(|condition| condition != Condition::Unchecked);
+        // Backends that have not served yet, or never will, do not count as lost.
+        let all = count(|condition| !matches!(condition, Condition::Unchecked | Condition::Refused(_)));
         let panic = self
             .pool
             .ejection
@@ -181,6 +184,7 @@ impl EntryMember {
             ejection: Ejection::default(),
             address,
             weight: 1,
+            refusal: None,
             streak: Arc::default(),
             waits: true,
             told: None,
@@ -199,7 +203,7 @@ impl EntryMember {
         Member {
             address: self.address,
             weight: self.weight,
-            condition,
+            condition: self.refusal.map_or(condition, Condition::Refused),
             since: self.since,
             id: self.id,
             streak,

@@ -1,0 +1,115 @@
+//! The network of a running node, which opens no connection to a refused destination.
+//!
+//! It replaces the network of the node's world, so it covers every connection that a document can cause, after
+//! names are resolved. Pools apply the same rules in advance, so that requests are not sent to such backends.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use async_trait::async_trait;
+use graticule_node_core::destination::{DestinationCheck, DestinationRefusal, DestinationRules};
+
+use super::Addresses;
+use crate::world::{Listener, Net, Stream};
+
+/// A network with [`DestinationRules`].
+#[derive(Debug)]
+pub(super) struct GuardedNet {
+    net: Arc<dyn Net>,
+    rules: ArcSwap<DestinationRules>,
+}
+
+impl GuardedNet {
+    pub(super) fn new(net: Arc<dyn Net>, rules: DestinationRules) -> Self {
+        Self { net, rules: ArcSwap::from_pointee(rules) }
+    }
+
+    /// Replaces the configured listeners by those that are bound. They differ for port 0 and inherited sockets.
+    pub(super) fn set_listeners(&self, addresses: Addresses) {
+        let listeners = [addresses.admin, addresses.http].into_iter().chain(addresses.https).collect();
+        let allow_link_local = self.rules.load().allow_link_local.clone();
+        self.rules.store(Arc::new(DestinationRules { listeners, allow_link_local }));
+    }
+
+    /// Returns the network without the rules, for addresses in the node's own configuration.
+    pub(super) fn unguarded(&self) -> Arc<dyn Net> {
+        Arc::clone(&self.net)
+    }
+
+    fn try_refusal(&self, address: SocketAddr) -> io::Result<Option<DestinationRefusal>> {
+        self.rules.load().refusal(address, |address| self.net.is_local(address))
+    }
+}
+
+impl DestinationCheck for GuardedNet {
+    fn refusal(&self, address: SocketAddr) -> Option<DestinationRefusal> {
+        // A passing error must not disable a backend. Each connection is checked again.
+        self.try_refusal(address).ok().flatten()
+    }
+}
+
+#[async_trait]
+impl Net for GuardedNet {
+    fn listen(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn Listener>> {
+        self.net.listen(address, shared)
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
+        if let Some(refusal) = self.try_refusal(address)? {
+            let message = format!("this node refuses `{address}`: {refusal}");
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
+        }
+        self.net.connect(address).await
+    }
+
+    fn is_local(&self, address: IpAddr) -> io::Result<bool> {
+        self.net.is_local(address)
+    }
+
+    fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+        self.net.bind_udp(address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_core::policy::NetworkSet;
+
+    use super::*;
+    use crate::upstream::testing::MemoryNet;
+
+    fn guarded(net: &Arc<MemoryNet>, listener: &str) -> GuardedNet {
+        let listeners = vec![listener.parse().unwrap()];
+        GuardedNet::new(
+            net.world().net,
+            DestinationRules { listeners, allow_link_local: NetworkSet::default() },
+        )
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn refused_destination_gets_no_connection_attempt() {
+        let net = Arc::new(MemoryNet::default());
+        let guarded = guarded(&net, "0.0.0.0:1");
+        let (backend, _connections) = net.listen_in_memory();
+        for (address, expected) in [
+            ((MemoryNet::OWN_ADDRESS, 1).into(), "a listener of this node"),
+            ("169.254.169.254:80".parse().unwrap(), "backends.allow_link_local"),
+        ] {
+            let error = guarded.connect(address).await.err().unwrap().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+        assert!(guarded.connect(backend).await.is_ok(), "the same port of another machine");
+        assert_eq!(*net.attempts.lock().unwrap(), [backend]);
+    }
+
+    #[test]
+    fn listeners_with_chosen_ports_are_refused_once_they_are_bound() {
+        let guarded = guarded(&Arc::default(), "127.0.0.1:0");
+        let [http, https, admin, mesh] = [1, 2, 3, 4].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        guarded.set_listeners(Addresses { http, https: Some(https), mesh, admin });
+        let is_refused = [http, https, admin, mesh].map(|address| guarded.refusal(address).is_some());
+        assert_eq!(is_refused, [true, true, true, false], "the mesh uses UDP");
+    }
+}
