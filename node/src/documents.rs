@@ -164,8 +164,8 @@ impl Documents {
     /// Reads a document. If that fails, the error is reported for this document only.
     fn source(&self, path: &Path) -> Source {
         let name = path.display().to_string();
-        match self.disk.read(path, Source::BYTES_MAX) {
-            Ok(text) => Source::new(name, text),
+        match self.disk.read_signed(path, Source::BYTES_MAX) {
+            Ok((text, signed_by)) => Source { signed_by, ..Source::new(name, text) },
             Err(error) => Source::unreadable(name, error.to_string()),
         }
     }

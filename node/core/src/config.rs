@@ -30,6 +30,7 @@ mod usage;
 
 pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use backends::BackendsConfig;
+pub(crate) use backends::network_set;
 pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use crate::Policy;
+use crate::policy::SignedBy;
 
 mod canonical;
 mod certificates;
@@ -67,6 +68,8 @@ pub struct Source {
     pub text: Vec<u8>,
     /// The error, if the document could not be read.
     pub unread: Option<String>,
+    /// Its signer, if it comes from a history and was not signed by a root signer.
+    pub signed_by: Option<SignedBy>,
 }
 
 /// All documents, each valid by itself.
@@ -170,12 +173,12 @@ impl Source {
 
     /// Creates a document with this name and contents.
     pub fn new(name: impl Into<String>, text: impl Into<Vec<u8>>) -> Self {
-        Self { name: name.into(), text: text.into(), unread: None }
+        Self { name: name.into(), text: text.into(), unread: None, signed_by: None }
     }
 
     /// Creates a document with this name that could not be read, for the reason `why`.
     pub fn unreadable(name: impl Into<String>, why: impl Into<String>) -> Self {
-        Self { name: name.into(), text: Vec::new(), unread: Some(why.into()) }
+        Self { name: name.into(), text: Vec::new(), unread: Some(why.into()), signed_by: None }
     }
 }
 

@@ -12,6 +12,7 @@ mod messages;
 mod permission;
 mod rollout;
 mod signature;
+mod signer_networks;
 mod signer_rights;
 #[cfg(test)]
 mod testing;

@@ -57,7 +57,7 @@ pub use pool::{
     PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, RetryRule,
 };
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
-pub use signer::{Signer, SignerKey, SignerKeyError, SignerName};
+pub use signer::{SignedBy, Signer, SignerKey, SignerKeyError, SignerName};
 pub use tenant::{NamedPools, Tenant};
 
 /// The contents of all documents, in the form that decisions use.
@@ -103,6 +103,13 @@ impl Policy {
         self.tenants
             .iter()
             .flat_map(|tenant| tenant.pools.iter().chain(tenant.named.iter().flat_map(|named| &named.pools)))
+    }
+
+    /// Returns whether both policies are the same. The digest alone does not cover who has signed the documents.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        let [own, theirs] =
+            [self, other].map(|policy| policy.tenants.iter().map(|tenant| &tenant.backend_networks));
+        self.digest == other.digest && own.eq(theirs)
     }
 
     /// Returns the tenants that have consumers with client certificates.

@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use graticule_node_core::Moment;
+use graticule_node_core::policy::SignedBy;
 use graticule_node_core::pool::Resolved;
 use rand::rngs::SmallRng;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -136,6 +137,12 @@ pub trait Disk: Debug + Send + Sync {
     /// Returns the contents of a file of at most `bytes_max` bytes; a larger one is an error of kind
     /// `FileTooLarge`.
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>>;
+
+    /// Like [`Disk::read`], and also returns who has signed these contents. Only documents of a history have a
+    /// signer.
+    fn read_signed(&self, path: &Path, bytes_max: usize) -> io::Result<(Vec<u8>, Option<SignedBy>)> {
+        Ok((self.read(path, bytes_max)?, None))
+    }
 
     /// Replaces a file's contents atomically: after a crash, it has the old or the new ones.
     fn replace(&self, path: &Path, contents: &[u8]) -> io::Result<()>;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use graticule_node_core::history::{Contents, DocumentsInForce};
+use graticule_node_core::policy::SignedBy;
 
 use crate::world::{Disk, DiskFile};
 
@@ -24,6 +25,7 @@ struct PresentedFile {
     contents: Contents,
     /// Differs between all versions of the file.
     version: u64,
+    signed_by: Option<SignedBy>,
 }
 
 impl DocumentsDisk {
@@ -36,7 +38,10 @@ impl DocumentsDisk {
     pub(crate) fn present(&self, documents: &DocumentsInForce) {
         let file = |document: &graticule_node_core::history::SignedDocument| {
             let (contents, version) = (document.contents.clone()?, document.version);
-            Some((self.directory.join(document.path.as_str()), PresentedFile { contents, version }))
+            Some((
+                self.directory.join(document.path.as_str()),
+                PresentedFile { contents, version, signed_by: documents.signed_by(document) },
+            ))
         };
         self.documents.store(Some(Arc::new(documents.documents().filter_map(file).collect())));
     }
@@ -64,14 +69,18 @@ impl DocumentsDisk {
 
 impl Disk for DocumentsDisk {
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
+        Ok(self.read_signed(path, bytes_max)?.0)
+    }
+
+    fn read_signed(&self, path: &Path, bytes_max: usize) -> io::Result<(Vec<u8>, Option<SignedBy>)> {
         let found = |file: &PresentedFile| {
             if file.contents.len() <= bytes_max {
-                return Ok(file.contents.to_vec());
+                return Ok((file.contents.to_vec(), file.signed_by.clone()));
             }
             let message = format!("larger than the limit of {bytes_max} bytes");
             Err(io::Error::new(io::ErrorKind::FileTooLarge, message))
         };
-        self.at(path, found, || self.disk.read(path, bytes_max))
+        self.at(path, found, || self.disk.read_signed(path, bytes_max))
     }
 
     fn replace(&self, path: &Path, contents: &[u8]) -> io::Result<()> {

@@ -131,7 +131,11 @@ mod tests {
     use super::*;
 
     fn table(url: &str) -> IssuerTable {
-        let source = KeySource { location: KeyLocation::KeySet(url.into()), authorities: Arc::default() };
+        let source = KeySource {
+            location: KeyLocation::KeySet(url.into()),
+            authorities: Arc::default(),
+            networks: None,
+        };
         [(Arc::new(source), Arc::new(Issuer::new(Moment::default())))].into()
     }
 

@@ -15,8 +15,8 @@ use super::tenant::{
     TenantDocument, UnknownClientRule,
 };
 use crate::policy::{
-    ContentRule, NamedPools, Permission, Pool, PoolIndex, PoolName, PoolShare, Receive, Residency, Route,
-    Tenant, TrafficSplit, UnknownLocation,
+    ContentRule, Gate, NamedPools, NetworkSet, Permission, Pool, PoolIndex, PoolName, PoolShare, Receive,
+    Residency, Route, Tenant, TrafficSplit, UnknownLocation,
 };
 use crate::{RegionIndex, RegionSet};
 
@@ -46,6 +46,8 @@ impl Resolver<'_> {
     fn tenant(&self, document: &TenantDocument) -> Tenant {
         let pools = self.pools(&document.pools);
         let named = self.named_pools(document);
+        let signers = &self.fleet.fleet().signers;
+        let networks = document.signed_by.as_ref().and_then(|signer| signer.backend_networks_among(signers));
         Tenant {
             claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
             id: document.id.value.clone(),
@@ -62,7 +64,8 @@ impl Resolver<'_> {
             limits: document.limits,
             budgets: document.budgets.iter().map(|budget| budget.value.clone()).collect(),
             addresses: document.addresses,
-            gate: document.gate.as_ref().map(|written| Arc::clone(&written.gate)),
+            gate: document.gate.as_ref().map(|written| confined(&written.gate, networks)),
+            backend_networks: networks.cloned(),
         }
     }
 
@@ -193,6 +196,16 @@ impl Resolver<'_> {
     fn index(&self, region: &RegionName) -> Option<RegionIndex> {
         self.fleet.fleet().region_by_name(region)
     }
+}
+
+/// Returns the gate with its key sources confined to `networks`. Keys are shared only between equal sources, so a
+/// tenant neither uses nor blocks those of a tenant with other networks.
+fn confined(gate: &Arc<Gate>, networks: Option<&NetworkSet>) -> Arc<Gate> {
+    let mut gate = Arc::clone(gate);
+    if let Some(networks) = networks.filter(|_| gate.consumers.key_sources().next().is_some()) {
+        Arc::make_mut(&mut gate).consumers.confine_key_sources(networks);
+    }
+    gate
 }
 
 fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {

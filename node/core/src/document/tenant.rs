@@ -9,7 +9,8 @@ use super::Diagnostic;
 use super::canonical::Canonical;
 use super::diagnostics::{Diagnostics, Located, Location};
 use crate::policy::{
-    AddressMask, Budget, BudgetLimit, Claim, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId,
+    AddressMask, Budget, BudgetLimit, Claim, Digest, DocumentVersion, Pool, PoolName, RequestLimits,
+    SignedBy, TenantId,
 };
 
 mod authority_file;
@@ -53,6 +54,8 @@ pub struct TenantDocument {
     pub(super) budgets: Vec<Located<Budget>>,
     pub(super) addresses: AddressMask,
     pub(super) gate: Option<GateDocument>,
+    /// Not part of the digest.
+    pub(super) signed_by: Option<SignedBy>,
     /// The files that the gate names.
     files: Vec<Box<str>>,
     digest: Digest,

@@ -155,7 +155,7 @@ impl Proposal<'_> {
         let rights = self.root.rights(Some(fleet));
         for active in self.catalogue.all_active().filter(|active| self.changed(&active.path).is_none()) {
             rights.check_permission(active).map_err(|problem| {
-                let advice = "keep the signer with `retired = true`, or publish the document again";
+                let advice = problem.advice();
                 format!("{} would no longer be valid: {problem}; {advice}", active.path)
             })?;
         }

@@ -7,13 +7,15 @@ use graticule_gossip_core::{MeshName, NodeName};
 use super::catalogue::{Catalogue, DocumentRecord};
 use super::document_path::DocumentPath;
 use super::signature::{Contents, SignedDocument};
+use super::signer_networks::SignerNetworks;
 use super::signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
-use crate::policy::{Fleet, SignerKey};
+use crate::policy::{Fleet, SignedBy, SignerKey};
 
 /// The documents that are in force on one node, all with valid signatures.
 #[derive(Debug, Clone, Default)]
 pub struct DocumentsInForce {
     documents: BTreeMap<DocumentPath, SignedDocument>,
+    networks: SignerNetworks,
     /// The versions that are not in force because of their signatures.
     pub rejected: Vec<RejectedDocument>,
 }
@@ -33,10 +35,12 @@ impl DocumentsInForce {
         if let Some(versions) = catalogue.document(&fleet).and_then(versions) {
             selection.add(&versions, &root.rights(None));
         }
-        let rights = root.rights(selection.fleet().as_ref());
+        let listed = selection.fleet();
+        let rights = root.rights(listed.as_ref());
         for versions in catalogue.documents().filter(|record| record.path != fleet).filter_map(versions) {
             selection.add(&versions, &rights);
         }
+        selection.networks = previous.networks.follow(listed.as_ref(), keys, selection.documents());
         selection
     }
 
@@ -77,6 +81,11 @@ impl DocumentsInForce {
     /// Returns the contents of a document.
     pub fn contents(&self, path: &DocumentPath) -> Option<&Contents> {
         self.documents.get(path)?.contents.as_ref()
+    }
+
+    /// Returns the signer of one of the documents; `None` for a root signer.
+    pub fn signed_by(&self, document: &SignedDocument) -> Option<SignedBy> {
+        self.networks.signed_by(document)
     }
 
     /// Returns all documents, ordered by path.

@@ -1,11 +1,13 @@
 //! Decides whether a signer may sign a document.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use graticule_gossip_core::MeshName;
 
 use super::document_path::{DocumentKind, DocumentPath};
 use super::signature::SignedDocument;
+use super::signer_networks;
 use crate::policy::{Fleet, Signer, SignerKey};
 
 /// The signers of a fleet, with their rights.
@@ -38,6 +40,18 @@ pub enum SignatureProblem {
         /// The name of the signer.
         signer: String,
     },
+    /// The document names an address that its signer may not.
+    #[error(
+        "version {version} names `{address}`, which is outside the `backend_networks` of signer `{signer}`"
+    )]
+    OutsideNetworks {
+        /// The name of the signer.
+        signer: String,
+        /// The version of the document, which may be the one for a rollback.
+        version: u64,
+        /// The first such address.
+        address: SocketAddr,
+    },
     /// The signer may no longer sign documents.
     #[error("signer `{signer}` is retired")]
     Retired {
@@ -55,6 +69,16 @@ pub struct RejectedDocument {
     pub version: u64,
     /// The reason.
     pub problem: String,
+}
+
+impl SignatureProblem {
+    /// Returns what to do if a fleet document would cause this problem for a document in force.
+    pub(super) fn advice(&self) -> &'static str {
+        match self {
+            Self::OutsideNetworks { .. } => "change the document first, or publish it with another key",
+            _ => "keep the signer with `retired = true`, or publish the document again",
+        }
+    }
 }
 
 impl RejectedDocument {
@@ -98,7 +122,7 @@ impl SignerRights {
         }
     }
 
-    /// Checks whether the signer may sign documents with this path, but not the signature itself.
+    /// Checks whether the signer may sign this path and these addresses, but not the signature itself.
     pub fn check_permission(&self, document: &SignedDocument) -> Result<(), SignatureProblem> {
         if self.root.contains(&document.key) {
             return Ok(());
@@ -106,7 +130,7 @@ impl SignerRights {
         let signer = self.signers.get(&document.key);
         let signer = signer.ok_or(SignatureProblem::UnknownSigner(document.key))?;
         if permits(signer, &document.path) {
-            return Ok(());
+            return signer_networks::check(signer, document);
         }
         Err(SignatureProblem::NotPermitted { signer: signer.name.to_string() })
     }

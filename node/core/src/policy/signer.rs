@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use minicbor::{Decode, Encode};
 
-use super::TenantId;
+use super::{NetworkSet, TenantId};
 use crate::text::{from_hex, write_hex};
 
 /// A person or program that signs documents.
@@ -18,8 +18,27 @@ pub struct Signer {
     pub key: SignerKey,
     /// The tenants whose documents the signer may sign; `None` for all.
     pub tenants: Option<BTreeSet<TenantId>>,
+    /// The networks that its documents may make nodes connect to; `None` for all.
+    pub backend_networks: Option<NetworkSet>,
     /// Whether the signer can no longer publish documents. Existing ones stay valid.
     pub retired: bool,
+}
+
+/// The signer of a document in force, unless that is a root signer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SignedBy {
+    /// The public key.
+    pub key: SignerKey,
+    /// The signer's last known networks. They apply while a document outlasts its signer in the fleet document.
+    pub backend_networks: Option<NetworkSet>,
+}
+
+impl SignedBy {
+    /// Returns the networks that the document is confined to in a fleet with these signers; `None` for all.
+    pub(crate) fn backend_networks_among<'s>(&'s self, signers: &'s [Signer]) -> Option<&'s NetworkSet> {
+        let listed = signers.iter().find(|signer| signer.key == self.key);
+        listed.map_or(&self.backend_networks, |signer| &signer.backend_networks).as_ref()
+    }
 }
 
 /// The name of a signer.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    AddressMask, Budget, Claim, Content, ContentRule, DocumentVersion, Gate, Permission, Pool, PoolIndex,
-    PoolName, RequestLimits, Residency, Route, TenantId, TrafficSplit,
+    AddressMask, Budget, Claim, Content, ContentRule, DocumentVersion, Gate, NetworkSet, Permission, Pool,
+    PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TrafficSplit,
 };
 use crate::{RegionIndex, RegionSet};
 
@@ -44,6 +44,8 @@ pub struct Tenant {
     pub addresses: AddressMask,
     /// Its request policies, if it has any.
     pub gate: Option<Arc<Gate>>,
+    /// The networks that the signer of its document is limited to; `None` for all.
+    pub backend_networks: Option<NetworkSet>,
 }
 
 impl Tenant {
@@ -67,6 +69,7 @@ impl Tenant {
             budgets: Vec::new(),
             addresses: AddressMask::Network,
             gate: None,
+            backend_networks: None,
         }
     }
 

@@ -104,7 +104,12 @@ fn planned_pools(
 ) -> Vec<PlannedPool> {
     let mut pools = Vec::new();
     for (at, tenant) in (0..).map(TenantIndex).zip(&policy.tenants) {
-        let refusal = |address: SocketAddr| destinations?.refusal(address);
+        let refusal = |address: SocketAddr| match &tenant.backend_networks {
+            Some(networks) if !networks.contains(address.ip()) => {
+                Some(DestinationRefusal::OutsideSignerNetworks)
+            }
+            _ => destinations?.refusal(address),
+        };
         pools.extend(tenant.pool_indexes().filter_map(|index| {
             let mut members = members(tenant.pool_at(region, index)?, names);
             for member in &mut members {
@@ -223,6 +228,27 @@ mod tests {
             Resolved { addresses: vec![address(1).ip(), address(2).ip()], ttl: names_ttl(), failed: None };
         resolved.handle_answer("b.example", Some(found), Moment::default());
         assert_eq!(weights(&resolved), [(address(1), 1), (address(2), 3)]);
+    }
+
+    #[test]
+    fn name_outside_the_signers_networks_is_refused_for_that_tenant_only() {
+        let mut pool = pool(&[1], Some(check("/")));
+        pool.backends.push(Backend { host: BackendHost::Name("b.example".into()), port: 8_080, weight: 1 });
+        let mut policy = policy(vec![Some(pool.clone()), Some(pool)]);
+        Arc::make_mut(&mut policy.tenants[0]).backend_networks =
+            Some(crate::policy::NetworkSet::of("10.0.0.0/30"));
+        let mut names = Names::default();
+        names.adopt(&policy, Some(region(0)), Moment::default());
+        let found =
+            Resolved { addresses: vec![address(2).ip(), address(4).ip()], ttl: names_ttl(), failed: None };
+        names.handle_answer("b.example", Some(found), Moment::default());
+        let plan = Plan::of(&policy, region(0), &names, None);
+        let refusals =
+            |at: usize| plan.pools()[at].members.iter().map(|member| member.refusal).collect::<Vec<_>>();
+        assert_eq!(refusals(0), [None, None, Some(DestinationRefusal::OutsideSignerNetworks)]);
+        assert_eq!(refusals(1), [None; 3]);
+        assert_eq!(plan.askers(2), [1]);
+        assert_eq!(plan.pools()[0].members[2].target, None);
     }
 
     fn names_ttl() -> std::time::Duration {

@@ -97,7 +97,7 @@ impl DocumentFiles {
         }
         removed::log(&self.policy, &loaded.policy);
         self.loaded = loaded.documents;
-        let policy = (loaded.policy.digest != self.policy.digest).then(|| Arc::new(loaded.policy));
+        let policy = (!loaded.policy.is_same_as(&self.policy)).then(|| Arc::new(loaded.policy));
         (policy, is_refused.then_some(refusal))
     }
 

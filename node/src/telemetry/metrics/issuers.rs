@@ -52,8 +52,11 @@ mod tests {
 
     /// Returns an issuer that a document has named at `second`. Each `second` has other authorities.
     fn issuer(url: &str, second: u8) -> (Arc<KeySource>, Arc<Issuer>) {
-        let source =
-            KeySource { location: KeyLocation::KeySet(url.into()), authorities: [vec![second]].into() };
+        let source = KeySource {
+            location: KeyLocation::KeySet(url.into()),
+            authorities: [vec![second]].into(),
+            networks: None,
+        };
         (Arc::new(source), Arc::new(Issuer::new(Moment::from_millis(u64::from(second) * 1_000))))
     }
 

@@ -6,7 +6,7 @@ use super::Effect;
 use super::differences::Difference;
 use super::part::{Part, value};
 use crate::document::FleetDocument;
-use crate::policy::{Fleet, Region, Signer};
+use crate::policy::{Fleet, NetworkSet, Region, Signer};
 
 /// Returns the differences between two fleet documents.
 ///
@@ -21,7 +21,25 @@ pub(super) fn differences([before, after]: [&FleetDocument; 2]) -> Vec<Differenc
     for node in old.difference(new) {
         found.add(Effect::Widens, &format!("node {node}"), "no longer revoked");
     }
+    for new in &after.fleet().signers {
+        let old = before.fleet().signers.iter().find(|old| old.name == new.name);
+        found.add_part(&format!("signer {}", new.name), old.and_then(|old| backend_networks(old, new)));
+    }
     found.sentences().collect()
+}
+
+/// Returns how the networks of a signer differ. Further ones widen, because names in its documents may already
+/// resolve to them.
+fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
+    let [old, new] = [before, after].map(|signer| signer.backend_networks.as_ref());
+    if old == new {
+        return None;
+    }
+    let is_narrower = old.is_none_or(|old| new.is_some_and(|new| new.is_within(old)));
+    let effect = if is_narrower { Effect::Narrows } else { Effect::Widens };
+    let [old, new] =
+        [old, new].map(|networks| networks.map_or_else(|| "any".to_owned(), NetworkSet::to_string));
+    Some(Difference::new(effect, format!("backend_networks {new} instead of {old}")))
 }
 
 fn description(document: &FleetDocument) -> Part {
@@ -36,7 +54,7 @@ fn description(document: &FleetDocument) -> Part {
 }
 
 fn signer(signer: &Signer) -> Part {
-    let Signer { name: _, key, tenants, retired } = signer;
+    let Signer { name: _, key, tenants, backend_networks: _, retired } = signer;
     let tenants = tenants.as_ref().map_or_else(
         || vec!["all tenants".to_owned()],
         |tenants| tenants.iter().map(|tenant| format!("tenant {tenant}")).collect(),

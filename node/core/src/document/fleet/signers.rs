@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::config::network_set;
 use crate::document::canonical::Canonical;
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use crate::document::toml_tree::Entry;
@@ -20,11 +21,12 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
         let key = table.required("key", parsed)?;
         let tenants = table.optional("tenants", list(TENANTS_MAX, parsed));
         let tenants = tenants.map(|tenants| distinct(diagnostics, tenants.value, TenantId::as_str));
+        let backend_networks = table.optional("backend_networks", network_set).map(|networks| networks.value);
         let retired = table.or("retired", false, boolean);
         if !keys.insert(key.value) {
             diagnostics.error(key.location, "another signer has the same key");
         }
-        Some(Signer { name: name?, key: key.value, tenants, retired })
+        Some(Signer { name: name?, key: key.value, tenants, backend_networks, retired })
     };
     written.iter().filter_map(&mut signer).collect()
 }
@@ -33,14 +35,19 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
 pub(super) fn canonical(signer: &Signer) -> Canonical {
     let tenant = |tenant: &TenantId| Canonical::default().text(tenant.as_str());
     let tenants = signer.tenants.as_ref().map(|tenants| Canonical::default().set(tenants.iter().map(tenant)));
-    Canonical::default()
+    let canonical = Canonical::default()
         .text(signer.name.as_str())
         .text(&signer.key.to_string())
         .maybe(tenants)
-        .number(u64::from(signer.retired))
+        .number(u64::from(signer.retired));
+    // Signers without networks have the same digest as in releases without them.
+    match &signer.backend_networks {
+        Some(networks) => canonical.text("backend_networks").text(&networks.to_string()),
+        None => canonical,
+    }
 }
 
-const KEYS: &[Key] = &[key("key", "\"ed25519:..\""), keys("tenants retired")];
+const KEYS: &[Key] = &[key("key", "\"ed25519:..\""), keys("tenants backend_networks retired")];
 const SIGNERS_MAX: usize = 1_000;
 const TENANTS_MAX: usize = 10_000;
 
@@ -76,6 +83,8 @@ mod tests {
             ("a.retired = true", "missing key `key`"),
             ("a.key = 'ed25519:11'", "expected a public key"),
             ("a = { key = $1, tenants = ['x', 'x'] }", "`x` is written twice"),
+            ("a = { key = $1, backend_networks = ['10.1.2.3/16'] }", "did you mean `10.1.0.0/16`?"),
+            ("a = { key = $1, backend_networks = ['a.example'] }", "expected a network"),
             ("Alice.key = $1", "`Alice` is no name"),
         ] {
             let errors = fleet(signers).unwrap_err();
@@ -93,6 +102,9 @@ mod tests {
             "a = { key = $1, retired = true }",
             "a = { key = $1, tenants = [] }",
             "a = { key = $1, tenants = ['x'] }",
+            "a = { key = $1, backend_networks = [] }",
+            "a = { key = $1, backend_networks = ['10.1.0.0/16'] }",
+            "a = { key = $1, backend_networks = ['10.2.0.0/16'] }",
         ];
         let digests = BTreeSet::from(variants.map(|signers| fleet(signers).unwrap().digest()));
         assert_eq!(digests.len(), variants.len());

@@ -74,10 +74,11 @@ impl DocumentCache {
     }
 }
 
-/// Returns a digest of the document's text and of the error if it was unreadable.
+/// Returns a digest of the document's text, of its signer, and of the error if it was unreadable.
 fn contents(source: &Source) -> Digest {
     let unread = source.unread.as_deref().map(Canonical::of);
-    Canonical::of("source").bytes(&source.text).maybe(unread).digest()
+    let signer = source.signed_by.as_ref().map(|signer| Canonical::default().bytes(signer.key.as_bytes()));
+    Canonical::of("source").bytes(&source.text).maybe(unread).maybe(signer).digest()
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::TenantDocument;
 use crate::destination::DestinationCheck;
 use crate::document::Diagnostic;
 use crate::document::diagnostics::{Diagnostics, Location};
-use crate::policy::{BackendHost, HttpsUrl};
+use crate::policy::{BackendHost, HttpsUrl, NetworkSet};
 
 /// An address in a document.
 struct Destination<'d> {
@@ -32,6 +32,13 @@ impl TenantDocument {
             }
         }
         diagnostics.into_diagnostics()
+    }
+
+    /// Returns the first address that is not in `networks`.
+    pub(crate) fn destination_outside(&self, networks: &NetworkSet) -> Option<SocketAddr> {
+        self.destinations()
+            .map(|destination| destination.address)
+            .find(|address| !networks.contains(address.ip()))
     }
 
     fn destinations(&self) -> impl Iterator<Item = Destination<'_>> {

@@ -50,7 +50,9 @@ pub(in crate::document) fn read(
         id: partial.id.clone(),
         claims: Arc::clone(&partial.claims),
         exclusive_hosts: exclusive_hosts(partial.residency.as_ref(), &partial.routes),
-        document: partial.complete(diagnostics, &files).map(|document| Arc::new(document.with_digest())),
+        document: partial
+            .complete(source, diagnostics, &files)
+            .map(|document| Arc::new(document.with_digest())),
         files,
     }
 }
@@ -105,10 +107,16 @@ impl PartialDocument {
     }
 
     /// Returns the document, still without its digest, if it has no errors.
-    fn complete(self, diagnostics: &Diagnostics, files: &UsedFiles) -> Option<TenantDocument> {
+    fn complete(
+        self,
+        source: &Source,
+        diagnostics: &Diagnostics,
+        files: &UsedFiles,
+    ) -> Option<TenantDocument> {
         let Settings { expose_region, redirect_http, informational, limits, budgets, addresses } =
             self.settings;
         let document = TenantDocument {
+            signed_by: source.signed_by.clone(),
             file: Arc::clone(diagnostics.file()),
             id: self.id?,
             version: self.version?.map(|version| DocumentVersion(version.unsigned_abs())),

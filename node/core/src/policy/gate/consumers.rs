@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::Value;
 
 use super::key_set::KeySet;
-use crate::policy::{ConsumerName, Digest};
+use crate::policy::{ConsumerName, Digest, NetworkSet};
 
 /// All consumers of a tenant.
 #[derive(Debug, Clone, Default)]
@@ -85,6 +85,8 @@ pub struct KeySource {
     pub location: KeyLocation,
     /// The certificates, in DER, by which the server is verified; empty for the public authorities.
     pub authorities: Arc<[Vec<u8>]>,
+    /// The networks that the servers must be in; `None` for all.
+    pub networks: Option<NetworkSet>,
 }
 
 /// The URL that leads to an issuer's keys.
@@ -173,6 +175,17 @@ impl Consumers {
             TokenKeys::Fetched(source) => Some(source),
             TokenKeys::Fixed(_) => None,
         })
+    }
+
+    /// Limits the fetching of keys to servers in `networks`.
+    pub(crate) fn confine_key_sources(&mut self, networks: &NetworkSet) {
+        for consumer in &mut self.all {
+            if let Credential::Token(issuer) = &mut consumer.credential
+                && let TokenKeys::Fetched(source) = &mut issuer.keys
+            {
+                Arc::make_mut(source).networks = Some(networks.clone());
+            }
+        }
     }
 }
 

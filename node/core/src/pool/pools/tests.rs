@@ -70,6 +70,24 @@ fn failed_target_is_removed_from_pools_that_use_its_check() {
 }
 
 #[test]
+fn refused_backends_do_not_count_for_ejection_or_panic() {
+    let mut policy = policy(vec![Some(pool(&[1, 2, 3, 4, 5, 6, 7], None))]);
+    Arc::make_mut(&mut policy.tenants[0]).backend_networks =
+        Some(crate::policy::NetworkSet::of("10.0.0.0/30"));
+    let mut pools = Pools::default();
+    pools.adopt(&policy, Some(region(0)), &Names::default(), START);
+    assert_eq!(pools.refused().map(|refused| refused.address).collect::<Vec<_>>(), addresses(&[4, 5, 6, 7]));
+    let mut without_them = adopted(vec![Some(pool(&[1, 2, 3], None))]);
+    for last in 1..=3 {
+        for pools in [&mut pools, &mut without_them] {
+            pools.handle_failures(id(pools, last), StreakEvent::Full, START);
+        }
+        assert_eq!(usable(&pools, 0), usable(&without_them, 0));
+        assert_eq!(state(&pools, 0).is_panic(), state(&without_them, 0).is_panic());
+    }
+}
+
+#[test]
 fn backend_that_fails_requests_is_ejected_and_returns() {
     let mut pools = adopted(vec![Some(pool(&[1, 2, 3], None))]);
     let first = id(&pools, 1);

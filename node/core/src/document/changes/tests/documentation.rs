@@ -56,7 +56,7 @@ fn cases() -> impl Iterator<Item = (&'static str, &'static Case)> {
 
 const SIGNERS: &str = r#"
 [signers]
-ann = { key = "ed25519:0000000000000000000000000000000000000000000000000000000000000000", tenants = ["acme"], retired = false }
+ann = { key = "ed25519:0000000000000000000000000000000000000000000000000000000000000000", tenants = ["acme"], backend_networks = ["10.0.0.0/8"], retired = false }
 "#;
 
 const ACME: &str = r#"
@@ -131,6 +131,10 @@ const CASES: &[(&str, &[Case])] = &[
             &["fleet: signer ann: key ed25519:1100000000000000000000000000000000000000000000000000000000000000 instead of ed25519:0000000000000000000000000000000000000000000000000000000000000000"]),
         Case("tenants", "tenants = [\"acme\"]", "tenants = [\"beta\"]",
             &["fleet: signer ann: tenant acme removed", "fleet: signer ann: tenant beta added"]),
+        Case("backend_networks", "backend_networks = [\"10.0.0.0/8\"]", "backend_networks = [\"10.1.0.0/16\"]",
+            &["- fleet: signer ann: backend_networks [10.1.0.0/16] instead of [10.0.0.0/8]"]),
+        Case("backend_networks", "backend_networks = [\"10.0.0.0/8\"], ", "",
+            &["+ fleet: signer ann: backend_networks any instead of [10.0.0.0/8]"]),
         Case("retired", "retired = false", "retired = true",
             &["fleet: signer ann: retired true instead of false"]),
         Case("country", "country = \"GB\"", "country = \"IE\"",

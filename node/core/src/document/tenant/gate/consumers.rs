@@ -136,7 +136,8 @@ fn token_issuer(reader: &GateReader<'_>, table: &Table<'_>) -> Option<TokenIssue
     let claims = table.or("claims", Vec::new(), claims);
     let scopes_claim = table.optional("scopes_claim", boxed_text).map(|claim| claim.value);
     let authorities = table.or("issuer_ca", Arc::default(), |_, node| reader.authorities(node));
-    let fetched = |location| TokenKeys::Fetched(Arc::new(KeySource { location, authorities }));
+    let fetched =
+        |location| TokenKeys::Fetched(Arc::new(KeySource { location, authorities, networks: None }));
     let (issuer, keys) = match table.entry("jwks").map(|entry| &entry.node) {
         // Without discovery, the issuer is only a name.
         Some(node) if is_file(node) => (table.required("issuer", boxed_text), key_file(reader, node)),
