@@ -7,6 +7,7 @@ mod client_certificates;
 mod compression;
 mod cycles;
 mod demo;
+mod destinations;
 mod failover;
 mod fairness;
 mod floods;
