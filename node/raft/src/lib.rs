@@ -3,20 +3,20 @@
 //! The library `noraft` decides about positions in the log. This module adds what it leaves to its users: the
 //! payloads of entries, limits for messages, checks of what peers send, and the time.
 //!
-//! After every call that changes a [`Replica`], the caller takes its [`Output`] and executes it. Outputs must
-//! be executed completely and in order. The replica can be used in the meantime.
+//! After every call that changes a [`Replica`], the caller executes what is [ready](Replica::ready), and
+//! [begins a save](Replica::begin_save) unless one is in progress. The replica can be used in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use noraft::{CommitStatus, Log, LogIndex, Node, NodeId, Term};
+use noraft::{CommitStatus, Log, LogIndex, Message, Node, NodeId, Term};
 
 use self::election::Election;
 use self::entry::SNAPSHOT_INDEX_MAX;
 use self::payloads::Payloads;
 use self::rounds::Rounds;
+use self::saving::Durability;
 use self::sending::Flight;
 use graticule_node_time::Moment;
 
@@ -29,6 +29,7 @@ mod payloads;
 mod receiving;
 mod rounds;
 mod saved;
+mod saving;
 mod sending;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -58,6 +59,8 @@ pub struct Replica {
     now: Moment,
     /// When an election or a heartbeat is due.
     timer: Moment,
+    durability: Durability,
+    is_abstaining: bool,
     is_ballot_unsaved: bool,
     is_snapshot_unsaved: bool,
     messages: Vec<(VoterId, VoterMessage)>,
@@ -83,6 +86,8 @@ impl Replica {
             flights: BTreeMap::new(),
             now,
             timer: now,
+            durability: Durability::of(saved),
+            is_abstaining: false,
             is_ballot_unsaved: false,
             is_snapshot_unsaved: false,
             messages: Vec::new(),
@@ -169,6 +174,15 @@ impl Replica {
             && self.rounds.is_confirmed(round.number, self.node.id(), self.node.config())
     }
 
+    /// Returns the voters that have confirmed `round`, including this one. There are none unless it still leads
+    /// in the same term.
+    pub fn confirming(&self, round: Round) -> Vec<VoterId> {
+        let is_current = self.is_leader() && round.term == self.term();
+        let confirms =
+            |voter: &VoterId| *voter == self.id() || self.rounds.has_confirmed((*voter).into(), round.number);
+        self.voters().voters().filter(|voter| is_current && confirms(voter)).collect()
+    }
+
     /// Returns the leader of the current term, if it is known.
     pub fn leader(&self) -> Option<VoterId> {
         let leader = self.election.leader(self.node.current_term());
@@ -211,8 +225,8 @@ impl Replica {
         self.node.log().last_position().into()
     }
 
-    /// Returns the position of the last entry that is known to be committed.
-    pub fn committed(&self) -> Position {
+    /// Returns the position of the last entry that is committed, or will be once this voter has saved it.
+    fn committed_in_memory(&self) -> Position {
         let index = self.node.commit_index();
         let term = self.node.log().entries().get_term(index).unwrap_or(Term::ZERO);
         Position { term: term.get(), index: index.get() }
@@ -245,7 +259,12 @@ impl Replica {
     pub fn install_snapshot(&mut self, snapshot: SnapshotMeta) -> bool {
         let newer = self.payloads.returned() + 1..=SNAPSHOT_INDEX_MAX;
         let is_valid = newer.contains(&snapshot.position.index) && !snapshot.voters.is_empty();
-        is_valid && self.replace_snapshot(snapshot)
+        let common = self.payloads.returned();
+        let is_installed = is_valid && self.replace_snapshot(snapshot);
+        if is_installed {
+            self.durability.limit(common);
+        }
+        is_installed
     }
 
     fn replace_snapshot(&mut self, snapshot: SnapshotMeta) -> bool {
@@ -259,21 +278,23 @@ impl Replica {
         is_replaced
     }
 
-    /// Returns what is to be done since the last call.
-    pub fn output(&mut self) -> Output {
-        let ballot = Ballot { term: self.term(), vote: self.node.voted_for().map(VoterId::from) };
-        let start = self.node.log().snapshot_position().index.get();
-        let is_snapshot_unsaved = mem::take(&mut self.is_snapshot_unsaved);
-        let save = Save {
-            ballot: mem::take(&mut self.is_ballot_unsaved).then_some(ballot),
-            snapshot: if is_snapshot_unsaved { self.snapshot_at(start) } else { None },
-            append: self.payloads.take_unsaved(self.node.log().entries()),
-        };
-        Output {
-            save,
-            send: mem::take(&mut self.messages),
-            committed: self.payloads.take_committed(self.node.commit_index().get()),
-            snapshots: mem::take(&mut self.snapshots).into_iter().collect(),
+    /// Returns the commands after `index`, whether they are committed or not.
+    pub fn commands_after(&self, index: u64) -> Vec<(u64, Bytes)> {
+        self.payloads.after(index)
+    }
+
+    /// Decides whether this voter abstains from leading. If so, it stops leading and begins no election, but
+    /// still votes and follows.
+    pub fn set_abstaining(&mut self, is_abstaining: bool) {
+        self.is_abstaining = is_abstaining;
+        if is_abstaining && !self.node.role().is_follower() {
+            // `noraft` only steps down for a message of a later term from another node.
+            let from = NodeId::new(!self.node.id().get());
+            self.handle(&Message::RequestVoteReply {
+                from,
+                term: Term::new(self.term() + 1),
+                vote_granted: false,
+            });
         }
     }
 
@@ -281,7 +302,8 @@ impl Replica {
     fn begin_pre_vote(&mut self) {
         self.reset_timer();
         let id = self.node.id();
-        if voters::is_voter(self.node.config(), id) {
+        // While its vote is being saved, the election that it belongs to can still succeed.
+        if voters::is_voter(self.node.config(), id) && !self.is_abstaining && self.is_ballot_saved() {
             let (attempt, last) = (self.election.begin_pre_vote(id), self.last());
             let others = self.voters();
             let others = others.voters().filter(|voter| *voter != id.into());
@@ -292,19 +314,24 @@ impl Replica {
 
     /// Begins an election if a majority supports it.
     fn campaign_with_majority(&mut self) {
-        if self.election.take_majority(self.node.config()) {
+        if self.election.take_majority(self.node.config()) && !self.is_abstaining {
             self.node.handle_election_timeout();
             self.execute_actions(0);
         }
     }
 
     fn reset_timer(&mut self) {
-        let time = if self.is_leader() {
-            HEARTBEAT_INTERVAL
+        self.timer = if !self.is_leader() {
+            let patience = self.election.patience(self.node.config(), self.node.id());
+            let is_waiting = self.is_abstaining || !self.is_ballot_saved();
+            // The only voter has no patience, and would try again without a pause.
+            self.now + if is_waiting { patience.max(HEARTBEAT_INTERVAL) } else { patience }
+        } else if self.timer > self.now {
+            // New entries do not replace a heartbeat, because they wait for the disk.
+            self.timer.min(self.now + HEARTBEAT_INTERVAL)
         } else {
-            self.election.patience(self.node.config(), self.node.id())
+            self.now + HEARTBEAT_INTERVAL
         };
-        self.timer = self.now + time;
     }
 
     fn advance(&mut self, now: Moment) {

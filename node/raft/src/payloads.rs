@@ -1,7 +1,7 @@
 //! The payloads of the log. `noraft` only knows their positions.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Included};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use bytes::Bytes;
 use noraft::{LogEntries, LogIndex};
@@ -41,6 +41,17 @@ impl Payloads {
     /// Records that all entries from index `first` on must be saved.
     pub(super) fn mark_unsaved(&mut self, first: u64) {
         self.unsaved = Some(self.unsaved.map_or(first, |unsaved| unsaved.min(first)));
+    }
+
+    /// Returns the first index whose entry has changed since the last save began.
+    pub(super) fn first_unsaved(&self) -> Option<u64> {
+        self.unsaved
+    }
+
+    /// Returns the commands after `index`.
+    pub(super) fn after(&self, index: u64) -> Vec<(u64, Bytes)> {
+        let later = self.by_index.range((Excluded(index), Unbounded));
+        later.map(|(index, payload)| (*index, payload.clone())).collect()
     }
 
     /// Records the last index of the log after a call that may have removed entries.

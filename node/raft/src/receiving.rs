@@ -34,7 +34,11 @@ impl Replica {
     }
 
     fn receive_pre_vote_call(&mut self, from: VoterId, attempt: u64, last: Position) {
-        if self.election.is_leader_silent(self.now) && last >= self.last_to_protect() {
+        // While a vote is being saved, the election that it belongs to can still succeed.
+        if self.election.is_leader_silent(self.now)
+            && self.is_ballot_saved()
+            && last >= self.last_to_protect()
+        {
             self.messages.push((from, VoterMessage::PreVoteReply { attempt }));
         }
     }
@@ -63,7 +67,7 @@ impl Replica {
         }
     }
 
-    fn handle(&mut self, message: &Message) {
+    pub(super) fn handle(&mut self, message: &Message) {
         // The only error is a leader's log that contradicts a snapshot, which `acceptable_entries` excludes.
         let _ = self.node.handle_message(message);
         self.execute_actions(0);
@@ -101,7 +105,7 @@ impl Replica {
     /// if the call is impossible or contradicts a committed entry.
     fn acceptable_entries(&self, call: &AppendCall) -> Option<LogEntries> {
         let entries = positions(call.previous, &call.entries, call.term)?;
-        let committed = LogPosition::from(self.committed());
+        let committed = LogPosition::from(self.committed_in_memory());
         if call.term < self.term() || entries.last_position().index < committed.index {
             // Nothing in this call is new, but it needs a reply.
             Some(LogEntries::new(committed))

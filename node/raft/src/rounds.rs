@@ -65,8 +65,13 @@ impl Rounds {
 
     /// Returns whether a majority has confirmed round `number`, including the leader itself.
     pub(super) fn is_confirmed(&self, number: u64, leader: NodeId, config: &ClusterConfig) -> bool {
-        let confirmed = |voter| self.confirmed.get(&voter).is_some_and(|confirmed| *confirmed >= number);
-        number <= self.number && is_majority(config, |voter| voter == leader || confirmed(voter))
+        number <= self.number
+            && is_majority(config, |voter| voter == leader || self.has_confirmed(voter, number))
+    }
+
+    /// Returns whether `voter` has replied to a message of round `number` or a later one.
+    pub(super) fn has_confirmed(&self, voter: NodeId, number: u64) -> bool {
+        self.confirmed.get(&voter).is_some_and(|confirmed| *confirmed >= number)
     }
 }
 

@@ -45,6 +45,9 @@ impl Replica {
                 Action::InstallSnapshot(to) => drop(self.snapshots.insert(to.into())),
             }
         }
+        if let Some(first) = self.payloads.first_unsaved() {
+            self.durability.limit(first - 1);
+        }
     }
 
     /// Records that this voter leads. What has been on the way since an earlier leadership does not count.

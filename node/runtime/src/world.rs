@@ -173,6 +173,14 @@ pub trait Disk: Debug + Send + Sync {
     /// Creates a directory and its missing parents.
     fn create_directory(&self, path: &Path) -> io::Result<()>;
 
+    /// Gives a file another path, replacing any file there. Worlds without this return an error.
+    fn rename(&self, path: &Path, _new: &Path) -> io::Result<()> {
+        Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            format!("files cannot be renamed here: {}", path.display()),
+        ))
+    }
+
     /// Opens a file for appending, and creates it if it is missing; `-` is standard output. Pipes and
     /// sockets are refused. Writes may block. Worlds without such files return an error.
     fn append(&self, path: &Path) -> io::Result<Box<dyn io::Write + Send>> {

@@ -1,5 +1,5 @@
 //! A randomised adversary: it loses, duplicates and reorders messages, crashes voters between any two steps of
-//! an output, lets their clocks run ahead, compacts logs and changes the voters.
+//! an output, delays their disks, lets their clocks run ahead, compacts logs and changes the voters.
 //!
 //! `GRATICULE_HISTORY_RUNS=1000` makes the test longer.
 
@@ -19,6 +19,8 @@ struct State {
 struct Host {
     replica: Replica,
     disk: SavedLog,
+    /// The save that has begun and is not on disk yet.
+    saving: Option<Save>,
     state: State,
     saved_state: State,
     /// The index up to which the replica has returned committed entries since its start.
@@ -61,6 +63,7 @@ struct World {
     loss: usize,
     duplication: usize,
     crash: usize,
+    slow_disk: usize,
     impatience: usize,
     counts: Counts,
 }
@@ -71,6 +74,7 @@ impl World {
         let hosts = (0..3 + chance.below(4)).map(|id| Host {
             replica: empty(id as u64),
             disk: SavedLog::default(),
+            saving: None,
             state: State::default(),
             saved_state: State::default(),
             returned: 0,
@@ -89,6 +93,7 @@ impl World {
             loss: [0, 100, 300][chance.below(3)],
             duplication: [0, 100, 300][chance.below(3)],
             crash: 0,
+            slow_disk: 0,
             impatience: [0, 200, 1_000][chance.below(3)],
             counts: Counts::default(),
             chance,
@@ -96,6 +101,7 @@ impl World {
         world.hosts[0].replica.found(START).unwrap();
         world.execute(0);
         world.crash = [0, 1, 10][world.chance.below(3)];
+        world.slow_disk = [0, 500, 900][world.chance.below(3)];
         world
     }
 
@@ -171,23 +177,20 @@ impl World {
                 host.replica.node.handle_election_timeout();
                 host.replica.execute_actions(0);
             }
+            22 => host.replica.set_abstaining(self.chance.with(50)),
             _ => host.replica.tick(now),
         }
     }
 
     /// Executes the output of a host, which may crash between any two steps.
     fn execute(&mut self, at: usize) {
-        let host = &mut self.hosts[at];
-        let output = host.replica.output();
-        let committed = host.replica.committed().index;
         if self.crashes(at) {
             return;
         }
+        self.write(at);
         let host = &mut self.hosts[at];
-        save(&mut host.disk, output.save);
-        if self.chance.with(20) {
-            assert_eq!(host.disk, expected_disk(&host.replica), "the disk differs from the log");
-        }
+        let output = host.replica.ready();
+        let committed = host.replica.committed().index;
         for (to, message) in output.send {
             if self.crashes(at) {
                 return;
@@ -211,6 +214,24 @@ impl World {
         while self.packets.len() > 80 {
             let at = self.chance.below(self.packets.len());
             self.packets.remove(at);
+        }
+    }
+
+    /// Saves what has changed, or leaves a save in progress if the disk is slow.
+    fn write(&mut self, at: usize) {
+        let now = self.clock(at);
+        let host = &mut self.hosts[at];
+        while host.saving.is_some() || host.replica.has_unsaved() {
+            let saving = host.saving.take().unwrap_or_else(|| host.replica.begin_save(now));
+            if self.chance.with(self.slow_disk) {
+                host.saving = Some(saving);
+                return;
+            }
+            save(&mut host.disk, saving);
+            host.replica.finish_save(now);
+        }
+        if self.chance.with(20) {
+            assert_eq!(host.disk, host.replica.whole_log(), "the disk differs from the log");
         }
     }
 
@@ -241,6 +262,7 @@ impl World {
             let now = self.clock(at);
             let host = &mut self.hosts[at];
             host.replica = Replica::new(VoterId(at as u64), &host.disk, self.chance.draw(), now).unwrap();
+            host.saving = None;
             host.state = host.saved_state.clone();
             host.returned = host.disk.snapshot.position.index;
             host.rounds.clear();
@@ -253,7 +275,8 @@ impl World {
     fn check(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         let replica = &host.replica;
-        if replica.role().is_leader() {
+        // The only voter leads before its vote is saved, but nothing that it does is visible until then.
+        if replica.role().is_leader() && replica.is_ballot_saved() {
             let leader = self.leaders.entry(replica.term()).or_insert_with(|| {
                 self.counts.leaders += 1;
                 (at, self.step)
@@ -283,7 +306,8 @@ impl World {
 
     /// Ends all faults, and checks that the voters continue with everything that is committed.
     fn settle(&mut self) {
-        (self.loss, self.duplication, self.crash) = (0, 0, 0);
+        (self.loss, self.duplication, self.crash, self.slow_disk) = (0, 0, 0, 0);
+        self.hosts.iter_mut().for_each(|host| host.replica.set_abstaining(false));
         for _ in 0..1_000 {
             self.now = self.now + Duration::from_millis(20);
             for host in 0..self.hosts.len() {

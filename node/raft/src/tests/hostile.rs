@@ -113,7 +113,7 @@ fn hostile_messages_neither_panic_nor_change_committed_entries() {
             }
             let output = replica.output();
             save(&mut disk, output.save);
-            assert_eq!(disk, expected_disk(&replica));
+            assert_eq!(disk, replica.whole_log());
             for (index, payload) in output.committed {
                 assert!(index > returned, "returned twice or not in order");
                 returned = index;

@@ -16,6 +16,10 @@ pub(super) struct Network {
     pub(super) needs_snapshot: BTreeSet<VoterId>,
     /// How many bytes of payloads were sent.
     pub(super) payload_bytes: usize,
+    /// How long each voter takes to save.
+    pub(super) save_times: BTreeMap<VoterId, Duration>,
+    /// The saves in progress, with the times at which they end.
+    saving: BTreeMap<VoterId, (Moment, Save)>,
     latency: Duration,
     messages: BTreeMap<(Moment, usize), (VoterId, VoterId, VoterMessage)>,
     sent: usize,
@@ -33,6 +37,8 @@ impl Network {
             cut_off: BTreeSet::new(),
             needs_snapshot: BTreeSet::new(),
             payload_bytes: 0,
+            save_times: BTreeMap::new(),
+            saving: BTreeMap::new(),
             latency: round_trip / 2,
             messages: BTreeMap::new(),
             sent: 0,
@@ -51,8 +57,17 @@ impl Network {
         let id = VoterId(id);
         let replica = self.replicas.get_mut(&id).unwrap();
         let result = call(replica, self.now);
-        let output = replica.output();
-        save(self.disks.entry(id).or_default(), output.save);
+        let save_time = self.save_times.get(&id).copied().unwrap_or_default();
+        loop {
+            if !self.saving.contains_key(&id) && replica.has_unsaved() {
+                self.saving.insert(id, (self.now + save_time, replica.begin_save(self.now)));
+            }
+            let ended = self.saving.extract_if(id..=id, |_, (end, _)| *end <= self.now).next();
+            let Some((_, (_, saved))) = ended else { break };
+            save(self.disks.entry(id).or_default(), saved);
+            replica.finish_save(self.now);
+        }
+        let output = replica.ready();
         for (to, message) in output.send {
             if let VoterMessage::AppendCall(call) = &message {
                 self.payload_bytes += call.entries.iter().map(LogEntry::payload_len).sum::<usize>();
@@ -89,7 +104,7 @@ impl Network {
     fn run_until(&mut self, end: Moment, is_done: impl Fn(&Self) -> bool) -> bool {
         loop {
             let timers = self.replicas.iter().map(|(id, replica)| (replica.deadline().max(self.now), *id));
-            let (due, id) = timers.min().unwrap();
+            let (due, id) = timers.chain(self.saving.iter().map(|(id, (end, _))| (*end, *id))).min().unwrap();
             let arrival = self.messages.first_key_value().map(|((arrival, _), _)| *arrival);
             if arrival.unwrap_or(due).min(due) > end {
                 return false;

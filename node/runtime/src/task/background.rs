@@ -22,6 +22,15 @@ type Job = Box<dyn FnOnce() + Send>;
 impl Background {
     /// Starts the thread. It ends when this value is dropped and the last job is done.
     pub fn start(name: &'static str, threads: Threads) -> io::Result<Self> {
+        Self::start_with_niceness(name, threads, NICENESS)
+    }
+
+    /// Like [`start`](Self::start), but with the normal priority: for jobs that mostly wait, and that others wait for.
+    pub fn start_urgent(name: &'static str, threads: Threads) -> io::Result<Self> {
+        Self::start_with_niceness(name, threads, 0)
+    }
+
+    fn start_with_niceness(name: &'static str, threads: Threads, niceness: i32) -> io::Result<Self> {
         if threads == Threads::This {
             return Ok(Self { name, jobs: None });
         }
@@ -29,7 +38,7 @@ impl Background {
         std::thread::Builder::new().name(name.to_owned()).spawn(move || {
             // On Linux, this affects the calling thread only. If it fails, jobs run with the normal
             // priority.
-            let _ = getpriority_process(None).and_then(|now| setpriority_process(None, now + NICENESS));
+            let _ = getpriority_process(None).and_then(|now| setpriority_process(None, now + niceness));
             while let Some(job) = received.blocking_recv() {
                 // The panic was already reported, and the caller of `run` receives `None`.
                 let _ = catch_unwind(AssertUnwindSafe(job));
@@ -72,6 +81,13 @@ mod tests {
             ((before + NICENESS).min(19), before),
             "this thread keeps its priority"
         );
+    }
+
+    #[tokio::test]
+    async fn urgent_jobs_keep_the_priority_of_the_process() {
+        let background = Background::start_urgent("test", Threads::Own).unwrap();
+        let niceness = || getpriority_process(None).unwrap();
+        assert_eq!(background.run(niceness).await, Some(niceness()));
     }
 
     #[tokio::test]

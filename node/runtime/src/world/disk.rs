@@ -81,6 +81,11 @@ impl Disk for SystemDisk {
         fs::create_dir_all(path)
     }
 
+    fn rename(&self, path: &Path, new: &Path) -> io::Result<()> {
+        fs::rename(path, new)?;
+        File::open(parent(new))?.sync_all()
+    }
+
     fn append(&self, path: &Path) -> io::Result<Box<dyn Write + Send>> {
         // `/dev/stdout` is standard output even if it leads to a pipe.
         if path == Path::new("-") || path == Path::new("/dev/stdout") {
