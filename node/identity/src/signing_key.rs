@@ -5,6 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use aws_lc_rs::signature::Ed25519KeyPair;
 use graticule_gossip_core::MeshName;
 use graticule_node_core::history::{Contents, DocumentPath, Signature, SignedDocument, SignerKey};
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey as _};
@@ -14,11 +15,20 @@ use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey as _};
 pub struct SigningKey(KeyPair);
 
 impl SigningKey {
-    /// Creates a key and writes it to a new file, in the PEM form of PKCS #8.
+    /// Creates a key and writes it to a new file, as PEM.
     pub fn create(path: &Path) -> Result<Self, String> {
-        let shown = path.display();
         let pair =
             KeyPair::generate_for(&PKCS_ED25519).map_err(|error| format!("cannot create a key: {error}"))?;
+        Self(pair).write(path)
+    }
+
+    /// Writes the key to a new file in version 1 of PKCS #8. OpenSSL 3.0, Python and Node.js do not read version 2.
+    pub fn write(&self, path: &Path) -> Result<Self, String> {
+        let shown = path.display();
+        let pair =
+            Ed25519KeyPair::from_pkcs8(self.0.serialized_der()).ok().and_then(|pair| pair.to_pkcs8v1().ok());
+        let pair =
+            pair.and_then(|der| KeyPair::try_from(der.as_ref()).ok()).ok_or("cannot encode the key")?;
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let written = file.and_then(|mut file| {
             file.write_all(pair.serialize_pem().as_bytes())?;
@@ -93,6 +103,22 @@ mod tests {
             SignedDocument { key: SignerKey::new([7; 32]), ..signed },
         ];
         assert!(forged.iter().all(|forged| !forged.is_authentic(&mesh)));
+    }
+
+    #[test]
+    fn keys_are_written_in_version_1_of_pkcs8_and_read_in_both() {
+        let directory = tempfile::tempdir().unwrap();
+        let [earlier, converted, created] =
+            ["earlier", "converted", "created"].map(|name| directory.path().join(name));
+        fs::write(&earlier, KeyPair::generate_for(&PKCS_ED25519).unwrap().serialize_pem()).unwrap();
+        let key = SigningKey::read(&earlier).unwrap();
+        key.write(&converted).unwrap();
+        assert_eq!(SigningKey::read(&converted).unwrap().public(), key.public());
+        SigningKey::create(&created).unwrap();
+        for file in [converted, created] {
+            // The beginning of the example in section 10.3 of RFC 8410.
+            assert!(fs::read_to_string(file).unwrap().contains("-----\nMC4CAQAwBQYDK2VwBCIEI"));
+        }
     }
 
     #[test]
