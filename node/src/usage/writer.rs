@@ -1,6 +1,7 @@
 //! Moves usage from the queue to the store, and keeps it while the disk fails.
 
 use std::fmt;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -120,7 +121,7 @@ impl Writer {
             return Ok(store);
         }
         self.disk.create_directory(&self.data)?;
-        let mut store = UsageStore::open(&*self.disk, &self.data, self.records_max)?;
+        let mut store = self.open_own_store()?;
         if !self.has_recovered {
             // The file may be a backup, whose open records were exported later. If they got more usage,
             // their ids would mark it as a duplicate.
@@ -128,6 +129,29 @@ impl Writer {
             self.has_recovered = true;
         }
         Ok(store)
+    }
+
+    /// Opens the store. One that was copied from another node is put aside: that node exports its records, and
+    /// adds to those that are open.
+    fn open_own_store(&self) -> Result<UsageStore, UsageError> {
+        loop {
+            let mut store = UsageStore::open(&*self.disk, &self.data, self.records_max)?;
+            let Some(owner) = store.bind(&self.origin.node)? else { return Ok(store) };
+            drop(store);
+            let is_free = |directory: &PathBuf| self.disk.stamp(&directory.join(UsageStore::FILE)).is_err();
+            let mut directories =
+                (1..=ASIDE_MAX).map(|number| self.data.join(format!("other-node-{number}")));
+            let directory = directories
+                .find(is_free)
+                .ok_or_else(|| io::Error::other("remove the directories other-node-*"))?;
+            self.disk.create_directory(&directory)?;
+            self.disk.rename(&self.data.join(UsageStore::FILE), &directory.join(UsageStore::FILE))?;
+            tracing::error!(
+                owner, directory = %directory.display(),
+                "put the usage records of another node aside; delete them if this machine is a clone, or run \
+                 `graticule usage export FILE --data DIRECTORY` if the node was renamed"
+            );
+        }
     }
 
     fn keep_store(&mut self, store: UsageStore) {
@@ -161,6 +185,9 @@ impl fmt::Debug for Writer {
         f.debug_struct("Writer").field("data", &self.data).finish_non_exhaustive()
     }
 }
+
+/// The maximum number of stores of other nodes that are kept.
+const ASIDE_MAX: usize = 100;
 
 #[cfg(test)]
 mod tests;

@@ -56,6 +56,22 @@ impl Transaction {
     }
 }
 
+impl Contents {
+    /// Returns the transaction that turns these contents into those that `whole` writes to an empty store. It leaves
+    /// out what is equal, so that it needs little room on a disk that is nearly full.
+    pub fn changes_to(&self, mut whole: Transaction) -> Transaction {
+        whole.meta.retain(|(key, value)| self.meta.get(*key) != Some(value));
+        let mut records: BTreeMap<_, _> = self.records.iter().map(|(key, value)| (key, value)).collect();
+        whole.records.retain(|(key, value)| records.remove(key) != value.as_ref());
+        whole.records.extend(records.into_keys().map(|key| (key.clone(), None)));
+        let first = whole.log.first().map_or(0, |(index, _)| *index);
+        let kept = self.log.iter().filter(|(index, _)| *index >= first);
+        let equal = kept.zip(&whole.log).take_while(|(old, new)| old == new).count();
+        whole.log.drain(..equal);
+        Transaction { remove_log_from: Some(first + equal as u64), remove_log_until: Some(first), ..whole }
+    }
+}
+
 impl Store {
     /// Opens the store at `path` and reads its contents. Creates it if the file is missing or empty. A
     /// file that is refused is not changed.
@@ -68,7 +84,15 @@ impl Store {
     /// Writes a transaction, which is durable when this returns. After an error, the file contains either
     /// all of its changes or none.
     pub fn write(&mut self, transaction: Transaction) -> Result<(), StoreError> {
-        let written = write(&self.database, transaction);
+        self.write_all([transaction])
+    }
+
+    /// Like [`write`](Self::write), for several transactions in order, which become durable together.
+    pub fn write_all(
+        &mut self,
+        transactions: impl IntoIterator<Item = Transaction>,
+    ) -> Result<(), StoreError> {
+        let written = write(&self.database, transactions);
         written.map_err(|problem| StoreError { path: self.path.clone(), problem })
     }
 }
@@ -101,9 +125,12 @@ fn read(database: &Database) -> Result<Contents, StoreProblem> {
     })
 }
 
-fn write(database: &Database, transaction: Transaction) -> Result<(), StoreProblem> {
+fn write(
+    database: &Database,
+    transactions: impl IntoIterator<Item = Transaction>,
+) -> Result<(), StoreProblem> {
     let writing = database::begin_write(database)?;
-    change_tables(&writing, transaction)?;
+    transactions.into_iter().try_for_each(|transaction| change_tables(&writing, transaction))?;
     Ok(writing.commit()?)
 }
 

@@ -6,7 +6,7 @@ use graticule_node_api::{Usage, UsagePage, UsageTotals};
 use graticule_node_core::policy::TenantId;
 use graticule_node_core::usage::{Amounts, UnsavedUsage};
 use rand::RngCore;
-use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata};
+use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableError};
 
 use crate::database;
 use graticule_node_runtime::world::Disk;
@@ -18,7 +18,7 @@ mod tables;
 
 pub use cursor::Cursor;
 pub use error::UsageError;
-use format::{COMPLETE, FORMAT, FORMAT_KEY, STORE, StoredRecord, TOTALS};
+use format::{COMPLETE, FORMAT, FORMAT_KEY, NODE_KEY, OPEN, OWNER, STORE, StoredRecord, TOTALS};
 use tables::Tables;
 
 /// The usage on disk. Calls block until the disk responds. After an error of the disk, open the store again.
@@ -67,6 +67,30 @@ impl UsageStore {
                 }
             })?;
         Ok(Self { database, records_max, unexported, next_end_s: 0 })
+    }
+
+    /// Binds the file to `node`, unless it belongs to another one. Returns the name of that.
+    pub fn bind(&mut self, node: &str) -> Result<Option<String>, UsageError> {
+        let reading = self.database.begin_read()?;
+        let bound = match reading.open_table(OWNER) {
+            Ok(table) => table.get(NODE_KEY)?.map(|node| node.value().to_owned()),
+            Err(TableError::TableDoesNotExist(_)) => None,
+            Err(error) => return Err(error.into()),
+        };
+        if let Some(owner) = bound {
+            return Ok((owner != node).then_some(owner));
+        }
+        // Without a binding, the newest record tells which node has written the file.
+        let open = reading.open_table(OPEN)?.last()?.map(|(_, record)| record.value().to_vec());
+        let complete = reading.open_table(COMPLETE)?.last()?.map(|(_, record)| record.value().to_vec());
+        let newest = open.or(complete).map(|record| format::decode::<StoredRecord>(&record)).transpose()?;
+        if let Some(record) = newest.filter(|record| record.node != node) {
+            return Ok(Some(record.node));
+        }
+        let writing = database::begin_write(&self.database)?;
+        writing.open_table(OWNER)?.insert(NODE_KEY, node)?;
+        writing.commit()?;
+        Ok(None)
     }
 
     /// Returns the number of complete records.

@@ -50,6 +50,10 @@ impl Disk for Failing<Arc<dyn Disk>> {
         self.inner.create_directory(path)
     }
 
+    fn rename(&self, path: &Path, new: &Path) -> io::Result<()> {
+        self.inner.rename(path, new)
+    }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         Ok(Box::new(Failing { inner: self.inner.open(path)?, changes_left: Arc::clone(&self.changes_left) }))
     }
@@ -255,3 +259,26 @@ fn key(name: &str) -> UsageKey {
 const START_S: u64 = 1_798_754_400;
 const HOUR: Duration = Duration::from_hours(1);
 const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100 };
+
+#[test]
+fn clone_puts_the_records_of_the_original_aside() {
+    // Release 0.2.0 does not bind the store, and neither does writing to it directly.
+    for is_bound in [true, false] {
+        let machine = Machine::new();
+        let mut original = machine.writer(100);
+        if !is_bound {
+            original.store = Some(UsageStore::open(&*machine.world.disk, machine.data.path(), 100).unwrap());
+        }
+        original.queue.add([(key("acme"), ONE)]);
+        original.finish();
+        let mut clone = machine.writer(100);
+        clone.origin.node = "eu-2".to_owned();
+        let mut records = Vec::new();
+        export_all(&mut clone, &mut records);
+        assert_eq!(records, []);
+        let mut aside =
+            UsageStore::open(&*machine.world.disk, &machine.data.path().join("other-node-1"), 100).unwrap();
+        aside.complete_all().unwrap();
+        assert_eq!(requests(&aside.page(None).unwrap().records), 1);
+    }
+}

@@ -25,10 +25,7 @@ pub enum StoreProblem {
     #[error("has format {0}, but this version of graticule supports only {FORMAT}; install a newer version")]
     Newer(u64),
     /// The file is damaged, or another program has written it.
-    #[error(
-        "damaged, or not a history of documents: {0}; delete the file, which lets the node copy the history from \
-         others; if it was a voter, run `graticule voter remove` and `graticule voter add` for it"
-    )]
+    #[error("damaged, or not a history of documents: {0}")]
     Damaged(String),
     /// The disk reported an error, for example because it is full.
     #[error(transparent)]

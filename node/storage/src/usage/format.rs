@@ -12,6 +12,8 @@ use super::UsageError;
 
 /// Values of the store itself, by the names that end in `_KEY`.
 pub(super) const STORE: TableDefinition<&str, u64> = TableDefinition::new("store");
+/// The name of the node that the file belongs to, under [`NODE_KEY`]. Files of release 0.2.0 lack this table.
+pub(super) const OWNER: TableDefinition<&str, &str> = TableDefinition::new("owner");
 /// Records that can still get more usage, by [`open_key`].
 pub(super) const OPEN: TableDefinition<&str, &[u8]> = TableDefinition::new("open");
 /// Records that wait for their export, by sequence number.
@@ -20,6 +22,7 @@ pub(super) const COMPLETE: TableDefinition<u64, &[u8]> = TableDefinition::new("c
 pub(super) const TOTALS: TableDefinition<&str, &[u8]> = TableDefinition::new("totals");
 
 pub(super) const FORMAT_KEY: &str = "format";
+pub(super) const NODE_KEY: &str = "node";
 /// The id of the last batch that was added.
 pub(super) const BATCH_KEY: &str = "batch";
 /// The sequence number of the last record that was completed.
