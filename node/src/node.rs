@@ -25,6 +25,7 @@ mod announce;
 mod check;
 mod control;
 mod fault;
+mod first_documents;
 mod generation;
 mod guarded_net;
 mod reload;

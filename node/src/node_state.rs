@@ -61,6 +61,8 @@ pub struct NodeState {
     pub drain: Drain,
     /// Whether the node is still joining the mesh and should not receive requests.
     pub joining: watch::Sender<bool>,
+    /// Whether the node has just started with documents that others may have replaced, and accepts no clients.
+    pub outdated: watch::Sender<bool>,
     /// The number of events of backends, such as ejections.
     pub pool_events: Arc<PoolEventCounts>,
     /// The number of clients that were disconnected for HTTP/2 frame floods.
@@ -108,6 +110,7 @@ impl NodeState {
             refusals,
             drain: Drain::default(),
             joining: watch::Sender::new(false),
+            outdated: watch::Sender::new(false),
             pool_events: Arc::default(),
             floods: FloodCounts::default(),
             rejections: RejectionCounts::default(),

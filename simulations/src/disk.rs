@@ -24,6 +24,7 @@ struct Files {
     by_path: BTreeMap<PathBuf, File>,
     directories: BTreeSet<PathBuf>,
     changes: u64,
+    is_full: bool,
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +70,11 @@ impl MemoryDisk {
             .get_mut(path.as_ref())
             .map(|file| std::mem::take(&mut file.contents))
             .unwrap_or_default()
+    }
+
+    /// Decides whether writing to [opened](Disk::open) files fails.
+    pub fn set_full(&self, is_full: bool) {
+        self.files().is_full = is_full;
     }
 
     /// Crashes the host: closes all open files, and undoes some of the changes that were not synced.
@@ -126,6 +132,13 @@ impl Disk for MemoryDisk {
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
         self.files().create_directory(path);
+        Ok(())
+    }
+
+    fn rename(&self, path: &Path, new: &Path) -> io::Result<()> {
+        let contents = self.files().file(path)?.contents.clone();
+        self.replace(new, &contents)?;
+        self.remove(path);
         Ok(())
     }
 
@@ -196,6 +209,9 @@ impl DiskFile for OpenFile {
     }
 
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        if self.disk.files().is_full {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         self.with(|file| {
             let length = file.contents.len().max(position as usize + bytes.len());
             file.change(position as usize, bytes, length);

@@ -247,7 +247,7 @@ pub(crate) const BACKEND_PORT: u16 = 8_080;
 /// The directory of a node's configuration, certificates and documents.
 pub(crate) const HOME: &str = "/etc/graticule";
 /// The directory of a node's persistent state.
-const DATA: &str = "/var/lib/graticule";
+pub(crate) const DATA: &str = "/var/lib/graticule";
 /// A node's access log.
 pub(crate) const ACCESS_LOG: &str = "/var/log/graticule/access.log";
 /// A node's geo database.

@@ -69,6 +69,8 @@ pub struct Announcement {
     /// Documents on the node's disk that it refuses to apply; empty for nodes of release 0.1.0, which do
     /// not report them.
     pub refused: RefusedDocuments,
+    /// The latest format of documents that it can read; 0 for releases that do not announce it.
+    pub document_format: u32,
 }
 
 impl Announcement {
@@ -84,6 +86,7 @@ impl Announcement {
             policy_digest: String::new(),
             draining: false,
             refused: RefusedDocuments::default(),
+            document_format: 0,
         }
     }
 }

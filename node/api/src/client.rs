@@ -10,7 +10,8 @@ use crate::drain::{DrainQuery, Drained};
 use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
-    Committed, HaltQuery, History, HistoryDocument, NewChange, NewHistory, SignedDocument, VoterQuery,
+    Committed, HaltQuery, History, HistoryDocument, NewChange, NewHistory, NewRecovery, SignedDocument,
+    VoterQuery,
 };
 use crate::reports::Reported;
 use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
@@ -185,6 +186,12 @@ pub fn history() -> Call<History> {
     Call::new("/v1/history")
 }
 
+/// Like [`history`], but fails unless the leader confirms that the called node has all changes. Nodes of release
+/// 0.2.0 respond without asking.
+pub fn confirmed_history() -> Call<History> {
+    Call::new("/v1/history?confirmed=true")
+}
+
 /// Gets the documents of the history.
 pub fn history_documents() -> Call<Vec<HistoryDocument>> {
     Call::new("/v1/history/documents")
@@ -199,6 +206,11 @@ pub fn found_history(history: &NewHistory) -> Call<Committed> {
 /// `recovery`, whose version is the new number of recoveries.
 pub fn recover_history(proof: &SignedDocument) -> Call<Committed> {
     Call::new("/v1/history/recover").with(proof)
+}
+
+/// Like [`recover_history`], with an order that identifies the recovery.
+pub fn order_recovery(recovery: &NewRecovery) -> Call<Committed> {
+    Call::new("/v1/history/recover").with(recovery)
 }
 
 /// Publishes signed documents.

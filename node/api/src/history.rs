@@ -27,6 +27,45 @@ pub struct History {
     pub changes: Vec<HistoryChange>,
     /// The documents that the called node does not use because of their signatures.
     pub rejected: Vec<RejectedDocument>,
+    /// The random number that identifies the history, in hexadecimal digits; empty for release 0.2.0.
+    #[serde(default)]
+    pub id: String,
+    /// When the last recovery was signed, in milliseconds since 1970.
+    #[serde(default)]
+    pub recovered_ms: Option<u64>,
+    /// Whether the leader has confirmed that this is its state, after all changes that it had received.
+    #[serde(default)]
+    pub confirmed: bool,
+    /// The conflicts between nodes, which only an operator can resolve.
+    #[serde(default)]
+    pub conflicts: Vec<HistoryConflict>,
+    /// The nodes that cannot save the history, and keep it in memory.
+    #[serde(default)]
+    pub failing_disks: Vec<String>,
+    /// The nodes that have given up changes for a recovery, until the next change. Their logs name the changes.
+    #[serde(default)]
+    pub discarded_on: Vec<String>,
+}
+
+/// The query of `GET /v1/history`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryQuery {
+    /// Whether to wait until the leader has confirmed the state, and to fail if it does not.
+    #[serde(default)]
+    pub confirmed: bool,
+}
+
+/// A difference between the histories of nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryConflict {
+    /// `other-history`, `fork`, `lost-changes`, `unverified-recovery` or `voters-behind`.
+    pub kind: String,
+    /// The nodes that are involved.
+    pub nodes: Vec<String>,
+    /// The ids of their histories.
+    pub histories: Vec<String>,
+    /// What has happened, and how to resolve it.
+    pub detail: String,
 }
 
 /// A change of documents.
@@ -48,6 +87,9 @@ pub struct HistoryChange {
     pub nodes: Vec<String>,
     /// The documents.
     pub documents: Vec<ChangedDocument>,
+    /// What it does, as `graticule plan` says it; empty if a node of release 0.2.0 has recorded it.
+    #[serde(default)]
+    pub summary: Vec<String>,
 }
 
 impl HistoryChange {
@@ -94,14 +136,14 @@ pub struct RejectedDocument {
     pub reason: String,
 }
 
-/// An element of `GET /v1/history/documents`: a document that is or was in force.
+/// An element of `GET /v1/history/documents`: a document that was published.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryDocument {
     /// The path, such as `tenants/acme.toml`.
     pub path: String,
     /// The latest version that was signed. The next one is higher by one.
     pub latest: u64,
-    /// The version that is in force.
+    /// The version that is in force; 0 until the first rollout has ended.
     pub version: u64,
     /// Its text; `null` if it removes the document.
     pub text: Option<String>,
@@ -109,6 +151,33 @@ pub struct HistoryDocument {
     pub previous: Option<String>,
     /// The public key of the signer.
     pub key: String,
+    /// The versions that are in force on some nodes only. The first one that names a node applies there.
+    #[serde(default)]
+    pub partial: Vec<PartialVersion>,
+}
+
+/// A version of a document that is being rolled out, or that a halted change has left in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PartialVersion {
+    /// The change that rolls it out; `null` if that was halted.
+    pub rolling: Option<u64>,
+    /// The version.
+    pub version: u64,
+    /// Its text; `null` if it removes the document.
+    pub text: Option<String>,
+    /// The nodes on which it is in force.
+    pub nodes: Vec<String>,
+}
+
+/// The body of `POST /v1/history/recover`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewRecovery {
+    /// A document without text and with the path `recovery`, whose version is the new number of recoveries.
+    #[serde(flatten)]
+    pub proof: SignedDocument,
+    /// The same with a text that identifies the recovery, and orders it among others.
+    #[serde(default)]
+    pub order: Option<SignedDocument>,
 }
 
 /// A signed version of a document.
@@ -193,6 +262,7 @@ mod tests {
     fn change(documents: Vec<ChangedDocument>) -> HistoryChange {
         let (note, state) = (String::new(), "active".to_owned());
         HistoryChange {
+            summary: Vec::new(),
             index: 1,
             accepted_ms: 0,
             note,

@@ -10,8 +10,8 @@ use crate::drain::{DrainQuery, Drained};
 use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
-    Committed, HaltQuery, History, HistoryChange, HistoryDocument, NewChange, NewHistory, SignedDocument,
-    VoterQuery,
+    Committed, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery, NewChange, NewHistory,
+    NewRecovery, VoterQuery,
 };
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
 use crate::types::{Change, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
@@ -78,7 +78,7 @@ fn body(route: Route, schemas: &mut SchemaGenerator) -> Option<Schema> {
     match route {
         Route::HistoryFound => Some(schemas.subschema_for::<NewHistory>()),
         Route::HistoryChanges => Some(schemas.subschema_for::<NewChange>()),
-        Route::HistoryRecover => Some(schemas.subschema_for::<SignedDocument>()),
+        Route::HistoryRecover => Some(schemas.subschema_for::<NewRecovery>()),
         _ => None,
     }
 }
@@ -147,6 +147,7 @@ fn parameters(route: Route) -> Vec<Value> {
         Route::UsageAcknowledge => query::<UsageAcknowledgeQuery>(),
         Route::Forecast => query::<ForecastQuery>(),
         Route::Drain | Route::Undrain => query::<DrainQuery>(),
+        Route::History => query::<HistoryQuery>(),
         Route::HistoryVoters => query::<VoterQuery>(),
         Route::HistoryHalt => query::<HaltQuery>(),
         _ => Vec::new(),

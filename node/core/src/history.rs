@@ -9,26 +9,34 @@ mod document_path;
 mod entry;
 mod in_force;
 mod messages;
+mod peer_histories;
 mod permission;
+mod recovery_order;
 mod rollout;
 mod signature;
 mod signer_networks;
 mod signer_rights;
+mod summary;
 #[cfg(test)]
 mod testing;
 
 pub use graticule_node_raft as replica;
 
 pub use crate::policy::{SignerKey, SignerKeyError};
-pub use acceptance::{ChangeRefusal, check_change, check_founding};
+pub use acceptance::{ChangeRefusal, check_change, check_founding, check_readable};
 pub use catalogue::{
-    Catalogue, CatalogueUpdate, ChangeRecord, ChangeState, ChangedDocument, Rejection, VoterRecord,
+    Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,
+    ConflictKind, DocumentVersions, Epoch, Lineage, PartialVersion, Reconciled, RecoveryId, RecoveryProof,
+    Rejection, Relation, VoterRecord,
 };
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
 pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
 pub use in_force::DocumentsInForce;
-pub use messages::{Notice, Progress, Request, Response, SubmitError};
+pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
+pub use peer_histories::{Offer, PeerHistories};
 pub use permission::{permits_more, rollback_permits_more};
+pub use recovery_order::RecoveryOrder;
 pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_regions};
 pub use signature::{Contents, Signature, SignedDocument};
-pub use signer_rights::{RejectedDocument, SignatureProblem, SignerRights};
+pub use signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
+pub use summary::summary;

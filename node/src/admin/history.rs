@@ -11,8 +11,8 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::Problem;
 use graticule_node_api::history as api;
 use graticule_node_core::history::{
-    Change, ChangeRecord, ChangeState, Contents, DocumentPath, Entry, Halt, Request, Response as Reply,
-    Revision, SignedDocument, SignerKey, SubmitError,
+    Change, ChangeRecord, ChangeState, Contents, DocumentPath, DocumentVersions, Entry, Halt, PartialVersion,
+    RecoveryProof, Request, Response as Reply, Revision, SignedDocument, SignerKey, SubmitError,
 };
 use serde::de::DeserializeOwned;
 
@@ -25,10 +25,23 @@ pub(super) fn body_limit() -> DefaultBodyLimit {
     DefaultBodyLimit::max(BODY_BYTES_MAX)
 }
 
-pub(super) async fn overview(State(state): State<Arc<AdminState>>) -> Response {
-    let Some(history) = &state.history else { return Json(api::History::default()).into_response() };
-    let mesh = state.shared.snapshot().policy.fleet.mesh.to_string();
-    Json(describe(&history.state(), mesh)).into_response()
+pub(super) async fn overview(
+    State(state): State<Arc<AdminState>>,
+    query: Result<Query<api::HistoryQuery>, QueryRejection>,
+) -> Response {
+    let describing = async {
+        let query = parameters(query)?;
+        let Some(history) = &state.history else { return Ok(api::History::default()) };
+        let confirmed = query.confirmed && history.state().catalogue.index() > 0;
+        let known = if confirmed {
+            history.confirmed_state().await.map_err(|error| refusal(&error))?
+        } else {
+            history.state()
+        };
+        let mesh = state.shared.snapshot().policy.fleet.mesh.to_string();
+        Ok(api::History { confirmed, ..describe(&known, mesh) })
+    };
+    describing.await.map_or_else(problem, |history| Json(history).into_response())
 }
 
 fn describe(history: &HistoryState, mesh: String) -> api::History {
@@ -40,12 +53,18 @@ fn describe(history: &HistoryState, mesh: String) -> api::History {
     api::History {
         index: history.catalogue.index(),
         mesh,
-        silent_voters: history.silent_voters.clone(),
+        silent_voters: history.status.silent_voters.clone(),
         recoveries: history.catalogue.recoveries(),
-        leader: history.leader.as_ref().map(ToString::to_string),
+        leader: history.status.leader.as_ref().map(ToString::to_string),
         voters: voter_names(history),
         changes: changes(history),
         rejected: rejected.collect(),
+        id: format!("{:016x}", history.catalogue.history()),
+        recovered_ms: history.catalogue.epoch().recovery.signed_ms,
+        confirmed: false,
+        conflicts: history.status.conflicts.clone(),
+        failing_disks: history.status.failing_disks.clone(),
+        discarded_on: history.status.discarded_on.clone(),
     }
 }
 
@@ -82,6 +101,7 @@ fn shown_change(change: &ChangeRecord, history: &HistoryState) -> api::HistoryCh
         requests: change.requests,
         nodes: history.catalogue.nodes(change).iter().map(ToString::to_string).collect(),
         documents: documents.collect(),
+        summary: change.summary.clone().unwrap_or_default(),
     }
 }
 
@@ -99,19 +119,31 @@ pub(super) async fn documents(State(state): State<Arc<AdminState>>) -> Response 
         let Some(history) = &state.history else {
             return Json(Vec::<api::HistoryDocument>::new()).into_response();
         };
-        let catalogue = &history.state().catalogue;
-        let text = |contents: &Contents| String::from_utf8_lossy(contents).into_owned();
-        let shown = catalogue.latest().map(|(latest, active, previous)| api::HistoryDocument {
-            path: active.path.to_string(),
-            latest,
-            version: active.version,
-            text: active.contents.as_ref().map(text),
-            previous: previous.and_then(|previous| previous.contents.as_ref()).map(text),
-            key: active.key.to_string(),
-        });
-        Json(shown.collect::<Vec<_>>()).into_response()
+        Json(history.state().catalogue.versions().map(shown_document).collect::<Vec<_>>()).into_response()
     })
     .await
+}
+
+fn shown_document(versions: DocumentVersions<'_>) -> api::HistoryDocument {
+    let DocumentVersions { path, latest, active, previous, partial } = versions;
+    let text =
+        |signed: &SignedDocument| Some(String::from_utf8_lossy(signed.contents.as_ref()?).into_owned());
+    let shown_partial = |partial: &PartialVersion<'_>| api::PartialVersion {
+        rolling: partial.rolling,
+        version: partial.document.version,
+        text: text(partial.document),
+        nodes: partial.nodes.iter().map(ToString::to_string).collect(),
+    };
+    let signed = active.or(partial.first().map(|partial| partial.document));
+    api::HistoryDocument {
+        path: path.to_string(),
+        latest,
+        version: active.map_or(0, |active| active.version),
+        text: active.and_then(text),
+        previous: previous.and_then(text),
+        key: signed.map(|signed| signed.key.to_string()).unwrap_or_default(),
+        partial: partial.iter().map(shown_partial).collect(),
+    }
 }
 
 pub(super) async fn found(State(state): State<Arc<AdminState>>, headers: HeaderMap, body: Bytes) -> Response {
@@ -131,7 +163,9 @@ pub(super) async fn recover(
 ) -> Response {
     let recovering = async {
         let history = changeable(&state, &headers)?;
-        committed(history.recover(signed(read(&body)?)?).await)
+        let api::NewRecovery { proof, order } = read(&body)?;
+        let proof = RecoveryProof { count: signed(proof)?, order: order.map(signed).transpose()? };
+        committed(history.recover(proof).await)
     };
     respond(recovering.await)
 }
@@ -213,7 +247,7 @@ fn signed_change(new: api::NewChange) -> Result<Change, Problem> {
         Ok(Revision { document: signed(new.document)?, fallback: signed(new.fallback)? })
     };
     let revisions = new.revisions.into_iter().map(revision).collect::<Result<_, Problem>>()?;
-    Ok(Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now })
+    Ok(Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now, summary: None })
 }
 
 fn signed(document: api::SignedDocument) -> Result<SignedDocument, Problem> {
@@ -233,15 +267,19 @@ fn committed(reply: Reply) -> Result<api::Committed, Problem> {
     let error = match reply {
         Reply::Submitted(index) => return Ok(api::Committed { index }),
         Reply::Refused(error) => error,
-        Reply::Update { .. } | Reply::Identity(_) | Reply::Report(_) => {
+        Reply::Update { .. } | Reply::Identity(_) | Reply::Report(_) | Reply::Confirmed(_) => {
             SubmitError::Unavailable("unexpected response".to_owned())
         }
     };
-    let (status, kind, title) = match &error {
+    Err(refusal(&error))
+}
+
+fn refusal(error: &SubmitError) -> Problem {
+    let (status, kind, title) = match error {
         SubmitError::Rejected(_) => (409, "rejected", "Rejected"),
         SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => (503, "no-majority", "No majority"),
     };
-    Err(super::problem(status, kind, title, error.to_string()))
+    super::problem(status, kind, title, error.to_string())
 }
 
 fn respond(result: Result<api::Committed, Problem>) -> Response {

@@ -1,6 +1,7 @@
 //! Presents the documents of the history as files, so that they are read like those of a directory.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,8 +24,8 @@ pub(crate) struct DocumentsDisk {
 #[derive(Debug)]
 struct PresentedFile {
     contents: Contents,
-    /// Differs between all versions of the file.
-    version: u64,
+    /// Differs between all versions of the file, also between those of two branches with the same number.
+    stamp: u64,
     signed_by: Option<SignedBy>,
 }
 
@@ -37,13 +38,19 @@ impl DocumentsDisk {
     /// Presents these documents from now on.
     pub(crate) fn present(&self, documents: &DocumentsInForce) {
         let file = |document: &graticule_node_core::history::SignedDocument| {
-            let (contents, version) = (document.contents.clone()?, document.version);
-            Some((
-                self.directory.join(document.path.as_str()),
-                PresentedFile { contents, version, signed_by: documents.signed_by(document) },
-            ))
+            let file = PresentedFile {
+                contents: document.contents.clone()?,
+                stamp: hash(document.signature.as_bytes()),
+                signed_by: documents.signed_by(document),
+            };
+            Some((self.directory.join(document.path.as_str()), file))
         };
         self.documents.store(Some(Arc::new(documents.documents().filter_map(file).collect())));
+    }
+
+    /// Returns whether the documents are those of the history.
+    pub(crate) fn is_presenting(&self) -> bool {
+        self.documents.load().is_some()
     }
 
     /// Calls `found` if the history has a file at `path`, and `real` for all other paths. The directory of
@@ -100,9 +107,9 @@ impl Disk for DocumentsDisk {
         match &*self.documents.load() {
             Some(documents) if path == self.tenants() => {
                 let paths = documents.keys().filter(|known| known.starts_with(path));
-                Ok(paths.fold(0, |stamp, path| stamp ^ path_hash(path)))
+                Ok(paths.fold(0, |stamp, path| stamp ^ hash(path)))
             }
-            _ => self.at(path, |file| Ok(file.version), || self.disk.stamp(path)),
+            _ => self.at(path, |file| Ok(file.stamp), || self.disk.stamp(path)),
         }
     }
 
@@ -115,6 +122,10 @@ impl Disk for DocumentsDisk {
         self.disk.create_directory(path)
     }
 
+    fn rename(&self, path: &Path, new: &Path) -> io::Result<()> {
+        self.disk.rename(path, new)
+    }
+
     fn append(&self, path: &Path) -> io::Result<Box<dyn io::Write + Send>> {
         self.disk.append(path)
     }
@@ -124,10 +135,9 @@ impl Disk for DocumentsDisk {
     }
 }
 
-fn path_hash(path: &Path) -> u64 {
-    use std::hash::{DefaultHasher, Hash, Hasher};
+fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    path.hash(&mut hasher);
+    value.hash(&mut hasher);
     hasher.finish()
 }
 

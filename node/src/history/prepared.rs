@@ -5,7 +5,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::UNIX_EPOCH;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_core::history::replica::{Ballot, Position, Save, SnapshotMeta, VoterId};
+use graticule_node_core::history::replica::{Ballot, Position, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_core::history::{Catalogue, Entry, SignedDocument, VoterChange};
 use rand::RngCore;
 
@@ -41,22 +41,20 @@ pub(crate) fn prepare(
         added.map_err(|rejection| rejection.to_string())?;
     }
     let voters = SnapshotMeta { position: BEGINNING, voters: voters().map(|(_, id)| *id).collect() };
-    let mut common = Transaction::default();
-    saved::save_catalogue(&mut common, &mut catalogue);
-    let stores = nodes.iter().map(|(node, id)| (&*node.data, contents(node, *id, &common, &voters)));
+    let stores = nodes.iter().map(|(node, id)| (&*node.data, contents(node, *id, &catalogue, &voters)));
     create_stores(&*world.disk, stores)
 }
 
 /// Returns what the store of a node contains: the catalogue, and for a voter the beginning of its log.
-fn contents(node: &PreparedNode, id: VoterId, common: &Transaction, beginning: &SnapshotMeta) -> Transaction {
-    let mut transaction = common.clone();
-    transaction.meta.extend(saved::save_id(id).meta);
-    if node.is_voter {
-        let ballot = Some(Ballot { term: BEGINNING.term, vote: None });
-        let save = Save { ballot, snapshot: Some(beginning.clone()), append: None };
-        saved::save_log(&mut transaction, save);
-    }
-    transaction
+fn contents(
+    node: &PreparedNode,
+    id: VoterId,
+    catalogue: &Catalogue,
+    beginning: &SnapshotMeta,
+) -> Transaction {
+    let ballot = Ballot { term: BEGINNING.term, vote: None };
+    let log = node.is_voter.then(|| SavedLog { ballot, snapshot: beginning.clone(), entries: Vec::new() });
+    saved::save_whole(&node.name, id, log.unwrap_or_default(), catalogue)
 }
 
 /// Creates all stores at once, because each is synced to disk several times.

@@ -1,9 +1,11 @@
 //! What the store contains: the replica's log, and the catalogue with the index up to which it is complete.
 
 use bytes::{Bytes, BytesMut};
+use graticule_gossip_core::NodeName;
+use graticule_node_core::Moment;
 use graticule_node_core::history::Catalogue;
 use graticule_node_core::history::replica::{
-    Ballot, LogEntry, Position, Save, SavedLog, SnapshotMeta, VoterId, VoterSet,
+    Ballot, LogEntry, Position, Replica, Save, SavedLog, SnapshotMeta, VoterId, VoterSet,
 };
 
 use super::store::{Contents, Transaction};
@@ -13,6 +15,8 @@ use super::store::{Contents, Transaction};
 pub(crate) struct SavedHistory {
     /// The random number of this node as a voter; `None` for a new store.
     pub(crate) id: Option<VoterId>,
+    /// The name of the node that the store belongs to; `None` for a new store and for those of release 0.2.0.
+    pub(crate) node: Option<String>,
     pub(crate) log: SavedLog,
     pub(crate) catalogue: Catalogue,
 }
@@ -30,19 +34,26 @@ impl SavedHistory {
             snapshot: meta(SNAPSHOT).map_or(Ok(SnapshotMeta::default()), decode_snapshot)?,
             entries: entries.map_err(|error| format!("an entry of the log is damaged: {error}"))?,
         };
+        Replica::new(VoterId(0), &log, 0, Moment::default()).map_err(|error| error.to_string())?;
         let applied = number(APPLIED).unwrap_or_default();
         let records = contents.records.iter().map(|(_, record)| record.as_slice());
         let catalogue = Catalogue::restore(
             (number(HISTORY).unwrap_or_default(), applied, number(COMPLETE).unwrap_or(applied)),
             records,
         )?;
-        Ok(Self { id: number(ID).map(VoterId), log, catalogue })
+        let node = meta(NODE).map(|node| String::from_utf8_lossy(node).into_owned());
+        Ok(Self { id: number(ID).map(VoterId), node, log, catalogue })
     }
 }
 
-/// Returns the transaction that saves the number of this node as a voter.
-pub(crate) fn save_id(id: VoterId) -> Transaction {
-    Transaction { meta: vec![(ID, id.0.to_be_bytes().to_vec())], ..Transaction::default() }
+/// Returns the transaction that writes everything to an empty store of `node`.
+pub(crate) fn save_whole(node: &NodeName, id: VoterId, log: SavedLog, catalogue: &Catalogue) -> Transaction {
+    let meta = vec![(ID, id.0.to_be_bytes().to_vec()), (NODE, node.as_str().into())];
+    let mut transaction = Transaction { meta, records: catalogue.encode_all(), ..Transaction::default() };
+    let append = Some((log.snapshot.position.index + 1, log.entries));
+    save_log(&mut transaction, Save { ballot: Some(log.ballot), snapshot: Some(log.snapshot), append });
+    save_position(&mut transaction, catalogue);
+    transaction
 }
 
 /// Adds what the replica has to save.
@@ -59,10 +70,14 @@ pub(crate) fn save_log(transaction: &mut Transaction, save: Save) {
 
 /// Adds the records of the catalogue that have changed.
 pub(crate) fn save_catalogue(transaction: &mut Transaction, catalogue: &mut Catalogue) {
+    save_position(transaction, catalogue);
+    transaction.records = catalogue.take_unsaved();
+}
+
+fn save_position(transaction: &mut Transaction, catalogue: &Catalogue) {
     transaction.meta.push((HISTORY, catalogue.history().to_be_bytes().to_vec()));
     transaction.meta.push((APPLIED, catalogue.index().to_be_bytes().to_vec()));
     transaction.meta.push((COMPLETE, catalogue.complete_until().to_be_bytes().to_vec()));
-    transaction.records = catalogue.take_unsaved();
 }
 
 fn encode_entry(entry: &LogEntry) -> Vec<u8> {
@@ -110,6 +125,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotMeta, String> {
 /// The name of the store in the data directory.
 pub(crate) const FILE: &str = "history.redb";
 const ID: &str = "id";
+const NODE: &str = "node";
 const BALLOT: &str = "ballot";
 const SNAPSHOT: &str = "snapshot";
 const HISTORY: &str = "history";
@@ -125,9 +141,8 @@ mod tests {
         let id = VoterId(7);
         let ballot = Ballot { term: 3, vote: Some(id) };
         let entries = vec![LogEntry::Term(3), LogEntry::Command(Bytes::from_static(b"payload"))];
-        let save = Save { ballot: Some(ballot), snapshot: None, append: Some((1, entries.clone())) };
-        let mut transaction = save_id(id);
-        save_log(&mut transaction, save);
+        let log = SavedLog { ballot, entries: entries.clone(), ..SavedLog::default() };
+        let transaction = save_whole(&"eu-1".parse().unwrap(), id, log, &Catalogue::default());
         let contents = Contents {
             meta: transaction.meta.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
             log: transaction.log,

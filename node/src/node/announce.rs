@@ -6,6 +6,7 @@ use std::sync::Arc;
 use graticule_gossip::Gossip;
 use graticule_gossip_core::{Announcement, Generation, MeshAddress};
 use graticule_node_core::Snapshot;
+use graticule_node_core::document::DocumentFormat;
 use graticule_node_core::mesh::{Exceptions, Report};
 
 use crate::identity::PeerIdentity;
@@ -24,6 +25,7 @@ pub(super) fn announcement(
         fleet_version: snapshot.policy.fleet.version.0,
         policy_digest: snapshot.policy.digest.to_string(),
         draining: false,
+        document_format: DocumentFormat::CURRENT.0,
         ..Announcement::new(own.node.clone(), own.region.clone(), generation, mesh)
     }
 }

@@ -13,14 +13,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::activate::{self, Activation};
 use super::reload::{self, Publisher, ReloadRequests};
 use super::resources::Resources;
-use super::{Addresses, StartError, announce};
+use super::{Addresses, StartError, announce, first_documents};
 use crate::admin::{self, AdminState, RemoteCall};
 use crate::certificates::Certificates;
-use crate::history::{HistoryCall, HistoryHandle, HistoryState};
+use crate::history::{HistoryChannels, HistoryHandle};
 use crate::issuers;
 use crate::node_state::{DrainControl, Span, SpanCounts};
 use crate::peers::{self, Mesh, Tracking};
-use crate::replication::{Driver, DriverParts};
+use crate::replication;
 use crate::task::{self, Background, Task, Threads};
 use crate::telemetry::LogCounts;
 use crate::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
@@ -77,7 +77,8 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let seeds = mesh::seeds(&setup.resources.config);
     let GossipHandles { gossip, said, outbound, inbound } =
         mesh::start_gossip(&setup.resources, codec, &seeds).await?;
-    let (history, channel) = history_handle(setup.resources.history.as_deref());
+    let (history, channels) =
+        setup.resources.history.as_ref().map(|parts| HistoryHandle::new(parts.background())).unzip();
     let (remote, remote_calls) = mpsc::channel(REMOTE_CALLS_MAX);
     let fleet = FleetState { tracking, view: gossip.view(), history, remote };
 
@@ -88,12 +89,18 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
         mesh::parts(&setup.resources, &fleet, inbound, Arc::clone(&admin)),
         mesh::settings(&setup.resources.config, seeds),
     );
-    let history = start_history(&mut setup, &mesh, channel);
+    let history = start_history(&mut setup, &mesh, channels);
     let queues = MeshQueues { gossip: outbound, calls: remote_calls };
     let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
 
     let local = LocalTasks { tracking: fleet.tracking, gossip, said, admin, background };
-    tasks.extend(local.start(setup.resources, setup.reloads)?);
+    let shared = Arc::clone(&setup.resources.shared);
+    let policies = watch::Sender::new(Arc::clone(&shared.snapshot().policy));
+    if let Some(history) = fleet.history.clone() {
+        let waiting = first_documents::wait(shared, history, setup.reload, policies.subscribe());
+        tasks.push(task::spawn("first documents", waiting));
+    }
+    tasks.extend(local.start(setup.resources, setup.reloads, policies)?);
     tasks.extend(exporting.into_iter().chain(history));
     Ok(Control { tasks, view: fleet.view, history: fleet.history })
 }
@@ -110,13 +117,18 @@ struct LocalTasks {
 }
 
 impl LocalTasks {
-    fn start(self, resources: Resources, reloads: ReloadRequests) -> Result<Vec<Task>, StartError> {
+    fn start(
+        self,
+        resources: Resources,
+        reloads: ReloadRequests,
+        policies: watch::Sender<Arc<Policy>>,
+    ) -> Result<Vec<Task>, StartError> {
         let tls = resources.admin_certificates.as_ref().map(Certificates::http1_server_config).transpose();
         let tls = tls.map_err(StartError::tls)?;
         let (checking, activation) = (self.health_checker(&resources), self.activation(&resources));
         let Resources { world, shared, sockets, .. } = resources;
-        let (policies, policy) = watch::channel(Arc::clone(&shared.snapshot().policy));
-        let mut tasks = Vec::from(start_pool_tasks(checking, resources.failing, policy, activation));
+        let mut tasks =
+            Vec::from(start_pool_tasks(checking, resources.failing, policies.subscribe(), activation));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: Arc::clone(&world.clock) };
         tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), world)));
         tasks.extend(
@@ -176,30 +188,16 @@ fn background(name: &'static str, threads: Threads) -> Result<Arc<Background>, S
     Background::start(name, threads).map(Arc::new).map_err(StartError::thread)
 }
 
-/// What the task of the history needs to receive messages and to publish its state.
-struct HistoryChannel {
-    sender: mpsc::WeakSender<HistoryCall>,
-    calls: mpsc::Receiver<HistoryCall>,
-    state: watch::Sender<Arc<HistoryState>>,
-}
-
-/// Creates the handle of the history, if this node takes part in it.
-fn history_handle(parts: Option<&DriverParts>) -> (Option<HistoryHandle>, HistoryChannel) {
-    let (sender, calls) = mpsc::channel(HISTORY_CALLS_MAX);
-    let (state, seen) = watch::channel(Arc::default());
-    let channel = HistoryChannel { sender: sender.downgrade(), calls, state };
-    (parts.map(|parts| HistoryHandle::new(sender, seen, parts.background())), channel)
-}
-
 /// Starts the task that maintains the history, if this node takes part in it.
-fn start_history(setup: &mut ControlSetup, mesh: &Rc<Mesh>, channel: HistoryChannel) -> Option<Task> {
-    let parts = setup.resources.history.take()?;
-    let HistoryChannel { sender, calls, state } = channel;
-    let driver = Driver::new(parts, Rc::clone(mesh), (sender, state), setup.reload.clone());
-    Some(task::spawn("history", driver.run(calls)))
+fn start_history(
+    setup: &mut ControlSetup,
+    mesh: &Rc<Mesh>,
+    channels: Option<HistoryChannels>,
+) -> Option<Task> {
+    let running =
+        replication::run(setup.resources.history.take()?, Rc::clone(mesh), channels?, setup.reload.clone());
+    Some(task::spawn("history", running))
 }
 
-/// Maximum number of queued messages to the task of the history.
-const HISTORY_CALLS_MAX: usize = 256;
 /// Maximum number of queued admin calls to other nodes.
 const REMOTE_CALLS_MAX: usize = 64;

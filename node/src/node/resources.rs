@@ -97,6 +97,7 @@ impl Resources {
             certificates: certificates.iter().chain(&admin_certificates).cloned().collect(),
             trust: pools.trust.clone(),
             geo: config.geo.clone(),
+            history: history.as_deref().map(DriverParts::documents_disk),
         };
         let shared = Arc::new(shared);
         Ok(Self {

@@ -80,7 +80,7 @@ fn shutdown_reason(ending: ShutdownOutcome) -> ShutdownReason {
 /// Marks the node as joining, and therefore not ready, until it reaches every other region and is
 /// reached from there, or until a timeout. If it were ready earlier, it would refuse requests that other
 /// regions can serve, and a rolling restart would stop the next node too early.
-pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>) {
+pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>, has_seeds: bool) {
     let joined = async {
         until(&shared, |snapshot| unreached(snapshot).is_empty()).await;
         // A single node that is down delays readiness less than a region.
@@ -91,7 +91,7 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>)
             shared.leases.steward_found().await;
         }
     };
-    if timeout(JOINING_TIMEOUT, joined).await.is_err() {
+    if has_seeds && timeout(JOINING_TIMEOUT, joined).await.is_err() {
         let regions = unreached(&shared.snapshot());
         if regions.is_empty() {
             tracing::warn!("ready without having caught up with the history, or found its leader");
@@ -99,13 +99,15 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>)
             tracing::warn!(?regions, "ready without having reached every region");
         }
     }
+    // Cannot fail, because `shared` holds the sender.
+    let _ = shared.outdated.subscribe().wait_for(|outdated| !outdated).await;
     shared.joining.send_replace(false);
     // The supervisor treats a finished task as a failure.
     std::future::pending::<()>().await;
 }
 
 /// Waits until `holds` returns true for the newest snapshot.
-async fn until(shared: &NodeState, holds: impl Fn(&Snapshot) -> bool) {
+pub(super) async fn until(shared: &NodeState, holds: impl Fn(&Snapshot) -> bool) {
     let mut published = shared.published();
     while !holds(&shared.snapshot()) {
         if published.changed().await.is_err() {

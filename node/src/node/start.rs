@@ -34,7 +34,9 @@ pub(super) async fn start(
     let resources = Resources::open(world, config, threads).await?;
     let recording = Recording::start(&resources)?;
     let (phase, phases) = watch::channel(Phase::Serving);
-    resources.shared.joining.send_replace(!resources.config.mesh.seeds.is_empty());
+    let has_history = resources.history.is_some();
+    resources.shared.outdated.send_replace(has_history);
+    resources.shared.joining.send_replace(has_history || !resources.config.mesh.seeds.is_empty());
     let workers = workers::start(&resources, || recording.recorders(), phases).await?;
     Started { workers, phase, recording, resources }.start_control(codec).await
 }
@@ -54,6 +56,7 @@ impl Started {
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
         let Recording { access_log, usage, traces } = recording;
         let shared = Arc::clone(&resources.shared);
+        let has_seeds = !resources.config.mesh.seeds.is_empty();
         let (reload, reloads) = reload_channels();
         let parting = Some(EndpointGuard::new(resources.sockets.endpoint.clone()));
         let setup = ControlSetup {
@@ -82,7 +85,7 @@ impl Started {
             access_log,
             usage,
         };
-        node.start_lifecycle(ending, history);
+        node.start_lifecycle(ending, history, has_seeds);
         Ok(node)
     }
 
@@ -104,10 +107,11 @@ impl Node {
         &mut self,
         ending: watch::Sender<Option<ShutdownReason>>,
         history: Option<HistoryHandle>,
+        has_seeds: bool,
     ) {
         let (drain_control, shared) = (Arc::clone(&self.drain_control), Arc::clone(&self.shared));
         let leaving = shutdown::run(drain_control, Arc::clone(&shared), self.phase.clone(), ending);
-        let joining = shutdown::join(shared, history);
+        let joining = shutdown::join(shared, history, has_seeds);
         self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
         self.control.extend(self.usage.clone().map(|usage| task::spawn("usage", usage.run())));
     }

@@ -154,12 +154,13 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         (in_flight, recorders),
     ));
     let is_inherited = listeners.iter().any(|config| config.listener.is_inherited());
-    let joining = is_inherited.then(|| shared.joining.subscribe());
+    // A node stays joining for as long as it is outdated.
+    let waiting = if is_inherited { &shared.joining } else { &shared.outdated }.subscribe();
     let serving = ingress::run(listeners, limits, Rc::clone(&gateway), (open, phase.clone()));
     let (parting, meter) = (EndpointGuard::new(endpoint.clone()), Rc::clone(&gateway.meter));
     let endpoint =
         Rc::new(WorkerEndpoint { world, shared, identity, endpoint, without_credit, congestion, index });
-    let tasks = Parts { gateway, endpoint, tunnels, backlog }.spawn(after_joining(joining, serving));
+    let tasks = Parts { gateway, endpoint, tunnels, backlog }.spawn(after_waiting(waiting, serving));
     Ok(Started { tasks, parting, address, meter })
 }
 
@@ -193,13 +194,11 @@ impl Parts {
     }
 }
 
-/// Delays `serving` until the node has joined the mesh. Clients that have queued in an inherited socket
-/// during a restart would otherwise be refused for lack of tunnels.
-async fn after_joining(joining: Option<watch::Receiver<bool>>, serving: impl Future<Output = ()>) {
-    if let Some(mut joining) = joining {
-        // An error means that the node was dropped.
-        let _ = joining.wait_for(|joining| !joining).await;
-    }
+/// Delays `serving` until the node has current documents, or has joined the mesh: clients that have queued in an
+/// inherited socket during a restart would otherwise be refused for lack of tunnels.
+async fn after_waiting(mut waiting: watch::Receiver<bool>, serving: impl Future<Output = ()>) {
+    // An error means that the node was dropped.
+    let _ = waiting.wait_for(|is_waiting| !is_waiting).await;
     serving.await;
 }
 
@@ -251,10 +250,10 @@ mod tests {
     #[test]
     fn clients_of_inherited_sockets_wait_until_the_node_has_joined() {
         let (joining, is_joining) = watch::channel(true);
-        let serves = |joining| after_joining(joining, async {}).now_or_never().is_some();
-        assert!(serves(None), "the sockets are not inherited");
-        assert!(!serves(Some(is_joining.clone())));
+        let serves = |joining| after_waiting(joining, async {}).now_or_never().is_some();
+        assert!(serves(watch::channel(false).1), "the sockets are not inherited");
+        assert!(!serves(is_joining.clone()));
         joining.send_replace(false);
-        assert!(serves(Some(is_joining)));
+        assert!(serves(is_joining));
     }
 }

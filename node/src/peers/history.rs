@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use graticule_gossip_core::{Member, NodeName, RegionName};
+use graticule_node_core::document::DocumentFormat;
 use graticule_node_core::framing::StreamKind;
 use graticule_node_core::history::replica::MESSAGE_BYTES_MAX;
 use graticule_node_core::history::{Entry, Notice, Request, Response};
@@ -44,6 +45,16 @@ impl Mesh {
         reachable
             .map(|member| (member.announcement.node.clone(), member.announcement.region.clone()))
             .collect()
+    }
+
+    /// Returns the live node that can read the fewest keys of documents, if it is of an earlier release.
+    pub(crate) fn oldest_node(&self) -> Option<(NodeName, DocumentFormat)> {
+        let view = self.view.borrow();
+        let formats = view
+            .live()
+            .map(|node| (DocumentFormat::of_node(node.document_format, &node.software), &node.node));
+        let (format, node) = formats.min().filter(|(format, _)| *format < DocumentFormat::CURRENT)?;
+        Some((node.clone(), format))
     }
 
     /// Tells a peer how much of the history this node has.

@@ -10,7 +10,7 @@ use graticule_node_core::history::Catalogue;
 pub(super) struct Attendance {
     /// When this node, as the leader, last heard from each voter.
     heard: BTreeMap<u64, Moment>,
-    /// The names of the silent voters, according to the leader.
+    /// The names of the silent voters, while this node leads.
     pub(super) silent: Vec<String>,
 }
 

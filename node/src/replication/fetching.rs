@@ -1,37 +1,43 @@
-//! Copies missing records of the history from other nodes.
+//! Copies missing records of the history from other nodes, and all records if their history may be another one.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_core::Moment;
-use graticule_node_core::history::{Catalogue, Progress, RejectedDocument, Response};
+use graticule_node_core::history::replica::{SavedLog, SnapshotMeta, VoterId};
+use graticule_node_core::history::{
+    Adoption, Catalogue, ChangeId, ChangeRecord, Condition, DocumentsInForce, Offer, PeerHistories, Progress,
+    Reconciled, RejectedDocument, Relation, Response,
+};
 
 use super::Driver;
-use crate::history::store::Transaction;
-use crate::history::{HistoryCall, saved};
+use crate::history::{Fetched, HistoryCall, TrustedKeys, saved};
 use crate::task;
 
 /// The transfers of missing records.
 #[derive(Debug, Default)]
 pub(super) struct Fetching {
+    pub(super) peers: PeerHistories,
     /// The nodes that records are being copied from.
     sources: Vec<NodeName>,
-    /// The number of recoveries and the highest index that another node has announced.
-    pub(super) heard: (u64, u64),
-    /// The leader that a voter has named last, and when.
-    pub(super) leader: Option<(NodeName, Moment)>,
     /// The documents of the last update that were not accepted.
     pub(super) rejected: Vec<RejectedDocument>,
-    /// The nodes that have another history.
-    strangers: BTreeSet<NodeName>,
+    /// The number of changes that a recovery has discarded here, and the last change at that time.
+    discarded: (u32, ChangeId),
     /// Since when this node lags behind although it is a voter.
     lagging: Option<Moment>,
     /// Whether documents that were rejected before the start have been copied again.
     has_retried: bool,
+}
+
+/// What a response of another node amounts to.
+struct Installed {
+    /// Replaces this node's catalogue if the other one was adopted.
+    catalogue: Catalogue,
+    reconciled: Reconciled,
+    snapshot: Option<SnapshotMeta>,
 }
 
 impl Fetching {
@@ -45,145 +51,214 @@ impl Fetching {
         }
         begins
     }
+
+    pub(super) fn is_copying(&self) -> bool {
+        !self.sources.is_empty()
+    }
+
+    /// Returns what comparisons with other nodes have shown to be wrong.
+    pub(super) fn condition(&self, catalogue: &Catalogue) -> Condition {
+        let (count, head) = self.discarded;
+        let discarded = if catalogue.lineage().head == head { count } else { 0 };
+        Condition { conflict: self.peers.conflicts().next(), discarded, ..Condition::default() }
+    }
 }
 
 impl Driver {
-    /// Begins to copy what this node lacks, if `from` has more. Voters get entries from the leader, and copy
-    /// records only if the leader says that they need to, or if other voters have replaced them.
-    pub(super) fn hear_of(&mut self, from: &NodeName, progress: &Progress) {
-        if self.is_stranger(from, progress) {
+    /// Begins to copy what this node lacks, if `from` has more.
+    pub(super) fn hear_of(&mut self, from: &NodeName, progress: Progress) {
+        let now = self.now();
+        let since = match self.fetching.peers.hear(from, progress.clone(), &self.catalogue, now) {
+            Offer::Comparison => 0,
+            Offer::Continuation if self.needs_records(from, &progress, now) => {
+                self.catalogue.complete_until()
+            }
+            Offer::Continuation | Offer::Nothing => return,
+        };
+        self.copy_from(from, progress, since);
+    }
+
+    /// Returns whether to copy records from a node with the same history. Voters get entries from the leader, and
+    /// copy records only if that does not work.
+    fn needs_records(&mut self, from: &NodeName, progress: &Progress, now: Moment) -> bool {
+        let own = self.catalogue.index();
+        let is_behind = self.fetching.peers.are_ahead_of(&self.catalogue);
+        let lagging = self.fetching.lagging.filter(|_| is_behind).unwrap_or(now);
+        self.fetching.lagging = is_behind.then_some(lagging);
+        if progress.index < own {
+            return false;
+        }
+        let is_retry =
+            self.catalogue.complete_until() < own && !std::mem::replace(&mut self.fetching.has_retried, true);
+        self.consensus.read(|consensus| {
+            if !consensus.is_voter() {
+                return progress.is_needed || is_retry || progress.index > own;
+            }
+            // The leader sends nothing that a voter has confirmed once, even if it was restored from a backup since.
+            let needs_snapshot =
+                consensus.replica.last().index < own && consensus.leader(now).as_ref() == Some(from);
+            let can_wait = self.startup.is_over()
+                && !consensus.replica.role().is_leader()
+                && now.since(lagging) < LAG_MAX;
+            let is_ahead = progress.index > own.max(consensus.replica.committed().index);
+            progress.is_needed || is_retry || needs_snapshot || is_ahead && !can_wait
+        })
+    }
+
+    /// Begins to copy the records after the entry at `since` from a node that has announced `progress`.
+    fn copy_from(&mut self, from: &NodeName, progress: Progress, since: u64) {
+        let entries = if since == 0 { u64::MAX } else { progress.index.saturating_sub(since) };
+        if !self.fetching.begin(from, entries) {
             return;
         }
-        let Progress { recoveries, index, is_needed, .. } = *progress;
-        let own = self.parts.catalogue.index();
-        let since = match recoveries.cmp(&self.parts.catalogue.recoveries()) {
-            Ordering::Less => return tracing::debug!(%from, "a node has voters that were replaced"),
-            Ordering::Equal => self.parts.catalogue.complete_until(),
-            Ordering::Greater => 0,
-        };
-        self.note_voters(progress);
-        self.fetching.heard = self.fetching.heard.max((recoveries, index));
-        let is_retry = since < own && !std::mem::replace(&mut self.fetching.has_retried, true);
-        let is_behind = match is_needed {
-            _ if recoveries > self.parts.catalogue.recoveries() => true,
-            true => index >= own,
-            false if self.is_voter() => self.is_left_behind(index > own),
-            false => index > own || is_retry && index == own,
-        };
-        if is_behind && self.fetching.begin(from, index.saturating_sub(since)) {
-            self.copy_from(from, since);
-        }
-    }
-
-    /// Returns whether a node has another history, which is logged once.
-    fn is_stranger(&mut self, from: &NodeName, progress: &Progress) -> bool {
-        let is_stranger =
-            self.parts.catalogue.index() > 0 && progress.history != self.parts.catalogue.history();
-        if is_stranger && self.fetching.strangers.insert(from.clone()) {
-            tracing::error!(%from, "a node has another history of documents: stop one of the two fleets of voters, and \
-                 delete `history.redb` on its nodes");
-        }
-        is_stranger
-    }
-
-    /// Remembers the leader and the silent voters that another node has named.
-    fn note_voters(&mut self, progress: &Progress) {
-        if let Some(leader) = progress.leader.as_ref().and_then(|leader| leader.parse().ok()) {
-            self.fetching.leader = Some((leader, self.parts.world.clock.now()));
-        }
-        if let Some(silent) = &progress.silent_voters {
-            let voters = self.parts.catalogue.voters().filter(|voter| voter.is_voter);
-            let names = voters.map(|voter| voter.node.to_string());
-            self.attendance.silent = names.filter(|voter| silent.contains(voter)).collect();
-        }
-    }
-
-    fn copy_from(&self, from: &NodeName, since: u64) {
         let (mesh, calls, from) = (self.mesh.clone(), self.calls.clone(), from.clone());
         task::spawn_detached("history transfer", async move {
             let response = mesh.copy_history(&from, since).await;
             if let Some(calls) = calls.upgrade() {
-                let _ = calls.send(HistoryCall::Fetched { from, response }).await;
+                let _ = calls
+                    .send(HistoryCall::Fetched(Box::new(Fetched { from, progress, since, response })))
+                    .await;
             }
         });
     }
 
-    /// Returns whether the leader does not send what this voter lacks. That happens if its data is older than
-    /// what it has confirmed, because it was restored from a backup.
-    fn is_left_behind(&mut self, is_behind: bool) -> bool {
-        let now = self.parts.world.clock.now();
-        let since = self.fetching.lagging.filter(|_| is_behind).unwrap_or(now);
-        self.fetching.lagging = is_behind.then_some(since);
-        now.since(since) >= LAG_MAX
-    }
-
-    pub(super) fn is_voter(&self) -> bool {
-        let id = self.parts.replica.id();
-        self.parts.replica.voters().voters().any(|voter| voter == id)
-    }
-
     /// Adds copied records to the catalogue after checking their signatures.
-    pub(super) async fn install(&mut self, from: &NodeName, response: Result<Bytes, String>) {
-        self.fetching.sources.retain(|source| source != from);
+    pub(super) async fn install(&mut self, fetched: Fetched) {
+        let Fetched { from, progress, since, response } = fetched;
+        self.fetching.sources.retain(|source| *source != from);
         let response = match response {
             Ok(response) => response,
             Err(error) => return tracing::debug!(%from, error, "cannot copy the history"),
         };
-        let (keys, in_force) = (Arc::clone(&self.parts.keys), Arc::clone(&self.parts.in_force));
-        let mut catalogue = Catalogue::clone(&self.parts.catalogue);
-        let installing = self.parts.background.run(move || {
-            let Response::Update { update, snapshot } = Response::decode(&response)? else {
-                return Err("unexpected response".to_owned());
-            };
-            let snapshot = snapshot.map(|snapshot| saved::decode_snapshot(&snapshot)).transpose()?;
-            // Another transfer may have been faster.
-            let is_new = update.is_newer_than(&catalogue);
-            let installing = is_new
-                .then(|| catalogue.install(update, (&keys.mesh, &keys.root), in_force.fleet().as_ref()));
-            Ok((installing.transpose()?.map(|rejected| (catalogue, rejected)), snapshot))
+        let catalogue = Arc::clone(&self.catalogue);
+        let keys = Arc::clone(&self.keys);
+        let in_force = Arc::clone(&self.in_force);
+        let is_leader = self.is_leader();
+        let installing = self.background.run(move || {
+            let mut installed = install(&catalogue, &response, since, &keys, &in_force)?;
+            // Entries are not signed, so they alone must not make a leader doubt its log.
+            let is_same_epoch =
+                installed.catalogue.epoch().compare(&catalogue.epoch()).is_some_and(Ordering::is_eq);
+            let is_adopted = matches!(installed.reconciled, Reconciled::Adopted(_));
+            if is_adopted
+                && is_leader
+                && is_same_epoch
+                && !installed.catalogue.has_versions_beyond(&catalogue)
+            {
+                installed.reconciled = Reconciled::Unchanged;
+            }
+            Ok::<_, String>(installed)
         });
-        let (installed, snapshot) = match installing.await {
-            Some(Ok(installed)) => installed,
+        match installing.await {
+            Some(Ok(installed)) => self.follow(&from, &progress, since, installed).await,
+            Some(Err(problem)) if since > 0 => {
+                tracing::debug!(%from, problem, "cannot continue the history with the records of another node");
+                if !self.fetching.peers.is_compared(&progress) {
+                    self.copy_from(&from, progress, 0);
+                }
+            }
             Some(Err(problem)) => {
                 self.count_rejected(1);
-                return tracing::error!(%from, problem, "refused records of the history from another node");
+                tracing::error!(%from, problem, "refused records of the history from another node");
             }
-            None => return,
-        };
-        if let Some((catalogue, rejected)) = installed {
-            self.report_rejected(from, rejected);
-            self.replace_catalogue(catalogue).await;
-        }
-        // Voters and those that are to become voters continue with the entries after these records.
-        if let Some(snapshot) = snapshot.filter(|at| at.position.index <= self.parts.catalogue.index()) {
-            self.parts.replica.install_snapshot(snapshot);
+            None => {}
         }
     }
 
-    fn report_rejected(&mut self, from: &NodeName, rejected: Vec<RejectedDocument>) {
+    async fn follow(&mut self, from: &NodeName, progress: &Progress, since: u64, installed: Installed) {
+        let Installed { catalogue, reconciled, snapshot } = installed;
+        let mut conflict = None;
+        match reconciled {
+            Reconciled::Adopted(adoption) => self.adopt(from, catalogue, adoption).await,
+            Reconciled::Conflict(found) => conflict = Some(found),
+            Reconciled::Unchanged => {}
+        }
+        let now = self.now();
+        if since == 0 {
+            self.fetching.peers.update(&self.catalogue, now);
+            self.fetching.peers.compared(progress, conflict, now);
+        }
+        // Voters and those that are to become voters continue with the entries after these records.
+        let is_same = conflict.is_none() && self.catalogue.relation(progress) == Relation::Same;
+        if let Some(snapshot) = snapshot.filter(|at| is_same && at.position.index <= self.catalogue.index()) {
+            self.consensus.change(|consensus| consensus.replica.install_snapshot(snapshot));
+        }
+    }
+
+    async fn adopt(&mut self, from: &NodeName, catalogue: Catalogue, adoption: Adoption) {
+        let Adoption { rejected, discarded, is_other_branch } = adoption;
         for RejectedDocument { path, version, problem } in &rejected {
             tracing::error!(%from, %path, version, problem, "rejected a document of another node");
         }
         self.count_rejected(rejected.len());
         self.fetching.rejected = rejected;
-    }
-
-    async fn replace_catalogue(&mut self, catalogue: Catalogue) {
-        let is_recovered = catalogue.recoveries() > self.parts.catalogue.recoveries();
-        self.parts.catalogue = Arc::new(catalogue);
-        if is_recovered {
-            self.leave_replaced_voters().await;
+        log_discarded(&discarded);
+        if !discarded.is_empty() {
+            self.fetching.discarded = (discarded.len() as u32, catalogue.lineage().head);
         }
-        self.update_catalogue(Transaction::default(), |_| ()).await;
+        if is_other_branch {
+            tracing::warn!(%from, "this node's history was continued without it; following the other node");
+        }
+        let ((), updated) = self.prepare(Arc::new(catalogue), |_| ()).await;
+        // A voter that has forgotten entries must not vote again under the same number.
+        let replica =
+            is_other_branch.then(|| self.new_replica(VoterId(self.random()), &SavedLog::default())).flatten();
+        self.activate(updated, replica).await;
+    }
+}
+
+/// Applies a response with the records after the entry at `since` to a copy of `catalogue`.
+fn install(
+    catalogue: &Catalogue,
+    response: &[u8],
+    since: u64,
+    keys: &TrustedKeys,
+    in_force: &DocumentsInForce,
+) -> Result<Installed, String> {
+    let Response::Update { update, snapshot } = Response::decode(response)? else {
+        return Err("unexpected response".to_owned());
+    };
+    let snapshot = snapshot.map(|snapshot| saved::decode_snapshot(&snapshot)).transpose()?;
+    let mut catalogue = catalogue.clone();
+    let reconciled = if since == 0 {
+        catalogue.reconcile(update, keys.root_signers())?
+    } else if update.is_newer_than(&catalogue) {
+        let rejected = catalogue.install(update, (&keys.mesh, &keys.root), in_force.fleet().as_ref())?;
+        if rejected.iter().any(RejectedDocument::is_contradiction) {
+            return Err("its documents contradict those of this node".to_owned());
+        }
+        Reconciled::Adopted(Adoption { rejected, ..Adoption::default() })
+    } else {
+        // Another transfer was faster.
+        Reconciled::Unchanged
+    };
+    Ok(Installed { catalogue, reconciled, snapshot })
+}
+
+/// Logs the changes that a recovery has discarded, so that their authors can publish them again.
+pub(super) fn log_discarded(changes: &[ChangeRecord]) {
+    for ChangeRecord { index, accepted_ms, note, documents, summary, .. } in changes {
+        let documents: Vec<_> =
+            documents.iter().take(DOCUMENTS_LOGGED).map(|document| &document.path).collect();
+        let summary = summary.as_deref().unwrap_or_default();
+        tracing::error!(
+            index,
+            accepted_ms,
+            ?note,
+            ?documents,
+            ?summary,
+            "discarded a change that the recovered history lacks"
+        );
     }
 }
 
 /// How long a voter waits for entries that others have applied.
-const LAG_MAX: Duration = Duration::from_secs(10);
+const LAG_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of transfers at a time.
 const TRANSFERS_MAX: usize = 3;
 /// The number of missing entries up to which several nodes are asked.
 const FEW_ENTRIES: u64 = 16;
+const DOCUMENTS_LOGGED: usize = 20;
 
 #[cfg(test)]
 mod tests {

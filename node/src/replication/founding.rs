@@ -2,131 +2,116 @@
 
 use std::sync::Arc;
 
-use graticule_node_core::history::replica::{
-    Ballot, Position, Replica, ReplicaError, Save, SavedLog, SnapshotMeta, VoterId,
+use graticule_node_core::history::replica::{Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId};
+use graticule_node_core::history::{
+    Catalogue, Entry, RecoveryProof, Response, SignedDocument, VoterChange, check_founding, check_readable,
 };
-use graticule_node_core::history::{Catalogue, Entry, Response, SignedDocument, VoterChange, check_founding};
 use rand::RngCore;
 
-use super::{Driver, rejected};
-use crate::history::saved;
-use crate::history::store::Transaction;
+use super::applying::Updated;
+use super::{Driver, rejected, unavailable};
 
 impl Driver {
     /// Begins a history with this node as its only voter.
     pub(super) async fn found(&mut self, documents: Vec<SignedDocument>) -> Response {
-        if self.parts.catalogue.index() > 0 {
+        if self.catalogue.index() > 0 {
             return rejected("the fleet has a history; publish changes with `graticule apply`");
         }
-        if self.fetching.heard > (0, 0) {
+        if !self.fetching.peers.is_empty() {
             return rejected("another node has just begun a history, which this one is copying");
         }
-        let documents = match self.check_founding(documents).await {
-            Ok(documents) => documents,
-            Err(problem) => return rejected(&problem),
-        };
-        let now = self.parts.world.clock.now();
-        if let Err(error) = self.parts.replica.found(now) {
-            return rejected(&error);
-        }
-        let index = self.parts.replica.committed().index;
+        let keys = Arc::clone(&self.keys);
+        let oldest = self.mesh.oldest_node();
+        let history = self.random();
         let accepted_ms = self.wall_ms();
-        let voter =
-            VoterChange { id: self.parts.replica.id().0, node: self.parts.keys.node.clone(), is_voter: true };
+        let voter = self.new_voter();
+        let id = VoterId(voter.id);
         let found = move |catalogue: &mut Catalogue| {
-            *catalogue = Catalogue::found(voter.id, documents, index, accepted_ms);
-            // The first entry about a voter contradicts nothing.
-            let _ = catalogue.apply(index, &Entry::Voter(voter));
+            check_founding(&documents, (&keys.mesh, &keys.root))?;
+            oldest.map_or(Ok(()), |(node, format)| check_readable(&documents, &node, format))?;
+            *catalogue = Catalogue::found(history, documents, FIRST_INDEX, accepted_ms);
+            catalogue.apply(FIRST_INDEX, &Entry::Voter(voter)).map_err(|rejection| rejection.to_string())
         };
-        // Saved together with the log, because neither can be continued without the other.
-        let mut transaction = Transaction::default();
-        saved::save_log(&mut transaction, self.parts.replica.output().save);
-        self.update_catalogue(transaction, found).await;
-        // The log does not contain the documents, so other nodes have to copy them from the catalogue.
-        self.parts.replica.compact(index, usize::MAX);
-        self.execute().await;
-        Response::Submitted(index)
+        match self.prepare(Arc::default(), found).await {
+            (Ok(()), updated) => self.begin_log(id, updated).await,
+            (Err(problem), _) => rejected(&problem),
+        }
     }
 
-    async fn check_founding(&self, documents: Vec<SignedDocument>) -> Result<Vec<SignedDocument>, String> {
-        let keys = Arc::clone(&self.parts.keys);
-        let check = move || check_founding(&documents, (&keys.mesh, &keys.root)).map(|()| documents);
-        let checked = self.parts.background.run(check).await;
-        checked.ok_or("the check of the documents has panicked")?
-    }
-
-    /// Continues the history with this node as its only voter. `proof` is the operator's signature, with which
+    /// Continues the history with this node as its only voter. `proof` has the operator's signatures, with which
     /// all other nodes follow, including the former voters.
-    pub(super) async fn recover(&mut self, proof: SignedDocument) -> Response {
-        let index = self.parts.catalogue.index();
-        if index == 0 {
-            return rejected("this node has no history to continue");
-        }
-        if let Some(leader) = self.leader() {
-            return rejected(&format!("the history has a leader, `{leader}`, so its voters are not lost"));
-        }
-        let rights = self.parts.keys.rights(&self.parts.in_force);
-        if let Err(problem) = Arc::make_mut(&mut self.parts.catalogue).recover(proof, &rights) {
+    pub(super) async fn recover(&mut self, proof: RecoveryProof) -> Response {
+        if let Err(problem) = self.check_recovery_is_needed() {
             return rejected(&problem);
         }
-        let id = VoterId(self.random());
-        let position = Position { term: self.parts.replica.term() + 1, index };
-        let snapshot = SnapshotMeta { position, voters: [id].into_iter().collect() };
-        if let Err(problem) = self.begin_log(id, snapshot).await {
-            return rejected(&problem);
-        }
-        // The only voter needs no other vote, so this makes it the leader.
-        self.parts.replica.tick(self.parts.replica.deadline());
-        self.execute().await;
-        if let Err(error) = self.propose_only_voter(id) {
-            return rejected(&error);
-        }
-        self.execute().await;
-        tracing::warn!(index, "continued the history with this node as its only voter");
-        Response::Submitted(self.parts.catalogue.index())
-    }
-
-    /// Proposes the entries that replace all voters by this node.
-    fn propose_only_voter(&mut self, id: VoterId) -> Result<(), ReplicaError> {
-        let now = self.parts.world.clock.now();
-        let voters = self.parts.catalogue.voters().filter(|voter| voter.is_voter);
-        let lost =
-            voters.map(|voter| VoterChange { id: voter.id, node: voter.node.clone(), is_voter: false });
-        let own = VoterChange { id: id.0, node: self.parts.keys.node.clone(), is_voter: true };
-        for change in lost.chain([own]) {
-            self.parts.replica.propose(Entry::Voter(change).encode().into(), now)?;
-        }
-        Ok(())
-    }
-
-    /// Forgets the log after other voters have continued the history without this one.
-    pub(super) async fn leave_replaced_voters(&mut self) {
-        tracing::warn!("this node's history was continued by other voters; following them");
-        if let Err(error) = self.begin_log(VoterId(self.random()), SnapshotMeta::default()).await {
-            tracing::error!(
-                error,
-                "cannot replace the log of the history; delete its file and restart the node"
-            );
+        let rights = self.keys.rights(&self.in_force);
+        let voter = self.new_voter();
+        let id = VoterId(voter.id);
+        let recover = move |catalogue: &mut Catalogue| catalogue.recover(proof, &voter, &rights);
+        match self.prepare(Arc::clone(&self.catalogue), recover).await {
+            (Ok(()), updated) => {
+                tracing::warn!(
+                    index = updated.catalogue.index(),
+                    "continuing the history with this node as its only voter"
+                );
+                self.begin_log(id, updated).await
+            }
+            (Err(problem), _) => rejected(&problem),
         }
     }
 
-    /// Replaces the log by one that begins with `snapshot`, and this node's number as a voter. The entries
-    /// after the last one that was applied belong to the former voters.
-    async fn begin_log(&mut self, id: VoterId, snapshot: SnapshotMeta) -> Result<(), String> {
-        let ballot = Ballot { term: snapshot.position.term, vote: None };
-        let log = SavedLog { ballot, snapshot: snapshot.clone(), entries: Vec::new() };
-        let replica = Replica::new(id, &log, self.random(), self.parts.world.clock.now());
-        self.parts.replica = replica.map_err(|error| error.to_string())?;
-        let mut transaction = saved::save_id(id);
-        let save = Save { ballot: Some(ballot), snapshot: Some(snapshot), append: None };
-        saved::save_log(&mut transaction, save);
-        saved::save_catalogue(&mut transaction, Arc::make_mut(&mut self.parts.catalogue));
-        transaction.remove_log_from = Some(0);
-        self.write(transaction).await;
-        Ok(())
+    fn check_recovery_is_needed(&self) -> Result<(), String> {
+        if self.catalogue.index() == 0 {
+            return Err("this node has no history to continue".to_owned());
+        }
+        let status = &self.state.borrow().status;
+        match self.leader(self.now()) {
+            Some(leader) if status.conflicts.is_empty() => {
+                Err(format!("the history has a leader, `{leader}`, so its voters are not lost"))
+            }
+            _ if status.is_behind => {
+                Err("this node is copying newer changes from another one; try again".to_owned())
+            }
+            _ => Ok(()),
+        }
     }
 
-    fn random(&self) -> u64 {
-        self.parts.world.chance.generator().next_u64()
+    /// Replaces the log by one that begins after the catalogue, and in which only `id` votes. Responds when both
+    /// are on disk, and this node leads.
+    async fn begin_log(&mut self, id: VoterId, updated: Updated) -> Response {
+        let index = updated.catalogue.index();
+        let term = self.consensus.read(|consensus| consensus.replica.term()) + 1;
+        let snapshot =
+            SnapshotMeta { position: Position { term, index }, voters: [id].into_iter().collect() };
+        let log = SavedLog { ballot: Ballot { term, vote: None }, snapshot, entries: Vec::new() };
+        let Some(mut replica) = self.new_replica(id, &log) else { return rejected("cannot begin a log") };
+        // The only voter needs no other vote.
+        replica.tick(replica.deadline());
+        let saved = self.consensus.change(|consensus| {
+            consensus.gives_way = false;
+            consensus.saves.rewrite();
+            consensus.saves.next_result()
+        });
+        self.activate(updated, Some(replica)).await;
+        if saved.await == Ok(true) {
+            return Response::Submitted(index);
+        }
+        unavailable("this node cannot save the history, and has it only in memory; see its log")
+    }
+
+    pub(super) fn new_replica(&self, id: VoterId, log: &SavedLog) -> Option<Replica> {
+        let replica = Replica::new(id, log, self.random(), self.now());
+        replica.inspect_err(|error| tracing::error!(%error, "cannot replace the log of the history")).ok()
+    }
+
+    fn new_voter(&self) -> VoterChange {
+        VoterChange { id: self.random(), node: self.keys.node.clone(), is_voter: true }
+    }
+
+    pub(super) fn random(&self) -> u64 {
+        self.world.chance.generator().next_u64()
     }
 }
+
+/// The index of the change with which a history begins.
+const FIRST_INDEX: u64 = 1;

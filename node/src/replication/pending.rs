@@ -1,74 +1,96 @@
-//! The requests that wait until their entries are committed.
+//! The requests that wait for the voters.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::{rejected, unavailable};
 use graticule_node_core::Moment;
-use graticule_node_core::history::replica::{Position, ProposalStatus, Replica};
-use graticule_node_core::history::{Rejection, Response, SubmitError};
+use graticule_node_core::history::replica::{Position, ProposalStatus, Replica, Round};
+use graticule_node_core::history::{Rejection, Response};
 use tokio::sync::oneshot;
 
-/// The requests that wait until their entries are committed.
+use super::consensus::Consensus;
+use super::{ask_again, rejected, unavailable};
+
+/// The requests that wait for the voters.
 #[derive(Debug, Default)]
-pub(super) struct PendingRequests {
-    by_index: BTreeMap<u64, PendingRequest>,
-    /// Responses that are sent once their effect is visible to everyone who asks this node.
-    ready: Vec<(oneshot::Sender<Response>, Response)>,
-}
+pub(super) struct PendingRequests(Vec<PendingRequest>);
 
 #[derive(Debug)]
 struct PendingRequest {
-    position: Position,
+    awaited: Awaited,
     since: Moment,
     answer: oneshot::Sender<Response>,
 }
 
+/// What a request waits for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Awaited {
+    /// The entry at this position has been applied.
+    Entry(Position),
+    /// A majority has confirmed this leader in `round`, and everything up to `last` has been applied.
+    Confirmation { round: Round, last: u64 },
+}
+
 impl PendingRequests {
-    /// Adds a request whose entry has just been proposed.
-    pub(super) fn add(&mut self, position: Position, since: Moment, answer: oneshot::Sender<Response>) {
-        self.by_index.insert(position.index, PendingRequest { position, since, answer });
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
-    /// Sends the responses to requests whose entries were applied.
-    pub(super) fn send(&mut self) {
-        for (answer, response) in self.ready.drain(..) {
-            // The client may have stopped waiting.
-            let _ = answer.send(response);
+    pub(super) fn add(&mut self, awaited: Awaited, since: Moment, answer: oneshot::Sender<Response>) {
+        if self.0.len() < REQUESTS_MAX {
+            self.0.push(PendingRequest { awaited, since, answer });
+        } else {
+            let _ = answer.send(unavailable(UNKNOWN_RESULT));
         }
     }
 
-    /// Prepares the response to the request whose entry was applied at `index`, if there is one.
-    pub(super) fn applied(&mut self, index: u64, result: Result<(), Rejection>, replica: &Replica) {
-        let Some(pending) = self.by_index.remove(&index) else { return };
-        let response = match result {
-            _ if replica.status(pending.position) == ProposalStatus::Rejected => replaced(),
-            Ok(()) => Response::Submitted(index),
-            Err(rejection) => rejected(&rejection),
-        };
-        self.ready.push((pending.answer, response));
+    /// Responds to the requests whose entry was applied at `index`.
+    pub(super) fn applied(&mut self, index: u64, result: &Result<(), Rejection>, replica: &Replica) {
+        self.respond(|pending| {
+            let Awaited::Entry(position) = pending.awaited else { return None };
+            (position.index == index).then(|| match result {
+                _ if replica.status(position) != ProposalStatus::Committed => ask_again(),
+                Ok(()) => Response::Submitted(index),
+                Err(rejection) => rejected(rejection),
+            })
+        });
     }
 
-    /// Responds to requests whose entries were replaced, or have not been committed for too long.
-    pub(super) fn expire(&mut self, now: Moment, replica: &Replica) {
-        let is_over = |pending: &PendingRequest| match replica.status(pending.position) {
-            ProposalStatus::Rejected | ProposalStatus::Unknown => Some(replaced()),
-            _ if now.since(pending.since) >= COMMIT_TIMEOUT => Some(unavailable(
-                "no majority of the voters has responded; the change may still take effect, see `graticule history show`",
-            )),
-            _ => None,
-        };
-        let over: Vec<_> =
-            self.by_index.iter().filter_map(|(index, pending)| Some((*index, is_over(pending)?))).collect();
-        for (index, response) in over {
-            self.ready.extend(self.by_index.remove(&index).map(|pending| (pending.answer, response)));
+    /// Responds to the requests that are confirmed, that another leader has to decide, or that take too long.
+    pub(super) fn settle(&mut self, consensus: &Consensus, now: Moment) {
+        let Consensus { replica, committed, catalogue, .. } = consensus;
+        self.respond(|pending| match pending.awaited {
+            Awaited::Confirmation { round, last }
+                if replica.is_confirmed(round) && replica.committed().index >= last =>
+            {
+                committed.is_empty().then(|| Response::Confirmed(consensus.progress(now)))
+            }
+            Awaited::Entry(position) if committed.iter().any(|(index, _)| *index == position.index) => None,
+            // If the entry takes effect nevertheless, the next leader recognises the change.
+            Awaited::Entry(position) if position.index <= catalogue.index() => Some(ask_again()),
+            _ if !replica.role().is_leader() => Some(ask_again()),
+            _ => {
+                let has_majority = replica.active_leader(now).is_some();
+                let timeout = if has_majority { SAVE_TIMEOUT } else { MAJORITY_TIMEOUT };
+                (now.since(pending.since) >= timeout).then(|| unavailable(UNKNOWN_RESULT))
+            }
+        });
+    }
+
+    fn respond(&mut self, response: impl Fn(&PendingRequest) -> Option<Response>) {
+        for pending in std::mem::take(&mut self.0) {
+            match response(&pending) {
+                // The client may have stopped waiting.
+                Some(response) => drop(pending.answer.send(response)),
+                None => self.0.push(pending),
+            }
         }
-        self.send();
     }
 }
 
-/// The response if another leader has replaced the entry.
-fn replaced() -> Response {
-    Response::Refused(SubmitError::NotLeader { leader: None })
-}
-
-const COMMIT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+const UNKNOWN_RESULT: &str =
+    "no majority of the voters has responded; a change may still take effect, see `graticule history show`";
+/// How long a request waits while most voters are silent.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it waits while they respond, but have not saved. A node that has forwarded it waits a little longer.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(14);
+const REQUESTS_MAX: usize = 4_096;

@@ -21,23 +21,23 @@ use crate::task;
 impl Driver {
     /// Collects reports about changes that are being rolled out, and continues or halts them.
     pub(super) async fn conduct_rollouts(&mut self) {
-        let rolling = self.parts.catalogue.changes().filter(|change| change.state.is_rolling());
+        let rolling = self.catalogue.changes().filter(|change| change.state.is_rolling());
         let rolling: Vec<_> = rolling.map(|change| change.index).collect();
-        if rolling.is_empty() || !self.parts.replica.role().is_leader() {
+        if rolling.is_empty() || !self.is_leader() {
             return;
         }
         for change in &rolling {
             self.begin_if_new(*change).await;
         }
-        let (now, live) = (self.parts.world.clock.now(), self.mesh.reachable_nodes());
-        let steps = self.rollouts.next(&self.parts.catalogue, &live, now);
+        let (now, live) = (self.now(), self.mesh.reachable_nodes());
+        let steps = self.rollouts.next(&self.catalogue, &live, now);
         for change in rolling {
             self.collect_reports(change, &live);
         }
         for step in steps {
             let entry = self.entry_for(step).await;
             // If this node has just lost the leadership, the next leader continues.
-            let _ = self.parts.replica.propose(entry.encode().into(), now);
+            let _ = self.consensus.change(|consensus| consensus.replica.propose(entry.encode().into(), now));
         }
     }
 
@@ -45,14 +45,14 @@ impl Driver {
         if self.rollouts.is_known(change) {
             return;
         }
-        let catalogue = Arc::clone(&self.parts.catalogue);
-        let regions = self.parts.background.run(move || serving_regions(&catalogue, change)).await;
-        self.rollouts.begin(change, regions.unwrap_or_default(), self.parts.world.clock.now());
+        let catalogue = Arc::clone(&self.catalogue);
+        let regions = self.background.run(move || serving_regions(&catalogue, change)).await;
+        self.rollouts.begin(change, regions.unwrap_or_default(), self.world.clock.now());
     }
 
     /// Adds this node's report about a change, and asks the others for theirs.
     fn collect_reports(&mut self, change: u64, live: &[(NodeName, RegionName)]) {
-        let (own, now) = (&self.parts.keys.node, self.parts.world.clock.now());
+        let (own, now) = (&self.keys.node, self.now());
         self.rollouts.report(change, own.clone(), self.report(change), now);
         for (node, _) in live.iter().filter(|(node, _)| node != own).take(REPORTS_MAX) {
             self.request_report(change, node.clone());
@@ -74,8 +74,8 @@ impl Driver {
     /// Returns the entry that ends a rollout. The nodes that use the change keep it if the previous documents
     /// permit more.
     pub(super) async fn halt(&self, change: u64, reason: String) -> Halt {
-        let catalogue = Arc::clone(&self.parts.catalogue);
-        let comparing = self.parts.background.run(move || rollback_permits_more(&catalogue, change));
+        let catalogue = Arc::clone(&self.catalogue);
+        let comparing = self.background.run(move || rollback_permits_more(&catalogue, change));
         Halt { change, reason, is_kept: comparing.await.unwrap_or(true) }
     }
 
@@ -92,7 +92,7 @@ impl Driver {
     /// Returns what this node can say about a change.
     pub(super) fn report(&self, change: u64) -> ChangeReport {
         let snapshot = self.mesh.shared().snapshot();
-        let known = self.parts.catalogue.changes().find(|known| known.index == change);
+        let known = self.catalogue.changes().find(|known| known.index == change);
         let Some(change) = known else { return ChangeReport::default() };
         let tenants = tenants(change, &snapshot);
         let each = tenants.into_iter().map(|tenant| {
@@ -109,7 +109,7 @@ impl Driver {
             let mut documents = change.documents.iter();
             documents.any(|new| new.path == rejected.path && new.version == rejected.version)
         };
-        let mut rejected = self.parts.in_force.rejected.iter().chain(&self.fetching.rejected);
+        let mut rejected = self.in_force.rejected.iter().chain(&self.fetching.rejected);
         if let Some(rejected) = rejected.find(is_changed) {
             return Some(format!("{}: {}", rejected.path, rejected.problem));
         }

@@ -7,19 +7,21 @@ use std::time::Duration;
 
 use graticule_node_core::config::{HistoryConfig, NodeConfig};
 use graticule_node_core::document::{Diagnostic, Severity};
-use graticule_node_core::history::replica::{Replica, VoterId};
+use graticule_node_core::history::replica::{Replica, SavedLog, VoterId};
 use graticule_node_core::history::{
-    CatalogueUpdate, DocumentKind, DocumentPath, DocumentsInForce, RejectedDocument,
+    Adoption, Catalogue, CatalogueUpdate, DocumentKind, DocumentPath, DocumentsInForce, Reconciled,
+    RejectedDocument,
 };
 use rand::RngCore;
 use tokio::time::timeout;
 
 use super::DriverParts;
+use super::fetching::log_discarded;
+use super::saving::SaveQueue;
 use super::seeds::Seeds;
 use crate::history::TrustedKeys;
 use crate::history::documents_disk::DocumentsDisk;
-use crate::history::saved::{self, SavedHistory};
-use crate::history::store::{Store, Transaction};
+use crate::history::file::HistoryFile;
 use crate::identity::Identity;
 use crate::task::{Background, Threads};
 use crate::world::World;
@@ -39,96 +41,141 @@ pub(crate) async fn open(
     identity: &Identity,
     threads: Threads,
 ) -> Result<HistoryStart, String> {
-    let background = Background::start("history", threads).map_err(|error| error.to_string())?;
-    let own = identity.own();
-    let keys = Arc::new(TrustedKeys { mesh: own.mesh, node: own.node, root: history.root.clone() });
-    let (disk, path) = (Arc::clone(&world.disk), config.data.join(saved::FILE));
-    let file = path.clone();
-    let random = world.chance.generator().next_u64();
-    let opened = background.run(move || read(&*disk, &file, random)).await;
-    let (store, id, saved) = opened.ok_or("the thread of the history panicked")??;
-    let now = world.clock.now();
-    let replica = Replica::new(id, &saved.log, random, now).map_err(|error| error.to_string())?;
-
-    let disk = Arc::new(DocumentsDisk::new(Arc::clone(&world.disk), config.documents.clone()));
-    let world = World { disk: Arc::clone(&disk) as Arc<_>, ..world.clone() };
-    let mut parts = Box::new(DriverParts {
-        world: world.clone(),
-        background: Arc::new(background),
-        path,
-        store: Some(store),
-        replica,
-        catalogue: Arc::new(saved.catalogue),
-        keys,
-        in_force: Arc::default(),
-        disk,
-    });
-    if parts.catalogue.index() == 0 {
-        let has_files = world.disk.stamp(&config.documents.join("fleet.toml")).is_ok();
-        copy_from_seeds(&mut parts, config, identity, has_files).await?;
-    }
-    parts.activate().await?;
-    Ok(HistoryStart { world, parts })
-}
-
-fn read(
-    disk: &dyn crate::world::Disk,
-    path: &Path,
-    random: u64,
-) -> Result<(Store, VoterId, SavedHistory), String> {
-    let data = path.parent().unwrap_or(path);
-    disk.create_directory(data).map_err(|error| format!("cannot create {}: {error}", data.display()))?;
-    let (mut store, contents) = Store::open(disk, path).map_err(|error| error.to_string())?;
-    let saved = SavedHistory::read(&contents).map_err(|error| format!("{}: {error}", path.display()))?;
-    let id = saved.id.unwrap_or(VoterId(random));
-    if saved.id.is_none() {
-        store.write(saved::save_id(id)).map_err(|error| error.to_string())?;
-    }
-    Ok((store, id, saved))
-}
-
-/// Copies the catalogue from a seed. If the node `has_files`, it makes one attempt: the fleet may not have a
-/// history yet.
-async fn copy_from_seeds(
-    parts: &mut DriverParts,
-    config: &NodeConfig,
-    identity: &Identity,
-    has_files: bool,
-) -> Result<(), String> {
-    let seeds = Seeds::new(&parts.world, config, identity)?;
-    let index = parts.catalogue.complete_until();
-    if has_files {
-        // The node can serve, and copies a large history while it runs.
-        if let Ok(Ok(update)) = timeout(SEED_TIMEOUT, seeds.records_since(index)).await {
-            let _ = parts.install(update);
+    let mut parts = Box::new(DriverParts::read(world, config, history, identity, threads).await?);
+    let has_files = world.disk.stamp(&config.documents.join("fleet.toml")).is_ok();
+    let damaged = parts.file.damaged();
+    if parts.catalogue.index() > 0 {
+        if let Err(problem) = parts.activate().await {
+            // The root keys may have been replaced while this node was down.
+            return if parts.copy_once(config, identity, true).await {
+                parts.start().await
+            } else {
+                Err(problem)
+            };
         }
-        return Ok(());
+        return Ok(HistoryStart { world: parts.world.clone(), parts });
     }
-    let mut is_logged = false;
-    while let Err(reason) = seeds.records_since(index).await.and_then(|update| parts.install(update)) {
-        if !std::mem::replace(&mut is_logged, true) {
-            tracing::warn!(
-                reason,
-                "waiting for documents: this node has none, and gets them from its seeds once the fleet has a history"
-            );
-        }
-        tokio::time::sleep(SEED_PAUSE).await;
+    if has_files && damaged.is_none() {
+        // The fleet may not have a history yet. The node can serve, and copies a large one while it runs.
+        parts.copy_once(config, identity, false).await;
+    } else {
+        parts.wait_for_copy(config, identity, damaged.as_deref()).await?;
     }
-    Ok(())
+    parts.start().await
 }
 
 impl DriverParts {
-    fn install(&mut self, update: CatalogueUpdate) -> Result<(), String> {
-        let catalogue = Arc::make_mut(&mut self.catalogue);
-        for RejectedDocument { path, version, problem } in
-            catalogue.install(update, (&self.keys.mesh, &self.keys.root), None)?
-        {
+    async fn read(
+        world: &World,
+        config: &NodeConfig,
+        history: &HistoryConfig,
+        identity: &Identity,
+        threads: Threads,
+    ) -> Result<Self, String> {
+        let background = Background::start("history", threads).map_err(|error| error.to_string())?;
+        let disk_thread =
+            Background::start_urgent("history-disk", threads).map_err(|error| error.to_string())?;
+        let own = identity.own();
+        let keys =
+            Arc::new(TrustedKeys { mesh: own.mesh, node: own.node.clone(), root: history.root.clone() });
+        let disk = Arc::clone(&world.disk);
+        let data = config.data.clone();
+        let opened = disk_thread.run(move || HistoryFile::open(disk, &data, &own.node)).await;
+        let (file, saved) = opened.ok_or("the thread of the history panicked")??;
+        let mut queue = SaveQueue::default();
+        if saved.node.is_none() {
+            queue.rewrite();
+        }
+        let random = world.chance.generator().next_u64();
+        let replica =
+            Replica::new(saved.id.unwrap_or(VoterId(random)), &saved.log, random, world.clock.now());
+        let disk = Arc::new(DocumentsDisk::new(Arc::clone(&world.disk), config.documents.clone()));
+        Ok(Self {
+            world: World { disk: Arc::clone(&disk) as Arc<_>, ..world.clone() },
+            background: Arc::new(background),
+            disk_thread,
+            file,
+            saves: queue,
+            replica: replica.map_err(|error| error.to_string())?,
+            catalogue: Arc::new(saved.catalogue),
+            keys,
+            in_force: Arc::default(),
+            disk,
+            has_seeds: !config.mesh.seeds.is_empty(),
+        })
+    }
+
+    async fn start(mut self: Box<Self>) -> Result<HistoryStart, String> {
+        self.activate().await?;
+        Ok(HistoryStart { world: self.world.clone(), parts: self })
+    }
+
+    /// Makes one attempt to copy the catalogue from a seed, and returns whether it has replaced this node's. One that
+    /// `is_unusable` gives way to any other.
+    async fn copy_once(&mut self, config: &NodeConfig, identity: &Identity, is_unusable: bool) -> bool {
+        let Ok(seeds) = Seeds::new(&self.world, config, identity) else { return false };
+        let Ok(Ok(update)) = timeout(SEED_TIMEOUT, seeds.all_records()).await else { return false };
+        if self.adopt(update.clone()).is_ok() {
+            return true;
+        }
+        let mut other = Catalogue::default();
+        let is_replaced = is_unusable && other.reconcile(update, self.keys.root_signers()).is_ok();
+        is_replaced && self.replace(other, &Adoption { is_other_branch: true, ..Adoption::default() }).is_ok()
+    }
+
+    /// Waits until a seed, or a node that dials this one, has a history. Files in the directory of documents are no
+    /// substitute for a `damaged` one, because they may be from before it began.
+    async fn wait_for_copy(
+        &mut self,
+        config: &NodeConfig,
+        identity: &Identity,
+        damaged: Option<&Path>,
+    ) -> Result<(), String> {
+        let mut seeds = Seeds::new(&self.world, config, identity)?;
+        let mut is_logged = false;
+        while let Err(reason) = seeds.all_records().await.and_then(|update| self.adopt(update)) {
+            if !std::mem::replace(&mut is_logged, true) {
+                let advice = damaged.map(|path| {
+                    format!("to start with the directory of documents, delete {}", path.display())
+                });
+                tracing::warn!(
+                    reason,
+                    advice,
+                    "waiting for documents: this node has none, and gets them from other nodes once the fleet has a history"
+                );
+            }
+            if seeds.offered_records(SEED_PAUSE).await.is_some_and(|update| self.adopt(update).is_ok()) {
+                break;
+            }
+        }
+        seeds.release_port().await;
+        Ok(())
+    }
+
+    fn adopt(&mut self, update: CatalogueUpdate) -> Result<(), String> {
+        let mut catalogue = Catalogue::clone(&self.catalogue);
+        match catalogue.reconcile(update, self.keys.root_signers())? {
+            Reconciled::Adopted(adoption) => self.replace(catalogue, &adoption),
+            Reconciled::Unchanged | Reconciled::Conflict(_) => {
+                Err("it does not continue this node's history".to_owned())
+            }
+        }
+    }
+
+    fn replace(&mut self, mut catalogue: Catalogue, adoption: &Adoption) -> Result<(), String> {
+        for RejectedDocument { path, version, problem } in &adoption.rejected {
             tracing::error!(%path, version, problem, "rejected a document of a seed");
         }
-        let mut transaction = Transaction::default();
-        saved::save_catalogue(&mut transaction, catalogue);
-        let written = self.store.as_mut().map_or(Ok(()), |store| store.write(transaction));
-        written.map_err(|error| error.to_string())
+        log_discarded(&adoption.discarded);
+        if adoption.is_other_branch {
+            let random = self.world.chance.generator().next_u64();
+            let replica = Replica::new(VoterId(random), &SavedLog::default(), random, self.world.clock.now());
+            self.replica = replica.map_err(|error| error.to_string())?;
+        }
+        catalogue.forget_unsaved();
+        self.catalogue = Arc::new(catalogue);
+        self.saves.rewrite();
+        Ok(())
     }
 
     /// Prepares another attempt to load documents with errors: with newer ones if a seed has any, otherwise with
@@ -141,8 +188,7 @@ impl DriverParts {
     ) -> bool {
         let before = self.catalogue.index();
         // If no seed responds, the documents on the disk have to suffice.
-        let copied = before > 0 && copy_from_seeds(self, config, identity, true).await.is_ok();
-        if copied && self.catalogue.index() > before {
+        if before > 0 && self.copy_once(config, identity, false).await && self.catalogue.index() != before {
             return self.activate().await.is_ok();
         }
         self.replace_unreadable(&config.documents, found)
@@ -157,10 +203,17 @@ impl DriverParts {
         };
         let is_tenant = |path: &DocumentPath| matches!(path.kind(), DocumentKind::Tenant(_));
         let unreadable: BTreeSet<_> = errors.filter_map(path).filter(is_tenant).collect();
+        let rights = self.keys.rights(&self.in_force);
         let in_force = Arc::make_mut(&mut self.in_force);
         for path in &unreadable {
             tracing::error!(%path, "cannot load this document; using the version before it, if there is one");
             in_force.step_back(path, &self.catalogue);
+            // The signer of that version may have lost its rights since.
+            if self.catalogue.previous(path).is_some_and(|previous| rights.check(previous).is_err())
+                && in_force.contents(path).is_some()
+            {
+                in_force.step_back(path, &self.catalogue);
+            }
         }
         self.disk.present(in_force);
         !unreadable.is_empty()

@@ -6,22 +6,29 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use bytes::Bytes;
 use graticule_gossip_core::MeshName;
 use graticule_node_api::client::{self, Call, Method};
-use graticule_node_api::history::{HistoryDocument, NewHistory, NewRevision, SignedDocument, VoterQuery};
+use graticule_node_api::history::{
+    HistoryDocument, NewChange, NewHistory, NewRecovery, NewRevision, SignedDocument, VoterQuery,
+};
 use graticule_node_core::document::{Source, with_version};
-use graticule_node_core::history::{self, DocumentPath, Signature, SignerKey};
+use graticule_node_core::history::{self, DocumentPath, RecoveryOrder, Signature, SignerKey};
 use http::{Request, header};
 use http_body_util::Full;
 use serde::de::DeserializeOwned;
 
 use super::{Answer, Fleet, issuer};
-use crate::plan::{FIRST_VERSION, HOME, MESH};
+use crate::plan::{FIRST_VERSION, HOME, MESH, tenant_path};
 
 impl Fleet {
     /// Starts the first voter with the documents in its directory, and begins the history with them. All
     /// other nodes get them from there.
     pub(super) async fn begin_history(&self) -> io::Result<()> {
         let Some(founder) = self.plan.voters().next() else { return Ok(()) };
-        let machine = self.machine(&founder)?;
+        self.found(&founder).await
+    }
+
+    /// Starts a node that is down with the planned documents in its directory, and begins a history there.
+    pub async fn found(&self, founder: &str) -> io::Result<()> {
+        let machine = self.machine(founder)?;
         let documents = issuer::with_authorities(self.plan.documents(), &self.issuers);
         for (path, text) in &documents {
             machine.host().disk().put(format!("{HOME}/{path}"), text.clone());
@@ -29,7 +36,7 @@ impl Fleet {
         machine.start().await?;
         let signed = documents.iter().map(|(path, text)| sign(path, FIRST_VERSION, Some(text.clone())));
         let history = NewHistory { documents: signed.collect::<io::Result<_>>()? };
-        self.call(&founder, &client::found_history(&history)).await?;
+        self.call(founder, &client::found_history(&history)).await?;
         for (path, _) in &documents {
             machine.host().disk().remove(format!("{HOME}/{path}"));
         }
@@ -37,7 +44,7 @@ impl Fleet {
     }
 
     /// Adds the other voters of a history. All nodes must be connected.
-    pub(crate) async fn add_voters(&self) -> io::Result<()> {
+    pub async fn add_voters(&self) -> io::Result<()> {
         let voters: Vec<_> = self.plan.voters().collect();
         for voter in voters.iter().skip(1) {
             let add = Some(voter.parse().map_err(io::Error::other)?);
@@ -46,7 +53,54 @@ impl Fleet {
         Ok(())
     }
 
-    async fn call<T: DeserializeOwned>(&self, node: &str, call: &Call<T>) -> io::Result<T> {
+    /// Publishes another text of a tenant's document through a node, on all nodes at once.
+    pub async fn edit_now(
+        &self,
+        node: &str,
+        tenant: &str,
+        edit: impl FnOnce(&str) -> String,
+    ) -> io::Result<()> {
+        self.edit(node, tenant, edit, true).await
+    }
+
+    /// Publishes another text of a tenant's document through a node, in a staged rollout unless `now` is set.
+    pub async fn edit(
+        &self,
+        node: &str,
+        tenant: &str,
+        edit: impl FnOnce(&str) -> String,
+        now: bool,
+    ) -> io::Result<()> {
+        let documents = self.call(node, &client::history_documents()).await?;
+        let known = documents.iter().find(|known| known.path == tenant_path(tenant));
+        let known = known.ok_or_else(|| super::absent("tenant", tenant))?;
+        let edited = Source::new(&*known.path, edit(known.text.as_deref().unwrap_or_default()));
+        let text = with_version(&edited, known.latest + 1)
+            .map_err(|found| io::Error::other(format!("{found:?}")))?;
+        let change = NewChange { note: String::new(), now, revisions: vec![revision(known, text)?] };
+        self.call(node, &client::change_documents(&change)).await.map(drop)
+    }
+
+    /// Continues the history with a node as its only voter, as `graticule history recover` does.
+    pub async fn recover(&self, node: &str) -> io::Result<()> {
+        let known = self.call(node, &client::history()).await?;
+        let number = |id: &String| u64::from_str_radix(id, 16).map_err(io::Error::other);
+        let others =
+            known.conflicts.iter().flat_map(|conflict| &conflict.histories).filter(|id| **id != known.id);
+        let time_ms = self.simulation.elapsed().as_millis() as u64;
+        let order = RecoveryOrder {
+            history: number(&known.id)?,
+            id: time_ms,
+            time_ms,
+            replaces: others.map(number).collect::<io::Result<_>>()?,
+        };
+        let sign = |text| sign(DocumentPath::recovery().as_str(), known.recoveries + 1, text);
+        let recovery = NewRecovery { proof: sign(None)?, order: Some(sign(Some(order.text()))?) };
+        self.call(node, &client::order_recovery(&recovery)).await.map(drop)
+    }
+
+    /// Calls the admin API of a node.
+    pub async fn call<T: DeserializeOwned>(&self, node: &str, call: &Call<T>) -> io::Result<T> {
         read(call, &self.ask_admin(node, request(call)?).await?)
     }
 }

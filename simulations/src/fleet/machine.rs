@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use graticule::node::{GossipCodec, Node, Threads};
@@ -15,7 +15,7 @@ use graticule_node_core::document::Source;
 use graticule_node_core::shutdown::ShutdownInput;
 use tokio::sync::{oneshot, watch};
 
-use crate::plan::{ACCESS_LOG, HOME};
+use crate::plan::{ACCESS_LOG, DATA, HOME};
 use crate::{Host, Process};
 
 /// A machine with a node, which may be down.
@@ -62,6 +62,11 @@ impl Machine {
         for (path, contents) in &self.image {
             self.host.disk().put(path, contents.clone());
         }
+    }
+
+    /// Returns the path of the history on the disk of every machine.
+    pub fn history_file() -> PathBuf {
+        Path::new(DATA).join("history.redb")
     }
 
     /// The node's name.

@@ -32,6 +32,7 @@ impl Announcement {
             (DOCUMENTS, documents),
             (DRAINING, if self.draining { YES } else { NO }.to_owned()),
             (REFUSED, self.refused.to_value()),
+            (FORMAT, self.document_format.to_string()),
         ]
     }
 
@@ -63,7 +64,20 @@ impl Announcement {
             _ => return Err(AnnouncementError::Malformed(DRAINING)),
         };
         let refused = lookup(REFUSED).map(RefusedDocuments::from_value).unwrap_or_default();
-        Ok(Self { node, region, generation, mesh, software, fleet_version, policy_digest, draining, refused })
+        let document_format =
+            lookup(FORMAT).and_then(|value| canonical(value.split(' ').next()?)).unwrap_or_default();
+        Ok(Self {
+            node,
+            region,
+            generation,
+            mesh,
+            software,
+            fleet_version,
+            policy_digest,
+            draining,
+            refused,
+            document_format,
+        })
     }
 }
 
@@ -120,6 +134,7 @@ const SOFTWARE: &str = "software";
 const DOCUMENTS: &str = "documents";
 const DRAINING: &str = "draining";
 const REFUSED: &str = "refused";
+const FORMAT: &str = "format";
 const YES: &str = "yes";
 const NO: &str = "no";
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use graticule_geo::{Country, CountrySet, CountrySets, Label, Place, SetName};
 use graticule_gossip_core::{NodeName, RegionName};
 
-use super::Source;
 use super::canonical::Canonical;
 use super::diagnostics::{Diagnostics, Location};
 use super::source_text::Text;
 use super::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use super::toml_tree::{Entry, parse};
 use super::value_readers::{country, distinct, integer, list, parsed};
+use super::{Documents, Source};
 use crate::policy::{Digest, DocumentVersion, Fleet, Region};
 use crate::{RegionIndex, RegionSet};
 
@@ -24,6 +24,7 @@ mod signers;
 pub struct FleetDocument {
     fleet: Fleet,
     sets: CountrySets,
+    removals_max: Option<u32>,
     digest: Digest,
 }
 
@@ -54,7 +55,10 @@ pub(super) struct FleetNames {
 pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
     let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
     let table = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS));
-    table.map_or_else(FleetParseResult::default, |table| read_table(&table))
+    let parsed = table.map_or_else(FleetParseResult::default, |table| read_table(&table));
+    #[cfg(test)]
+    super::formats::assert_listed(tree.as_ref(), diagnostics);
+    parsed
 }
 
 fn read_table(table: &Table<'_>) -> FleetParseResult {
@@ -66,6 +70,8 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let revoked = table.or("revoked", Vec::new(), list(FleetDocument::REVOKED_MAX, parsed));
     let revoked = distinct(diagnostics, revoked, NodeName::as_str);
     let signers = signers::read(table);
+    let removals_max = table.optional("removals_max", integer(0..=(Documents::TENANTS_MAX as u32).into()));
+    let removals_max = removals_max.map(|removals_max| removals_max.value.unsigned_abs() as u32);
 
     let written = regions.iter().map(|region| (&region.name, &region.labels));
     let names = (!diagnostics.has_syntax_errors())
@@ -74,7 +80,7 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let version_location = version.as_ref().map(|version| version.location);
     let document = version.zip(mesh).zip(complete).map(|((version, mesh), regions)| {
         let version = DocumentVersion(version.value.unsigned_abs());
-        FleetDocument::new(Fleet { version, mesh: mesh.value, regions, revoked, signers }, sets)
+        FleetDocument::new(Fleet { version, mesh: mesh.value, regions, revoked, signers }, sets, removals_max)
     });
     let document = document.filter(|_| !diagnostics.has_errors()).map(Arc::new);
     FleetParseResult { document, version: version_location, names }
@@ -110,9 +116,17 @@ impl FleetDocument {
     /// Maximum number of labels of a region.
     pub const LABELS_MAX: usize = 32;
 
-    fn new(fleet: Fleet, sets: CountrySets) -> Self {
-        let digest = canonical(&fleet, &sets).digest();
-        Self { fleet, sets, digest }
+    fn new(fleet: Fleet, sets: CountrySets, removals_max: Option<u32>) -> Self {
+        let mut canonical = canonical(&fleet, &sets);
+        if let Some(removals_max) = removals_max {
+            canonical = canonical.text("removals_max").number(removals_max.into());
+        }
+        Self { fleet, sets, removals_max, digest: canonical.digest() }
+    }
+
+    /// Returns how many tenants one command may remove without being told to, if there is a limit.
+    pub fn removals_max(&self) -> Option<u32> {
+        self.removals_max
     }
 
     /// Returns the part that decisions use.
@@ -201,7 +215,7 @@ const KEYS: &[Key] = &[
     key("version", "1"),
     key("mesh", "\"example\""),
     key("regions", "{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }"),
-    keys("sets revoked signers"),
+    keys("sets revoked signers removals_max"),
 ];
 
 /// Number of possible codes.

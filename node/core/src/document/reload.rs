@@ -30,7 +30,7 @@ pub struct ReloadedDocuments {
 /// An invalid fleet document changes nothing. A tenant with an invalid document keeps its last valid
 /// one, which is resolved in the present fleet; places that this fleet does not define permit nothing.
 /// If two tenants conflict, those that have changed are reverted. Versions must not decrease: a document
-/// that is older than the last valid one counts as invalid. An invalid document without a readable id
+/// that is older than the last valid one counts as invalid, unless `cache` permits it. An invalid document without a readable id
 /// belongs to the previous tenant of its file, or else to the tenant that the file is named after; if
 /// there is neither, no tenant is removed.
 ///
@@ -42,11 +42,14 @@ pub fn load_or_keep_previous(
     cache: &mut DocumentCache,
 ) -> ReloadedDocuments {
     let reading = ParsedDocuments::of(fleet, tenants, cache);
-    if let Some(previous) = previous {
+    let may_go_back = cache.may_go_back;
+    if let Some(previous) = previous.filter(|_| !may_go_back) {
         reading.reject_older_fleet(&previous.fleet);
     }
     let outcome = match (&reading.fleet.document, reading.fleet_is_valid()) {
-        (Some(fleet), true) => DocumentSelection::new(previous, &reading).resolve_conflicts(fleet),
+        (Some(fleet), true) => {
+            DocumentSelection::new(previous, &reading, may_go_back).resolve_conflicts(fleet)
+        }
         _ => SelectionOutcome::default(),
     };
     let kept = match (&outcome.loaded, previous) {
@@ -79,7 +82,7 @@ struct TenantCandidates<'r> {
 }
 
 impl<'r> DocumentSelection<'r> {
-    fn new(previous: Option<&'r Documents>, reading: &'r ParsedDocuments) -> Self {
+    fn new(previous: Option<&'r Documents>, reading: &'r ParsedDocuments, may_go_back: bool) -> Self {
         let before = PreviousDocuments::of(previous);
         let mut candidates: BTreeMap<TenantId, TenantCandidates<'r>> = BTreeMap::new();
         let (mut has_unidentified, mut diagnostics) = (false, Vec::new());
@@ -89,7 +92,8 @@ impl<'r> DocumentSelection<'r> {
                 continue;
             };
             let last_good = before.by_id.get(&id).copied();
-            let older = last_good.is_some_and(|last_good| read.reject_if_older(last_good, &mut diagnostics));
+            let older = !may_go_back
+                && last_good.is_some_and(|last_good| read.reject_if_older(last_good, &mut diagnostics));
             let new = read.reading.document.as_ref().zip(read.tenant.as_ref()).filter(|_| !older);
             candidates.insert(id, TenantCandidates { last_good, new });
         }

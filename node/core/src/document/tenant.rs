@@ -120,8 +120,16 @@ impl TenantDocument {
         &self.files
     }
 
+    /// Returns the paths of all files that it names, sorted.
+    pub fn named_files(&self) -> Vec<String> {
+        let authorities = self.authority_files().into_iter().map(|file| file.path.to_string());
+        let paths: std::collections::BTreeSet<_> =
+            authorities.chain(self.files.iter().map(ToString::to_string)).collect();
+        paths.into_iter().collect()
+    }
+
     /// Returns whether both documents claim the same requests.
-    pub(crate) fn has_claims_of(&self, other: &Self) -> bool {
+    pub fn has_claims_of(&self, other: &Self) -> bool {
         let [own, theirs] = [self, other].map(|document| document.claims.iter().map(|claim| &claim.value));
         let is_exclusive = |document: &Self| document.exclusive_hosts().is_some();
         own.eq(theirs) && is_exclusive(self) == is_exclusive(other)

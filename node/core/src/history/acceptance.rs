@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use graticule_gossip_core::MeshName;
+use graticule_gossip_core::{MeshName, NodeName};
 
 use super::catalogue::Catalogue;
-use super::document_path::DocumentPath;
+use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Change;
 use super::permission::permits_more;
 use super::signature::SignedDocument;
 use super::signer_rights::{RootSigners, SignerRights};
 use crate::document::{
-    Diagnostic, LoadedDocuments, TenantDocument, check_fleet, check_tenant, first_conflict, load_with_files,
+    Diagnostic, DocumentFormat, LoadedDocuments, TenantDocument, check_fleet, check_tenant, first_conflict,
+    load_with_files,
 };
 use crate::policy::{Fleet, SignerKey};
 
@@ -45,6 +46,11 @@ pub fn check_change(
     catalogue.check(change).map_err(|rejection| rejection.to_string())?;
     proposal.check_signatures().map_err(ChangeRefusal::Signature)?;
     let fleet = proposal.check_documents()?;
+    change
+        .revisions
+        .iter()
+        .flat_map(|revision| [&revision.document, &revision.fallback])
+        .try_for_each(check_identity)?;
     proposal.check_fleet_change(&fleet)?;
     proposal.check_conflicts()?;
     proposal.check_remaining_signers(&fleet)?;
@@ -62,7 +68,26 @@ pub fn check_founding(
         return Err(format!("the documents are of mesh `{}`, this node of `{mesh}`", fleet.mesh));
     }
     let rights = RootSigners { mesh, keys }.rights(Some(fleet));
-    documents.iter().try_for_each(|signed| check_new_signature(&rights, signed))
+    documents.iter().try_for_each(|signed| check_new_signature(&rights, signed))?;
+    documents.iter().try_for_each(check_identity)
+}
+
+/// Checks that `node`, which reads documents up to `format`, knows all keys of these documents.
+pub fn check_readable<'d>(
+    documents: impl IntoIterator<Item = &'d SignedDocument>,
+    node: &NodeName,
+    format: DocumentFormat,
+) -> Result<(), String> {
+    for document in documents.into_iter().filter(|document| document.path.kind() != DocumentKind::File) {
+        if let Some(key) = document.source().and_then(|source| format.unknown_key(&source)) {
+            return Err(format!(
+                "{}: `{node}` runs an earlier release that cannot read `{key}`, and would keep the document that it \
+                 has; upgrade all nodes first, or leave the key out",
+                document.path
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// A change with everything that it is checked against.
@@ -91,7 +116,6 @@ impl Proposal<'_> {
             let Some(text) = document.source() else { continue };
             let (tenant, found) = check_tenant(&text, Some(&fleet));
             let tenant = tenant.ok_or_else(|| first_error(&found))?;
-            check_identity(document, &tenant)?;
             self.check_files(&tenant)?;
         }
         Ok(fleet.fleet().clone())
@@ -159,6 +183,31 @@ impl Proposal<'_> {
                 format!("{} would no longer be valid: {problem}; {advice}", active.path)
             })?;
         }
+        self.check_remaining_removals(&rights)
+    }
+
+    /// Checks that no removal becomes invalid under the new `rights`. Nodes would return to the version before it.
+    fn check_remaining_removals(&self, rights: &SignerRights) -> Result<(), String> {
+        if self.changed(&DocumentPath::fleet()).is_none() {
+            return Ok(());
+        }
+        let published = self.catalogue.active(&DocumentPath::fleet()).and_then(SignedDocument::fleet);
+        let former_rights = self.root.rights(published.as_ref());
+        let removals = self.catalogue.versions().filter_map(|versions| versions.active);
+        for removal in
+            removals.filter(|active| active.contents.is_none() && self.changed(&active.path).is_none())
+        {
+            if let (Ok(()), Err(problem)) =
+                (former_rights.check_permission(removal), rights.check_permission(removal))
+            {
+                let advice =
+                    "keep the signer with `retired = true`, or run `graticule apply` with --sign-again";
+                return Err(format!(
+                    "the removal of {} would no longer be valid: {problem}; {advice}",
+                    removal.path
+                ));
+            }
+        }
         Ok(())
     }
 
@@ -189,12 +238,24 @@ fn check_new_signature(rights: &SignerRights, signed: &SignedDocument) -> Result
     rights.check_new(signed).map_err(|problem| format!("{}: {problem}", signed.path))
 }
 
-/// Checks that the text of a document names the tenant and the version that were signed.
-fn check_identity(signed: &SignedDocument, tenant: &TenantDocument) -> Result<(), String> {
-    if DocumentPath::tenant(tenant.id()) != signed.path || tenant.version().0 != signed.version {
-        return Err(format!("{} contains another tenant or version", signed.path));
+/// Checks that the text of a document names the tenant and the version that were signed. Texts that cannot be read
+/// are left to other checks: a version to return to may be one that the fleet has outgrown.
+fn check_identity(signed: &SignedDocument) -> Result<(), String> {
+    let written = match signed.path.kind() {
+        DocumentKind::Fleet => signed.fleet().map(|fleet| (DocumentPath::fleet(), fleet.version.0)),
+        DocumentKind::Tenant(_) => {
+            let tenant = signed.source().and_then(|source| check_tenant(&source, None).0);
+            tenant.map(|tenant| (DocumentPath::tenant(tenant.id()), tenant.version().0))
+        }
+        DocumentKind::File => None,
+    };
+    match written.filter(|(path, version)| *path != signed.path || *version != signed.version) {
+        None => Ok(()),
+        Some((path, version)) => Err(format!(
+            "{} contains another tenant or version: it is signed as version {}, but the text is {path} in version {version}",
+            signed.path, signed.version
+        )),
     }
-    Ok(())
 }
 
 /// Returns the first conflict between tenants. Later documents replace earlier ones with the same path.

@@ -16,15 +16,21 @@ use crate::codec;
 mod change_record;
 mod document_record;
 mod entries;
+mod lineage;
+mod reconciliation;
 mod record;
 mod recovery;
 mod update;
 
 pub use change_record::{ChangeRecord, ChangeState, ChangedDocument};
 pub(super) use document_record::DocumentRecord;
+pub use document_record::{DocumentVersions, PartialVersion};
 pub use entries::Rejection;
+pub use lineage::{ChangeId, Epoch, Lineage, RecoveryId, Relation};
+pub use reconciliation::{Adoption, Conflict, ConflictKind, Reconciled};
 pub use record::VoterRecord;
 use record::{Record, RecordKey};
+pub use recovery::RecoveryProof;
 pub use update::CatalogueUpdate;
 
 /// The documents of a fleet in all versions that matter, the latest changes, and the voters.
@@ -35,6 +41,8 @@ pub struct Catalogue {
     /// The index of the last entry that was applied.
     index: u64,
     records: BTreeMap<RecordKey, Arc<Record>>,
+    /// The sum of the checksums of all records.
+    checksum: u64,
     /// The index after which documents of other nodes were rejected, if there are any. They are copied again
     /// with the next update.
     rejected_after: Option<u64>,
@@ -146,12 +154,10 @@ impl Catalogue {
         self.document(path).map_or(0, |document| document.latest)
     }
 
-    /// Returns for each document that was ever in force everywhere the latest version that was signed, the
-    /// active version, which can be a removal, and the one before it.
-    pub fn latest(&self) -> impl Iterator<Item = (u64, &SignedDocument, Option<&SignedDocument>)> {
-        self.documents().filter_map(|document| {
-            Some((document.latest, document.active.as_ref()?, document.previous.as_ref()))
-        })
+    /// Returns the versions of all documents that were ever published, ordered by path.
+    pub fn versions(&self) -> impl Iterator<Item = DocumentVersions<'_>> {
+        let nodes = |change| self.rolling(change).map_or(&[][..], |change| change.state.nodes());
+        self.documents().map(move |document| document.overview(nodes))
     }
 
     /// Returns the documents that are in force where no rollout applies, ordered by path.
@@ -165,7 +171,9 @@ impl Catalogue {
     }
 
     fn remove(&mut self, key: RecordKey) {
-        self.records.remove(&key);
+        if let Some(removed) = self.records.remove(&key) {
+            self.checksum = self.checksum.wrapping_sub(removed.checksum());
+        }
         self.unsaved.insert(key);
     }
 
@@ -175,7 +183,22 @@ impl Catalogue {
             return;
         }
         self.unsaved.insert(key.clone());
-        self.records.insert(key, Arc::new(record));
+        self.insert(key, record);
+    }
+
+    fn insert(&mut self, key: RecordKey, record: Record) {
+        self.checksum = self.checksum.wrapping_add(record.checksum());
+        if let Some(replaced) = self.records.insert(key, Arc::new(record)) {
+            self.checksum = self.checksum.wrapping_sub(replaced.checksum());
+        }
+    }
+
+    /// Returns all records, as keys and values to be stored.
+    pub fn encode_all(&self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        self.records
+            .iter()
+            .map(|(key, record)| (codec::encode(key), Some(codec::encode(&**record))))
+            .collect()
     }
 
     /// Returns the records that have changed since the last call, as keys and values to be stored. A record
@@ -188,6 +211,11 @@ impl Catalogue {
         changed.into_iter().map(saved).collect()
     }
 
+    /// Forgets which records have changed, because all of them will be stored.
+    pub fn forget_unsaved(&mut self) {
+        self.unsaved.clear();
+    }
+
     /// Restores a catalogue from stored records. `complete_until` is that of the stored catalogue.
     pub fn restore<'r>(
         (history, index, complete_until): (u64, u64, u64),
@@ -197,7 +225,7 @@ impl Catalogue {
         let mut catalogue = Self { history, index, rejected_after, ..Self::default() };
         for record in stored {
             let record: Record = codec::decode(record)?;
-            catalogue.records.insert(record.key(), Arc::new(record));
+            catalogue.insert(record.key(), record);
         }
         Ok(catalogue)
     }

@@ -42,6 +42,9 @@ pub struct Change {
     /// Whether it takes effect on all nodes at once, without a staged rollout.
     #[n(3)]
     pub immediate: bool,
+    /// What it does, according to the leader that has accepted it.
+    #[n(4)]
+    pub summary: Option<Vec<String>>,
 }
 
 /// A new version of a document.
@@ -111,7 +114,7 @@ pub struct VoterChange {
 
 impl Change {
     /// Returns the new versions, without those to return to.
-    pub(super) fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
+    pub fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
         self.revisions.iter().map(|revision| &revision.document)
     }
 }
@@ -139,7 +142,13 @@ mod tests {
     #[test]
     fn entries_keep_their_stored_form() {
         // CBOR (RFC 8949): a variant is the array of its number and of the array of its fields.
-        let empty = Change { accepted_ms: 9, note: "a".to_owned(), revisions: Vec::new(), immediate: true };
+        let empty = Change {
+            accepted_ms: 9,
+            note: "a".to_owned(),
+            revisions: Vec::new(),
+            immediate: true,
+            summary: None,
+        };
         let entries: [(Entry, &[u8]); 6] = [
             (Entry::Change(empty), b"\x82\x00\x81\x84\x09\x61a\x80\xf5"),
             (stage(3, &["eu-1"]), b"\x82\x01\x81\x83\x03\x82\x00\x81\x81\x64eu-1\x00"),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
-use super::catalogue::CatalogueUpdate;
+use super::catalogue::{Catalogue, CatalogueUpdate, ConflictKind, Epoch, Lineage};
 use super::entry::Entry;
 use super::rollout::ChangeReport;
 use super::signature::Contents;
@@ -52,6 +52,62 @@ pub struct Progress {
     /// The names of the voters that do not respond, if the sender is the leader.
     #[n(5)]
     pub silent_voters: Option<Vec<String>>,
+    /// Where its catalogue comes from; `None` for nodes of release 0.2.0.
+    #[n(6)]
+    pub lineage: Option<Lineage>,
+    /// What is wrong at the sender; `None` for nodes of release 0.2.0.
+    #[n(7)]
+    pub condition: Option<Condition>,
+}
+
+/// What is wrong with the history at one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Condition {
+    /// Whether it cannot save the history.
+    #[n(0)]
+    pub is_disk_failing: bool,
+    /// Whether it is a voter whose log lacks committed entries, as after the loss or restore of its disk.
+    #[n(1)]
+    pub is_log_behind: bool,
+    /// The first conflict that it has with another node.
+    #[n(2)]
+    pub conflict: Option<ConflictReport>,
+    /// The number of its changes that a recovery has discarded, until the next change.
+    #[n(3)]
+    pub discarded: u32,
+}
+
+/// A conflict of the sender with another node.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct ConflictReport {
+    /// What differs.
+    #[n(0)]
+    pub kind: ConflictKind,
+    /// The other node.
+    #[cbor(n(1), with = "codec::text")]
+    pub node: NodeName,
+    /// The random number that identifies its history.
+    #[n(2)]
+    pub history: u64,
+}
+
+impl Progress {
+    /// Returns the progress of a node with this catalogue, without anything about voters.
+    pub fn of(catalogue: &Catalogue) -> Self {
+        Self {
+            recoveries: catalogue.recoveries(),
+            index: catalogue.index(),
+            history: catalogue.history(),
+            lineage: Some(catalogue.lineage()),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the founding and the last recovery.
+    pub fn epoch(&self) -> Epoch {
+        let recovery = self.lineage.map(|lineage| lineage.recovery).unwrap_or_default();
+        Epoch { history: self.history, recoveries: self.recoveries, recovery }
+    }
 }
 
 /// A request.
@@ -69,6 +125,9 @@ pub enum Request {
     /// Returns what the recipient knows about the rollout of this change.
     #[n(4)]
     Report(#[n(0)] u64),
+    /// Returns the leader's progress once it has applied all earlier requests, and a majority has confirmed it.
+    #[n(5)]
+    Confirm,
     /// Makes a node a voter, or ends that, if the recipient is the leader.
     #[n(3)]
     SetVoter {
@@ -103,6 +162,9 @@ pub enum Response {
     /// The report about a change.
     #[n(4)]
     Report(#[n(0)] ChangeReport),
+    /// The progress of the leader.
+    #[n(5)]
+    Confirmed(#[n(0)] Progress),
     /// The request was refused.
     #[n(3)]
     Refused(#[n(0)] SubmitError),
@@ -157,11 +219,12 @@ mod tests {
 
     #[test]
     fn requests_keep_their_wire_form() {
-        let requests: [(Request, &[u8]); 5] = [
+        let requests: [(Request, &[u8]); 6] = [
             (Request::Since(7), b"\x82\x00\x81\x07"),
             (Request::Submit(Entry::Holders(Vec::new())), b"\x82\x01\x81\x82\x04\x81\x80"),
             (Request::Identify, b"\x82\x02\x80"),
             (Request::SetVoter { node: node("eu-1"), is_voter: false }, b"\x82\x03\x82\x64eu-1\xf4"),
+            (Request::Confirm, b"\x82\x05\x80"),
             (Request::Report(7), b"\x82\x04\x81\x07"),
         ];
         for (request, sent) in requests {
@@ -201,7 +264,7 @@ mod tests {
         let expected =
             Progress { recoveries: 1, index: 9, is_needed: true, history: 7, ..Progress::default() };
         let without_silent_voters: &[u8] = b"\x82\x01\x81\x85\x01\x09\xf5\xf6\x07";
-        let of_later_release: &[u8] = b"\x82\x01\x81\x87\x01\x09\xf5\xf6\x07\xf6\x63new";
+        let of_later_release: &[u8] = b"\x82\x01\x81\x89\x01\x09\xf5\xf6\x07\xf6\xf6\xf6\x63new";
         for sent in [without_silent_voters, of_later_release] {
             assert_eq!(Notice::decode(sent), Ok(Notice::Progress(expected.clone())));
         }

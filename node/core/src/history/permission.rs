@@ -35,7 +35,7 @@ pub fn rollback_permits_more(catalogue: &Catalogue, change: u64) -> bool {
 }
 
 /// Returns the fleet document and the tenants that a change affects, directly or by their files, before and after it.
-fn versions(catalogue: &Catalogue, revisions: &[Revision]) -> [Option<LoadedDocuments>; 2] {
+pub(super) fn versions(catalogue: &Catalogue, revisions: &[Revision]) -> [Option<LoadedDocuments>; 2] {
     let affected = AffectedPaths::of(catalogue, revisions);
     let changed =
         |path: &DocumentPath| revisions.iter().map(|new| &new.document).find(|new| new.path == *path);

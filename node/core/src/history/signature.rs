@@ -121,6 +121,11 @@ impl Signature {
     pub fn new(bytes: [u8; SIGNATURE_BYTES]) -> Self {
         Self(bytes)
     }
+
+    /// Returns its bytes.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
 }
 
 impl FromStr for Signature {

@@ -20,9 +20,11 @@ pub struct SignerRights {
 
 /// The signers in a node's configuration, from whom all other rights derive.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RootSigners<'a> {
-    pub(super) mesh: &'a MeshName,
-    pub(super) keys: &'a [SignerKey],
+pub struct RootSigners<'a> {
+    /// The mesh that documents are signed for.
+    pub mesh: &'a MeshName,
+    /// Their public keys.
+    pub keys: &'a [SignerKey],
 }
 
 /// The reason why a document's signature is not accepted.
@@ -82,6 +84,14 @@ impl SignatureProblem {
 }
 
 impl RejectedDocument {
+    pub(super) const EARLIER_VERSION: &str = "it would return to an earlier version";
+    pub(super) const OTHER_CONTENTS: &str = "one of its versions has other contents here";
+
+    /// Returns whether the document contradicts the versions of this node, whatever its signature is.
+    pub fn is_contradiction(&self) -> bool {
+        [Self::EARLIER_VERSION, Self::OTHER_CONTENTS].contains(&self.problem.as_str())
+    }
+
     pub(super) fn new(document: &SignedDocument, problem: &SignatureProblem) -> Self {
         Self { path: document.path.clone(), version: document.version, problem: problem.to_string() }
     }

@@ -4,8 +4,8 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use graticule_gossip_core::{MeshName, NodeName};
 
 use super::{
-    Catalogue, Change, Contents, DocumentPath, Entry, Halt, Revision, Scope, Signature, SignedDocument,
-    SignerKey, SignerRights, Stage, VoterChange,
+    Catalogue, Change, Contents, DocumentPath, Entry, Halt, RecoveryOrder, RecoveryProof, Revision, Scope,
+    Signature, SignedDocument, SignerKey, SignerRights, Stage, VoterChange,
 };
 
 /// A signer with a key that results from its number.
@@ -43,6 +43,18 @@ impl Author {
     pub(super) fn rewrite(&self, path: &str, version: u64, text: impl Fn(u64) -> String) -> Revision {
         let sign = |version| self.sign(path, version, Some(text(version)));
         Revision { document: sign(version), fallback: sign(version + 1) }
+    }
+
+    /// Signs the recovery with this number of the history that [`founded`] returns, with an order if it has a time.
+    pub(super) fn recovery(&self, count: u64, time_ms: Option<u64>, replaces: &[u64]) -> RecoveryProof {
+        let order = time_ms.map(|time_ms| RecoveryOrder {
+            history: 7,
+            id: time_ms,
+            time_ms,
+            replaces: replaces.to_vec(),
+        });
+        let order = order.map(|order| self.sign("recovery", count, Some(order.text())));
+        RecoveryProof { count: self.sign("recovery", count, None), order }
     }
 
     /// Returns the table of a fleet document that lists this signer as alice. `more` is added at its end.
@@ -89,7 +101,7 @@ pub(super) fn founded(root: &Author) -> Catalogue {
 }
 
 pub(super) fn change(revisions: Vec<Revision>, immediate: bool) -> Change {
-    Change { accepted_ms: 0, note: String::new(), revisions, immediate }
+    Change { accepted_ms: 0, note: String::new(), revisions, immediate, summary: None }
 }
 
 pub(super) fn published(revisions: Vec<Revision>) -> Entry {

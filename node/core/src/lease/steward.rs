@@ -67,6 +67,11 @@ impl<R> Steward<R> {
         self.office.is_some()
     }
 
+    /// Returns whether the next [`poll`](Self::poll) begins a reign, which is the only one to read its `holders`.
+    pub fn begins_reign(&self, replica: &Replica) -> bool {
+        reign_of(replica).is_some_and(|id| self.office.as_ref().is_none_or(|office| office.id != id))
+    }
+
     /// Decides about an ask. [`poll`](Self::poll) returns the answer, unless it is dropped.
     pub fn handle_ask(&mut self, incoming: IncomingAsk<'_, R>, replica: &mut Replica, now: Moment) {
         let IncomingAsk { from, ask, reply } = incoming;

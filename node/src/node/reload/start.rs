@@ -15,6 +15,7 @@ use super::{
 };
 use crate::certificates::Certificates;
 use crate::documents::Documents;
+use crate::history::documents_disk::DocumentsDisk;
 use crate::identity::Identity;
 use crate::task::{self, Background, Task, Threads};
 use crate::upstream::Trust;
@@ -42,6 +43,8 @@ pub(in crate::node) struct ReloadSetup {
     pub(in crate::node) certificates: Vec<Certificates>,
     pub(in crate::node) trust: Trust,
     pub(in crate::node) geo: GeoConfig,
+    /// Presents the documents of the history, if the node takes part in it.
+    pub(in crate::node) history: Option<Arc<DocumentsDisk>>,
 }
 
 /// Requests to reload, each confirmed once the files have been read: first those for certificates and
@@ -56,11 +59,13 @@ pub(in crate::node) fn start(
     [requests, database_requests]: ReloadRequests,
     threads: Threads,
 ) -> io::Result<[Task; 2]> {
+    let history = setup.history.clone();
     let Reloaders { mut own, mut clients, mut documents, mut databases, file_thread } =
         setup.into_reloaders(&publisher.shared.snapshot());
     let poll_files = move |is_requested: bool, updates: &mut Updates| {
         own.poll(is_requested, updates);
         clients.poll(is_requested, updates);
+        documents.cache.may_go_back = history.as_deref().is_some_and(DocumentsDisk::is_presenting);
         documents.poll(is_requested, updates);
     };
     let poll_databases =
@@ -84,7 +89,7 @@ struct Reloaders {
 impl ReloadSetup {
     /// Starts to watch the files from which `snapshot` was made.
     fn into_reloaders(self, snapshot: &Snapshot) -> Reloaders {
-        let Self { world, identity, files, file_thread, certificates, trust, geo } = self;
+        let Self { world, identity, files, file_thread, certificates, trust, geo, history: _ } = self;
         let clients = ClientCertificates::new(&world, certificates);
         let databases = DatabaseFiles::new(&world, geo, files.databases, Arc::clone(&snapshot.locator));
         let mut drop_queue = DropQueue::default();

@@ -29,7 +29,7 @@ async fn time_until_ready(shared: &Arc<NodeState>) -> Duration {
     shared.joining.send_replace(true);
     let (begun, mut joining) = (Instant::now(), shared.joining.subscribe());
     tokio::select! {
-        () = join(Arc::clone(shared), None) => panic!("the task must not end"),
+        () = join(Arc::clone(shared), None, true) => panic!("the task must not end"),
         _ = joining.wait_for(|joining| !joining) => begun.elapsed(),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use graticule_node_core::history::{Catalogue, ChangeState};
 use graticule_node_core::metrics::{Exposition, Kind};
 
-use crate::history::HistoryState;
+use crate::history::{HistoryState, HistoryStatus};
 use crate::node_state::NodeState;
 
 /// Adds the metric families if there is a history.
@@ -18,8 +18,15 @@ pub(super) fn write(history: &HistoryState, shared: &NodeState, page: &mut Expos
     page.single("graticule_history_index", Kind::Gauge, help, catalogue.index() as f64);
     let own = &shared.snapshot().here.node;
     if catalogue.voters().any(|voter| voter.is_voter && voter.node == *own) {
-        write_voter(history, page);
+        write_voter(&history.status, page);
     }
+    let help = "Kinds of conflicts between the histories of nodes that this node knows of.";
+    page.single("graticule_history_conflicts", Kind::Gauge, help, history.status.conflicts.len() as f64);
+    let condition = history.progress.condition.clone().unwrap_or_default();
+    let help = "Whether this node cannot save the history: 1 or 0.";
+    page.single("graticule_history_disk_failing", Kind::Gauge, help, condition.is_disk_failing.into());
+    let help = "Changes that this node has given up for a recovery, until the next change.";
+    page.single("graticule_history_changes_discarded", Kind::Gauge, help, condition.discarded.into());
     let help = "Changes of documents that are being rolled out, halted on some nodes, or rolled back.";
     page.family("graticule_history_changes", Kind::Gauge, help);
     page.samples("state", changes(catalogue));
@@ -33,7 +40,7 @@ pub(super) fn write(history: &HistoryState, shared: &NodeState, page: &mut Expos
 }
 
 /// Adds the metrics that only voters have.
-fn write_voter(HistoryState { leader, silent_voters, .. }: &HistoryState, page: &mut Exposition) {
+fn write_voter(HistoryStatus { leader, silent_voters, .. }: &HistoryStatus, page: &mut Exposition) {
     let help = "Whether the history has a leader as this voter sees it: 1 or 0.";
     page.single("graticule_history_has_leader", Kind::Gauge, help, leader.is_some().into());
     let help = "Voters that do not respond to the leader.";
@@ -75,15 +82,19 @@ mod tests {
 
     fn publish(catalogue: &mut Catalogue, index: u64, first: u64) {
         let revisions = vec![Revision { document: version(first), fallback: version(first + 1) }];
-        let change = Change { accepted_ms: 0, note: String::new(), revisions, immediate: false };
+        let change =
+            Change { accepted_ms: 0, note: String::new(), revisions, immediate: false, summary: None };
         catalogue.apply(index, &Entry::Change(change)).unwrap();
     }
 
     fn text(catalogue: &Catalogue, leader: Option<NodeName>) -> String {
         let (shared, _) = NodeState::new(snapshot(policy(&[]), ("node-1", "eu"), &[]), 1);
         let mut page = Exposition::default();
-        let state =
-            HistoryState { catalogue: Arc::new(catalogue.clone()), leader, ..HistoryState::default() };
+        let state = HistoryState {
+            catalogue: Arc::new(catalogue.clone()),
+            status: HistoryStatus { leader, ..HistoryStatus::default() },
+            ..HistoryState::default()
+        };
         write(&state, &shared, &mut page);
         page.text()
     }

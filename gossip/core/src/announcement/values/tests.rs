@@ -29,6 +29,7 @@ fn announcement() -> impl Strategy<Value = Announcement> {
                 policy_digest,
                 draining,
                 refused,
+                document_format: fleet_version as u32,
             }
         },
     )

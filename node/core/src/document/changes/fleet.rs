@@ -46,6 +46,9 @@ fn description(document: &FleetDocument) -> Part {
     let Fleet { version: _, mesh, regions, revoked: _, signers } = document.fleet();
     Part::default()
         .with("mesh", value(mesh).permission())
+        .with_all(
+            document.removals_max().map(|removals_max| ("removals_max".to_owned(), value(&removals_max))),
+        )
         .with_all(regions.iter().map(|at| (format!("region {}", at.name), region(at))))
         .with_all(
             document.sets().iter().map(|(name, set)| (format!("set {}", name.as_str()), countries(set))),

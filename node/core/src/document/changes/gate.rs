@@ -5,7 +5,9 @@ use super::differences::Difference;
 use super::versions::{Versions, paired};
 use crate::document::TenantDocument;
 use crate::document::tenant::TableName;
-use crate::policy::{Access, AccessRule, Consumer, Credential, Gate, GateRoute, Networks, PathPrefix};
+use crate::policy::{
+    Access, AccessRule, ApiKeyDigest, Consumer, Credential, Gate, GateRoute, Networks, PathPrefix,
+};
 
 /// Returns one difference for each table that was added, removed or changed, in its text or its files.
 pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Vec<Difference> {
@@ -20,7 +22,9 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
             Versions::Added(_) => "added",
             Versions::Removed(_) => "removed",
         };
-        Some(Difference::new(gates.effect(name), format!("{} {change}", title(name))))
+        let keys =
+            if let TableName::Consumer(name) = name { gates.changed_keys(name) } else { String::new() };
+        Some(Difference::new(gates.effect(name), format!("{} {change}{keys}", title(name))))
     };
     paired(old, new).filter_map(difference).collect()
 }
@@ -63,12 +67,15 @@ impl Gates<'_> {
 
     /// Returns whether the consumer `name` has an API key that it did not have before.
     fn adds_key(self, name: &str) -> bool {
-        let [old, mut new] = [self.before, self.after].map(|gate| {
-            let all = gate.into_iter().flat_map(|gate| gate.consumers.keys());
-            all.filter(|(_, consumer)| consumer.name.as_str() == name).map(|(digest, _)| digest)
-        });
-        let old: Vec<_> = old.collect();
-        new.any(|key| old.binary_search(&key).is_err())
+        !keys_only_in(self.after, self.before, name).is_empty()
+    }
+
+    /// Names the API keys that the consumer `name` gains and loses, if there are any.
+    fn changed_keys(self, name: &str) -> String {
+        let added = listed_keys(&keys_only_in(self.after, self.before, name), "added");
+        let removed = listed_keys(&keys_only_in(self.before, self.after, name), "removed");
+        let lists: Vec<_> = added.into_iter().chain(removed).collect();
+        if lists.is_empty() { String::new() } else { format!(" ({})", lists.join("; ")) }
     }
 
     /// Compares the tables that apply under a prefix, whether they are written there or inherited.
@@ -87,6 +94,28 @@ impl Gates<'_> {
             "respond" if responds_with_error(new) => Effect::Narrows,
             _ => Effect::Neutral,
         }
+    }
+}
+
+/// Returns the API keys that the consumer `name` has in `gate`, but not in `other`.
+fn keys_only_in<'g>(gate: Option<&'g Gate>, other: Option<&'g Gate>, name: &str) -> Vec<&'g ApiKeyDigest> {
+    let [own, others] = [gate, other].map(|gate| {
+        let all = gate.into_iter().flat_map(|gate| gate.consumers.keys());
+        all.filter(|(_, consumer)| consumer.name.as_str() == name).map(|(digest, _)| digest)
+    });
+    let others: Vec<_> = others.collect();
+    own.filter(|key| others.binary_search(key).is_err()).collect()
+}
+
+/// Names the first keys by the beginnings of their digests.
+fn listed_keys(keys: &[&ApiKeyDigest], change: &str) -> Option<String> {
+    let shown: Vec<_> = keys.iter().take(KEYS_SHOWN).map(|key| key.abbreviated()).collect();
+    let shown = shown.join(", ");
+    match keys.len() {
+        0 => None,
+        1 => Some(format!("key {shown} {change}")),
+        2..=KEYS_SHOWN => Some(format!("keys {shown} {change}")),
+        count => Some(format!("keys {shown} and {} more {change}", count - KEYS_SHOWN)),
     }
 }
 
@@ -112,6 +141,8 @@ fn responds_with_error(route: &GateRoute) -> bool {
 fn narrows_if(is_within: bool) -> Effect {
     if is_within { Effect::Narrows } else { Effect::Widens }
 }
+
+const KEYS_SHOWN: usize = 5;
 
 #[cfg(test)]
 mod tests {
@@ -150,6 +181,18 @@ mod tests {
     fn replaced_key_widens_in_both_directions() {
         let other = format!("keys = ['{}']", "1".repeat(64));
         assert_eq!(effects(&app("keys = ['$app-key']"), &app(&other)), [Widens, Widens]);
+    }
+
+    #[test]
+    fn added_and_removed_keys_are_named_by_their_digests() {
+        let keys = |digits: &str| {
+            let keys: Vec<_> =
+                digits.chars().map(|digit| format!("'{}'", digit.to_string().repeat(64))).collect();
+            Example::new(&app(&format!("keys = [{}]", keys.join(", ")))).loaded().documents.tenants.remove(0)
+        };
+        let text = |before, after| differences(&keys(before), &keys(after)).remove(0).text;
+        assert_eq!(text("1a", "1b"), "consumer app changed (key bbbbbbbb added; key aaaaaaaa removed)");
+        assert!(text("1234567", "").ends_with("44444444, 55555555 and 2 more removed)"));
     }
 
     #[test]

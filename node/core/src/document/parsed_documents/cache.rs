@@ -19,6 +19,9 @@ pub struct DocumentCache {
     files: Files,
     /// The files that the documents named when they were last read.
     named_files: Vec<Box<str>>,
+    /// Whether a document may replace one with a higher version. A history orders its documents itself, and goes
+    /// back when a recovery discards changes.
+    pub may_go_back: bool,
 }
 
 /// A parsed tenant's document, with the digest of its source.

@@ -46,6 +46,8 @@ pub(in crate::document) fn read(
         return TenantParseResult::default();
     };
     let (partial, files) = PartialDocument::read(&table, files);
+    #[cfg(test)]
+    crate::document::formats::assert_listed(tree.as_ref(), diagnostics);
     TenantParseResult {
         id: partial.id.clone(),
         claims: Arc::clone(&partial.claims),

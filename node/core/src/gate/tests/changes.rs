@@ -17,7 +17,8 @@ fn stricter_rules_narrow_and_their_reversal_widens() {
         (
             keys("'$app-key', '$old-key'", "'consumers'"),
             keys("'$app-key'", "'consumers'"),
-            "consumer app changed",
+            // `printf old-key | sha256sum`
+            "consumer app changed (key 762c08fc removed)",
         ),
         (keys("", "'anyone'"), keys("", "'consumers'"), "access changed"),
         (keys("", "{ GET = 'anyone', '*' = 'consumers' }"), keys("", "{ scopes = ['a'] }"), "access changed"),

@@ -3,7 +3,7 @@
 use super::*;
 use crate::history::Revision;
 use crate::history::testing::{
-    Author, BOTH, GERMANY, append, change, fleet, founded, mesh, published, tenant, voter,
+    Author, BOTH, GERMANY, append, change, fleet, founded, immediate, mesh, published, tenant, voter,
 };
 
 fn refusal(catalogue: &Catalogue, root: &Author, revisions: Vec<Revision>, immediate: bool) -> String {
@@ -206,4 +206,49 @@ fn list_that_a_request_policy_names_must_be_published() {
     assert!(missing.contains("a request policy names list.txt, which is not published"), "{missing}");
     revisions.push(root.rewrite("list.txt", 1, |_| "::1".to_owned()));
     assert_eq!(refusal(&founded(&root), &root, revisions, false), "");
+}
+
+#[test]
+fn text_of_every_signed_version_must_name_that_version() {
+    let root = Author::new(1);
+    let honest = root.rewrite("fleet.toml", 2, |version| fleet(version, ""));
+    let wrong = root.rewrite("fleet.toml", 2, |_| fleet(1_000, ""));
+    let honest_tenant = root.revise("acme", 2, [GERMANY, BOTH]);
+    let wrong_tenant = root.rewrite("tenants/acme.toml", 2, |_| tenant("acme", 9, BOTH));
+    for revision in [
+        Revision { document: wrong.document.clone(), ..honest.clone() },
+        Revision { fallback: wrong.fallback, ..honest },
+        Revision { fallback: wrong_tenant.fallback, ..honest_tenant },
+    ] {
+        let checked = check_change(&founded(&root), (&mesh(), &[root.key()]), &change(vec![revision], false));
+        assert!(checked.unwrap_err().to_string().contains("another tenant or version"));
+    }
+    assert!(
+        check_founding(&[wrong.document], (&mesh(), &[root.key()])).unwrap_err().contains("version 1000")
+    );
+}
+
+#[test]
+fn key_that_a_node_cannot_read_is_refused_with_the_node() {
+    let root = Author::new(1);
+    let document = root.sign("fleet.toml", 2, Some(format!("removals_max = 1\n{}", fleet(2, ""))));
+    let check = |format| check_readable([&document], &"old-1".parse().unwrap(), format);
+    let refusal = check(DocumentFormat(2)).unwrap_err();
+    assert!(refusal.contains("`old-1`") && refusal.contains("`removals_max`"), "{refusal}");
+    assert_eq!(check(DocumentFormat::CURRENT), Ok(()));
+}
+
+#[test]
+fn signer_of_a_removal_keeps_its_rights_until_the_removal_is_signed_again() {
+    let (root, alice) = (Author::new(1), Author::new(2));
+    let listing =
+        |version, signers: &str| root.rewrite("fleet.toml", version, |version| fleet(version, signers));
+    let mut catalogue = founded(&root);
+    append(
+        &mut catalogue,
+        [listing(2, &alice.listed("")), alice.revise("acme", 2, ["", BOTH])].map(immediate),
+    );
+    let refused = refusal(&catalogue, &root, vec![listing(4, "")], false);
+    assert!(refused.contains("the removal of tenants/acme.toml would no longer be valid"), "{refused}");
+    assert_eq!(refusal(&catalogue, &root, vec![listing(4, ""), root.revise("acme", 4, ["", ""])], false), "");
 }

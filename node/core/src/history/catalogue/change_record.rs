@@ -33,6 +33,9 @@ pub struct ChangeRecord {
     /// The number of requests that have used it during the rollout. Without any, it is untested.
     #[n(6)]
     pub requests: u64,
+    /// What it does, in a few lines; `None` if a node of release 0.2.0 has written the record.
+    #[n(7)]
+    pub summary: Option<Vec<String>>,
 }
 
 /// A document of a change.
@@ -95,6 +98,7 @@ impl ChangeRecord {
             documents: documents.iter().map(ChangedDocument::of).collect(),
             state: ChangeState::Active,
             requests: 0,
+            summary: None,
         }
     }
 
@@ -110,6 +114,7 @@ impl ChangeRecord {
             documents: change.documents().map(ChangedDocument::of).collect(),
             state,
             requests: 0,
+            summary: change.summary.clone(),
         }
     }
 }

@@ -53,6 +53,32 @@ pub(in crate::history) struct Candidate {
     pub(in crate::history) revision: Revision,
 }
 
+/// The versions of a document, for operators.
+#[derive(Debug, Clone)]
+pub struct DocumentVersions<'c> {
+    /// The path.
+    pub path: &'c DocumentPath,
+    /// The latest version that was signed.
+    pub latest: u64,
+    /// The version that is in force where no rollout applies; `None` until the first rollout has ended.
+    pub active: Option<&'c SignedDocument>,
+    /// The version before the active one.
+    pub previous: Option<&'c SignedDocument>,
+    /// The versions that are in force on some nodes only. The first one that names a node applies there.
+    pub partial: Vec<PartialVersion<'c>>,
+}
+
+/// A version that is being rolled out, or that a halted change has left in force.
+#[derive(Debug, Clone, Copy)]
+pub struct PartialVersion<'c> {
+    /// The version.
+    pub document: &'c SignedDocument,
+    /// The nodes on which it is in force.
+    pub nodes: &'c [NodeName],
+    /// The change that rolls it out, unless that was halted.
+    pub rolling: Option<u64>,
+}
+
 /// How a rollout ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ending {
@@ -112,6 +138,27 @@ impl DocumentRecord {
         self.kept.iter().find(|kept| kept.nodes.contains(node)).map(|kept| &kept.document)
     }
 
+    /// Returns all versions. `nodes` returns the nodes on which a change that is being rolled out is in force.
+    pub(super) fn overview<'c>(&'c self, nodes: impl Fn(u64) -> &'c [NodeName]) -> DocumentVersions<'c> {
+        let rolling = self.candidate.iter().map(|Candidate { change, revision }| PartialVersion {
+            document: &revision.document,
+            nodes: nodes(*change),
+            rolling: Some(*change),
+        });
+        let kept = self.kept.iter().map(|kept| PartialVersion {
+            document: &kept.document,
+            nodes: &kept.nodes,
+            rolling: None,
+        });
+        DocumentVersions {
+            path: &self.path,
+            latest: self.latest,
+            active: self.active.as_ref(),
+            previous: self.previous.as_ref(),
+            partial: rolling.chain(kept).collect(),
+        }
+    }
+
     /// Returns whether halted changes have left different versions in force.
     pub(in crate::history) fn is_mixed(&self) -> bool {
         !self.kept.is_empty()
@@ -129,7 +176,7 @@ impl DocumentRecord {
     }
 
     /// Returns the versions that are in force somewhere, or may be soon.
-    fn current_versions(&self) -> impl Iterator<Item = &SignedDocument> {
+    pub(super) fn current_versions(&self) -> impl Iterator<Item = &SignedDocument> {
         let candidate = self.candidate.iter().map(|candidate| &candidate.revision);
         let candidate = candidate.flat_map(|revision| [&revision.document, &revision.fallback]);
         self.active.iter().chain(self.kept.iter().map(|kept| &kept.document)).chain(candidate)
@@ -150,7 +197,11 @@ impl DocumentRecord {
         self.check_successor_of(known)?;
         let is_known =
             |signed: &SignedDocument| known.is_some_and(|known| known.versions().any(|old| old == signed));
-        for signed in self.current_versions().filter(|signed| !is_known(signed)) {
+        // A removal can outlive its signer, and has no effect on a node that does not have the document.
+        let is_absent =
+            known.is_none_or(|known| known.current_versions().all(|signed| signed.contents.is_none()));
+        let is_void = |signed: &SignedDocument| is_absent && signed.contents.is_none();
+        for signed in self.current_versions().filter(|signed| !is_known(signed) && !is_void(signed)) {
             rights.check(signed).map_err(|problem| problem.to_string())?;
         }
         self.previous.take_if(|previous| !is_known(previous) && rights.check(previous).is_err());
@@ -158,7 +209,7 @@ impl DocumentRecord {
     }
 
     /// Checks that the record is consistent, that versions do not fall, and that no version has two contents.
-    fn check_successor_of(&self, known: Option<&Self>) -> Result<(), String> {
+    pub(super) fn check_successor_of(&self, known: Option<&Self>) -> Result<(), String> {
         let path = &self.path;
         if self.versions().any(|signed| signed.path != *path || signed.version > self.latest) {
             return Err("its record contradicts itself".to_owned());
@@ -166,13 +217,13 @@ impl DocumentRecord {
         let Some(known) = known else { return Ok(()) };
         let version = |record: &Self| record.active.as_ref().map(|active| active.version);
         if self.latest < known.latest || version(self) < version(known) {
-            return Err("it would return to an earlier version".to_owned());
+            return Err(RejectedDocument::EARLIER_VERSION.to_owned());
         }
         let differs = |signed: &SignedDocument| {
             known.versions().any(|known| known.version == signed.version && known.contents != signed.contents)
         };
         if self.versions().any(differs) {
-            return Err("one of its versions has other contents here".to_owned());
+            return Err(RejectedDocument::OTHER_CONTENTS.to_owned());
         }
         Ok(())
     }

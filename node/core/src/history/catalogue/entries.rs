@@ -8,6 +8,7 @@ use super::document_record::{DocumentRecord, Ending};
 use super::record::{Record, VoterRecord};
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::{Change, Entry, Halt, Revision, Scope, Stage};
+use crate::history::signature::SignedDocument;
 
 /// The reason why an entry has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -63,12 +64,19 @@ impl Catalogue {
     /// Returns the index of a change if it was published already, for example because the response to the first
     /// attempt was lost.
     pub fn published(&self, change: &Change) -> Option<u64> {
-        let new = &change.revisions.first()?.document;
-        let is_known = self.document(&new.path)?.versions().any(|known| known == new);
-        let is_of = |change: &&ChangeRecord| {
-            change.documents.iter().any(|known| known.path == new.path && known.version == new.version)
+        let is_known = |new: &SignedDocument| {
+            self.document(&new.path).is_some_and(|known| known.versions().any(|known| known == new))
         };
-        is_known.then(|| self.changes().rev().find(is_of)).flatten().map(|change| change.index)
+        let is_same = |known: &&ChangeRecord| {
+            known.documents.len() == change.revisions.len()
+                && known
+                    .documents
+                    .iter()
+                    .zip(change.documents())
+                    .all(|(known, new)| known.path == new.path && known.version == new.version)
+        };
+        let known = change.documents().all(is_known).then(|| self.changes().rev().find(is_same))??;
+        Some(known.index)
     }
 
     /// Returns why `change` would have no effect, if that is so.
@@ -158,7 +166,7 @@ impl Catalogue {
     }
 
     /// Returns a change if it is being rolled out.
-    fn rolling(&self, change: u64) -> Option<&ChangeRecord> {
+    pub(super) fn rolling(&self, change: u64) -> Option<&ChangeRecord> {
         self.changes().find(|known| known.index == change && known.state.is_rolling())
     }
 }

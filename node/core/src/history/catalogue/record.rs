@@ -6,10 +6,10 @@ use minicbor::{Decode, Encode};
 use super::change_record::ChangeRecord;
 use super::document_record::DocumentRecord;
 use crate::codec;
+use crate::document::Canonical;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::VoterChange;
 use crate::history::signature::SignedDocument;
-use crate::history::signer_rights::SignerRights;
 
 /// Identifies a record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -35,7 +35,7 @@ pub(super) enum Record {
     #[n(2)]
     Voter(#[n(0)] VoterRecord),
     #[n(3)]
-    Recovery(#[n(0)] Recovery),
+    Recovery(#[n(0)] Box<Recovery>),
     /// The nodes that may hold leases of budgets.
     #[n(4)]
     Holders {
@@ -72,17 +72,12 @@ pub(super) struct Recovery {
     /// Its version is the number of recoveries so far.
     #[n(1)]
     pub(super) proof: SignedDocument,
-}
-
-impl Recovery {
-    /// Checks the path and the signature.
-    pub(super) fn check(&self, rights: &SignerRights) -> Result<(), String> {
-        let Self { proof, .. } = self;
-        if proof.path != DocumentPath::recovery() || proof.contents.is_some() {
-            return Err("expected a signature of a recovery".to_owned());
-        }
-        rights.check(proof).map_err(|problem| format!("the recovery of the history: {problem}"))
-    }
+    /// The number that the recovered node has drawn; `None` if a node of release 0.2.0 has written the record.
+    #[n(2)]
+    pub(super) random: Option<u64>,
+    /// The operator's order.
+    #[n(3)]
+    pub(super) order: Option<SignedDocument>,
 }
 
 impl VoterRecord {
@@ -102,6 +97,21 @@ impl Record {
             Self::Recovery(_) => RecordKey::Recovery,
             Self::Holders { .. } => RecordKey::Holders,
         }
+    }
+
+    /// Returns a number that identifies a change, or the current versions of a document. It is 0 for other records.
+    pub(super) fn checksum(&self) -> u64 {
+        let identity = match self {
+            Self::Document(document) => {
+                let latest = Canonical::default().text(document.path.as_str()).number(document.latest);
+                document
+                    .current_versions()
+                    .fold(latest, |identity, signed| identity.bytes(signed.signature.as_bytes()))
+            }
+            Self::Change(change) => Canonical::default().number(change.index).number(change.accepted_ms),
+            Self::Voter(_) | Self::Recovery(_) | Self::Holders { .. } => return 0,
+        };
+        identity.digest().0.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
     }
 
     pub(super) fn modified(&self) -> u64 {

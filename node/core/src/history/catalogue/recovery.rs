@@ -1,100 +1,155 @@
-//! Proofs that a history was continued after the loss of its voters.
+//! Continues a history after the loss of its voters, with proof that an operator wants this.
 //!
 //! Former voters that start again with their old data could continue it in another way. All nodes follow the
-//! history with the most recoveries instead, and forget the changes and voters of the other one.
+//! latest recovery instead.
 
-use super::record::{Record, RecordKey, Recovery};
-use super::{Catalogue, CatalogueUpdate};
+use super::Catalogue;
+use super::lineage::RecoveryId;
+use super::record::{Record, RecordKey, Recovery, VoterRecord};
+use crate::history::document_path::DocumentPath;
+use crate::history::entry::VoterChange;
+use crate::history::recovery_order::RecoveryOrder;
 use crate::history::signature::SignedDocument;
 use crate::history::signer_rights::SignerRights;
+
+/// The operator's signatures for a recovery. Both have the path [`DocumentPath::recovery`], and the new number of
+/// recoveries as their version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecoveryProof {
+    /// Has no contents, as nodes of release 0.2.0 expect.
+    pub count: SignedDocument,
+    /// Contains a [`RecoveryOrder`]. Commands of release 0.2.0 do not sign one.
+    pub order: Option<SignedDocument>,
+}
 
 impl Catalogue {
     /// Returns how often the history was continued after the loss of its voters.
     pub fn recoveries(&self) -> u64 {
-        count(self.records.get(&RecordKey::Recovery).map(|record| &**record))
+        self.recovery().map_or(0, |recovery| recovery.proof.version)
     }
 
-    /// Records that the history continues without its voters. `proof` is an empty document with the path
-    /// `DocumentPath::recovery`, whose version is the new number of recoveries.
-    pub fn recover(&mut self, proof: SignedDocument, rights: &SignerRights) -> Result<(), String> {
-        let next = self.recoveries() + 1;
-        if proof.version != next {
-            return Err(format!("the history was recovered {} times; try again", next - 1));
+    pub(super) fn recovery(&self) -> Option<&Recovery> {
+        match &**self.records.get(&RecordKey::Recovery)? {
+            Record::Recovery(recovery) => Some(recovery),
+            _ => None,
         }
-        let recovery = Recovery { modified: self.index + 1, proof };
-        recovery.check(rights)?;
-        self.put(Record::Recovery(recovery));
+    }
+
+    /// Returns the operator's order for the last recovery, if there is one.
+    pub(super) fn recovery_order(&self) -> Option<RecoveryOrder> {
+        self.recovery()?.order()
+    }
+
+    /// Continues the history with one voter, at the next index.
+    pub fn recover(
+        &mut self,
+        proof: RecoveryProof,
+        voter: &VoterChange,
+        rights: &SignerRights,
+    ) -> Result<(), String> {
+        let index = self.index.checked_add(1).ok_or("the history has no further index")?;
+        let recovery =
+            Recovery { modified: index, proof: proof.count, random: Some(voter.id), order: proof.order };
+        recovery.check(self.history, rights)?;
+        let is_earlier = recovery.order.is_some() && recovery.id() <= self.epoch().recovery;
+        if Some(recovery.proof.version) != self.recoveries().checked_add(1) || is_earlier {
+            return Err(format!("the history was recovered {} times; try again", self.recoveries()));
+        }
+        let lost = self.voters().filter(|voter| voter.is_voter);
+        let lost: Vec<_> =
+            lost.map(|lost| VoterRecord { is_voter: false, modified: index, ..lost.clone() }).collect();
+        for record in lost.into_iter().chain([VoterRecord::of(voter, index)]) {
+            self.put(Record::Voter(record));
+        }
+        self.put(Record::Recovery(Box::new(recovery)));
+        self.index = index;
         Ok(())
     }
 
-    /// Removes all changes and voters.
-    pub(super) fn forget_changes_and_voters(&mut self) {
-        let is_document = |key: &RecordKey| matches!(key, RecordKey::Document(_));
-        let gone: Vec<_> = self.records.keys().filter(|key| !is_document(key)).cloned().collect();
-        for key in gone {
-            self.remove(key);
-        }
+    /// Checks the signatures of the last recovery.
+    pub(super) fn check_recovery(&self, rights: &SignerRights) -> Result<(), String> {
+        self.recovery().ok_or("it lacks the signature of the recovery")?.check(self.history, rights)
     }
 }
 
-impl CatalogueUpdate {
-    /// Returns whether the update contains anything that `catalogue` may lack.
-    pub fn is_newer_than(&self, catalogue: &Catalogue) -> bool {
-        (self.recoveries, self.index) > (catalogue.recoveries(), catalogue.complete_until())
+impl Recovery {
+    pub(super) fn id(&self) -> RecoveryId {
+        match self.order() {
+            Some(order) => RecoveryId { signed_ms: Some(order.time_ms), random: Some(order.id) },
+            None => RecoveryId { signed_ms: None, random: self.random },
+        }
     }
 
-    /// Returns whether the update belongs to a later recovery than `known`, and contains valid proof of it.
-    /// Returns an error if it belongs to an earlier one.
-    pub(super) fn is_recovered(&self, known: u64, rights: &SignerRights) -> Result<bool, String> {
-        if self.recoveries < known {
-            return Err("it belongs to voters that were replaced by `graticule history recover`".to_owned());
-        }
-        let recovery = self.records.iter().find(|record| record.key() == RecordKey::Recovery);
-        if let Some(Record::Recovery(recovery)) = recovery {
-            recovery.check(rights)?;
-        }
-        if self.recoveries > known && count(recovery) != self.recoveries {
-            return Err("it lacks the signature of the recovery".to_owned());
-        }
-        Ok(self.recoveries > known)
+    fn order(&self) -> Option<RecoveryOrder> {
+        RecoveryOrder::parse(self.order.as_ref()?.contents.as_ref()?)
     }
-}
 
-fn count(recovery: Option<&Record>) -> u64 {
-    if let Some(Record::Recovery(recovery)) = recovery { recovery.proof.version } else { 0 }
+    /// Checks that an operator has signed this recovery of `history`.
+    fn check(&self, history: u64, rights: &SignerRights) -> Result<(), String> {
+        let signed = || [&self.proof].into_iter().chain(&self.order);
+        let is_recovery = |signed: &SignedDocument| {
+            signed.path == DocumentPath::recovery() && signed.version == self.proof.version
+        };
+        if !signed().all(is_recovery) || self.proof.contents.is_some() {
+            return Err("expected a signature of a recovery".to_owned());
+        }
+        if self.order.is_some() && self.order().is_none_or(|order| order.history != history) {
+            return Err("expected an order to recover this history".to_owned());
+        }
+        signed()
+            .try_for_each(|signed| rights.check(signed))
+            .map_err(|problem| format!("the recovery of the history: {problem}"))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Entry;
-    use crate::history::testing::{Author, append, founded, mesh, node, path, voter};
+    use crate::history::testing::{Author, append, founded, node, voter};
 
-    /// Returns a history that was recovered `count` times.
-    fn recovered(root: &Author, count: u64) -> Catalogue {
-        let mut catalogue = founded(root);
-        for number in 1..=count {
-            catalogue.recover(root.sign("recovery", number, None), &root.rights("")).unwrap();
-            append(&mut catalogue, [voter(number, "eu-1", true)]);
-        }
-        catalogue
+    fn recover(catalogue: &mut Catalogue, proof: RecoveryProof, rights: &SignerRights) -> Result<(), String> {
+        catalogue.recover(proof, &VoterChange { id: 9, node: node("survivor"), is_voter: true }, rights)
     }
 
     #[test]
-    fn proof_of_a_recovery_cannot_be_used_twice() {
+    fn recovery_replaces_all_voters_in_one_step() {
         let root = Author::new(1);
-        let mut catalogue = recovered(&root, 1);
-        let again = catalogue.recover(root.sign("recovery", 1, None), &root.rights(""));
-        assert!(again.unwrap_err().contains("try again"));
+        let mut catalogue = founded(&root);
+        append(&mut catalogue, [voter(1, "eu-1", true), voter(2, "survivor", true)]);
+        recover(&mut catalogue, root.recovery(1, Some(100), &[]), &root.rights("")).unwrap();
+        let voters: Vec<_> = catalogue.voters().map(|voter| (voter.id, voter.is_voter)).collect();
+        assert_eq!(voters, [(1, false), (2, false), (9, true)]);
+        assert_eq!((catalogue.index(), catalogue.recoveries()), (5, 1));
+    }
+
+    #[test]
+    fn proof_of_a_recovery_cannot_be_used_twice_or_be_older_than_the_last() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        recover(&mut catalogue, root.recovery(1, Some(100), &[]), &root.rights("")).unwrap();
+        for proof in
+            [root.recovery(1, Some(200), &[]), root.recovery(3, None, &[]), root.recovery(2, Some(99), &[])]
+        {
+            assert!(recover(&mut catalogue, proof, &root.rights("")).unwrap_err().contains("try again"));
+        }
         assert_eq!(catalogue.recoveries(), 1);
     }
 
     #[test]
     fn other_signed_documents_are_no_proof() {
         let root = Author::new(1);
-        for proof in [root.sign("list.txt", 1, None), root.sign("recovery", 1, Some(String::new()))] {
+        let valid = || root.recovery(1, None, &[]);
+        let of_other_history = RecoveryOrder { history: 8, id: 1, time_ms: 1, replaces: Vec::new() };
+        for proof in [
+            RecoveryProof { count: root.sign("list.txt", 1, None), ..valid() },
+            RecoveryProof { count: root.sign("recovery", 1, Some(String::new())), ..valid() },
+            RecoveryProof { order: Some(root.sign("recovery", 1, Some(of_other_history.text()))), ..valid() },
+            RecoveryProof { order: root.recovery(2, Some(1), &[]).order, ..valid() },
+            RecoveryProof { order: Author::new(9).recovery(1, Some(1), &[]).order, ..valid() },
+            Author::new(9).recovery(1, None, &[]),
+        ] {
             let mut catalogue = founded(&root);
-            assert!(catalogue.recover(proof, &root.rights("")).is_err());
+            assert!(recover(&mut catalogue, proof, &root.rights("")).is_err());
             assert_eq!(catalogue.recoveries(), 0);
         }
     }
@@ -103,51 +158,7 @@ mod tests {
     fn signer_for_certain_tenants_cannot_recover_the_history() {
         let (root, alice) = (Author::new(1), Author::new(2));
         let rights = root.rights(&alice.listed("tenants = [\"recovery\"]\n"));
-        let refusal = founded(&root).recover(alice.sign("recovery", 1, None), &rights).unwrap_err();
+        let refusal = recover(&mut founded(&root), alice.recovery(1, None, &[]), &rights).unwrap_err();
         assert!(refusal.contains("`alice` may not sign"), "{refusal}");
-    }
-
-    #[test]
-    fn more_recoveries_outweigh_more_entries() {
-        let root = Author::new(1);
-        let (mut longer, shorter) = (recovered(&root, 1), recovered(&root, 2));
-        longer.skip_to(1_000);
-        assert!(shorter.since(0).is_newer_than(&longer));
-        assert!(!longer.since(0).is_newer_than(&shorter));
-    }
-
-    #[test]
-    fn update_must_prove_the_number_of_recoveries_that_it_claims() {
-        let root = Author::new(1);
-        let claims = |proven, recoveries| {
-            let update = CatalogueUpdate { recoveries, ..recovered(&root, proven).since(0) };
-            update.is_recovered(0, &root.rights(""))
-        };
-        assert_eq!(claims(2, 2), Ok(true), "a node may have missed several");
-        for unproven in [claims(0, 1), claims(1, 2)] {
-            assert!(unproven.unwrap_err().contains("lacks the signature"));
-        }
-        let foreign = recovered(&Author::new(9), 1).since(0);
-        assert!(foreign.is_recovered(0, &root.rights("")).unwrap_err().contains("no signer"));
-    }
-
-    #[test]
-    fn later_updates_need_not_repeat_the_proof() {
-        let root = Author::new(1);
-        let mut catalogue = recovered(&root, 1);
-        append(&mut catalogue, [voter(8, "us-1", true)]);
-        assert_eq!(catalogue.since(3).is_recovered(1, &root.rights("")), Ok(false));
-    }
-
-    #[test]
-    fn former_voter_forgets_its_voters_and_holders_also_on_disk() {
-        let root = Author::new(1);
-        let mut former = founded(&root);
-        append(&mut former, [voter(40, "lost", true), Entry::Holders(vec![node("lost")])]);
-        former.take_unsaved();
-        former.install(recovered(&root, 1).since(0), (&mesh(), &[root.key()]), None).unwrap();
-        assert_eq!(former.voters().map(|voter| voter.id).collect::<Vec<_>>(), [1]);
-        assert!(former.holders().is_empty() && former.active(&path("acme")).is_some());
-        assert_eq!(former.take_unsaved().iter().filter(|(_, record)| record.is_none()).count(), 2);
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::history::testing::{
     Author, BOTH, GERMANY, change, fleet, founded, halt, mesh, path, published, stage, tenant,
 };
-use crate::history::{DocumentsInForce, Entry, SignedDocument, SignerRights};
+use crate::history::{DocumentsInForce, Entry, RootSigners, SignedDocument};
 
 /// Returns the version of acme that is in force on a node, and that of all others.
 fn versions(catalogue: &Catalogue, root: &Author) -> (u64, u64) {
@@ -175,26 +175,15 @@ fn rejected_document_affects_no_other_and_is_copied_again() {
 }
 
 #[test]
-fn all_nodes_follow_the_history_that_was_recovered() {
+fn change_counts_as_published_only_with_all_of_its_documents() {
     let root = Author::new(1);
-    let rights = SignerRights::new(mesh(), &[root.key()], None);
-    let proof = |author: &Author, count| author.sign("recovery", count, None);
-    let mut recovered = founded(&root);
-    let mut stale = recovered.clone();
-    // The former voters come back and add entries of their own.
-    stale.apply(3, &published(vec![root.revise("beta", 1, [BOTH, BOTH])])).unwrap();
-    stale.skip_to(90);
-    assert!(recovered.recover(proof(&Author::new(9), 1), &rights).unwrap_err().contains("no signer"));
-    assert!(recovered.recover(proof(&root, 2), &rights).is_err(), "the number is wrong");
-    recovered.recover(proof(&root, 1), &rights).unwrap();
-    recovered.apply(4, &Entry::Change(change(vec![root.revise("acme", 2, [GERMANY, BOTH])], true))).unwrap();
-    let install = |target: &mut Catalogue, sent: &Catalogue| {
-        target.install(sent.since(0), (&mesh(), &[root.key()]), None)
-    };
-    assert!(install(&mut recovered.clone(), &stale).unwrap_err().contains("were replaced"));
-    assert_eq!(install(&mut stale, &recovered), Ok(Vec::new()));
-    assert_eq!((stale.index(), stale.recoveries(), stale.latest_version(&path("acme"))), (4, 1, 3));
-    assert_eq!(stale.changes().map(|change| change.index).collect::<Vec<_>>(), [2, 4]);
+    let mut catalogue = founded(&root);
+    let acme = || root.revise("acme", 2, [GERMANY, BOTH]);
+    let both = |places| change(vec![acme(), root.revise("beta", 1, [places, ""])], true);
+    catalogue.apply(3, &Entry::Change(both(GERMANY))).unwrap();
+    assert_eq!(catalogue.published(&both(GERMANY)), Some(3));
+    assert_eq!(catalogue.published(&both(BOTH)), None);
+    assert_eq!(catalogue.published(&change(vec![acme(), root.revise("gamma", 1, [BOTH, ""])], true)), None);
 }
 
 #[test]
@@ -261,9 +250,11 @@ proptest! {
                 let update = codec::decode(&codec::encode(&catalogue.since(copy.index()))).unwrap();
                 copy.install(update, (&mesh(), &[root.key()]), None).unwrap();
                 prop_assert_eq!(&copy.records, &catalogue.records);
+                prop_assert_eq!(copy.lineage(), catalogue.lineage());
             }
             let restored = Catalogue::restore((7, index, index), stored.values().map(Vec::as_slice)).unwrap();
             prop_assert_eq!(&restored.records, &catalogue.records);
+            prop_assert_eq!(restored.lineage(), catalogue.lineage());
         }
     }
 
@@ -275,6 +266,7 @@ proptest! {
         bytes[at] = byte;
         bytes.truncate(length.index(bytes.len()) + 1);
         if let Ok(update) = codec::decode::<CatalogueUpdate>(&bytes) {
+            let _ = founded(&root).reconcile(update.clone(), RootSigners { mesh: &mesh(), keys: &[root.key()] });
             let _ = Catalogue::default().install(update, (&mesh(), &[root.key()]), None);
         }
     }

@@ -1,9 +1,12 @@
 //! Copies the records that one node lacks from another, without trusting the sender.
 
+use std::cmp::Ordering;
+
 use graticule_gossip_core::MeshName;
 use minicbor::{Decode, Encode};
 
 use super::Catalogue;
+use super::lineage::{Epoch, RecoveryId};
 use super::record::{Record, RecordKey};
 use crate::history::document_path::DocumentPath;
 use crate::history::signer_rights::{RejectedDocument, RootSigners, SignerRights};
@@ -23,6 +26,12 @@ pub struct CatalogueUpdate {
     /// How often the history was recovered.
     #[n(3)]
     pub(super) recoveries: u64,
+    /// The checksum of the sender's catalogue, unless that is incomplete or of release 0.2.0.
+    #[n(4)]
+    pub(super) checksum: Option<u64>,
+    /// The last recovery, unless the sender is of release 0.2.0.
+    #[n(5)]
+    pub(super) recovery: Option<RecoveryId>,
 }
 
 /// The records of an update, after the signatures of its documents were checked.
@@ -37,12 +46,22 @@ impl Catalogue {
     pub fn since(&self, index: u64) -> CatalogueUpdate {
         let records = self.records.values().filter(|record| record.modified() > index);
         let records = records.map(|record| Record::clone(record)).collect();
-        CatalogueUpdate { history: self.history, index: self.index, records, recoveries: self.recoveries() }
+        let Epoch { history, recoveries, recovery } = self.epoch();
+        let checksum = self.checksum();
+        CatalogueUpdate {
+            history,
+            index: self.index,
+            records,
+            recoveries,
+            checksum,
+            recovery: Some(recovery),
+        }
     }
 
     /// Applies an update of another node, after checking the signatures of all documents that are new here.
     /// `fleet` is the fleet document that is in force. Returns the documents that are not accepted, which stay
-    /// as they are. An invalid update changes nothing.
+    /// as they are. An update that is invalid or does not continue this catalogue changes nothing; see
+    /// [`Catalogue::reconcile`] for those.
     pub fn install(
         &mut self,
         update: CatalogueUpdate,
@@ -50,36 +69,38 @@ impl Catalogue {
         fleet: Option<&Fleet>,
     ) -> Result<Vec<RejectedDocument>, String> {
         let rights = update.rights(RootSigners { mesh, keys }, fleet)?;
-        let is_recovered = update.is_recovered(self.recoveries(), &rights)?;
-        self.check_continuation(&update, is_recovered)?;
+        self.check_continuation(&update)?;
         let VerifiedRecords { accepted, rejected } = self.verify(update.records, &rights);
-        if is_recovered {
-            self.forget_changes_and_voters();
+        let mut continued = self.clone();
+        continued.rejected_after = (!rejected.is_empty()).then_some(self.complete_until());
+        continued.history = update.history;
+        continued.index = update.index;
+        for record in accepted {
+            continued.put(record);
         }
-        let complete_until = if is_recovered { 0 } else { self.complete_until() };
-        self.rejected_after = (!rejected.is_empty()).then_some(complete_until);
-        (self.history, self.index) = (update.history, update.index);
-        self.put_all(accepted);
+        continued.forget_old_changes();
+        if continued.checksum().zip(update.checksum).is_some_and(|(own, theirs)| own != theirs) {
+            return Err("it does not continue the changes that this node has".to_owned());
+        }
+        *self = continued;
         Ok(rejected)
     }
 
-    /// Checks that an update continues this history. Only after a recovery, it may end at an earlier entry.
-    fn check_continuation(&self, update: &CatalogueUpdate, is_recovered: bool) -> Result<(), String> {
-        if update.index <= self.complete_until() && !is_recovered {
+    fn check_continuation(&self, update: &CatalogueUpdate) -> Result<(), String> {
+        if !update.is_newer_than(self) {
             return Err(format!("it ends at entry {}, and this node has {}", update.index, self.index));
         }
-        if self.index > 0 && update.history != self.history {
-            return Err("it belongs to another history; a fleet has one".to_owned());
+        match update.epoch().compare(&self.epoch()).filter(|_| self.index > 0) {
+            None if self.index > 0 => Err("it belongs to another history; a fleet has one".to_owned()),
+            Some(Ordering::Less | Ordering::Greater) => Err("it belongs to another recovery".to_owned()),
+            _ => update.check_end(),
         }
-        if update.records.iter().any(|record| record.modified() > update.index) {
-            return Err("it contains records from after its end".to_owned());
-        }
-        Ok(())
     }
 
     fn verify(&self, records: Vec<Record>, rights: &SignerRights) -> VerifiedRecords {
         let mut verified = VerifiedRecords::default();
-        for mut record in records {
+        // Only a comparison of all records verifies a recovery.
+        for mut record in records.into_iter().filter(|record| record.key() != RecordKey::Recovery) {
             if let Record::Document(document) = &mut record
                 && let Err(problem) = document.verify(self.document(&document.path), rights)
             {
@@ -90,16 +111,30 @@ impl Catalogue {
         }
         verified
     }
-
-    fn put_all(&mut self, records: Vec<Record>) {
-        for record in records {
-            self.put(record);
-        }
-        self.forget_old_changes();
-    }
 }
 
 impl CatalogueUpdate {
+    /// Returns the founding and the last recovery of the sender's history.
+    pub fn epoch(&self) -> Epoch {
+        Epoch {
+            history: self.history,
+            recoveries: self.recoveries,
+            recovery: self.recovery.unwrap_or_default(),
+        }
+    }
+
+    /// Returns whether the update ends after the last entry that `catalogue` has completely.
+    pub fn is_newer_than(&self, catalogue: &Catalogue) -> bool {
+        self.index > catalogue.complete_until() && self.index >= catalogue.index()
+    }
+
+    pub(super) fn check_end(&self) -> Result<(), String> {
+        if self.index == 0 || self.records.iter().any(|record| record.modified() > self.index) {
+            return Err("it is empty, or contains records from after its end".to_owned());
+        }
+        Ok(())
+    }
+
     /// Returns the rights according to the fleet document of the update, or to `in_force` if it has none.
     fn rights(&self, root: RootSigners<'_>, in_force: Option<&Fleet>) -> Result<SignerRights, String> {
         let new = self.fleet(&root.rights(None))?;
@@ -107,7 +142,7 @@ impl CatalogueUpdate {
     }
 
     /// Returns the fleet document, if the update contains one. `root` are the rights of the root signers.
-    fn fleet(&self, root: &SignerRights) -> Result<Option<Fleet>, String> {
+    pub(super) fn fleet(&self, root: &SignerRights) -> Result<Option<Fleet>, String> {
         let is_fleet = |record: &&Record| record.key() == RecordKey::Document(DocumentPath::fleet());
         let Some(Record::Document(fleet)) = self.records.iter().find(is_fleet) else { return Ok(None) };
         let Some(signed) = &fleet.active else { return Ok(None) };

@@ -232,6 +232,12 @@ impl ApiKeyDigest {
         Self(bytes)
     }
 
+    /// Returns the first hexadecimal digits, by which an operator finds the digest in a document.
+    pub fn abbreviated(&self) -> String {
+        let [a, b, c, d, ..] = self.0;
+        format!("{:08x}", u32::from_be_bytes([a, b, c, d]))
+    }
+
     /// Parses 64 hexadecimal digits.
     pub fn from_hex(text: &str) -> Option<Self> {
         let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };

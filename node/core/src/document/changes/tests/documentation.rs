@@ -125,6 +125,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("sets", "[sets]", "[sets]\nFAR = [\"JP\"]", &["fleet: set FAR added"]),
         Case("revoked", "\"eu-1\"", "\"eu-2\"",
             &["+ fleet: node eu-1 no longer revoked", "- fleet: node eu-2 revoked"]),
+        Case("removals_max", "version = 3", "version = 3\nremovals_max = 5", &["fleet: removals_max 5 added"]),
         Case("signers", "[signers]", "[signers]\nbob = { key = \"ed25519:1100000000000000000000000000000000000000000000000000000000000000\" }",
             &["fleet: signer bob added"]),
         Case("key", "ed25519:00", "ed25519:11",
