@@ -20,11 +20,14 @@ mod consumer;
 mod demo;
 mod descriptors;
 mod drain;
+mod drift;
+mod export_base;
 mod history;
 mod init;
 mod local_documents;
 pub mod output;
 mod plan;
+mod publication;
 mod published;
 pub(crate) mod run;
 mod signer;
@@ -32,6 +35,7 @@ mod signing;
 mod status;
 mod token;
 mod usage;
+mod verify;
 mod voter;
 mod why;
 
@@ -76,12 +80,12 @@ enum Command {
     History(history::HistoryOptions),
     /// Manage the nodes that decide about changes of documents
     Voter(voter::VoterOptions),
-    /// Show what would change if the documents of a directory were published
-    Plan(apply::CompareOptions),
-    /// Publish the documents of a directory to the fleet, and follow the rollout
+    /// Show what would change if documents were published
+    Plan(apply::PlanOptions),
+    /// Publish a directory of documents or single files to the fleet, and follow the rollout
     Apply(apply::ApplyOptions),
     /// Check that the fleet uses the documents of a directory; exit 1 if not
-    Verify(apply::CompareOptions),
+    Verify(verify::VerifyOptions),
     /// Generate API keys for the consumers of tenants
     #[command(subcommand)]
     Consumer(consumer::ConsumerCommand),
@@ -158,8 +162,8 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::History(options) => history::run(&options),
         Command::Voter(options) => voter::run(options),
         Command::Plan(options) => apply::plan(&options),
-        Command::Apply(options) => apply::apply(options),
-        Command::Verify(options) => apply::verify(&options),
+        Command::Apply(options) => apply::apply(&options),
+        Command::Verify(options) => verify::run(&options),
         Command::Consumer(command) => consumer::run(&command),
         Command::Token(options) => token::run(&options),
         Command::Completions { shell } => {

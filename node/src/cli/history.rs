@@ -5,18 +5,23 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Subcommand;
 use graticule_node_api::client;
-use graticule_node_api::history::{Committed, HaltQuery, HistoryChange, NewHistory};
-use graticule_node_core::history::DocumentPath;
+use graticule_node_api::history::{Committed, HaltQuery, History, HistoryChange, NewHistory, NewRecovery};
+use graticule_node_core::history::{DocumentPath, RecoveryOrder};
 use graticule_node_core::policy::TenantId;
+use rand::RngCore;
 
-use super::apply::{self, Publication};
 use super::client::{block_on, call_as};
+use super::export_base::ExportBase;
 use super::init::write_new;
 use super::local_documents::LocalDocuments;
 use super::output::{print, print_error, print_json, table};
-use super::published::PublishedDocuments;
+use super::plan::Plan;
+use super::publication::{self, Publication};
+use super::published::{PublishedDocuments, ROLLING};
 use super::signing::{DocumentSigner, KeyOption, PublishOptions};
+use super::status::conflict_notes;
 use super::{AdminOptions, Failure};
+use crate::world::World;
 
 /// Begin, show and roll back the history of the fleet's documents.
 #[derive(Debug, clap::Args)]
@@ -37,9 +42,10 @@ enum HistoryCommand {
         #[command(flatten)]
         admin: AdminOptions,
     },
-    /// Continue the history with the node at --admin as its only voter, after the majority was lost for good
+    /// Continue the history with the node at --admin as its only voter, after the majority was lost for good or
+    /// to end a conflict
     Recover {
-        /// Confirms that the other voters are stopped and will not come back
+        /// Confirms that the other voters are no longer needed, and that changes which only they have are to be discarded
         #[arg(long, required = true)]
         others_are_gone: bool,
         #[command(flatten)]
@@ -92,8 +98,9 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             if admin.json { print_json(&committed) } else { show(None, admin) }
         }
         HistoryCommand::Export { directory, admin } => {
-            let published = block_on(PublishedDocuments::get(admin.at()))??;
-            write_new(directory, &published.files())
+            let published = block_on(PublishedDocuments::get_latest(admin.at()))??;
+            write_new(directory, &published.files())?;
+            ExportBase::of(&published).write(directory)
         }
         HistoryCommand::Show { tenant, admin } => show(tenant.as_ref(), admin),
         HistoryCommand::Rollback { tenant, publish, admin } => block_on(rollback(tenant, publish, admin))?,
@@ -116,12 +123,19 @@ async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<(), Failure> {
     let key = key.read()?;
     let history = call_as(admin.at(), &client::history()).await?;
     let mesh = history.mesh.parse().map_err(|error| Failure::with_cause("unexpected response", error))?;
-    let proof = DocumentSigner { key: &key, mesh: &mesh }.sign(
-        &DocumentPath::recovery(),
-        history.recoveries + 1,
-        None,
-    )?;
-    let committed = call_as(admin.at(), &client::recover_history(&proof)).await?;
+    let signer = DocumentSigner { key: &key, mesh: &mesh };
+    let sign = |text| signer.sign(&DocumentPath::recovery(), history.recoveries.saturating_add(1), text);
+    let order = recovery_order(&history, &World::system()).map(|order| sign(Some(order.text())));
+    let recovery = NewRecovery { proof: sign(None)?, order: order.transpose()? };
+    let committed = call_as(admin.at(), &client::order_recovery(&recovery)).await?;
+    let last = history
+        .changes
+        .first()
+        .map(|change| format!(", whose last change is {}", change.index))
+        .unwrap_or_default();
+    print_error(format_args!(
+        "all nodes will follow this one{last}; changes that it lacks are discarded, and logged by the nodes that had them"
+    ));
     if admin.json {
         return print_json(&committed);
     }
@@ -129,15 +143,44 @@ async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Returns the order to continue a history in place of all that conflict with it; `None` for a node of release 0.2.0.
+fn recovery_order(history: &History, world: &World) -> Option<RecoveryOrder> {
+    let number = |id: &String| u64::from_str_radix(id, 16).ok();
+    let own = number(&history.id)?;
+    let others = history.conflicts.iter().flat_map(|conflict| &conflict.histories).filter_map(number);
+    let now_ms = world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    Some(RecoveryOrder {
+        history: own,
+        id: world.chance.generator().next_u64(),
+        // The clock of the previous operator may have been ahead.
+        time_ms: now_ms.max(history.recovered_ms.map_or(0, |last| last.saturating_add(1))),
+        replaces: others.filter(|other| *other != own).take(RecoveryOrder::REPLACES_MAX).collect(),
+    })
+}
+
 async fn rollback(tenant: &TenantId, publish: &PublishOptions, admin: &AdminOptions) -> Result<(), Failure> {
-    let (published, key) = (PublishedDocuments::get(admin.at()).await?, publish.key()?);
+    let key = publish.key()?;
+    let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let differences = published.rollback(tenant)?;
     print_error(format_args!(
         "publishing the text that `{tenant}` had before its last change, which may have been a rollback"
     ));
-    let revisions = published.revisions(&key, &differences)?;
+    let restored = published.load_with(&differences).map_err(|found| {
+        found.iter().for_each(print_error);
+        Failure::Found
+    })?;
+    if !admin.json {
+        print(Plan::of(&published.load()?, &restored, differences.len()).text());
+    }
+    let batches = publication::batches(&published, published.revisions(&key, &differences)?)?;
     let note = if publish.note.is_empty() { "rollback" } else { &publish.note };
-    apply::publish(admin, Publication { note: note.to_owned(), now: false, revisions }).await
+    Publication { note: note.to_owned(), now: false, batches }.publish(admin, &published.history).await?;
+    let published = PublishedDocuments::get_confirmed(admin.at()).await?;
+    let replaced = differences
+        .into_iter()
+        .filter(|new| !published.is_settled(&new.path) || published.differs(&new.path, new.text.as_deref()));
+    publication::check_not_replaced(&replaced.map(|new| new.path).collect::<Vec<_>>())?;
+    publication::until_in_use(admin.at(), published).await
 }
 
 async fn halt(change: Option<u64>, admin: &AdminOptions) -> Result<Committed, Failure> {
@@ -150,7 +193,7 @@ async fn halt(change: Option<u64>, admin: &AdminOptions) -> Result<Committed, Fa
 
 /// Returns the number of the change that is being rolled out. Fails unless there is exactly one.
 fn only_rolling(changes: &[HistoryChange]) -> Result<u64, Failure> {
-    let mut rolling = changes.iter().filter(|change| change.state == apply::ROLLING);
+    let mut rolling = changes.iter().filter(|change| change.state == ROLLING);
     match (rolling.next(), rolling.next()) {
         (Some(change), None) => Ok(change.index),
         (None, _) => Err(Failure::Failed("no change is being rolled out".to_owned())),
@@ -163,6 +206,10 @@ fn show(tenant: Option<&TenantId>, admin: &AdminOptions) -> Result<(), Failure> 
     if let Some(tenant) = tenant {
         let path = DocumentPath::tenant(tenant).to_string();
         history.changes.retain(|change| change.documents.iter().any(|document| document.path == path));
+        let subject = format!("tenant {tenant}: ");
+        for change in &mut history.changes {
+            change.summary.retain(|line| line.starts_with(&subject));
+        }
     }
     if admin.json {
         return print_json(&history);
@@ -170,6 +217,7 @@ fn show(tenant: Option<&TenantId>, admin: &AdminOptions) -> Result<(), Failure> 
     if history.index == 0 {
         print("the fleet has no history; begin one with `graticule history found DIR`");
     } else {
+        conflict_notes(&history).for_each(print_error);
         print(changes(history.changes));
     }
     Ok(())
@@ -177,7 +225,7 @@ fn show(tenant: Option<&TenantId>, admin: &AdminOptions) -> Result<(), Failure> 
 
 fn changes(changes: Vec<HistoryChange>) -> String {
     let rows: Vec<_> = changes.into_iter().map(row).collect();
-    table(&["CHANGE", "TIME (UTC)", "SIGNER", "STATE", "DOCUMENTS", "NOTE"], &rows)
+    table(&["CHANGE", "TIME (UTC)", "SIGNER", "STATE", "DOCUMENTS", "NOTE", "WHAT"], &rows)
 }
 
 fn row(change: HistoryChange) -> Vec<String> {
@@ -190,7 +238,15 @@ fn row(change: HistoryChange) -> Vec<String> {
         Some(reason) => format!("{}: {reason}", change.state),
         None => change.state,
     };
-    vec![change.index.to_string(), utc(accepted), signers, state, documents, change.note]
+    vec![
+        change.index.to_string(),
+        utc(accepted),
+        signers,
+        state,
+        documents,
+        change.note,
+        change.summary.join("; "),
+    ]
 }
 
 /// Returns a time such as `2026-12-24 18:30:00`.

@@ -1,10 +1,11 @@
 //! Reads the documents of a directory that are to be published.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::path::Path;
 
 use graticule_node_api::history::SignedDocument;
-use graticule_node_core::document::LoadedDocuments;
+use graticule_node_core::document::{LoadedDocuments, Source};
 use graticule_node_core::history::{DocumentKind, DocumentPath};
 
 use super::output::print_error;
@@ -51,32 +52,43 @@ impl LocalDocuments {
 
 /// Reads the texts of the documents, and of the files that they name.
 fn texts(documents: &Documents, loaded: &LoadedDocuments) -> Result<BTreeMap<DocumentPath, String>, Failure> {
-    let directory = documents.directory();
     let mut texts = BTreeMap::from([(DocumentPath::fleet(), text_of(&documents.fleet())?)]);
     for tenant in &loaded.documents.tenants {
         texts.insert(DocumentPath::tenant(tenant.id()), text_of(Path::new(tenant.file()))?);
-        for file in tenant.authority_files() {
-            let path = file.path.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
-            texts.insert(path, file_text(&directory.join(&*file.path))?);
-        }
-        for file in tenant.gate_files() {
+        for file in tenant.named_files() {
             let path = file.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
-            texts.insert(path, text_of(&directory.join(&**file))?);
+            if let Entry::Vacant(vacant) = texts.entry(path) {
+                vacant.insert(named_text(documents, &file)?);
+            }
         }
     }
     Ok(texts)
 }
 
 /// Returns the text of a document in UTF-8.
-fn text_of(path: &Path) -> Result<String, Failure> {
-    let source = super::source(path)?;
+pub(super) fn text_of(path: &Path) -> Result<String, Failure> {
     // Only the encoding changes: the version stays what it is until the document is published.
-    source.decoded().ok_or_else(|| Failure::Failed(format!("{} is not text", shown(path))))
+    super::source(path)?.decoded().ok_or_else(|| unpublishable(&shown(path), NOT_TEXT))
 }
 
-fn file_text(path: &Path) -> Result<String, Failure> {
-    let text = std::fs::read_to_string(path);
-    text.map_err(|error| {
-        Failure::with_cause(format!("{} cannot be published, which needs PEM files", shown(path)), error)
-    })
+/// Returns the text of a file that documents name, in UTF-8.
+pub(super) fn named_text(documents: &Documents, path: &str) -> Result<String, Failure> {
+    let reader = documents.file_reader();
+    let name = reader.name(path);
+    let length = std::fs::metadata(documents.directory().join(path)).map_or(0, |metadata| metadata.len());
+    if length > Source::BYTES_MAX as u64 {
+        let limit = Source::BYTES_MAX >> 20;
+        let problem = format!(
+            "it has {length} bytes, and files of a history at most {limit} MiB; divide it into several"
+        );
+        return Err(unpublishable(&name, &problem));
+    }
+    let contents = reader.read(path, Source::BYTES_MAX).map_err(|problem| unpublishable(&name, &problem))?;
+    Source::new(&name, contents).decoded().ok_or_else(|| unpublishable(&name, NOT_TEXT))
 }
+
+fn unpublishable(name: &str, problem: &str) -> Failure {
+    Failure::Failed(format!("{name} cannot be published: {problem}"))
+}
+
+const NOT_TEXT: &str = "it is not text; save it as UTF-8, and certificates as PEM";

@@ -63,6 +63,16 @@ pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Returns the first items, separated by commas, and the number of the others.
+pub(super) fn listed(items: &[impl fmt::Display]) -> String {
+    const SHOWN_MAX: usize = 10;
+    let shown: Vec<_> = items.iter().take(SHOWN_MAX).map(ToString::to_string).collect();
+    match items.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
 /// Returns a table of rows under headings, in columns as wide as their widest cell. Control characters are
 /// replaced, because cells can contain texts of other people.
 pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {

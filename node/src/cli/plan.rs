@@ -5,7 +5,7 @@ use graticule_node_core::document::changes::{Change, Changed, Effect, changes};
 use serde::Serialize;
 
 /// What would change if a directory of documents were published.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Plan {
     /// The number of documents that differ.
     pub(super) documents: usize,
@@ -13,6 +13,10 @@ pub(super) struct Plan {
     pub(super) widens: bool,
     /// The differences by meaning.
     pub(super) changes: Vec<PlannedChange>,
+    /// The documents that stay as they are, because only others have changed them since the export.
+    pub(super) left: Vec<String>,
+    /// The changes that are being rolled out, and concern these documents.
+    pub(super) rolling: Vec<u64>,
 }
 
 /// A difference by meaning.
@@ -30,7 +34,12 @@ impl Plan {
     pub(super) fn of(before: &LoadedDocuments, after: &LoadedDocuments, documents: usize) -> Self {
         let changes = changes(before, after);
         let widens = changes.iter().any(|change| change.effect == Effect::Widens);
-        Self { documents, widens, changes: changes.into_iter().map(PlannedChange::of).collect() }
+        Self {
+            documents,
+            widens,
+            changes: changes.into_iter().map(PlannedChange::of).collect(),
+            ..Self::default()
+        }
     }
 
     /// Returns the changes as lines of text.
@@ -43,6 +52,8 @@ impl Plan {
         let mut lines: Vec<_> = self.changes.iter().map(line).collect();
         let documents = self.documents;
         lines.push(match (documents, lines.is_empty()) {
+            (0, _) if !self.rolling.is_empty() => "the fleet has these documents, but a rollout is changing them".to_owned(),
+            (0, _) if !self.left.is_empty() => "nothing changes: the fleet has your edits".to_owned(),
             (0, _) => "nothing changes: the fleet has these documents".to_owned(),
             (_, true) => format!("documents that differ only in comments and layout, or on the nodes of a halted change: {documents}"),
             (1, false) => "1 document changes".to_owned(),

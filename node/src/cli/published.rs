@@ -6,8 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_gossip_core::MeshName;
 use graticule_node_api::client;
-use graticule_node_api::history::{HistoryDocument, NewRevision};
-use graticule_node_core::document::{LoadedDocuments, Source, check_tenant, load_with_files, with_version};
+use graticule_node_api::history::{History, HistoryDocument, NewRevision, PartialVersion};
+use graticule_node_core::document::{
+    Diagnostic, LoadedDocuments, Source, check_tenant, load_with_files, with_version,
+};
 use graticule_node_core::history::{DocumentKind, DocumentPath};
 use graticule_node_core::policy::TenantId;
 
@@ -16,42 +18,149 @@ use super::client::{Caller, call_as};
 use super::local_documents::LocalDocuments;
 use super::output::print_error;
 use super::signing::DocumentSigner;
+use super::status::conflict_notes;
 use crate::history::signing_key::SigningKey;
 
 /// The documents that the fleet has published.
 #[derive(Debug)]
 pub(super) struct PublishedDocuments {
+    /// The history, just before the documents were read.
+    pub(super) history: History,
     mesh: MeshName,
     by_path: BTreeMap<DocumentPath, HistoryDocument>,
     /// The paths and versions of documents whose rollout was halted.
     halted: Vec<(String, u64)>,
+    /// The changes that are being rolled out, by the paths of their documents.
+    rolling: BTreeMap<DocumentPath, u64>,
 }
 
 /// A document that differs.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Difference {
-    path: DocumentPath,
+    pub(super) path: DocumentPath,
     /// The new text; `None` if the document is to be removed.
-    text: Option<String>,
+    pub(super) text: Option<String>,
+}
+
+/// The rollout of a document.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rolling<'p> {
+    pub(super) change: u64,
+    /// What it brings; `None` if the called node is of release 0.2.0.
+    pub(super) version: Option<&'p PartialVersion>,
 }
 
 impl PublishedDocuments {
-    /// Gets the documents from the admin API.
+    /// Gets the documents that the called node has.
     pub(super) async fn get(admin: Caller<'_>) -> Result<Self, Failure> {
-        let history = call_as(admin, &client::history()).await?;
+        Self::of(admin, call_as(admin, &client::history()).await?).await
+    }
+
+    /// Gets the documents once the leader has confirmed that the called node lacks no change.
+    pub(super) async fn get_confirmed(admin: Caller<'_>) -> Result<Self, Failure> {
+        match call_as(admin, &client::confirmed_history()).await {
+            Ok(history) if history.confirmed || history.leader.is_some() || history.index == 0 => {
+                Self::of(admin, history).await
+            }
+            Ok(_) => Err(Failure::Failed("No majority: the history has no leader".to_owned())),
+            Err(failure) => {
+                call_as(admin, &client::history())
+                    .await
+                    .iter()
+                    .flat_map(conflict_notes)
+                    .for_each(print_error);
+                Err(failure)
+            }
+        }
+    }
+
+    /// Gets confirmed documents if possible. Otherwise, their history has no leader.
+    pub(super) async fn get_latest(admin: Caller<'_>) -> Result<Self, Failure> {
+        let mut history = call_as(admin, &client::history()).await?;
+        if history.leader.take().is_some() {
+            history = call_as(admin, &client::confirmed_history()).await.unwrap_or(history);
+        }
+        Self::of(admin, history).await
+    }
+
+    async fn of(admin: Caller<'_>, history: History) -> Result<Self, Failure> {
         if history.index == 0 {
             let advice = "begin one with `graticule history found DIR`";
             return Err(Failure::Failed(format!("the fleet has no history of documents; {advice}")));
         }
+        Self::new(history, call_as(admin, &client::history_documents()).await?)
+    }
+
+    fn new(history: History, documents: Vec<HistoryDocument>) -> Result<Self, Failure> {
         let odd = |error: &dyn std::fmt::Display| Failure::with_cause("unexpected response", error);
-        let mesh = history.mesh.parse().map_err(|error| odd(&error))?;
-        let documents = call_as(admin, &client::history_documents()).await?;
-        let by_path = documents.into_iter().map(|document| Ok((document.path.parse()?, document)));
-        let by_path: Result<_, graticule_node_core::history::DocumentPathError> = by_path.collect();
-        let halted = history.changes.into_iter().filter(|change| change.state == "halted");
-        let halted = halted.flat_map(|change| change.documents);
-        let halted = halted.map(|document| (document.path, document.version)).collect();
-        Ok(Self { mesh, by_path: by_path.map_err(|error| odd(&error))?, halted })
+        let parse = |path: &str| path.parse::<DocumentPath>().map_err(|error| odd(&error));
+        let in_state = |state: &'static str| {
+            let changes = history.changes.iter().filter(move |change| change.state == state);
+            changes.flat_map(|change| change.documents.iter().map(|document| (change.index, document)))
+        };
+        let by_path = documents.into_iter().map(|document| Ok((parse(&document.path)?, document)));
+        // Later nodes name the rollout with each document, which leaves no time between the two.
+        let rolling = in_state(ROLLING).filter(|_| history.id.is_empty());
+        Ok(Self {
+            mesh: history.mesh.parse().map_err(|error| odd(&error))?,
+            by_path: by_path.collect::<Result<_, Failure>>()?,
+            halted: in_state("halted")
+                .map(|(_, document)| (document.path.clone(), document.version))
+                .collect(),
+            rolling: rolling
+                .map(|(change, document)| Ok((parse(&document.path)?, change)))
+                .collect::<Result<_, Failure>>()?,
+            history,
+        })
+    }
+
+    /// Returns the paths of all documents that were ever published.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &DocumentPath> {
+        self.by_path.keys().chain(self.rolling.keys().filter(|path| !self.by_path.contains_key(path)))
+    }
+
+    /// Returns the text that is in force where no rollout applies.
+    pub(super) fn text(&self, path: &DocumentPath) -> Option<&str> {
+        self.by_path.get(path)?.text.as_deref()
+    }
+
+    /// Returns the versions of a document that are in force on some nodes only.
+    pub(super) fn partial(&self, path: &DocumentPath) -> &[PartialVersion] {
+        self.by_path.get(path).map_or(&[], |document| &document.partial)
+    }
+
+    pub(super) fn rolling(&self, path: &DocumentPath) -> Option<Rolling<'_>> {
+        let known = self
+            .partial(path)
+            .iter()
+            .find_map(|version| Some(Rolling { change: version.rolling?, version: Some(version) }));
+        known.or_else(|| Some(Rolling { change: *self.rolling.get(path)?, version: None }))
+    }
+
+    /// Returns the changes that are being rolled out.
+    pub(super) fn rollouts(&self) -> impl Iterator<Item = u64> {
+        let changes = self.paths().filter_map(|path| Some(self.rolling(path)?.change));
+        changes.collect::<BTreeSet<_>>().into_iter()
+    }
+
+    /// Returns whether all nodes are to use the same version of a document.
+    pub(super) fn is_settled(&self, path: &DocumentPath) -> bool {
+        self.rolling(path).is_none() && !self.is_halted(path)
+    }
+
+    /// Returns the paths of the files that any version of a tenant's document in force names.
+    pub(super) fn named_files(&self, path: &DocumentPath) -> Vec<String> {
+        let texts =
+            self.partial(path).iter().filter_map(|version| version.text.as_deref()).chain(self.text(path));
+        texts.flat_map(|text| named_files(path, text)).collect()
+    }
+
+    /// Returns the tenants that are in force, and that `differences` remove.
+    pub(super) fn removed_tenants(&self, differences: &[Difference]) -> Vec<TenantId> {
+        let removed = differences.iter().filter(|new| new.text.is_none() && self.text(&new.path).is_some());
+        removed
+            .filter_map(|new| if let DocumentKind::Tenant(id) = new.path.kind() { Some(id) } else { None })
+            .collect()
     }
 
     /// Returns the documents in force as files.
@@ -64,18 +173,7 @@ impl PublishedDocuments {
 
     /// Returns the documents in force.
     pub(super) fn load(&self) -> Result<LoadedDocuments, Failure> {
-        let source = |(path, document): (&DocumentPath, &HistoryDocument)| {
-            Some(Source::new(path.as_str(), document.text.clone()?))
-        };
-        let fleet = DocumentPath::fleet();
-        let tenants = self.by_path.iter().filter(|(path, _)| matches!(path.kind(), DocumentKind::Tenant(_)));
-        let tenants: Vec<_> = tenants.filter_map(source).collect();
-        let fleet = self.by_path.get_key_value(&fleet).and_then(source);
-        let fleet =
-            fleet.ok_or_else(|| Failure::Failed("the fleet has published no fleet document".to_owned()))?;
-        let files: BTreeMap<_, Bytes> =
-            self.files().into_iter().map(|(path, text)| (path, text.into())).collect();
-        load_with_files(&fleet, &tenants, Arc::new(files)).map_err(|found| {
+        self.load_with([]).map_err(|found| {
             found.iter().for_each(print_error);
             Failure::Failed(
                 "the published documents cannot be read by this version; use a newer one".to_owned(),
@@ -83,34 +181,50 @@ impl PublishedDocuments {
         })
     }
 
+    /// Returns the documents that are in force after `differences`, or their errors.
+    pub(super) fn load_with<'d>(
+        &self,
+        differences: impl IntoIterator<Item = &'d Difference>,
+    ) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+        let mut texts: BTreeMap<_, _> =
+            self.by_path.iter().map(|(path, document)| (path, &document.text)).collect();
+        for Difference { path, text } in differences {
+            texts.insert(path, text);
+        }
+        let mut fleet = Source::unreadable(DocumentPath::fleet().as_str(), "the fleet has published none");
+        let mut tenants = Vec::new();
+        let mut files = BTreeMap::new();
+        for (path, text) in texts.into_iter().filter_map(|(path, text)| Some((path, text.clone()?))) {
+            match path.kind() {
+                DocumentKind::Fleet => fleet = Source::new(path.as_str(), text),
+                DocumentKind::Tenant(_) => tenants.push(Source::new(path.as_str(), text)),
+                DocumentKind::File => drop(files.insert(path.to_string(), Bytes::from(text))),
+            }
+        }
+        load_with_files(&fleet, &tenants, Arc::new(files))
+    }
+
     /// Returns the documents that differ from those of a directory, ignoring their versions.
     pub(super) fn differences(&self, local: &LocalDocuments) -> Vec<Difference> {
-        let in_force =
-            self.by_path.iter().filter(|(_, document)| document.text.is_some()).map(|(path, _)| path);
-        let paths: BTreeSet<_> = local.texts.keys().chain(in_force).collect();
-        let differing = paths.into_iter().filter(|path| self.differs(path, local.texts.get(*path)));
+        let paths: BTreeSet<_> = local.texts.keys().chain(self.by_path.keys()).collect();
+        let differing =
+            paths.into_iter().filter(|path| self.differs(path, local.texts.get(*path).map(String::as_str)));
         differing
             .map(|path| Difference { path: path.clone(), text: local.texts.get(path).cloned() })
             .collect()
     }
 
     /// Returns whether the document at `path` has to be published to get the text `new`.
-    fn differs(&self, path: &DocumentPath, new: Option<&String>) -> bool {
-        let old =
-            self.by_path.get(path).and_then(|document| Some((document.version, document.text.as_ref()?)));
-        match (old, new) {
-            // The nodes have different versions, so it has to be published again.
-            _ if self.is_halted(path) => true,
-            (Some((version, old)), Some(new)) => in_version(path, new, version).as_ref() != Some(old),
-            (old, new) => old.is_some() || new.is_some(),
-        }
+    pub(super) fn differs(&self, path: &DocumentPath, new: Option<&str>) -> bool {
+        // After a halted change, the nodes have different versions.
+        self.is_halted(path) || !is_same_text(path, self.text(path), new)
     }
 
-    /// Returns documents that are in force but signed with another key, without those that change anyway.
+    /// Returns the documents and removals that are signed with another key, without those that change anyway.
     pub(super) fn signed_by_others(&self, key: &SigningKey, changing: &[Difference]) -> Vec<Difference> {
         let own = key.public().to_string();
         let is_other = |(path, document): &(&DocumentPath, &HistoryDocument)| {
-            document.key != own && document.text.is_some() && changing.iter().all(|new| new.path != **path)
+            document.key != own && document.version > 0 && changing.iter().all(|new| new.path != **path)
         };
         let equal = |(path, document): (&DocumentPath, &HistoryDocument)| Difference {
             path: path.clone(),
@@ -120,8 +234,8 @@ impl PublishedDocuments {
     }
 
     /// Checks that the documents belong to this fleet.
-    pub(super) fn check_mesh(&self, local: &LocalDocuments) -> Result<(), Failure> {
-        let (mesh, new) = (&self.mesh, &local.loaded.policy.fleet.mesh);
+    pub(super) fn check_mesh(&self, new: &MeshName) -> Result<(), Failure> {
+        let mesh = &self.mesh;
         if mesh == new {
             return Ok(());
         }
@@ -132,7 +246,11 @@ impl PublishedDocuments {
     /// Returns whether a halted change is still in force on some nodes.
     fn is_halted(&self, path: &DocumentPath) -> bool {
         let latest = self.by_path.get(path).map(|document| document.latest);
-        self.halted.iter().any(|(halted, version)| halted == path.as_str() && latest == Some(version + 1))
+        self.partial(path).iter().any(|version| version.rolling.is_none())
+            || self
+                .halted
+                .iter()
+                .any(|(halted, version)| halted == path.as_str() && latest == Some(version + 1))
     }
 
     /// Returns the differences that bring back the text before the last change of a tenant's document, and
@@ -144,10 +262,7 @@ impl PublishedDocuments {
         // A halted change is in force on some nodes only, so the others have the text before it.
         let text = if self.is_halted(&path) { &document.text } else { &document.previous };
         let text = text.clone().ok_or_else(|| Failure::Failed(format!("{path} has no earlier version")))?;
-        let (before, _) = check_tenant(&Source::new(path.as_str(), text.clone()), None);
-        let authorities = before.iter().flat_map(|before| before.authority_files()).map(|file| file.path);
-        let named = authorities.chain(before.iter().flat_map(|before| before.gate_files()).cloned());
-        let removed = named.filter_map(|file| {
+        let removed = named_files(&path, &text).into_iter().filter_map(|file| {
             let (path, known) = self.by_path.get_key_value(&file.parse::<DocumentPath>().ok()?)?;
             known.text.is_none().then(|| (path.clone(), known.previous.clone()))
         });
@@ -189,5 +304,30 @@ fn in_version(path: &DocumentPath, text: &str, version: u64) -> Option<String> {
     with_version(&Source::new(path.as_str(), text), version).ok()
 }
 
+/// Returns a text in which the version is always the same.
+pub(super) fn without_version(path: &DocumentPath, text: &str) -> String {
+    in_version(path, text, 1).unwrap_or_else(|| text.to_owned())
+}
+
+/// Returns whether two texts of a document differ in nothing but the version.
+pub(super) fn is_same_text(path: &DocumentPath, one: Option<&str>, other: Option<&str>) -> bool {
+    one == other
+        || one
+            .zip(other)
+            .is_some_and(|(one, other)| without_version(path, one) == without_version(path, other))
+}
+
+fn named_files(path: &DocumentPath, text: &str) -> Vec<String> {
+    check_tenant(&Source::new(path.as_str(), text), None)
+        .0
+        .map(|tenant| tenant.named_files())
+        .unwrap_or_default()
+}
+
+/// The state of a change that is being rolled out.
+pub(super) const ROLLING: &str = "rolling";
+
+#[cfg(test)]
+pub(super) mod testing;
 #[cfg(test)]
 mod tests;

@@ -22,6 +22,13 @@ enum SignerCommand {
         /// The file to write, which must be kept off the nodes
         file: PathBuf,
     },
+    /// Copy a private key of release 0.2.0 to a file that OpenSSL and other programs can read
+    Convert {
+        /// The file with the private key
+        file: PathBuf,
+        /// The file to write
+        new_file: PathBuf,
+    },
     /// Print the public part of a private key
     Show {
         /// The file with the private key
@@ -39,6 +46,10 @@ pub(super) fn run(options: &SignerOptions) -> Result<(), Failure> {
                 shown(file)
             ));
             print(key.public());
+        }
+        SignerCommand::Convert { file, new_file } => {
+            let key = SigningKey::read(file).and_then(|key| key.write(new_file));
+            print(key.map_err(Failure::Failed)?.public());
         }
         SignerCommand::Show { file } => print(SigningKey::read(file).map_err(Failure::Failed)?.public()),
     }

@@ -9,6 +9,7 @@ use super::client::{Caller, block_on, call_as};
 use super::output::{print, print_error, print_json, table};
 use super::{ADMIN_DEFAULT, AdminAccess, Failure};
 
+mod billed;
 mod export;
 mod export_file;
 

@@ -1,13 +1,8 @@
 //! Tests of the comparison with published documents, and of their revisions.
 
+use super::testing::{ACME, Directory, document, text};
 use super::*;
-use crate::testing::{FLEET, tenant};
-
-fn document(path: &str, text: Option<&str>, previous: Option<&str>) -> (DocumentPath, HistoryDocument) {
-    let [text, previous] = [text, previous].map(|text| text.map(str::to_owned));
-    let (key, latest, version) = (String::new(), 4, 3);
-    (path.parse().unwrap(), HistoryDocument { path: path.to_owned(), latest, version, text, previous, key })
-}
+use crate::testing::FLEET;
 
 #[test]
 fn rollback_restores_the_previous_text_and_its_files() {
@@ -20,7 +15,7 @@ fn rollback_restores_the_previous_text_and_its_files() {
         document("tenants/gamma.toml", Some("on most nodes"), Some("older")),
     ];
     let halted = vec![("tenants/gamma.toml".to_owned(), 3), ("tenants/acme.toml".to_owned(), 1)];
-    let published = PublishedDocuments { mesh: "atlas".parse().unwrap(), by_path: by_path.into(), halted };
+    let published = PublishedDocuments { by_path: by_path.into(), halted, ..Directory::new().found() };
     let rollback = |tenant: &str| {
         let differences = published.rollback(&tenant.parse().unwrap()).ok()?;
         let texts = differences.into_iter().map(|new| (new.path.to_string(), new.text.unwrap()));
@@ -31,59 +26,6 @@ fn rollback_restores_the_previous_text_and_its_files() {
     assert_eq!(rollback("acme"), Some(files));
     assert_eq!(rollback("beta"), None, "it does not remove a tenant");
     assert_eq!(rollback("gamma"), Some(vec![restored("tenants/gamma.toml", "on most nodes")]));
-}
-
-/// A directory with documents and a signer's key.
-struct Directory {
-    home: tempfile::TempDir,
-    key: SigningKey,
-}
-
-impl Directory {
-    fn new() -> Self {
-        let home = tempfile::tempdir().unwrap();
-        std::fs::create_dir(home.path().join("tenants")).unwrap();
-        let directory = Self { key: SigningKey::create(&home.path().join("root.key")).unwrap(), home };
-        directory.write("fleet.toml", FLEET);
-        directory.write(ACME, &text("acme"));
-        directory
-    }
-
-    fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.home.path().join(name), text).unwrap();
-    }
-
-    fn read(&self) -> LocalDocuments {
-        LocalDocuments::read(self.home.path()).unwrap()
-    }
-
-    /// Returns the documents of a history that has begun with this directory.
-    fn found(&self) -> PublishedDocuments {
-        let by_path = self.read().signed(&self.key).unwrap().into_iter().map(|signed| {
-            let (path, document) = document(&signed.path, signed.text.as_deref(), None);
-            (
-                path,
-                HistoryDocument {
-                    latest: signed.version,
-                    version: signed.version,
-                    key: signed.key,
-                    ..document
-                },
-            )
-        });
-        PublishedDocuments { mesh: "atlas".parse().unwrap(), by_path: by_path.collect(), halted: Vec::new() }
-    }
-
-    fn revisions(&self, published: &PublishedDocuments) -> Vec<NewRevision> {
-        published.revisions(&self.key, &published.differences(&self.read())).unwrap()
-    }
-}
-
-const ACME: &str = "tenants/acme.toml";
-
-/// Returns a tenant's document in version 5.
-fn text(id: &str) -> String {
-    tenant(id, &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())])
 }
 
 fn paths(differences: &[Difference]) -> Vec<&str> {
@@ -102,7 +44,7 @@ fn history_begins_with_the_versions_and_the_meaning_of_the_directory() {
 fn version_and_name_of_a_file_do_not_matter() {
     let directory = Directory::new();
     let published = directory.found();
-    std::fs::remove_file(directory.home.path().join(ACME)).unwrap();
+    std::fs::remove_file(directory.path(ACME)).unwrap();
     directory.write("tenants/renamed.toml", &text("acme").replace("version = 5", "version = 99"));
     assert!(published.differences(&directory.read()).is_empty());
 }
@@ -145,22 +87,25 @@ fn equal_document_is_published_again_while_its_change_is_halted() {
 }
 
 #[test]
-fn only_unchanged_documents_of_other_keys_are_signed_again() {
+fn only_unchanged_documents_and_removals_of_other_keys_are_signed_again() {
     let (directory, other) = (Directory::new(), Directory::new());
     let mut published = directory.found();
     published.by_path.extend([document("tenants/removed.toml", None, Some("old"))]);
-    assert!(published.signed_by_others(&directory.key, &[]).is_empty());
+    assert_eq!(paths(&published.signed_by_others(&directory.key, &[])), ["tenants/removed.toml"]);
     let changing = [Difference { path: DocumentPath::fleet(), text: None }];
-    assert_eq!(paths(&published.signed_by_others(&other.key, &changing)), [ACME]);
+    assert_eq!(paths(&published.signed_by_others(&other.key, &changing)), [ACME, "tenants/removed.toml"]);
 }
 
 #[test]
 fn documents_of_another_mesh_are_refused() {
     let directory = Directory::new();
     let published = directory.found();
-    assert!(published.check_mesh(&directory.read()).is_ok());
+    assert!(published.check_mesh(&directory.read().loaded.policy.fleet.mesh).is_ok());
     directory.write("fleet.toml", &FLEET.replace("atlas", "other"));
-    let Err(Failure::Failed(message)) = published.check_mesh(&directory.read()) else { panic!() };
+    let Err(Failure::Failed(message)) = published.check_mesh(&directory.read().loaded.policy.fleet.mesh)
+    else {
+        panic!()
+    };
     assert!(message.contains("`other`") && message.contains("`atlas`"), "{message}");
 }
 
@@ -168,5 +113,17 @@ fn documents_of_another_mesh_are_refused() {
 fn invalid_documents_are_a_finding() {
     let directory = Directory::new();
     directory.write(ACME, "version = ");
-    assert!(matches!(LocalDocuments::read(directory.home.path()), Err(Failure::Found)));
+    assert!(matches!(LocalDocuments::read(&directory.path("")), Err(Failure::Found)));
+}
+
+#[test]
+fn list_above_the_limit_is_refused_with_its_size() {
+    let directory = Directory::new();
+    directory.write("deny.txt", &"192.0.2.1\n".repeat(110_000));
+    directory.write(ACME, &(text("acme") + "[networks]\ndeny = ['file:deny.txt']\n"));
+    let Err(Failure::Failed(message)) = LocalDocuments::read(&directory.path("")) else { panic!() };
+    assert!(
+        message.contains("deny.txt") && message.contains("1100000 bytes") && message.contains("1 MiB"),
+        "{message}"
+    );
 }

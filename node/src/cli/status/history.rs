@@ -1,7 +1,9 @@
 //! What `graticule status` says about the history of documents: changes that are in force on some nodes
-//! only, and a missing leader.
+//! only, a missing leader, and conflicts.
 
 use graticule_node_api::history::{History, HistoryChange};
+
+use crate::cli::published::ROLLING;
 
 /// Removes all changes that need no attention. Returns `None` if the fleet has no history.
 pub(super) fn unfinished(mut history: History) -> Option<History> {
@@ -9,10 +11,38 @@ pub(super) fn unfinished(mut history: History) -> Option<History> {
     (history.index > 0).then_some(history)
 }
 
-/// Returns a line for each unfinished change, and one if there is no leader.
+/// Returns a line for each unfinished change, and for everything that is wrong with the history.
 pub(super) fn notes(history: &History) -> Vec<String> {
-    let leaderless = voter_warning(history).map(|note| format!("\n{note}"));
-    history.changes.iter().map(note).chain(leaderless).collect()
+    let about =
+        |nodes: &[String], what: &str| (!nodes.is_empty()).then(|| format!("{} {what}", nodes.join(", ")));
+    let warnings = voter_warning(history)
+        .into_iter()
+        .chain(conflict_notes(history))
+        .chain(about(
+            &history.failing_disks,
+            "cannot save the history, and would restart with older documents; see the log",
+        ))
+        .chain(about(
+            &history.discarded_on,
+            "had changes that a recovery has discarded; the log there names them",
+        ));
+    history.changes.iter().map(note).chain(warnings.map(|warning| format!("\n{warning}"))).collect()
+}
+
+/// Returns the lines of `graticule status` about a history.
+pub(in crate::cli) fn history_notes(history: History) -> Vec<String> {
+    unfinished(history)
+        .as_ref()
+        .map(notes)
+        .unwrap_or_default()
+        .iter()
+        .map(|note| note.trim_start().to_owned())
+        .collect()
+}
+
+/// Returns a line for each conflict between the histories of nodes.
+pub(in crate::cli) fn conflict_notes(history: &History) -> impl Iterator<Item = String> {
+    history.conflicts.iter().map(|conflict| format!("conflict ({}): {}", conflict.kind, conflict.detail))
 }
 
 /// Returns a warning if the history has no leader, or lacks a voter.
@@ -38,8 +68,6 @@ fn note(change: &HistoryChange) -> String {
     format!("\nchange {index} of documents is being rolled out{place}")
 }
 
-const ROLLING: &str = "rolling";
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -54,6 +82,7 @@ mod tests {
             requests: 0,
             nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
             documents: Vec::new(),
+            summary: Vec::new(),
         }
     }
 

@@ -3,13 +3,13 @@
 //! A page of records is durable in the file before it is acknowledged, so no record is lost. After a crash
 //! between the two steps, the node offers the page again, and its ids are found in the file.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use graticule_node_api::{UsageAcknowledgeQuery, UsagePage, UsagePageQuery, client};
 use serde::Serialize;
 
 use super::NodesOptions;
+use super::billed::Billed;
 use super::export_file::ExportFile;
 use crate::cli::client::{Caller, call_as};
 use crate::cli::output::{print, print_error, print_json};
@@ -96,18 +96,17 @@ impl Export {
         pages: &[Fetched<'_>],
         may_repeat: bool,
     ) -> Result<bool, Failure> {
-        let records = || pages.iter().flat_map(|fetched| &fetched.page.records);
-        let mut new: BTreeSet<_> = records().map(|record| record.id.as_str()).collect();
+        let records: Vec<_> = pages.iter().flat_map(|fetched| &fetched.page.records).collect();
+        let mut billed = Billed::of(&records);
         if may_repeat {
-            file.scan(|id| {
-                new.remove(id);
-            })?;
+            file.scan(|id, line| billed.note(id, line))?;
         }
-        let (exported, skipped) = (new.len(), records().count() - new.len());
-        file.append(records().filter(|record| new.remove(record.id.as_str())))?;
-        self.exported += exported;
-        self.skipped += skipped;
-        Ok(skipped > 0)
+        let new: Vec<_> = records.iter().filter_map(|record| billed.remainder(record)).collect();
+        file.append(new.iter())?;
+        self.exported += new.len();
+        self.skipped += records.len() - new.len();
+        Ok(records.len() > new.len()
+            || new.iter().any(|new| records.iter().all(|record| record.id != new.id)))
     }
 
     /// Acknowledges all pages. Returns the sources that have more records.
@@ -235,7 +234,7 @@ mod tests {
         assert!(export.append(&mut file, &[fetched(&["a", "b"]), fetched(&["b", "c"])], true).unwrap());
         assert_eq!(json!(export), json!({"exported": 2, "skipped": 2}));
         let mut ids = String::new();
-        file.scan(|id| ids.push_str(id)).unwrap();
+        file.scan(|id, _| ids.push_str(id)).unwrap();
         assert_eq!(ids, "abc");
     }
 

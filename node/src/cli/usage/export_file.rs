@@ -35,9 +35,9 @@ impl ExportFile {
         }
     }
 
-    /// Calls `found` with the id of every record, and removes a last line that a crash has cut off. A file
+    /// Calls `found` with the id and the line of every record, and removes a last line that a crash has cut off. A file
     /// with other contents is refused and not changed. Must be called before the first append.
-    pub(super) fn scan(&mut self, mut found: impl FnMut(&str)) -> Result<(), Failure> {
+    pub(super) fn scan(&mut self, mut found: impl FnMut(&str, &[u8])) -> Result<(), Failure> {
         let length = self.file.length().map_err(|error| self.failed(&error))?;
         let mut rest = Unscanned { text: Vec::new(), line: 1 };
         for position in (0..length).step_by(READ_BYTES) {
@@ -50,12 +50,17 @@ impl ExportFile {
     }
 
     /// Ends or removes a last line without a line end. `length` is that of the file.
-    fn repair_end(&mut self, rest: &Unscanned, length: u64, found: impl FnOnce(&str)) -> Result<(), Failure> {
+    fn repair_end(
+        &mut self,
+        rest: &Unscanned,
+        length: u64,
+        found: impl FnOnce(&str, &[u8]),
+    ) -> Result<(), Failure> {
         let repaired = match id(&rest.text) {
             _ if rest.text.is_empty() => Ok(()),
             // It may be acknowledged already, if an editor has removed the last line end.
             Ok(id) => {
-                found(id);
+                found(id, &rest.text);
                 self.file.write_all_at(b"\n", length)
             }
             Err(_) if is_cut_off(&rest.text) => self.file.set_length(length - rest.text.len() as u64),
@@ -104,11 +109,11 @@ struct Unscanned {
 }
 
 impl Unscanned {
-    /// Consumes all complete lines, and calls `found` with their ids. The error is a column in `self.line`.
-    fn scan_lines(&mut self, mut found: impl FnMut(&str)) -> Result<(), usize> {
+    /// Consumes all complete lines, and calls `found` with each id and line. The error is a column in `self.line`.
+    fn scan_lines(&mut self, mut found: impl FnMut(&str, &[u8])) -> Result<(), usize> {
         let complete = self.text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
         for line in self.text[..complete].split_inclusive(|byte| *byte == b'\n') {
-            found(id(line).map_err(|error| error.column())?);
+            found(id(line).map_err(|error| error.column())?, line);
             self.line += 1;
         }
         self.text.drain(..complete);
@@ -158,7 +163,7 @@ mod tests {
     fn export(path: &Path, records: &[UsageRecord]) -> Result<(), Failure> {
         let mut file = ExportFile::open(&*World::system().disk, path)?;
         let mut found = std::collections::BTreeSet::new();
-        file.scan(|id| assert!(found.insert(id.to_owned()), "{id} occurs twice"))?;
+        file.scan(|id, _| assert!(found.insert(id.to_owned()), "{id} occurs twice"))?;
         file.append(records.iter().filter(|record| !found.contains(&record.id)))
     }
 

@@ -1,0 +1,138 @@
+//! The documents that an operator wants the fleet to have: a whole directory, or single files.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use graticule_gossip_core::MeshName;
+use graticule_node_core::document::{
+    Diagnostic, check_fleet, check_tenant, check_tenant_with_files, starter,
+};
+use graticule_node_core::history::{DocumentKind, DocumentPath};
+
+use crate::cli::local_documents::{LocalDocuments, named_text, text_of};
+use crate::cli::output::print_error;
+use crate::cli::{Failure, shown, source};
+use crate::documents::Documents;
+use crate::world::World;
+
+/// Documents that are each valid by themselves.
+#[derive(Debug, Default)]
+pub(super) struct Draft {
+    pub(super) texts: BTreeMap<DocumentPath, String>,
+    /// Whether documents that are not among them are to be removed.
+    pub(super) is_whole: bool,
+    /// The directory that their paths are relative to.
+    pub(super) root: PathBuf,
+    /// The mesh that the fleet document names, if that is among them.
+    mesh: Option<MeshName>,
+}
+
+impl Draft {
+    /// Reads one directory, or files. Prints errors and warnings.
+    pub(super) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
+        match paths {
+            [directory]
+                if !directory.is_file() && (directory.exists() || directory.extension().is_none()) =>
+            {
+                let LocalDocuments { loaded, texts } = LocalDocuments::read(directory)?;
+                let mesh = Some(loaded.policy.fleet.mesh.clone());
+                Ok(Self { texts, is_whole: true, root: directory.clone(), mesh })
+            }
+            files => {
+                let mut draft = Self::default();
+                files.iter().try_for_each(|file| draft.add(file))?;
+                Ok(draft)
+            }
+        }
+    }
+
+    pub(super) fn mesh(&self) -> Option<&MeshName> {
+        self.mesh.as_ref()
+    }
+
+    /// Returns what a document is to become: its text, or its removal. Returns `None` if it is to stay as it is.
+    pub(super) fn wanted(&self, path: &DocumentPath) -> Option<Wanted<'_>> {
+        let text = self.texts.get(path).map(String::as_str);
+        (text.is_some() || self.is_whole).then_some(text)
+    }
+
+    fn add(&mut self, file: &Path) -> Result<(), Failure> {
+        let refused = |problem: &str| Failure::with_cause(shown(file), problem);
+        if file.is_dir() {
+            return Err(refused("expected one directory, or only files"));
+        }
+        let absolute = std::path::absolute(file).map_err(|error| refused(&error.to_string()))?;
+        let root = root_of(&absolute);
+        if !self.texts.is_empty() && root != self.root {
+            return Err(refused("it belongs to another directory of documents than the files before it"));
+        }
+        self.root = root;
+        if file.file_name().is_some_and(|name| name == starter::FLEET) {
+            self.mesh = Some(valid(check_fleet(&source(file)?))?.fleet().mesh.clone());
+            self.texts.insert(DocumentPath::fleet(), text_of(file)?);
+        } else if file.extension().is_some_and(|extension| extension == Documents::EXTENSION) {
+            self.add_tenant(file)?;
+        } else {
+            let relative = absolute.strip_prefix(&self.root).ok().and_then(Path::to_str);
+            let path = relative
+                .filter(|_| self.root.join(starter::FLEET).exists())
+                .and_then(|path| path.parse().ok());
+            let path = path.filter(|path: &DocumentPath| path.kind() == DocumentKind::File);
+            self.add_named(path.ok_or_else(|| {
+                refused("expected a document, or a file below a directory with fleet.toml")
+            })?)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a tenant's document, and those of the files that it names which are here. The fleet may have the others.
+    fn add_tenant(&mut self, file: &Path) -> Result<(), Failure> {
+        let source = source(file)?;
+        let tenant = valid(check_tenant(&source, None))?;
+        let is_here = |path: &str| self.root.join(path).exists();
+        if !tenant.gate_files().is_empty() && tenant.gate_files().iter().all(|path| is_here(path)) {
+            valid(check_tenant_with_files(&source, None, Some(self.documents().file_reader())))?;
+        }
+        let named: Vec<_> = tenant.named_files().into_iter().filter(|path| is_here(path)).collect();
+        for path in named {
+            self.add_named(path.parse().map_err(|error| Failure::with_cause(shown(file), error))?)?;
+        }
+        match self.texts.insert(DocumentPath::tenant(tenant.id()), text_of(file)?) {
+            Some(other) if self.texts.get(&DocumentPath::tenant(tenant.id())) != Some(&other) => {
+                Err(Failure::with_cause(
+                    shown(file),
+                    format!("another of the files is of tenant `{}` too", tenant.id()),
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn add_named(&mut self, path: DocumentPath) -> Result<(), Failure> {
+        let text = named_text(&self.documents(), path.as_str())?;
+        self.texts.insert(path, text);
+        Ok(())
+    }
+
+    fn documents(&self) -> Documents {
+        Documents::new(self.root.clone(), World::system().disk)
+    }
+}
+
+/// The text that a document is to have; `None` to remove it.
+pub(super) type Wanted<'d> = Option<&'d str>;
+
+/// Returns the directory of documents that a file belongs to: the nearest one with a fleet document, else that
+/// which contains `tenants/`, else its own.
+fn root_of(file: &Path) -> PathBuf {
+    let parent = file.parent().unwrap_or(file);
+    let above_tenants = parent.parent().filter(|_| parent.ends_with("tenants"));
+    let with_fleet = parent.ancestors().find(|directory| directory.join(starter::FLEET).exists());
+    above_tenants.or(with_fleet).unwrap_or(parent).to_owned()
+}
+
+/// Returns a document if it is valid, and prints its errors and warnings.
+fn valid<T>((document, found): (Option<T>, Vec<Diagnostic>)) -> Result<T, Failure> {
+    found.iter().for_each(print_error);
+    document.ok_or(Failure::Found)
+}

@@ -1,0 +1,59 @@
+//! Guards against removing tenants by mistake, as with a directory that a pipeline has rendered only in part.
+
+use std::io::{self, IsTerminal};
+
+use graticule_node_core::policy::TenantId;
+
+use crate::cli::Failure;
+use crate::cli::output::{listed, print_error};
+
+/// Fails if more than `removals_max` tenants are removed, or if the operator at a terminal does not agree.
+pub(super) fn check(removed: &[TenantId], removals_max: Option<u32>) -> Result<(), Failure> {
+    check_limit(removed, removals_max)?;
+    if removed.is_empty() || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    print_error(format_args!("this removes {}; type `yes` to go on, or use --prune:", described(removed)));
+    let mut answer = String::new();
+    io::stdin()
+        .read_line(&mut answer)
+        .map_err(|error| Failure::with_cause("cannot read the answer", error))?;
+    if ["yes", "y"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes)) {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!("nothing was published; {SINGLE_FILES}")))
+}
+
+fn check_limit(removed: &[TenantId], removals_max: Option<u32>) -> Result<(), Failure> {
+    match removals_max.filter(|removals_max| removed.len() > *removals_max as usize) {
+        None => Ok(()),
+        Some(removals_max) => Err(Failure::Failed(format!(
+            "this would remove {}, but `removals_max` of fleet.toml is {removals_max}; nothing was published: add \
+             --prune if that is right; {SINGLE_FILES}",
+            described(removed)
+        ))),
+    }
+}
+
+fn described(removed: &[TenantId]) -> String {
+    match removed {
+        [tenant] => format!("the tenant {tenant}"),
+        _ => format!("{} tenants ({})", removed.len(), listed(removed)),
+    }
+}
+
+const SINGLE_FILES: &str = "to publish only some documents, name their files instead of the directory";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_removals_beyond_the_limit_are_refused() {
+        let removed = ["acme", "beta"].map(|id| id.parse().unwrap());
+        assert!(check_limit(&removed, None).is_ok() && check_limit(&removed, Some(2)).is_ok());
+        assert!(check_limit(&[], Some(0)).is_ok());
+        let Err(Failure::Failed(message)) = check_limit(&removed, Some(1)) else { panic!() };
+        assert!(message.contains("2 tenants (acme, beta)") && message.contains("--prune"), "{message}");
+    }
+}

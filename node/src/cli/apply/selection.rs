@@ -1,0 +1,129 @@
+//! Decides for each document whether to publish it, by comparing the draft, the fleet and the base of an export.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use graticule_node_core::history::{DocumentKind, DocumentPath};
+
+use super::draft::{Draft, Wanted};
+use crate::cli::Failure;
+use crate::cli::export_base::ExportBase;
+use crate::cli::output::listed;
+use crate::cli::published::{Difference, PublishedDocuments, Rolling, is_same_text};
+
+/// What becomes of the documents that the draft and the fleet do not agree on.
+#[derive(Debug, Default)]
+pub(super) struct Selection {
+    /// Those to publish.
+    pub(super) differences: Vec<Difference>,
+    /// The changes that are rolling out what the draft wants.
+    pub(super) joined: BTreeMap<u64, Vec<Difference>>,
+    /// The changes that are rolling out something else.
+    pub(super) blocking: BTreeMap<u64, Vec<DocumentPath>>,
+    /// Those that only others have changed since the export.
+    pub(super) others: Vec<DocumentPath>,
+    /// Those that both others and the draft have changed.
+    conflicts: Vec<DocumentPath>,
+}
+
+impl Selection {
+    pub(super) fn of(published: &PublishedDocuments, draft: &Draft, base: Option<&ExportBase>) -> Self {
+        let mut selection = Self::default();
+        let paths: BTreeSet<_> = draft.texts.keys().chain(published.paths()).collect();
+        for path in paths {
+            if let Some(wanted) = draft.wanted(path) {
+                selection.add(path, wanted, published, base);
+            }
+        }
+        if !selection.others.is_empty() {
+            selection.keep_files_of_others(published);
+        }
+        selection
+    }
+
+    fn add(
+        &mut self,
+        path: &DocumentPath,
+        wanted: Wanted<'_>,
+        published: &PublishedDocuments,
+        base: Option<&ExportBase>,
+    ) {
+        let difference = || Difference { path: path.clone(), text: wanted.map(str::to_owned) };
+        let rolling = published.rolling(path);
+        match rolling {
+            Some(Rolling { change, version: Some(version) })
+                if is_same_text(path, version.text.as_deref(), wanted) =>
+            {
+                return self.joined.entry(change).or_default().push(difference());
+            }
+            None if !published.differs(path, wanted) => return,
+            _ => {}
+        }
+        if let Some(base) = base {
+            let is_edited = !base.has_text(path, wanted);
+            // Somebody has to replace a halted change, so an edit takes precedence over that.
+            let partial =
+                published.partial(path).iter().filter(|version| version.rolling.is_some() || !is_edited);
+            let mut texts = partial.map(|version| version.text.as_deref()).chain([published.text(path)]);
+            if texts.any(|text| !base.knows(path, text)) {
+                return if is_edited { &mut self.conflicts } else { &mut self.others }.push(path.clone());
+            }
+        }
+        match rolling {
+            Some(Rolling { change, .. }) => self.blocking.entry(change).or_default().push(path.clone()),
+            None => self.differences.push(difference()),
+        }
+    }
+
+    /// Keeps the files that the draft no longer names, but that documents of other writers do.
+    fn keep_files_of_others(&mut self, published: &PublishedDocuments) {
+        let named: BTreeSet<_> = self.others.iter().flat_map(|path| published.named_files(path)).collect();
+        self.differences.retain(|Difference { path, text }| {
+            text.is_some() || path.kind() != DocumentKind::File || !named.contains(path.as_str())
+        });
+    }
+
+    /// Fails if both the draft and others have changed a document.
+    pub(super) fn check_conflicts(&self) -> Result<(), Failure> {
+        if self.conflicts.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::Failed(format!(
+            "both you and others have changed {} since the directory was exported (see `graticule history show`); \
+             nothing was published: export the documents again and repeat your edit, or replace their text with \
+             `graticule apply FILE --overwrite`",
+            listed(&self.conflicts)
+        )))
+    }
+
+    /// Returns why nothing can be published now, if that is so.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        let (change, paths) = self.blocking.first_key_value()?;
+        Some(format!(
+            "change {change} is being rolled out, and would make {} differ from your documents; withdraw it with \
+             `graticule history halt {change}` or wait until it has ended, then run the command again",
+            listed(paths)
+        ))
+    }
+
+    pub(super) fn note_on_others(&self) -> Option<String> {
+        (!self.others.is_empty()).then(|| {
+            format!(
+                "left as they are, because only others have changed them since the export: {}; --overwrite replaces them",
+                listed(&self.others)
+            )
+        })
+    }
+
+    /// Returns the documents that are not, or will not stay, as the draft wants them.
+    pub(super) fn outstanding(self) -> Vec<DocumentPath> {
+        let differing = self.differences.into_iter().chain(self.joined.into_values().flatten());
+        differing
+            .map(|difference| difference.path)
+            .chain(self.blocking.into_values().flatten())
+            .chain(self.conflicts)
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

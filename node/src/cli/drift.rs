@@ -1,0 +1,88 @@
+//! Finds the nodes that use other documents than the history has for them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use graticule_node_api::history::History;
+use graticule_node_api::{Node, client};
+use graticule_node_core::history::DocumentPath;
+use tokio::time::{Instant, sleep};
+
+use super::Failure;
+use super::client::{Caller, call_as};
+use super::published::{Difference, PublishedDocuments};
+
+/// How far the nodes follow the history.
+#[derive(Debug)]
+pub(super) struct NodeDrift {
+    /// The live nodes that use other documents.
+    pub(super) behind: Vec<String>,
+    /// The nodes that do not respond, and whose documents are therefore unknown.
+    pub(super) dead: Vec<String>,
+    /// The history at the end.
+    pub(super) history: History,
+}
+
+/// Waits up to `time` until every live node has used the published documents or later ones, and the histories of the
+/// nodes do not conflict. Nodes notice changes one after the other.
+pub(super) async fn find(
+    admin: Caller<'_>,
+    mut published: PublishedDocuments,
+    time: Duration,
+) -> Result<NodeDrift, Failure> {
+    let begun = Instant::now();
+    let mut digests = Digests::default();
+    let mut arrived = Vec::new();
+    loop {
+        let nodes = call_as(admin, &client::nodes()).await?;
+        let history = call_as(admin, &client::history()).await?;
+        let waiting = nodes
+            .iter()
+            .filter(|node| node.alive && !arrived.contains(&(node.name.clone(), node.generation)));
+        let (using, behind): (Vec<&Node>, Vec<&Node>) =
+            waiting.partition(|node| digests.are_used_by(node, &published));
+        if behind.is_empty() && history.conflicts.is_empty() || begun.elapsed() >= time {
+            let behind = behind.iter().map(|node| node.name.to_string()).collect();
+            let dead =
+                nodes.iter().filter(|node| node.state == "dead").map(|node| node.name.to_string()).collect();
+            return Ok(NodeDrift { behind, dead, history });
+        }
+        arrived.extend(using.into_iter().map(|node| (node.name.clone(), node.generation)));
+        sleep(POLL_INTERVAL).await;
+        if history.changes != published.history.changes {
+            published = PublishedDocuments::get(admin).await?;
+            digests.by_exceptions.clear();
+        }
+    }
+}
+
+/// The digests that nodes should announce.
+#[derive(Default)]
+struct Digests {
+    /// For the latest documents, by the versions that are in force on some nodes only. Most nodes have none.
+    by_exceptions: BTreeMap<Vec<(DocumentPath, u64)>, Option<String>>,
+    /// Those that were right for each node at any time since the command began.
+    by_node: BTreeMap<String, Vec<String>>,
+}
+
+impl Digests {
+    fn are_used_by(&mut self, node: &Node, published: &PublishedDocuments) -> bool {
+        let name = node.name.to_string();
+        let version = |path| {
+            Some((path, published.partial(path).iter().find(|version| version.nodes.contains(&name))?))
+        };
+        let exceptions: Vec<_> = published.paths().filter_map(version).collect();
+        let key = exceptions.iter().map(|(path, version)| ((*path).clone(), version.version)).collect();
+        let digest = self.by_exceptions.entry(key).or_insert_with(|| {
+            let differences = exceptions
+                .iter()
+                .map(|(path, version)| Difference { path: (*path).clone(), text: version.text.clone() });
+            Some(published.load_with(&differences.collect::<Vec<_>>()).ok()?.policy.digest.to_string())
+        });
+        let known = self.by_node.entry(name).or_default();
+        known.extend(digest.clone().filter(|digest| !known.contains(digest)));
+        known.contains(&node.policy_digest)
+    }
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,0 +1,193 @@
+//! Publishes signed documents, follows their rollout, and waits until the nodes use them.
+
+use std::time::Duration;
+
+use graticule_node_api::client;
+use graticule_node_api::history::{History, HistoryChange, NewChange, NewRevision};
+use graticule_node_core::history::DocumentPath;
+use tokio::time::{Instant, sleep};
+
+use super::client::{Caller, call_as};
+use super::drift;
+use super::output::{listed, print_error, print_json};
+use super::published::{PublishedDocuments, ROLLING};
+use super::status::conflict_notes;
+use super::{AdminOptions, Failure};
+
+mod batches;
+
+pub(super) use batches::batches;
+
+/// Documents that are ready to be published.
+pub(super) struct Publication {
+    pub(super) note: String,
+    pub(super) now: bool,
+    /// One change each, in this order.
+    pub(super) batches: Vec<Vec<NewRevision>>,
+}
+
+impl Publication {
+    /// Publishes the documents, and reports their rollout until it has ended. `before` is the history that they were
+    /// compared with.
+    pub(super) async fn publish(self, admin: &AdminOptions, before: &History) -> Result<(), Failure> {
+        let Self { note, now, batches } = self;
+        let count = batches.len();
+        for (done, revisions) in batches.into_iter().enumerate() {
+            let publishing = async {
+                let change = NewChange { note: note.clone(), now, revisions };
+                let committed = call_as(admin.at(), &client::change_documents(&change)).await?;
+                follow(admin, committed.index, before, now).await
+            };
+            publishing.await.inspect_err(|_| {
+                if done > 0 {
+                    print_error(format_args!(
+                        "{done} of {count} parts are in force; run the command again to publish the rest"
+                    ));
+                }
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Prints the progress of a change until its rollout has ended, and fails unless it has reached all nodes.
+pub(super) async fn follow(
+    admin: &AdminOptions,
+    index: u64,
+    before: &History,
+    now: bool,
+) -> Result<(), Failure> {
+    let unknown = |why: &str| {
+        Failure::Failed(format!(
+            "{why}; change {index} may still take effect: see `graticule history show`, or run the command again"
+        ))
+    };
+    let mut last = None;
+    let mut led = Instant::now();
+    loop {
+        let history = call_as(admin.at(), &client::history()).await.map_err(|failure| match failure {
+            Failure::Failed(why) => unknown(&why),
+            Failure::Found => Failure::Found,
+        })?;
+        if !is_same_epoch(&history, before) {
+            return Err(unknown("the history was recovered in the meantime"));
+        }
+        let change = history.changes.iter().find(|change| change.index == index);
+        if let Some(change) = change {
+            let progress = Some(progress(change, now));
+            progress.iter().filter(|_| progress != last).for_each(print_error);
+            last = progress;
+        }
+        match change {
+            Some(change) if change.state != ROLLING => return conclude(change, admin.json),
+            Some(_) if history.leader.is_some() => led = Instant::now(),
+            _ if led.elapsed() < LEADERLESS_TIME_MAX => {}
+            Some(_) => return Err(unknown("the history has no leader, so the rollout stands still")),
+            None => return Err(unknown("the called node does not get the change")),
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns whether indexes mean the same in both. Nodes of release 0.2.0 report only the number of recoveries.
+fn is_same_epoch(one: &History, other: &History) -> bool {
+    let is_identified = !one.id.is_empty() && !other.id.is_empty();
+    one.recoveries == other.recoveries
+        && (!is_identified || (&one.id, one.recovered_ms) == (&other.id, other.recovered_ms))
+}
+
+fn conclude(change: &HistoryChange, json: bool) -> Result<(), Failure> {
+    if json {
+        print_json(change)?;
+    }
+    if change.state == ACTIVE { Ok(()) } else { Err(Failure::Found) }
+}
+
+/// Describes how far a change has been rolled out. `now` means that it took effect on all nodes at once.
+fn progress(change: &HistoryChange, now: bool) -> String {
+    let (index, nodes) = (change.index, change.nodes.join(", "));
+    let reason = change.reason.as_deref().unwrap_or_default();
+    match change.state.as_str() {
+        ROLLING if nodes.is_empty() => format!("change {index} is published"),
+        ROLLING => format!("change {index} is in force on {nodes}"),
+        ACTIVE if change.requests == 0 && !now && !change.documents.iter().all(|new| new.removed) => {
+            format!(
+                "change {index} is in force on all nodes; untested: no request used it during the rollout"
+            )
+        }
+        ACTIVE => format!("change {index} is in force on all nodes"),
+        "halted" => format!("change {index} was halted and stays in force on {nodes}: {reason}"),
+        _ => format!("change {index} was rolled back: {reason}"),
+    }
+}
+
+/// Fails if there are documents that another writer has changed while this command ran.
+pub(super) fn check_not_replaced(replaced: &[DocumentPath]) -> Result<(), Failure> {
+    if replaced.is_empty() {
+        return Ok(());
+    }
+    print_error(format_args!(
+        "the fleet differs from your documents, because another writer has changed {} in the meantime; see `graticule history show`",
+        listed(replaced)
+    ));
+    Err(Failure::Found)
+}
+
+/// Waits until all live nodes use the published documents, or later ones. Prints those that do not, and fails.
+pub(super) async fn until_in_use(admin: Caller<'_>, published: PublishedDocuments) -> Result<(), Failure> {
+    let drift::NodeDrift { behind, history, .. } = drift::find(admin, published, ACTIVATION_TIME_MAX).await?;
+    conflict_notes(&history).for_each(print_error);
+    if !behind.is_empty() {
+        print_error(format_args!(
+            "not in use on {}; see their logs, and whether they have `[history]`",
+            behind.join(", ")
+        ));
+    }
+    if behind.is_empty() && history.conflicts.is_empty() { Ok(()) } else { Err(Failure::Found) }
+}
+
+const ACTIVE: &str = "active";
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a rollout may stand still. Elections take less, also with slow disks.
+const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long nodes may take to use documents after their rollout.
+const ACTIVATION_TIME_MAX: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn change(index: u64, state: &str, nodes: &[&str]) -> HistoryChange {
+        let document =
+            json!({"path": "tenants/acme.toml", "version": 2, "removed": false, "signer": "alice"});
+        let change = json!({
+            "index": index, "accepted_ms": 0, "note": "", "state": state, "reason": null, "requests": 1,
+            "nodes": nodes, "documents": [document],
+        });
+        serde_json::from_value(change).unwrap()
+    }
+
+    #[test]
+    fn progress_names_the_nodes_on_which_a_change_is_in_force() {
+        let said = |state, nodes| {
+            progress(&HistoryChange { reason: Some("5xx".to_owned()), ..change(4, state, nodes) }, false)
+        };
+        assert_eq!(said("rolling", &[]), "change 4 is published");
+        assert_eq!(said("rolling", &["eu-1", "us-1"]), "change 4 is in force on eu-1, us-1");
+        assert_eq!(said("halted", &["eu-1"]), "change 4 was halted and stays in force on eu-1: 5xx");
+        assert_eq!(said("rolled-back", &[]), "change 4 was rolled back: 5xx");
+    }
+
+    #[test]
+    fn change_is_untested_if_requests_could_have_used_it_and_none_did() {
+        let mut change = change(4, "active", &[]);
+        assert!(!progress(&change, false).contains("untested"));
+        change.requests = 0;
+        assert!(progress(&change, false).contains("untested"));
+        assert!(!progress(&change, true).contains("untested"), "--now observes nothing");
+        change.documents[0].removed = true;
+        assert!(!progress(&change, false).contains("untested"), "no request can use a removed tenant");
+    }
+}

@@ -1,0 +1,99 @@
+//! Compares usage records with those that a file has already. A snapshot of a machine has the open records of the
+//! original, with their ids but smaller amounts. If it is exported first, the rest must still be billed.
+
+use std::collections::BTreeMap;
+
+use graticule_node_api::{Usage, UsageRecord};
+use graticule_node_core::policy::Digest;
+
+use crate::world::sha256;
+
+/// What a file contains of some records and of their supplements, by id.
+pub(super) struct Billed(BTreeMap<String, Option<Amounts>>);
+
+/// Requests, bytes up and bytes down.
+type Amounts = [u64; 3];
+
+impl Billed {
+    pub(super) fn of(records: &[&UsageRecord]) -> Self {
+        Self(records.iter().flat_map(|record| ids(record)).map(|id| (id, None)).collect())
+    }
+
+    /// Notes a line of the file. One whose amounts cannot be read counts as complete.
+    pub(super) fn note(&mut self, id: &str, line: &[u8]) {
+        if let Some(billed) = self.0.get_mut(id) {
+            *billed = Some(serde_json::from_slice(line).map_or([u64::MAX; 3], |usage| amounts(&usage)));
+        }
+    }
+
+    /// Returns what has to be appended for a record, which counts as billed from now on: the record itself, a
+    /// supplement with another id, or nothing.
+    pub(super) fn remainder(&mut self, record: &UsageRecord) -> Option<UsageRecord> {
+        let mut rest = amounts(&record.usage);
+        for id in ids(record) {
+            let billed = self.0.entry(id.clone()).or_default();
+            let Some(billed) = billed else {
+                *billed = Some(rest);
+                let [requests, bytes_up, bytes_down] = rest;
+                let usage = Usage { requests, bytes_up, bytes_down, ..record.usage.clone() };
+                return Some(UsageRecord { id, usage, ..record.clone() });
+            };
+            rest = std::array::from_fn(|at| rest[at].saturating_sub(billed[at]));
+            if rest == [0; 3] {
+                break;
+            }
+        }
+        None
+    }
+}
+
+/// Returns the id of a record, and those that its supplements get.
+fn ids(record: &UsageRecord) -> impl Iterator<Item = String> + use<> {
+    let next =
+        |id: &String| Some(Digest(sha256(id.as_bytes())).to_string().chars().take(ID_DIGITS).collect());
+    std::iter::successors(Some(record.id.clone()), next).take(1 + SUPPLEMENTS_MAX)
+}
+
+fn amounts(usage: &Usage) -> Amounts {
+    [usage.requests, usage.bytes_up, usage.bytes_down]
+}
+
+const ID_DIGITS: usize = 32;
+/// The number of snapshots of one open record that can be exported before it.
+const SUPPLEMENTS_MAX: usize = 7;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn record(requests: u64) -> UsageRecord {
+        let record = json!({
+            "id": "a", "start": "", "end": "", "node": "eu-1", "region": "eu", "tenant": "acme",
+            "requests": requests, "bytes_up": 0, "bytes_down": 2 * requests,
+        });
+        serde_json::from_value(record).unwrap()
+    }
+
+    #[test]
+    fn copies_of_a_record_add_up_to_the_largest_in_any_order() {
+        for copies in [[10, 210, 210], [210, 10, 50], [10, 50, 210], [10, 10, 210]] {
+            let mut file: Vec<UsageRecord> = Vec::new();
+            for copy in copies.map(record) {
+                let mut billed = Billed::of(&[&copy]);
+                for line in &file {
+                    billed.note(&line.id, &serde_json::to_vec(line).unwrap());
+                }
+                file.extend(billed.remainder(&copy));
+            }
+            let sum = |amount: fn(&Usage) -> u64| file.iter().map(|line| amount(&line.usage)).sum::<u64>();
+            assert_eq!(
+                [sum(|usage| usage.requests), sum(|usage| usage.bytes_down)],
+                [210, 420],
+                "{copies:?}"
+            );
+            assert!(file[1..].iter().all(|supplement| supplement.id.len() == 32), "{file:?}");
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! `graticule verify`: checks that all nodes use the documents of a directory, and will go on doing so.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use graticule_node_api::history::{History, HistoryConflict};
+use serde::Serialize;
+
+use super::client::{Caller, block_on};
+use super::drift::{self, NodeDrift};
+use super::local_documents::LocalDocuments;
+use super::output::{print, print_json};
+use super::plan::Plan;
+use super::published::PublishedDocuments;
+use super::status::history_notes;
+use super::{AdminOptions, Failure};
+
+/// Compare the documents of a directory with those that the nodes use.
+#[derive(Debug, clap::Args)]
+pub(super) struct VerifyOptions {
+    /// The directory with fleet.toml and tenants/
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    #[command(flatten)]
+    admin: AdminOptions,
+}
+
+/// How far the nodes of a fleet have the documents of a directory.
+#[derive(Debug, Default, Serialize)]
+struct Drift {
+    /// The differences between the directory and the published documents.
+    plan: Plan,
+    /// The nodes that use other documents than the published ones.
+    nodes: Vec<String>,
+    /// The node that decides about changes, and has confirmed the published documents.
+    leader: Option<String>,
+    /// The conflicts between the histories of nodes.
+    conflicts: Vec<HistoryConflict>,
+    /// The nodes that do not respond, and whose documents are therefore unknown.
+    unknown: Vec<String>,
+}
+
+/// Reports differences between a directory, the published documents, and what the nodes use.
+pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
+    let local = LocalDocuments::read(&options.directory)?;
+    let (drift, history) = block_on(Drift::find(options.admin.at(), &local))??;
+    if options.admin.json {
+        print_json(&drift)?;
+    } else {
+        print(drift.text(&options.directory));
+        history_notes(History { leader: drift.leader.clone(), ..history }).iter().for_each(print);
+    }
+    if drift.is_none() { Ok(()) } else { Err(Failure::Found) }
+}
+
+impl Drift {
+    async fn find(admin: Caller<'_>, local: &LocalDocuments) -> Result<(Self, History), Failure> {
+        let published = PublishedDocuments::get_latest(admin).await?;
+        let plan = Plan {
+            rolling: published.rollouts().collect(),
+            ..Plan::of(&published.load()?, &local.loaded, published.differences(local).len())
+        };
+        let leader = published.history.leader.clone();
+        let NodeDrift { behind, dead, history } = drift::find(admin, published, GOSSIP_TIME_MAX).await?;
+        Ok((
+            Self { plan, nodes: behind, leader, conflicts: history.conflicts.clone(), unknown: dead },
+            history,
+        ))
+    }
+
+    /// Returns whether all nodes use the directory's documents, no rollout changes that, and an operator could.
+    fn is_none(&self) -> bool {
+        let is_published = self.plan.documents == 0 && self.plan.rolling.is_empty();
+        is_published && self.nodes.is_empty() && self.conflicts.is_empty() && self.leader.is_some()
+    }
+
+    fn text(&self, directory: &Path) -> String {
+        let nodes = match self.nodes.as_slice() {
+            [] => "all live nodes use the published documents".to_owned(),
+            nodes => format!("other documents are in use on {}", nodes.join(", ")),
+        };
+        let unknown = (!self.unknown.is_empty())
+            .then(|| format!("not checked, because they do not respond: {}", self.unknown.join(", ")));
+        let differs = (self.plan.documents > 0)
+            .then(|| format!("{} differs from the published documents", directory.display()));
+        [self.plan.text(), nodes].into_iter().chain(unknown).chain(differs).collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// How long it may take until all nodes know which documents the others use.
+const GOSSIP_TIME_MAX: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn verification_needs_equal_documents_on_all_nodes_and_a_leader() {
+        let none = || Drift { leader: Some("eu-1".to_owned()), ..Drift::default() };
+        assert!(none().is_none());
+        let conflict = HistoryConflict {
+            kind: "fork".to_owned(),
+            nodes: Vec::new(),
+            histories: Vec::new(),
+            detail: String::new(),
+        };
+        assert!(!Drift { leader: None, ..none() }.is_none());
+        assert!(!Drift { conflicts: vec![conflict], ..none() }.is_none());
+        assert!(!Drift { plan: Plan { rolling: vec![9], ..Plan::default() }, ..none() }.is_none());
+        for (drift, said) in [
+            (
+                Drift { plan: Plan { documents: 1, ..Plan::default() }, ..none() },
+                "\ndocs differs from the published documents",
+            ),
+            (Drift { nodes: vec!["us-1".to_owned()], ..none() }, "\nother documents are in use on us-1"),
+        ] {
+            assert!(!drift.is_none());
+            assert!(drift.text(Path::new("docs")).ends_with(said), "{drift:?}");
+        }
+    }
+}
