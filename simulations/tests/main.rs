@@ -6,6 +6,7 @@ mod console;
 mod fair;
 mod forty_nodes;
 mod history;
+mod history_conflicts;
 mod history_store;
 mod leaving;
 mod logging;

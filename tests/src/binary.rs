@@ -1,6 +1,6 @@
 //! Runs the binaries of this workspace.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -46,8 +46,16 @@ fn built(name: &str) -> PathBuf {
 
 /// Runs `graticule`, and waits until it exits.
 pub async fn run(arguments: impl IntoIterator<Item = impl Into<String>>) -> CommandOutput {
+    run_program(&graticule(), arguments).await
+}
+
+/// Like [`run`], with the binary of another release.
+pub async fn run_program(
+    program: &Path,
+    arguments: impl IntoIterator<Item = impl Into<String>>,
+) -> CommandOutput {
     let arguments: Vec<String> = arguments.into_iter().map(Into::into).collect();
-    let mut command = Command::new(graticule());
+    let mut command = Command::new(program);
     command.args(&arguments).stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(RUN_LIMIT, command.output()).await;
     let output = output

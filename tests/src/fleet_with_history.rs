@@ -96,6 +96,23 @@ impl FleetWithHistory {
         self.run(node, &[&apply[..], more].concat()).await
     }
 
+    /// Exports the documents of a node to a new directory with this name.
+    pub async fn export(&self, node: &str, name: &str) -> PathBuf {
+        let directory = self.fleet.scratch(name);
+        self.run(node, &["history", "export", text(&directory)]).await.succeeded();
+        directory
+    }
+
+    /// Continues the history on a node, as soon as that accepts it.
+    pub async fn recover(&self, node: &str) -> CommandOutput {
+        eventually("the history is recovered", SOON, async || {
+            let recovered =
+                self.run(node, &["history", "recover", "--others-are-gone", "--key", &self.key]).await;
+            if recovered.status.success() { Ok(recovered) } else { Err(recovered) }
+        })
+        .await
+    }
+
     /// Waits until all running nodes use this version of a tenant's document.
     pub async fn until_in_force(&self, tenant: &str, version: u64) {
         eventually("all nodes use the document", SOON, async || {

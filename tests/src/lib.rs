@@ -27,7 +27,7 @@ mod timed_test;
 mod upgrading;
 
 pub use backend::{Backend, BodySeen, Received};
-pub use binary::{CommandOutput, graticule, graticule_sim, run};
+pub use binary::{CommandOutput, graticule, graticule_sim, run, run_program};
 pub use certificates::{self_signed, tls_server};
 pub use client::{
     Connection, Multiplexed, RequestError, TestRequest, TestResponse, Tls, UnansweredRequest, ask,

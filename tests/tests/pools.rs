@@ -380,13 +380,13 @@ fn unreachable_backend_without_a_check_is_reported() {
         for _ in 0..3 {
             assert_eq!(get(&fleet, "/").await.refusal().as_deref(), Some("backend-unreachable"));
         }
-        let pools = pools(&fleet).await;
-        let backend = &pools[0].backends[0];
-        assert_eq!(
-            (backend.failures > 0, backend.last_failure.as_deref()),
-            (true, Some("connection refused"))
-        );
-        // The log is written by another thread than the response.
+        // Other threads than that of the response publish the failure and write the log.
+        let backend = eventually("the failure is reported", Duration::from_secs(10), async || {
+            let backend = pools(&fleet).await.remove(0).backends.remove(0);
+            if backend.failures > 0 { Ok(backend) } else { Err(backend) }
+        })
+        .await;
+        assert_eq!(backend.last_failure.as_deref(), Some("connection refused"));
         eventually("the failure is logged", Duration::from_secs(10), async || {
             let log = fleet.nodes[0].log();
             if log.contains("requests get no answer") { Ok(()) } else { Err(log) }
