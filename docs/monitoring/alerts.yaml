@@ -174,6 +174,29 @@ groups:
         annotations:
           summary: Documents cannot be changed, because their history has no leader
           action: Requests are served, except those of strict budgets. graticule voter list names the voters; start those that are down.
+      - alert: GraticuleHistoryConflict
+        expr: max by (job) (graticule_history_conflicts) > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: The histories of documents on some nodes conflict
+          action: Nodes may serve different documents. graticule status names them and the way out.
+      - alert: GraticuleChangesDiscarded
+        expr: graticule_history_changes_discarded > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has discarded changes after a recovery"
+          action: Its log names them. Publish those that are still needed again.
+      - alert: GraticuleHistoryNotSaved
+        expr: graticule_history_disk_failing > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot save the history of documents"
+          action: It uses new documents from memory. Its log has the error of the disk.
       - alert: GraticuleRolloutFailed
         expr: |
           max by (job, state) (graticule_history_changes{state="halted"}) > 0

@@ -239,6 +239,46 @@ tests:
             exp_annotations:
               summary: Documents cannot be changed, because their history has no leader
               action: Requests are served, except those of strict budgets. graticule voter list names the voters; start those that are down.
+  - name: conflicts, discarded changes and a failing disk alert while they last
+    interval: 1m
+    input_series:
+      - series: graticule_history_conflicts{job="graticule",instance="a"}
+        values: 0x4 1x4 0x5
+      - series: graticule_history_changes_discarded{job="graticule",instance="a"}
+        values: 0x4 1x4 0x5
+      - series: graticule_history_disk_failing{job="graticule",instance="a"}
+        values: 0x4 1x4 0x5
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: GraticuleHistoryConflict
+        exp_alerts:
+          - exp_labels: {job: graticule, severity: critical}
+            exp_annotations:
+              summary: The histories of documents on some nodes conflict
+              action: Nodes may serve different documents. graticule status names them and the way out.
+      - eval_time: 12m
+        alertname: GraticuleHistoryConflict
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: GraticuleChangesDiscarded
+        exp_alerts:
+          - exp_labels: {instance: a, job: graticule, severity: warning}
+            exp_annotations:
+              summary: a has discarded changes after a recovery
+              action: Its log names them. Publish those that are still needed again.
+      - eval_time: 12m
+        alertname: GraticuleChangesDiscarded
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: GraticuleHistoryNotSaved
+        exp_alerts:
+          - exp_labels: {instance: a, job: graticule, severity: warning}
+            exp_annotations:
+              summary: a cannot save the history of documents
+              action: It uses new documents from memory. Its log has the error of the disk.
+      - eval_time: 12m
+        alertname: GraticuleHistoryNotSaved
+        exp_alerts: []
   - name: a halted change alerts until it is replaced, and one that was rolled back for 15 minutes
     interval: 1m
     input_series:
