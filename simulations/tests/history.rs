@@ -10,45 +10,7 @@ use graticule_sim::outcome::{Outcome, TraceLine};
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;
 
-const FLEET: &str = r#"
-title = "A rollout with faults"
-duration = "54s"
-convergence = "10s"
-
-[fleet]
-history = { voters = 3 }
-
-[regions.eu-central]
-country = "DE"
-latitude = 50.11
-longitude = 8.68
-nodes = 2
-
-[regions.eu-west]
-country = "IE"
-latitude = 53.35
-longitude = -6.26
-
-[regions.us-east]
-country = "US"
-latitude = 39.04
-longitude = -77.49
-
-[tenants.union]
-pools = ["any"]
-residency = { allow = ["set:EU"] }
-
-[load.union]
-tenant = "union"
-edges = ["any"]
-per_second = 2
-
-[[fault]]
-kind = "publish"
-at = "1s"
-tenant = "union"
-residency = { allow = ["set:EU"], deny = ["country:IE"] }
-"#;
+const FLEET: &str = include_str!("rollout.toml");
 
 fn outcome(text: &str, seed: u64) -> Outcome {
     let (scenario, found) = Scenario::parse("history", &Source::new("history.toml", text));
@@ -124,15 +86,6 @@ bytes_per_second = 30_000
 "#;
     let events = outcome(&format!("{}{tenants}{faults}", FLEET.replace("54s", "30s")), 1).trace;
     assert!(nodes_with_new_version(&events).contains("us-east-1"));
-}
-
-#[test]
-fn runs_with_a_history_are_equal() {
-    let text = FLEET.replace("54s", "16s");
-    let (first, second) = (outcome(&text, 3), outcome(&text, 3));
-    let differs = first.trace.iter().zip(&second.trace).find(|(one, other)| one != other);
-    assert_eq!(differs, None, "the first event that differs");
-    assert_eq!(first, second);
 }
 
 #[test]

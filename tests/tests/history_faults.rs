@@ -65,7 +65,7 @@ fn no_acknowledged_edit_is_lost_in_silence() {
             vec![Fault::Kill, Fault::Pause, Fault::Clone, Fault::Restore, Fault::Fork, Fault::Recoveries];
         while !faults.is_empty() {
             let fault = faults.swap_remove(trial.below(faults.len()));
-            println!("seed {seed}: {fault:?}");
+            eprintln!("seed {seed}: {fault:?}");
             trial.back_up().await;
             trial.write(2).await;
             trial.begin(fault).await;
@@ -76,7 +76,7 @@ fn no_acknowledged_edit_is_lost_in_silence() {
             trial.check_edits().await;
         }
         let acknowledged = trial.acknowledged.borrow().len();
-        println!("seed {seed}: {acknowledged} edits acknowledged, {} recoveries", trial.recoveries.len());
+        eprintln!("seed {seed}: {acknowledged} edits acknowledged, {} recoveries", trial.recoveries.len());
         assert!(acknowledged >= 12, "too few edits were acknowledged");
     });
 }
@@ -153,7 +153,7 @@ impl Trial {
         if applied.status.success() {
             self.acknowledged.borrow_mut().push(Acknowledged { line, recovered_ms });
         } else {
-            println!("  {}: {}", node.name, applied.stderr.trim().lines().last().unwrap_or_default());
+            eprintln!("  {}: {}", node.name, applied.stderr.trim().lines().last().unwrap_or_default());
             fs::remove_dir_all(directory).unwrap();
         }
     }
@@ -221,7 +221,7 @@ impl Trial {
         let node = &self.published.fleet.nodes[at];
         let said = self.published.recover(&node.name).await.stderr;
         assert!(said.contains("changes that it lacks are discarded"), "{said}");
-        println!("  recovered {}", node.name);
+        eprintln!("  recovered {}", node.name);
         self.recoveries.push((self.published.history(node).await.recovered_ms, documents(node).await));
     }
 

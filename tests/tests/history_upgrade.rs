@@ -32,10 +32,10 @@ fn history_and_usage_survive_an_upgrade_and_a_rollback() {
                 node.restart().await;
                 // Commands and nodes of both releases meet in all combinations.
                 for (command, through) in [(&command, at), (&program, (at + 1) % 3)] {
-                    let note = format!("change {}", notes.len());
-                    let directory = published.changed("changed", "acme", |text| format!("{text}# {note}\n"));
-                    apply(&published, command, through, &directory, &note).await.succeeded();
-                    notes.insert(0, note);
+                    let label = format!("change {}", notes.len());
+                    let directory = published.changed("changed", "acme", |text| format!("{text}# {label}\n"));
+                    apply(&published, command, through, &directory, &label).await.succeeded();
+                    notes.insert(0, label);
                 }
                 if at == 1 {
                     later_keys_are_refused(&published).await;
@@ -79,7 +79,7 @@ async fn apply(
     program: &Path,
     through: usize,
     directory: &Path,
-    note: &str,
+    label: &str,
 ) -> CommandOutput {
     let node = &published.fleet.nodes[through];
     eventually("the node knows a leader", SOON, async || published.history(node).await.leader.ok_or("none"))
@@ -92,7 +92,7 @@ async fn apply(
             directory.to_str().unwrap(),
             "--now",
             "--note",
-            note,
+            label,
             "--key",
             &published.key,
             "--admin",

@@ -34,6 +34,7 @@ fn edit(directory: &Path, file: &str, change: impl FnOnce(String) -> String) {
     fs::write(&file, change(fs::read_to_string(&file).unwrap())).unwrap();
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "it is passed as an edit")]
 fn to_germany(text: String) -> String {
     text.replace("\"any\"", "\"country:DE\"")
 }
@@ -215,6 +216,24 @@ fn new_and_absent_nodes_start_after_a_recovery_a_removal_and_another_root_key() 
             assert_eq!(ask(node.http, &TestRequest::get("beta.test", "/")).await.status, 200);
             published.run(name, &["verify", text(&directory)]).await.succeeded();
         }
+    });
+}
+
+#[test]
+fn export_from_before_a_recovery_is_refused_if_the_fleet_differs() {
+    run_test(LIMIT, async {
+        let published = start().await;
+        let directory = published.fleet.scratch("export");
+        published.run(LEADER, &["history", "export", text(&directory)]).await.succeeded();
+        published.fleet.node(LEADER).kill();
+        published.recover(OTHER).await;
+        published
+            .apply(OTHER, &published.changed("changed", "acme", to_germany), &["--now"])
+            .await
+            .succeeded();
+        let refused = published.apply(OTHER, &directory, &[]).await;
+        assert!(refused.stderr.contains("recovered since the export"), "{refused:?}");
+        assert!(refused.stdout.is_empty(), "{refused:?}");
     });
 }
 

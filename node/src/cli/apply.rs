@@ -64,9 +64,6 @@ struct Comparison {
 pub(super) fn plan(options: &PlanOptions) -> Result<(), Failure> {
     let draft = Draft::read(&options.paths)?;
     let published = block_on(PublishedDocuments::get_latest(options.admin.at()))??;
-    if !published.history.confirmed && published.history.leader.is_none() {
-        print_error("warning: the history has no leader, so the called node may lack changes");
-    }
     let comparison = Comparison::new(draft, published, options.overwrite)?;
     comparison
         .selection
@@ -111,6 +108,9 @@ impl Comparison {
         let base = ExportBase::read(&draft.root, &published.history)?;
         let selection = Selection::of(&published, &draft, base.as_ref().filter(|_| !overwrite));
         selection.check_conflicts()?;
+        if base.as_ref().is_some_and(|base| base.precedes_recovery(&published.history)) {
+            selection.check_no_others()?;
+        }
         selection.note_on_others().iter().for_each(print_error);
         Ok(Self { draft, base, published, selection })
     }
@@ -176,6 +176,9 @@ impl Comparison {
     fn record_base(&mut self, sent: Vec<Difference>) {
         let Some(base) = &mut self.base else { return };
         base.settle(&self.published, |path| self.draft.wanted(path));
+        if self.draft.is_whole && sent.is_empty() {
+            base.follow_recovery(&self.published.history);
+        }
         base.add_sent(sent);
         if let Err(Failure::Failed(problem)) = base.write(&self.draft.root) {
             print_error(format_args!(

@@ -21,6 +21,9 @@ pub(super) struct ExportBase {
     format: u32,
     /// The id of the history; empty if a node of release 0.2.0 was asked.
     history: String,
+    /// How often the history had been recovered when all documents were last compared.
+    #[serde(default)]
+    recoveries: u64,
     /// The fingerprints of the texts that the directory and the fleet last had in common, by path.
     documents: BTreeMap<String, String>,
     /// The fingerprints of texts that were sent since, with an unknown result. An empty one stands for a removal.
@@ -36,6 +39,7 @@ impl ExportBase {
         Self {
             format: FORMAT,
             history: published.history.id.clone(),
+            recoveries: published.history.recoveries,
             documents: known.collect(),
             sent: BTreeMap::new(),
         }
@@ -82,6 +86,16 @@ impl ExportBase {
             fs::rename(&new, &path)
         };
         write().map_err(|error| Failure::with_cause(format!("cannot write {}", shown(&path)), error))
+    }
+
+    /// Returns whether a recovery may have discarded changes that the base includes.
+    pub(super) fn precedes_recovery(&self, history: &History) -> bool {
+        self.recoveries != history.recoveries
+    }
+
+    /// Records that all documents were compared after the last recovery.
+    pub(super) fn follow_recovery(&mut self, history: &History) {
+        self.recoveries = history.recoveries;
     }
 
     /// Returns whether a document had this text at the export, or when it was last published from here.

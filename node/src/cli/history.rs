@@ -100,6 +100,9 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
         HistoryCommand::Export { directory, admin } => {
             let published = block_on(PublishedDocuments::get_latest(admin.at()))??;
             write_new(directory, &published.files())?;
+            // A fleet may have no tenants, but a directory of documents needs their folder.
+            std::fs::create_dir_all(directory.join("tenants"))
+                .map_err(|error| Failure::with_cause("cannot create the folder `tenants`", error))?;
             ExportBase::of(&published).write(directory)
         }
         HistoryCommand::Show { tenant, admin } => show(tenant.as_ref(), admin),
@@ -163,7 +166,7 @@ async fn rollback(tenant: &TenantId, publish: &PublishOptions, admin: &AdminOpti
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let differences = published.rollback(tenant)?;
     print_error(format_args!(
-        "publishing the text that `{tenant}` had before its last change, which may have been a rollback"
+        "publishing the text that `{tenant}` had before its last change that took effect, which may have been a rollback"
     ));
     let restored = published.load_with(&differences).map_err(|found| {
         found.iter().for_each(print_error);
@@ -205,11 +208,13 @@ fn show(tenant: Option<&TenantId>, admin: &AdminOptions) -> Result<(), Failure> 
     let mut history = block_on(call_as(admin.at(), &client::history()))??;
     if let Some(tenant) = tenant {
         let path = DocumentPath::tenant(tenant).to_string();
-        history.changes.retain(|change| change.documents.iter().any(|document| document.path == path));
         let subject = format!("tenant {tenant}: ");
         for change in &mut history.changes {
             change.summary.retain(|line| line.starts_with(&subject));
         }
+        history.changes.retain(|change| {
+            !change.summary.is_empty() || change.documents.iter().any(|document| document.path == path)
+        });
     }
     if admin.json {
         return print_json(&history);

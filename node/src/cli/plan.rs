@@ -53,7 +53,7 @@ impl Plan {
         let documents = self.documents;
         lines.push(match (documents, lines.is_empty()) {
             (0, _) if !self.rolling.is_empty() => "the fleet has these documents, but a rollout is changing them".to_owned(),
-            (0, _) if !self.left.is_empty() => "nothing changes: the fleet has your edits".to_owned(),
+            (0, _) if !self.left.is_empty() => "nothing changes: you have edited nothing since the last export or apply".to_owned(),
             (0, _) => "nothing changes: the fleet has these documents".to_owned(),
             (_, true) => format!("documents that differ only in comments and layout, or on the nodes of a halted change: {documents}"),
             (1, false) => "1 document changes".to_owned(),

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::client::{Caller, call_as};
 use super::drift;
 use super::output::{listed, print_error, print_json};
-use super::published::{PublishedDocuments, ROLLING};
+use super::published::{ACTIVE, PublishedDocuments, ROLLING};
 use super::status::conflict_notes;
 use super::{AdminOptions, Failure};
 
@@ -146,7 +146,6 @@ pub(super) async fn until_in_use(admin: Caller<'_>, published: PublishedDocument
     if behind.is_empty() && history.conflicts.is_empty() { Ok(()) } else { Err(Failure::Found) }
 }
 
-const ACTIVE: &str = "active";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a rollout may stand still. Elections take less, also with slow disks.
 const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(10);

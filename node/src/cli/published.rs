@@ -80,6 +80,9 @@ impl PublishedDocuments {
         if history.leader.take().is_some() {
             history = call_as(admin, &client::confirmed_history()).await.unwrap_or(history);
         }
+        if !history.confirmed && history.leader.is_none() && history.index > 0 {
+            print_error("warning: the history has no leader, so the called node may lack changes");
+        }
         Self::of(admin, history).await
     }
 
@@ -253,12 +256,48 @@ impl PublishedDocuments {
                 .any(|(halted, version)| halted == path.as_str() && latest == Some(version + 1))
     }
 
-    /// Returns the differences that bring back the text before the last change of a tenant's document, and
-    /// the files that it names, if they were removed since.
+    /// Returns the differences that undo the last change of a tenant's document or its files, and bring back the
+    /// files that the earlier text names, if they were removed since.
     pub(super) fn rollback(&self, tenant: &TenantId) -> Result<Vec<Difference>, Failure> {
         let path = DocumentPath::tenant(tenant);
         let document = self.by_path.get(&path);
         let document = document.ok_or_else(|| Failure::Failed(format!("{path} was never published")))?;
+        let changed = if self.is_halted(&path) { Vec::new() } else { self.last_changed(&path) };
+        let files = changed
+            .iter()
+            .filter(|other| **other != path)
+            .filter_map(|file| Some((file.clone(), Some(self.by_path.get(file)?.previous.clone()?))));
+        let mut texts: BTreeMap<_, _> = files.collect();
+        if texts.is_empty() || changed.contains(&path) {
+            texts.extend(self.earlier_document(path.clone(), document)?);
+        }
+        if texts.iter().all(|(path, text)| !self.differs(path, text.as_deref())) {
+            let advice = "apply an earlier export with --overwrite";
+            return Err(Failure::Failed(format!(
+                "the last change of {path} has not changed its text; {advice}"
+            )));
+        }
+        Ok(texts.into_iter().map(|(path, text)| Difference { path, text }).collect())
+    }
+
+    /// Returns those of a tenant's document and files that the latest change of any of them contains.
+    fn last_changed(&self, path: &DocumentPath) -> Vec<DocumentPath> {
+        let mut own = self.named_files(path);
+        own.push(path.to_string());
+        let active = self.history.changes.iter().filter(|change| change.state == ACTIVE);
+        let mut changed = active.map(|change| {
+            let documents = change.documents.iter().filter(|document| own.contains(&document.path));
+            documents.filter_map(|document| document.path.parse().ok()).collect::<Vec<_>>()
+        });
+        changed.find(|paths| !paths.is_empty()).unwrap_or_default()
+    }
+
+    /// Returns the text of a tenant's document before its last change, with its files that were removed since.
+    fn earlier_document(
+        &self,
+        path: DocumentPath,
+        document: &HistoryDocument,
+    ) -> Result<BTreeMap<DocumentPath, Option<String>>, Failure> {
         // A halted change is in force on some nodes only, so the others have the text before it.
         let text = if self.is_halted(&path) { &document.text } else { &document.previous };
         let text = text.clone().ok_or_else(|| Failure::Failed(format!("{path} has no earlier version")))?;
@@ -266,8 +305,7 @@ impl PublishedDocuments {
             let (path, known) = self.by_path.get_key_value(&file.parse::<DocumentPath>().ok()?)?;
             known.text.is_none().then(|| (path.clone(), known.previous.clone()))
         });
-        let texts: BTreeMap<_, _> = removed.chain([(path, Some(text))]).collect();
-        Ok(texts.into_iter().map(|(path, text)| Difference { path, text }).collect())
+        Ok(removed.chain([(path, Some(text))]).collect())
     }
 
     /// Returns the signed revisions that publish `differences`.
@@ -324,6 +362,8 @@ fn named_files(path: &DocumentPath, text: &str) -> Vec<String> {
         .unwrap_or_default()
 }
 
+/// The state of a change that has reached all nodes.
+pub(super) const ACTIVE: &str = "active";
 /// The state of a change that is being rolled out.
 pub(super) const ROLLING: &str = "rolling";
 

@@ -89,9 +89,21 @@ impl Selection {
         }
         Err(Failure::Failed(format!(
             "both you and others have changed {} since the directory was exported (see `graticule history show`); \
-             nothing was published: export the documents again and repeat your edit, or replace their text with \
+             nothing was published: export the documents to a new directory and repeat your edit, or replace their text with \
              `graticule apply FILE --overwrite`",
             listed(&self.conflicts)
+        )))
+    }
+
+    /// Fails if documents seem to be changed by others. After a recovery, they may be edits that it has discarded.
+    pub(super) fn check_no_others(&self) -> Result<(), Failure> {
+        if self.others.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::Failed(format!(
+            "the history was recovered since the export, and may have lost your text of {}; nothing was published: \
+             publish it again with `graticule apply FILE --overwrite`, or export the documents to a new directory",
+            listed(&self.others)
         )))
     }
 

@@ -28,6 +28,26 @@ fn rollback_restores_the_previous_text_and_its_files() {
     assert_eq!(rollback("gamma"), Some(vec![restored("tenants/gamma.toml", "on most nodes")]));
 }
 
+#[test]
+fn rollback_undoes_a_change_of_a_file_alone_and_refuses_one_without_effect() {
+    let acme = format!("networks.deny = [\"file:deny.txt\"]\n{}", text("acme"));
+    let by_path = [
+        document("deny.txt", Some("::2"), Some("::1")),
+        document("tenants/acme.toml", Some(&acme), Some(&text("acme"))),
+        document("tenants/beta.toml", Some("signed again"), Some("signed again")),
+    ];
+    let mut published = PublishedDocuments { by_path: by_path.into(), ..Directory::new().found() };
+    let change = serde_json::json!({
+        "index": 9, "accepted_ms": 0, "note": "", "state": "active", "reason": null, "requests": 1, "nodes": [],
+        "documents": [{ "path": "deny.txt", "version": 3, "removed": false, "signer": "root" }],
+    });
+    published.history.changes = vec![serde_json::from_value(change).unwrap()];
+    let differences = published.rollback(&"acme".parse().unwrap()).unwrap();
+    assert_eq!(paths(&differences), ["deny.txt"]);
+    assert_eq!(differences[0].text.as_deref(), Some("::1"));
+    assert!(published.rollback(&"beta".parse().unwrap()).is_err());
+}
+
 fn paths(differences: &[Difference]) -> Vec<&str> {
     differences.iter().map(|difference| difference.path.as_str()).collect()
 }
