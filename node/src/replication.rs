@@ -26,7 +26,6 @@ mod founding;
 mod pending;
 mod requests;
 mod rollouts;
-mod saving;
 mod seeds;
 mod start;
 mod startup;
@@ -34,9 +33,9 @@ mod task;
 mod voter_change;
 
 use consensus::SharedConsensus;
+use consensus::saving::{self, SaveQueue};
 use fetching::Fetching;
 use pending::PendingRequests;
-use saving::SaveQueue;
 pub(crate) use start::open;
 use startup::Startup;
 use voter_change::PendingVoterChange;

@@ -12,6 +12,7 @@ mod messages;
 mod peer_histories;
 mod permission;
 mod recovery_order;
+mod relation;
 mod rollout;
 mod signature;
 mod signer_networks;

@@ -17,9 +17,8 @@ use super::local_documents::LocalDocuments;
 use super::output::{print, print_error, print_json, table};
 use super::plan::Plan;
 use super::publication::{self, Publication};
-use super::published::{PublishedDocuments, ROLLING};
+use super::published::{PublishedDocuments, ROLLING, conflict_notes};
 use super::signing::{DocumentSigner, KeyOption, PublishOptions};
-use super::status::conflict_notes;
 use super::{AdminOptions, Failure};
 use crate::world::World;
 

@@ -10,8 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::client::{Caller, call_as};
 use super::drift;
 use super::output::{listed, print_error, print_json};
-use super::published::{ACTIVE, PublishedDocuments, ROLLING};
-use super::status::conflict_notes;
+use super::published::{ACTIVE, PublishedDocuments, ROLLING, conflict_notes};
 use super::{AdminOptions, Failure};
 
 mod batches;

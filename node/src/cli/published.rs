@@ -18,7 +18,6 @@ use super::client::{Caller, call_as};
 use super::local_documents::LocalDocuments;
 use super::output::print_error;
 use super::signing::DocumentSigner;
-use super::status::conflict_notes;
 use crate::history::signing_key::SigningKey;
 
 /// The documents that the fleet has published.
@@ -332,6 +331,11 @@ impl PublishedDocuments {
             fallback: signer.sign(path, next + 1, old)?,
         })
     }
+}
+
+/// Returns a line for each conflict between the histories of nodes.
+pub(super) fn conflict_notes(history: &History) -> impl Iterator<Item = String> {
+    history.conflicts.iter().map(|conflict| format!("conflict ({}): {}", conflict.kind, conflict.detail))
 }
 
 /// Returns the text of a document with another version. Files that are not documents have none.

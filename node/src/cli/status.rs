@@ -12,7 +12,7 @@ use super::{AdminOptions, Failure};
 mod history;
 mod pools;
 
-pub(super) use history::{conflict_notes, history_notes, voter_warning};
+pub(super) use history::{history_notes, voter_warning};
 
 /// Show the fleet as one node sees it.
 #[derive(Debug, clap::Args)]

@@ -16,10 +16,13 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::attendance::Attendance;
-use super::saving::SaveQueue;
 use crate::history::ConsensusCall;
 use crate::peers::Mesh;
 use crate::world::Clock;
+
+pub(super) mod saving;
+
+use saving::SaveQueue;
 
 /// The consensus, as the three loops of the history share it. It is never borrowed across an `await`.
 pub(super) struct SharedConsensus {

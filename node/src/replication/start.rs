@@ -16,8 +16,8 @@ use rand::RngCore;
 use tokio::time::timeout;
 
 use super::DriverParts;
+use super::consensus::saving::SaveQueue;
 use super::fetching::log_discarded;
-use super::saving::SaveQueue;
 use super::seeds::Seeds;
 use crate::history::TrustedKeys;
 use crate::history::documents_disk::DocumentsDisk;

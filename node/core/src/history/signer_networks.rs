@@ -4,25 +4,17 @@
 //! them, so each document in force keeps a record of its signer.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use super::signature::SignedDocument;
-use super::signer_rights::SignatureProblem;
 use crate::document::check_tenant;
 use crate::policy::{Fleet, NetworkSet, SignedBy, Signer, SignerKey};
 
-/// Checks that a document names no address outside the networks of its signer. Invalid documents pass, because
-/// no node uses them.
-pub(super) fn check(signer: &Signer, document: &SignedDocument) -> Result<(), SignatureProblem> {
-    let Some(networks) = signer.backend_networks.as_ref().filter(|_| document.path.is_tenant()) else {
-        return Ok(());
-    };
-    let tenant = document.source().and_then(|source| check_tenant(&source, None).0);
-    let Some(address) = tenant.and_then(|tenant| tenant.destination_outside(networks)) else { return Ok(()) };
-    Err(SignatureProblem::OutsideNetworks {
-        signer: signer.name.to_string(),
-        version: document.version,
-        address,
-    })
+/// Returns an address that a document names outside the networks of its signer. Invalid documents have none,
+/// because no node uses them.
+pub(super) fn address_outside(signer: &Signer, document: &SignedDocument) -> Option<SocketAddr> {
+    let networks = signer.backend_networks.as_ref().filter(|_| document.path.is_tenant())?;
+    check_tenant(&document.source()?, None).0?.destination_outside(networks)
 }
 
 /// The networks of the signers of documents in force, without root signers.

@@ -139,10 +139,13 @@ impl SignerRights {
         }
         let signer = self.signers.get(&document.key);
         let signer = signer.ok_or(SignatureProblem::UnknownSigner(document.key))?;
-        if permits(signer, &document.path) {
-            return signer_networks::check(signer, document);
+        if !permits(signer, &document.path) {
+            return Err(SignatureProblem::NotPermitted { signer: signer.name.to_string() });
         }
-        Err(SignatureProblem::NotPermitted { signer: signer.name.to_string() })
+        signer_networks::address_outside(signer, document).map_or(Ok(()), |address| {
+            let signer = signer.name.to_string();
+            Err(SignatureProblem::OutsideNetworks { signer, version: document.version, address })
+        })
     }
 
     /// Returns the name of the signer with this key, or the key if no signer has it.

@@ -3,7 +3,7 @@
 
 use graticule_node_api::history::{History, HistoryChange};
 
-use crate::cli::published::ROLLING;
+use crate::cli::published::{ROLLING, conflict_notes};
 
 /// Removes all changes that need no attention. Returns `None` if the fleet has no history.
 pub(super) fn unfinished(mut history: History) -> Option<History> {
@@ -38,11 +38,6 @@ pub(in crate::cli) fn history_notes(history: History) -> Vec<String> {
         .iter()
         .map(|note| note.trim_start().to_owned())
         .collect()
-}
-
-/// Returns a line for each conflict between the histories of nodes.
-pub(in crate::cli) fn conflict_notes(history: &History) -> impl Iterator<Item = String> {
-    history.conflicts.iter().map(|conflict| format!("conflict ({}): {}", conflict.kind, conflict.detail))
 }
 
 /// Returns a warning if the history has no leader, or lacks a voter.

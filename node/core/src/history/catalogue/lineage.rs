@@ -8,7 +8,6 @@ use minicbor::{Decode, Encode};
 use super::Catalogue;
 use super::change_record::ChangeRecord;
 use super::record::{Record, RecordKey};
-use crate::history::messages::Progress;
 
 /// Identifies a change. Two branches of a history can have the same index, but not at the same time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -113,34 +112,16 @@ impl Catalogue {
     }
 
     /// Returns the checksum of all documents and changes, unless documents of other nodes were rejected.
-    pub(super) fn checksum(&self) -> Option<u64> {
+    pub(in crate::history) fn checksum(&self) -> Option<u64> {
         self.rejected_after.is_none().then_some(self.checksum)
     }
 
-    fn head(&self) -> ChangeId {
+    pub(in crate::history) fn head(&self) -> ChangeId {
         self.changes().next_back().map(ChangeRecord::id).unwrap_or_default()
     }
 
-    /// Returns how the history of the node that has announced `progress` relates to this one.
-    pub fn relation(&self, progress: &Progress) -> Relation {
-        match progress.epoch().compare(&self.epoch()).filter(|_| self.index > 0) {
-            Some(Ordering::Less) => Relation::Replaced,
-            Some(Ordering::Equal) if !self.contradicts(progress) => Relation::Same,
-            _ => Relation::Unclear,
-        }
-    }
-
-    fn contradicts(&self, progress: &Progress) -> bool {
-        let Some(Lineage { head, checksum, .. }) = progress.lineage else { return false };
-        let own = self.head();
-        let has_unknown_change = head.index <= self.index && self.lacks(head);
-        let has_skipped_change = head.index < own.index && own.index <= progress.index;
-        let differs = checksum.zip(self.checksum()).is_some_and(|(theirs, own)| theirs != own);
-        has_unknown_change || has_skipped_change || differs && progress.index == self.index
-    }
-
     /// Returns whether a change is certainly not part of this history. Very old ones may be forgotten.
-    pub(super) fn lacks(&self, change: ChangeId) -> bool {
+    pub(in crate::history) fn lacks(&self, change: ChangeId) -> bool {
         if let Some(Record::Change(known)) =
             self.records.get(&RecordKey::Change(change.index)).map(AsRef::as_ref)
         {

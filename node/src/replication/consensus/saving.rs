@@ -6,7 +6,7 @@ use std::time::Duration;
 use graticule_node_core::Moment;
 use tokio::sync::oneshot;
 
-use super::consensus::{Consensus, SharedConsensus};
+use super::{Consensus, SharedConsensus};
 use crate::history::file::HistoryFile;
 use crate::history::saved;
 use crate::history::store::{StoreError, Transaction};
@@ -15,7 +15,7 @@ use crate::world::Clock;
 
 /// What waits for the disk, besides the log of the replica.
 #[derive(Debug, Default)]
-pub(super) struct SaveQueue {
+pub(in crate::replication) struct SaveQueue {
     transactions: Vec<Transaction>,
     /// Whether the next save writes everything, because the file may contain anything.
     needs_rewrite: bool,
@@ -30,33 +30,33 @@ type Job = Box<dyn FnOnce(&mut HistoryFile) -> Result<(), StoreError> + Send>;
 
 impl SaveQueue {
     /// Adds changes of the catalogue.
-    pub(super) fn push(&mut self, transaction: Transaction) {
+    pub(in crate::replication) fn push(&mut self, transaction: Transaction) {
         if !self.needs_rewrite {
             self.transactions.push(transaction);
         }
     }
 
     /// Makes the next save write everything as it is then.
-    pub(super) fn rewrite(&mut self) {
+    pub(in crate::replication) fn rewrite(&mut self) {
         self.needs_rewrite = true;
         self.transactions.clear();
     }
 
     /// Returns a receiver for whether the next save succeeds.
-    pub(super) fn next_result(&mut self) -> oneshot::Receiver<bool> {
+    pub(in crate::replication) fn next_result(&mut self) -> oneshot::Receiver<bool> {
         let (sender, result) = oneshot::channel();
         self.waiting.push(sender);
         result
     }
 
     /// Returns whether the disk reports errors, or does not respond.
-    pub(super) fn is_failing(&self, now: Moment) -> bool {
+    pub(in crate::replication) fn is_failing(&self, now: Moment) -> bool {
         self.has_failed || self.begun.is_some_and(|begun| now.since(begun) >= SAVE_TIME_MAX)
     }
 }
 
 impl Consensus {
-    pub(super) fn has_unsaved(&self) -> bool {
+    pub(in crate::replication) fn has_unsaved(&self) -> bool {
         self.saves.needs_rewrite || !self.saves.transactions.is_empty() || self.replica.has_unsaved()
     }
 
@@ -98,7 +98,7 @@ impl Consensus {
 }
 
 /// Saves whatever is unsaved. Only returns if the thread has panicked.
-pub(super) async fn run(
+pub(in crate::replication) async fn run(
     shared: &SharedConsensus,
     mut file: HistoryFile,
     thread: &Background,
