@@ -61,13 +61,3 @@ fn two_processes_have_equal_output() {
 fn another_seed_results_in_another_run() {
     assert_ne!(outcome(3).trace, outcome(4).trace);
 }
-
-#[test]
-fn runs_with_a_history_are_equal() {
-    let source = Source::new("rollout.toml", include_str!("rollout.toml").replace("54s", "16s"));
-    let scenario = Scenario::parse("rollout", &source).0.unwrap();
-    let [first, second] = [3, 3].map(|seed| run(&scenario, seed).unwrap());
-    let differs = first.trace.iter().zip(&second.trace).find(|(one, other)| one != other);
-    assert_eq!(differs, None, "the first event that differs");
-    assert_eq!(first, second);
-}

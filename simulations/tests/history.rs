@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
 
 use graticule_node_core::document::Source;
 use graticule_sim::outcome::{Outcome, TraceLine};
@@ -28,6 +29,23 @@ fn rollout(faults: &str) -> Vec<TraceLine> {
 fn nodes_with_new_version(events: &[TraceLine]) -> BTreeSet<&str> {
     let used = events.iter().filter(|line| line.what == "uses version 2 of union");
     used.map(|line| &*line.who).collect()
+}
+
+/// Each run has its own process, because simulations of other tests in this one can affect it.
+#[test]
+fn runs_with_a_history_are_equal() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/rollout.toml");
+    let printed = |form: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_graticule-sim"));
+        let output = command.args(["run", file, "--seed", "3", form]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let [first, second] = ["--trace"; 2].map(printed);
+    assert!(first.contains("uses version 2 of union"));
+    let differs = first.lines().zip(second.lines()).find(|(one, other)| one != other);
+    assert_eq!(differs, None, "the first event that differs");
+    assert_eq!(printed("--json"), printed("--json"));
 }
 
 #[test]
