@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use graticule_gossip_core::NodeName;
 
+use crate::destination::DestinationRules;
 use crate::document::diagnostics::Diagnostics;
 use crate::document::settings::{combined, default, optional, required, section, settings, within};
 use crate::document::source_text::Text;
@@ -30,7 +31,6 @@ mod usage;
 
 pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use backends::BackendsConfig;
-pub(crate) use backends::network_set;
 pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;
@@ -159,6 +159,17 @@ impl NodeConfig {
             .chain(&mut self.geo.databases)
             .for_each(|path| *path = directory.join(&*path));
         self
+    }
+}
+
+impl DestinationRules {
+    /// Creates the rules of a node that listens on its configured addresses.
+    pub fn of(config: &NodeConfig) -> Self {
+        let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
+        Self {
+            listeners: [config.admin.listen, config.ingress.http].into_iter().chain(https).collect(),
+            allow_link_local: config.backends.allow_link_local.clone(),
+        }
     }
 }
 

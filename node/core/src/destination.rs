@@ -3,7 +3,6 @@
 use std::fmt::Debug;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use crate::config::NodeConfig;
 use crate::policy::{NetworkSet, reached_address};
 
 /// The rules of one node, which apply to all documents.
@@ -40,15 +39,6 @@ pub trait DestinationCheck: Debug + Send + Sync {
 }
 
 impl DestinationRules {
-    /// Creates the rules of a node that listens on its configured addresses.
-    pub fn of(config: &NodeConfig) -> Self {
-        let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
-        Self {
-            listeners: [config.admin.listen, config.ingress.http].into_iter().chain(https).collect(),
-            allow_link_local: config.backends.allow_link_local.clone(),
-        }
-    }
-
     /// Returns why the node does not connect to `address`, if it does not. `is_local` says whether the machine
     /// has an address; it is called only for the port of a wildcard listener, and its error is returned.
     pub fn refusal<E>(

@@ -23,6 +23,7 @@ mod fleet;
 mod formats;
 mod look_alike;
 mod nesting_limit;
+pub(crate) mod network_readers;
 mod parsed_documents;
 mod reload;
 mod resolve;

@@ -2,12 +2,9 @@
 
 use std::path::PathBuf;
 
-use super::ingress::network;
 use super::path;
-use crate::document::diagnostics::Diagnostics;
+use crate::document::network_readers::network_set;
 use crate::document::settings::{default, optional, settings};
-use crate::document::toml_tree::Node;
-use crate::document::value_readers::values;
 use crate::policy::NetworkSet;
 
 settings! {
@@ -21,10 +18,3 @@ settings! {
         allow_link_local: NetworkSet = default(NetworkSet::default(), network_set);
     }
 }
-
-/// Reads a list of networks and addresses.
-pub(crate) fn network_set(diagnostics: &Diagnostics, node: &Node) -> Option<NetworkSet> {
-    values(NETWORKS_MAX, network)(diagnostics, node).map(NetworkSet::from)
-}
-
-const NETWORKS_MAX: usize = 256;

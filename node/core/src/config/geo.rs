@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use graticule_geo::Country;
 use ipnet::IpNet;
 
-use super::ingress::{parse_network, report_invalid_network};
 use super::path;
 use crate::document::diagnostics::Diagnostics;
+use crate::document::network_readers::{parse_network, report_invalid_network};
 use crate::document::settings::{default, settings};
 use crate::document::table_reader::{at_most, entries};
 use crate::document::toml_tree::Node;

@@ -1,7 +1,7 @@
 //! `[ingress]`: the listeners for clients, and the trusted sources of client addresses.
 
 use std::borrow::Cow;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use ipnet::IpNet;
 
 use super::http2::Http2Limits;
 use super::{address, path};
-use crate::document::diagnostics::{Diagnostics, Located, Location, shortened};
+use crate::document::diagnostics::{Diagnostics, Located, shortened};
+use crate::document::network_readers::network;
 use crate::document::settings::{combined, default, optional, section, settings};
 use crate::document::table_reader::Table;
 use crate::document::toml_tree::Node;
@@ -140,45 +141,6 @@ fn networks(effect: &str) -> impl Fn(&Diagnostics, &Node) -> Option<Vec<IpNet>> 
     }
 }
 
-/// Reads a network such as `10.0.0.0/8`, or a single address.
-pub(super) fn network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
-    let written = text(diagnostics, node)?;
-    parse_network(&written)
-        .map_err(|help| report_invalid_network(diagnostics, node.location, &written, help))
-        .ok()
-}
-
-/// Reports that `written` is not a network, and suggests `suggestion`.
-pub(super) fn report_invalid_network(
-    diagnostics: &Diagnostics,
-    location: Location,
-    written: &str,
-    suggestion: Option<IpNet>,
-) {
-    let message = format!("expected a network such as `10.0.0.0/8`, found `{}`", shortened(written));
-    let help = suggestion.map(|suggestion| format!("did you mean `{suggestion}`?"));
-    diagnostics.error_with_optional_help(location, message, help);
-}
-
-/// Parses a network or address; IPv4 written as IPv6 becomes IPv4. The error is the network that was
-/// meant, if known.
-pub(super) fn parse_network(text: &str) -> Result<IpNet, Option<IpNet>> {
-    if let Ok(address) = text.parse::<IpAddr>() {
-        return Ok(address.to_canonical().into());
-    }
-    let network: IpNet = text.parse().map_err(|_| None)?;
-    if network == network.trunc() { Ok(canonical(network)) } else { Err(Some(canonical(network.trunc()))) }
-}
-
-fn canonical(network: IpNet) -> IpNet {
-    let mapped = network.addr().to_canonical();
-    let prefix_length = network.prefix_len().checked_sub(MAPPED_BITS);
-    match (mapped, network, prefix_length) {
-        (IpAddr::V4(_), IpNet::V6(_), Some(length)) => IpNet::new(mapped, length).unwrap_or(network),
-        _ => network,
-    }
-}
-
 fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddressHeader> {
     let written = text(diagnostics, node)?;
     let header = HeaderName::from_bytes(written.as_bytes());
@@ -194,9 +156,6 @@ fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddres
         }
     }
 }
-
-/// Number of bits before the IPv4 address in an IPv4-mapped IPv6 address.
-const MAPPED_BITS: u8 = 96;
 
 const NETWORKS_MAX: usize = 256;
 const READY_PATH_BYTES_MAX: usize = 512;

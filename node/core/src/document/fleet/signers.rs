@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::network_set;
 use crate::document::canonical::Canonical;
+use crate::document::network_readers::network_set;
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use crate::document::toml_tree::Entry;
 use crate::document::value_readers::{boolean, distinct, list, parsed};
