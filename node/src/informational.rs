@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 /// One informational response.
 #[derive(Debug)]
 pub struct InformationalResponse {
-    /// 1xx, but neither 100 nor 101.
+    /// 1xx, but not 101. 100 is not a backend's: it carries the cookies of an approval through a tunnel.
     pub status: StatusCode,
     /// The headers, without hop-by-hop headers.
     pub headers: Headers,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use graticule_node_core::Moment;
@@ -38,7 +38,7 @@ pub trait BodyObserver: fmt::Debug {
     fn passed(&mut self, bytes: usize);
 
     /// Called when the whole body has passed.
-    fn ended(&mut self);
+    fn ended(&mut self) {}
 }
 
 /// The body of a response from another region.
@@ -99,6 +99,19 @@ impl ResponseBody {
     pub fn compress(&mut self, encoding: Encoding, slot: EncoderSlot) {
         let source = std::mem::replace(self, Self::own(Bytes::new()));
         self.kind = Kind::Compressed(Box::new(CompressedBody::new(source, encoding, slot)));
+    }
+
+    /// Drops the body, and returns its length. If that is unknown, returns the length of what has arrived.
+    pub(crate) fn discard(mut self) -> u64 {
+        if let Some(bytes) = self.size_hint().exact() {
+            return bytes;
+        }
+        let mut cx = Context::from_waker(Waker::noop());
+        let arrived = std::iter::from_fn(|| match self.poll_kind(&mut cx) {
+            Poll::Ready(Some(Ok(frame))) => Some(frame.data_ref()?.len() as u64),
+            Poll::Ready(None | Some(Err(_))) | Poll::Pending => None,
+        });
+        arrived.take(DISCARDED_FRAMES_MAX).sum()
     }
 
     /// Sets the destination of the client's data after an upgrade.
@@ -197,6 +210,9 @@ impl Body for ResponseBody {
         }
     }
 }
+
+/// Limits the time that is spent on a body which no one reads.
+const DISCARDED_FRAMES_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests;

@@ -11,8 +11,9 @@ import { CLIENT, Issuer, signingKey } from "./issuer.mjs";
 
 const fleet = new Fleet();
 const callback = `https://app.shop.test:${fleet.ports("us-east").https}/oauth2/callback`;
-const issuer = new Issuer(fleet, { redirect_uris: [callback] });
-const SESSION = ["--cookie", "cookies.txt"];
+const issuer = new Issuer(fleet, { redirect_uris: [callback], grant_types: ["authorization_code", "refresh_token"] });
+const SESSION = ["--cookie", "cookies.txt", "--cookie-jar", "cookies.txt"];
+const BROWSER = ["--header", "accept: text/html"];
 
 before(async () => {
   issuer.useKeys([signingKey("first", "RS256")]);
@@ -28,6 +29,7 @@ before(async () => {
     "email-domain": "shop.test",
     "redirect-url": callback,
     "cookie-secret": randomBytes(16).toString("hex"),
+    "cookie-refresh": "1s",
     "http-address": `127.0.0.1:${port(23)}`,
     "set-xauthrequest": true,
   };
@@ -38,12 +40,19 @@ before(async () => {
   );
   fleet.tenant(
     "app",
-    `ask = { pool = "auth", path = "/oauth2/auth", headers = ["x-auth-request-user"] }
-    route = [{ path_prefix = "/oauth2", ask = false }]
+    `ask = { pool = "auth", path = "/oauth2/auth", headers = ["x-auth-request-user"], sign_in = "/oauth2/start?rd=" }
+    error_pages.4xx = "sorry.html"
+    route = [
+      { path_prefix = "/oauth2", ask = false, error_pages = false },
+      { path_prefix = "/form", ask = { pool = "auth", path = "/" } },
+    ]
     content = [{ path_prefix = "/oauth2", pool = "auth" }]
     named_pools.auth.eu-central.backends = ["127.0.0.1:${port(23)}"]`,
   );
-  await fleet.start();
+  fs.writeFileSync(fleet.file("sorry.html"), "Sorry");
+  await fleet.start((request, response) =>
+    request.url === "/crash" ? request.destroy() : response.end(JSON.stringify({ url: request.url, ...request.headers })),
+  );
   await eventually("oauth2-proxy is ready", async () => (await fetch(`http://127.0.0.1:${port(23)}/ping`)).ok);
 });
 
@@ -73,12 +82,39 @@ test("a request without a session is refused, even if it names a user", async ()
   }
 });
 
-test("a login through the gateway ends at the protected page", async () => {
+test("the authorizer's own page is not replaced", async () => {
+  for (const region of REGIONS) {
+    const { status, body } = await curl(fleet, { region, tenant: "app", path: "/form" }, ...BROWSER);
+    assert.equal(status, 403);
+    assert.match(body, /Sign in with/);
+  }
+});
+
+test("a browser without a session signs in and returns to its page", async () => {
   fs.appendFileSync(fleet.file("ca.pem"), fs.readFileSync(fleet.file("issuer-ca.pem")));
-  const login = { region: "us-east", tenant: "app", path: "/oauth2/start?rd=/orders" };
-  const { status, body } = await curl(fleet, login, "--location", "--cookie-jar", "cookies.txt");
+  const login = { region: "us-east", tenant: "app", path: "/orders/a%2Fb?page=2&q=a+b%26c" };
+  const { status, body } = await curl(fleet, login, "--location", ...BROWSER, ...SESSION);
   assert.equal(status, 200, body);
-  assert.equal(JSON.parse(body)["x-auth-request-user"], "alice");
+  const { url, "x-auth-request-user": user } = JSON.parse(body);
+  assert.deepEqual([url, user], [login.path, "alice"]);
+});
+
+test("a session outlives the rotation of its refresh token, also if the backend fails", async () => {
+  for (const region of REGIONS) {
+    for (const [path, expected] of [
+      ["/orders", 200],
+      ["/crash", 502],
+      ["/orders", 200],
+    ]) {
+      const refreshes = issuer.refreshes;
+      const statuses = new Set();
+      await eventually("the session is refreshed", async () => {
+        statuses.add((await curl(fleet, { region, tenant: "app", path }, ...SESSION)).status);
+        return issuer.refreshes > refreshes;
+      });
+      assert.deepEqual([...statuses], [expected], `${region} ${path}`);
+    }
+  }
 });
 
 test("the backend gets only the listed header, and only from the authorizer", async () => {

@@ -117,16 +117,18 @@ for (const region of REGIONS) {
     }
   });
 
-  test(`${region}: a 401 is readable`, async () => {
+  test(`${region}: a 401 is readable, with its challenge and request id`, async () => {
     for (const headers of [{}, { authorization: "Bearer wrong" }]) {
-      const [{ status, body }, methods] = await call(app, region, "/private", { headers, credentials: "include" });
-      assert.deepEqual([status, body?.reason, methods], [401, "consumer-unknown", []]);
+      const [seen, methods] = await call(app, region, "/private", { headers, credentials: "include" });
+      assert.deepEqual([seen.status, seen.body?.reason, methods], [401, "consumer-unknown", []]);
+      assert.match(seen.headers["www-authenticate"], /^Bearer/);
+      assert.equal(seen.headers["x-request-id"], seen.body.request_id);
     }
   });
 
-  test(`${region}: the CORS headers of a backend are replaced`, async () => {
+  test(`${region}: a backend can expose headers, but not permit origins`, async () => {
     const [{ status, headers }] = await call(app, region, "/permissive", { credentials: "include" });
-    assert.deepEqual([status, headers["x-internal"]], [200, undefined]);
+    assert.deepEqual([status, headers["x-internal"]], [200, "hidden"]);
     assert.deepEqual(await call(foreign, region, "/permissive"), [BLOCKED, ["GET"]]);
   });
 }

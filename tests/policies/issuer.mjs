@@ -20,6 +20,8 @@ export class Issuer {
   url = `https://127.0.0.1:${port(21)}`;
   /** The number of requests for the key set. */
   keyFetches = 0;
+  /** The number of refresh tokens that were redeemed. Each works only once. */
+  refreshes = 0;
   #tls;
   #server;
   #respond;
@@ -39,6 +41,7 @@ export class Issuer {
   /** Publishes `keys`, and signs with the first. Connections stay open. */
   useKeys(keys) {
     const provider = new Provider(this.url, configuration(this.#client, keys));
+    provider.on("refresh_token.consumed", () => this.refreshes++);
     const respond = provider.callback();
     this.#respond = (request, response) =>
       request.url.startsWith("/interaction/") ? logIn(provider, request, response) : respond(request, response);
@@ -84,13 +87,15 @@ function configuration(client, keys) {
     accessTokenFormat: "jwt",
     jwt: { sign: { alg, kid } },
   });
-  const lifetimes = ["AccessToken", "ClientCredentials", "Grant", "IdToken", "Interaction", "Session"];
+  const lifetimes = ["AccessToken", "ClientCredentials", "Grant", "IdToken", "Interaction", "RefreshToken", "Session"];
   return {
     clients: [{ ...client, id_token_signed_response_alg: alg }],
     jwks: { keys },
     cookies: { keys: ["cookies-of-this-test"] },
     claims: { email: ["email", "email_verified"] },
     conformIdTokenClaims: false,
+    issueRefreshToken: (_, client) => client.grantTypeAllowed("refresh_token"),
+    rotateRefreshToken: true,
     findAccount: (_, sub) => ({
       accountId: sub,
       claims: () => ({ sub, email: `${sub}@shop.test`, email_verified: true }),

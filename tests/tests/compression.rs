@@ -1,10 +1,14 @@
 //! Compressed responses, from a backend of the edge's region and through a tunnel.
 
+use std::fs;
 use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule_tests::{Connection, Fleet, SingleBackendFleet, TestRequest, raw_backend, read_head, run_test};
+use graticule_tests::{
+    Connection, EU_CENTRAL, Fleet, Plan, TestRequest, US_EAST, ask, eventually, raw_backend, read_head, run,
+    run_test,
+};
 use http::Method;
 use http_body_util::BodyExt;
 use tokio::io::AsyncWriteExt;
@@ -58,15 +62,61 @@ fn head_and_not_modified_agree_with_get() {
         for mut connection in connections(&fleet).await {
             let get = connection.ask(&request(Method::GET, "/")).await.unwrap();
             let head = connection.ask(&request(Method::HEAD, "/")).await.unwrap();
-            let revalidation = request(Method::GET, "/").header("if-none-match", "W/\"v1\"");
+            let revalidation = request(Method::GET, "/").header("if-none-match", GZIP_TAG);
             let unchanged = connection.ask(&revalidation).await.unwrap();
             for response in [&get, &head, &unchanged] {
                 let found =
                     ["etag", "vary", "content-length", "accept-ranges"].map(|name| response.header(name));
-                assert_eq!(found, [Some("W/\"v1\""), Some("Accept-Encoding"), None, None]);
+                assert_eq!(found, [Some(GZIP_TAG), Some("Accept-Encoding"), None, None]);
             }
             assert_eq!([&get, &head].map(|response| response.header("content-encoding")), [Some("gzip"); 2]);
             assert_eq!((unchanged.status.as_u16(), head.body.len()), (304, 0));
+        }
+    });
+}
+
+#[test]
+fn tag_of_a_compressed_response_works_in_preconditions() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, _) = fleet().await;
+        for mut connection in connections(&fleet).await {
+            let get = connection.ask(&request(Method::GET, "/")).await.unwrap();
+            let tag = get.header("etag").unwrap();
+            for path in ["/", "/plain"] {
+                for (tag, status) in [(tag, 204), (&tag.replace("v1", "v0"), 412)] {
+                    let write = request(Method::PUT, path).header("if-match", tag);
+                    assert_eq!(connection.ask(&write).await.unwrap().status, status, "{path} {tag}");
+                }
+            }
+            for (tag, status) in [(tag, 200), ("\"v1\"", 206)] {
+                let rest = request(Method::GET, "/").header("range", "bytes=0-").header("if-range", tag);
+                assert_eq!(connection.ask(&rest).await.unwrap().status, status, "{tag}");
+            }
+        }
+    });
+}
+
+#[test]
+fn usage_counts_the_bytes_of_the_backend_at_every_edge() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, _) = fleet().await;
+        let mut expected = 0;
+        for region in ["eu-central", "us-east"] {
+            for (path, bytes) in
+                [("/", document().len()), ("/chunked", document().len()), ("/gone", 4), ("/gone-chunked", 4)]
+            {
+                let response =
+                    ask(fleet.edge(region), &request(Method::GET, path).header("accept", "text/html")).await;
+                assert_eq!(response.header("content-encoding"), Some("gzip"), "{path}");
+                expected += bytes as u64;
+            }
+            let admin = fleet.node("eu-central-1").admin.to_string();
+            eventually("the bytes are counted", Duration::from_secs(20), async || {
+                let output = run(["usage", "--json", "--admin", &admin]).await.succeeded();
+                let usage: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+                (usage["totals"][0]["bytes_down"] == expected).then_some(()).ok_or(output.stdout)
+            })
+            .await;
         }
     });
 }
@@ -76,7 +126,8 @@ fn excluded_responses_keep_their_bytes() {
     run_test(Duration::from_mins(1), async {
         let (fleet, _) = fleet().await;
         for mut connection in connections(&fleet).await {
-            let requests = ["/events", "/range", "/plain", "/strict"].map(|path| request(Method::GET, path));
+            let requests = ["/events", "/range", "/plain", "/strict", "/cached/no-transform"]
+                .map(|path| request(Method::GET, path));
             for request in requests.into_iter().chain([TestRequest::get("shop.example", "/")]) {
                 let response = connection.ask(&request).await.unwrap();
                 let found = ["content-encoding", "etag"].map(|name| response.header(name));
@@ -114,9 +165,22 @@ async fn fleet() -> (Fleet, Rc<Notify>) {
     let resume = Rc::new(Notify::new());
     let paused = Rc::clone(&resume);
     let backend = raw_backend(move |stream| serve(stream, Rc::clone(&paused))).await;
-    let rules = "compression = true\nroute = [{ path_prefix = \"/plain\", compression = false }, \
-                 { path_prefix = \"/strict\", compression = { encodings = [\"br\"] } }]";
-    (SingleBackendFleet { rules, ..SingleBackendFleet::default() }.fleet("shop", backend).await, resume)
+    let rules = format!(
+        "match = [{{ host = 'shop.example' }}]\nresidency.allow = ['any']\npools.eu-central.backends = ['{backend}']
+        compression = true\nerror_pages.404 = 'gone.html'
+        route = [{{ path_prefix = '/plain', compression = false }},
+                 {{ path_prefix = '/strict', compression.encodings = ['br'] }},
+                 {{ path_prefix = '/cached', headers.response.cache-control = 'max-age=60' }}]"
+    );
+    let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL, US_EAST]).tenant_in("shop", &rules, [])).await;
+    fs::write(fleet.documents().join("gone.html"), "<p>Gone</p>".repeat(100))
+        .expect("a directory of the test");
+    for node in &mut fleet.nodes {
+        node.configure_also("[usage]\nperiod = '1h'");
+        node.start();
+    }
+    fleet.until_connected().await;
+    (fleet, resume)
 }
 
 /// Opens an HTTP/1.1 and an HTTP/2 connection to each region.
@@ -148,9 +212,16 @@ async fn serve(mut stream: TcpStream, resume: Rc<Notify>) {
     let chunk = |data: &str| format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n{data}\r\n", data.len());
     let json = "content-type: application/json\r\naccept-ranges: bytes";
     let (status, rest) = match path {
-        _ if request.contains("if-none-match") => (304, "\r\n".to_owned()),
+        _ if request.contains("if-none-match: \"v1\"") => (304, "\r\n".to_owned()),
+        _ if request.contains("if-match: \"v1\"") => (204, "\r\n".to_owned()),
+        _ if request.contains("if-match") => (412, "content-length: 0\r\n\r\n".to_owned()),
+        "/gone" => (404, "content-length: 4\r\n\r\ngone".to_owned()),
+        "/gone-chunked" => (404, format!("{}0\r\n\r\n", chunk("gone"))),
+        "/cached/no-transform" => (200, format!("{json}\r\ncache-control: no-transform\r\n{whole}")),
         "/events" => (200, format!("content-type: text/event-stream\r\n{whole}")),
-        "/range" => (206, format!("{json}\r\ncontent-range: bytes 0-{}/*\r\n{whole}", document.len() - 1)),
+        _ if path == "/range" || request.contains("\nrange:") => {
+            (206, format!("{json}\r\ncontent-range: bytes 0-{}/*\r\n{whole}", document.len() - 1))
+        }
         "/chunked" => (200, format!("{json}\r\n{}0\r\n\r\n", chunk(&document))),
         "/paused" | "/broken" => (200, format!("{json}\r\n{}", chunk("first row"))),
         _ => (200, format!("{json}\r\n{whole}")),
@@ -165,6 +236,7 @@ async fn serve(mut stream: TcpStream, resume: Rc<Notify>) {
     }
 }
 
+const GZIP_TAG: &str = "\"v1-graticule-gzip\"";
 const VERSIONS: [&str; 2] = ["--http1.1", "--http2-prior-knowledge"];
 /// The end of the empty block that follows flushed data in gzip.
 const SYNC_FLUSH: &[u8] = &[0, 0, 0xff, 0xff];

@@ -1,6 +1,7 @@
 //! The program `system`: tests that start processes, and the rules of the repository.
 
 mod backend_certificates;
+mod browser_policies;
 mod budgets;
 mod cli;
 mod client_certificates;

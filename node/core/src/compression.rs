@@ -6,24 +6,22 @@ use crate::headers::{Headers, add_to_vary};
 use crate::policy::{Compression, Encoding};
 
 mod accept_encoding;
+mod entity_tag;
+
+pub use entity_tag::restore_entity_tags;
 
 /// The properties of a request that determine the encoding of its response.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Negotiation {
+#[derive(Debug, Clone, Copy)]
+pub struct Negotiation<'r> {
     encoding: Option<Encoding>,
-    /// Whether the client revalidates a response with a strong `ETag`, which was therefore not compressed.
-    has_strong_validator: bool,
+    request: &'r Headers,
 }
 
-impl Negotiation {
+impl<'r> Negotiation<'r> {
     /// Reads the headers of a request as the client has sent them.
-    pub fn new(settings: &Compression, request: &Headers) -> Self {
+    pub fn new(settings: &Compression, request: &'r Headers) -> Self {
         let encoding = accept_encoding::select(request, &settings.encodings);
-        let has_weak_validator = request.elements("if-none-match").any(|tag| tag.starts_with(b"W/"));
-        Self {
-            encoding: encoding.filter(|_| !forbids_transformation(request)),
-            has_strong_validator: request.contains("if-none-match") && !has_weak_validator,
-        }
+        Self { encoding: encoding.filter(|_| !forbids_transformation(request)), request }
     }
 
     /// Adapts the headers of a response, and returns the encoding that its body must get. `body_bytes` is
@@ -41,21 +39,35 @@ impl Negotiation {
             return None;
         }
         add_to_vary(response, "Accept-Encoding");
-        let encoding = self.encoding?;
-        match status {
-            // Ranges refer to the bytes of the backend.
-            _ if status == StatusCode::PARTIAL_CONTENT || response.contains("content-range") => None,
-            StatusCode::NOT_MODIFIED if self.has_strong_validator => None,
-            StatusCode::NOT_MODIFIED => {
-                describe_encoded(response);
-                None
+        if status == StatusCode::NOT_MODIFIED {
+            if let Some(encoding) = self.revalidated_encoding(response) {
+                describe_encoded(encoding, response);
             }
-            _ => {
-                describe_encoded(response);
-                response.insert("content-encoding", encoding.name());
-                Some(encoding)
-            }
+            return None;
         }
+        // Ranges refer to the bytes of the backend.
+        if status == StatusCode::PARTIAL_CONTENT || response.contains("content-range") {
+            return None;
+        }
+        let encoding = self.encoding?;
+        describe_encoded(encoding, response);
+        response.insert("content-encoding", encoding.name());
+        Some(encoding)
+    }
+
+    /// Returns the encoding of the stored response that a 304 confirms.
+    fn revalidated_encoding(self, response: &Headers) -> Option<Encoding> {
+        let is_accepted = |encoding: &Encoding| accept_encoding::select(self.request, &[*encoding]).is_some();
+        let others = Encoding::NAMES.iter().map(|(_, encoding)| *encoding).filter(is_accepted);
+        let mut encodings = self.encoding.into_iter().chain(others);
+        encodings.find(|encoding| entity_tag::is_revalidated(self.request, response, *encoding)).or_else(
+            || {
+                // A strong tag of the backend belongs to an uncompressed response.
+                let is_uncompressed = self.request.contains("if-none-match")
+                    && !self.request.elements("if-none-match").any(|tag| tag.starts_with(b"W/"));
+                self.encoding.filter(|_| !is_uncompressed)
+            },
+        )
     }
 
     /// Returns the negotiation for a response that cannot be compressed now.
@@ -111,21 +123,17 @@ pub(crate) fn is_stream(media_type: &[u8]) -> bool {
         || media_type.get(..GRPC.len()).is_some_and(|start| start.eq_ignore_ascii_case(GRPC))
 }
 
-fn forbids_transformation(headers: &Headers) -> bool {
+/// Returns whether a message has `Cache-Control: no-transform`.
+pub fn forbids_transformation(headers: &Headers) -> bool {
     headers.has_element("cache-control", "no-transform")
 }
 
-/// Removes or weakens the headers that describe the exact bytes of the uncompressed body.
-fn describe_encoded(response: &mut Headers) {
+/// Removes or changes the headers that describe the exact bytes of the uncompressed body.
+fn describe_encoded(encoding: Encoding, response: &mut Headers) {
     for name in ["content-length", "accept-ranges"].into_iter().chain(DIGESTS) {
         response.remove(name);
     }
-    match response.get("etag") {
-        Some(tag) if tag.starts_with(b"\"") => response.insert("etag", [b"W/", tag].concat()),
-        // A tag without quotes has no weak form.
-        Some(tag) if !tag.starts_with(b"W/") => response.remove("etag"),
-        _ => {}
-    }
+    entity_tag::mark(encoding, response);
 }
 
 /// The beginning of the media types of gRPC and gRPC-Web.

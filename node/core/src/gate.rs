@@ -14,6 +14,7 @@ mod forwarding;
 pub mod issuer;
 mod own_response;
 mod response;
+mod response_rewrite;
 mod screening;
 mod subject;
 mod token;
@@ -29,6 +30,7 @@ pub use forwarding::{
 };
 pub use own_response::{OwnResponse, RequestUrl, own_response};
 pub use response::{error_page, finish_response};
+pub use response_rewrite::rewrite_response;
 pub use screening::{Answer, ScreenedRequest, screen};
 pub use subject::encode_subject;
 pub use token::{MissingKey, TokenError, VerifiedToken, verify_token};

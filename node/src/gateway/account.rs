@@ -14,7 +14,7 @@ use graticule_node_core::policy::{AddressMask, ConsumerName, Region, Tenant};
 use graticule_node_core::{Moment, Reason, Snapshot, path};
 use graticule_node_runtime::boxed_in_place;
 
-use super::meter::MeteredRequest;
+use super::meter::{BackendBytes, MeteredRequest};
 use super::slots::Slot;
 use super::{ActivePolicy, Gateway, Recorders};
 use crate::body::Traffic;
@@ -177,10 +177,33 @@ impl RequestRecord {
         }
         self.accepted = response.body().accepted();
         self.slot.start_response();
-        if self.gateway.meter.records_usage() {
+        if self.gateway.meter.records_usage() && self.usage.is_none() {
             self.usage = self.begin_usage();
         }
         response.body_mut().watch(self);
+    }
+
+    /// Counts the bytes of a body that is about to be compressed as usage, as a serving node does.
+    pub(super) fn meter_uncompressed(&mut self, body: &mut ResponseBody) {
+        if let Some(counter) = self.begin_usage_of_changed_body() {
+            body.watch(Box::new(counter));
+        }
+    }
+
+    /// Counts the bytes of a body that a page has replaced as usage, as a serving node does.
+    pub(super) fn meter_replaced(&mut self, body: ResponseBody) {
+        if let Some(counter) = self.begin_usage_of_changed_body() {
+            counter.count(body.discard());
+        }
+    }
+
+    /// Returns `None` if the request is no usage, or if the backend's body has been replaced before.
+    fn begin_usage_of_changed_body(&mut self) -> Option<BackendBytes> {
+        if !self.gateway.meter.records_usage() || self.usage.is_some() {
+            return None;
+        }
+        self.usage = self.begin_usage();
+        self.usage.as_mut().map(MeteredRequest::backend_bytes)
     }
 
     /// Counts the request as usage if the response comes from a backend that this node has sent it to. So

@@ -157,6 +157,17 @@ pub(super) fn strip_backend_headers<B>(response: &mut Response<B>) {
     response.headers_mut().remove(REGION.name());
 }
 
+/// Tells the edge that a response is an authorizer's. The mark is in `x-graticule-region`, which nodes of all releases
+/// remove from the responses of backends and replace at the edge. So no backend can set it, and no client gets it.
+pub(super) fn mark_as_rejection(response: &mut Headers) {
+    response.insert_known(REGION, REJECTION_MARK);
+}
+
+/// Returns whether a response from a tunnel is an authorizer's.
+pub(super) fn is_marked_as_rejection(response: &Headers) -> bool {
+    response.get(REGION.name()) == Some(REJECTION_MARK)
+}
+
 /// Adds the headers of the edge to a response.
 pub(super) fn add_edge_headers<B>(
     own_lines: &NodeHeaders,
@@ -177,5 +188,6 @@ const GRPC: &[u8] = b"application/grpc";
 /// Room for the body of most refusals, and as much for their headers.
 const PROBLEM_BYTES_USUAL: usize = 384;
 const PROBLEM_HEADERS_USUAL: usize = 8;
+const REJECTION_MARK: &[u8] = b"(authorizer)";
 const PROXY_STATUS: &str = "proxy-status";
 const REGION: KnownName = KnownName::new("x-graticule-region: ");

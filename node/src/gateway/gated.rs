@@ -1,11 +1,17 @@
 //! The state of a request whose tenant has request policies, and the stages that change heads.
 
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use graticule_node_core::gate::{self, Attestation, Caller, Denial};
+use bytes::Bytes;
+use graticule_node_core::compression::restore_entity_tags;
+use graticule_node_core::gate::ask::{self, ApprovalCookies};
+use graticule_node_core::gate::{self, Attestation, Caller, Denial, RequestUrl};
 use graticule_node_core::policy::{ConsumerName, Gate, GateRoute, MatchedRoutes, Tenant, TenantIndex};
 use graticule_node_core::{Reason, Snapshot};
+use http::StatusCode;
+use http_body::Body;
 use tokio::time::Instant;
 
 use super::ActivePolicy;
@@ -26,6 +32,10 @@ pub(super) struct GatedRequest {
     pub(super) is_authorized: bool,
     /// Until when the request waits for the keys of an issuer.
     pub(super) key_deadline: Option<Instant>,
+    /// The cookies that authorizers have set in all attempts.
+    pub(super) cookies: RefCell<ApprovalCookies>,
+    /// Whether the response is that of an authorizer, which has rejected the request.
+    pub(super) is_rejected: Cell<bool>,
 }
 
 /// A gate with the results for one request.
@@ -37,8 +47,22 @@ pub(super) struct AppliedGate<'g> {
 }
 
 impl GatedRequest {
-    pub(super) fn new(active: Rc<ActivePolicy>, tenant: TenantIndex, routes: MatchedRoutes) -> Self {
-        Self { active, tenant, routes, caller: None, is_authorized: false, key_deadline: None }
+    pub(super) fn new(
+        active: Rc<ActivePolicy>,
+        tenant: TenantIndex,
+        routes: MatchedRoutes,
+        cookies: ApprovalCookies,
+    ) -> Self {
+        Self {
+            active,
+            tenant,
+            routes,
+            caller: None,
+            is_authorized: false,
+            key_deadline: None,
+            cookies: RefCell::new(cookies),
+            is_rejected: Cell::new(false),
+        }
     }
 
     /// Returns whether it was created under the documents of this snapshot.
@@ -72,6 +96,10 @@ impl<'g> AppliedGate<'g> {
         let UpstreamRequest { method, target, authority, headers, is_upgrade } = request;
         let mut headers = headers.copy_with_room();
         gate::add_identity(self.gate, self.caller, &mut headers);
+        // A write may have the tag of a response from another route, or from before a change of the document.
+        if self.route().compression.is_some() || !method.is_safe() {
+            restore_entity_tags(&mut headers);
+        }
         let (method, target, authority) = (method.clone(), target.clone(), authority.clone());
         UpstreamRequest { method, target, authority, headers, is_upgrade: *is_upgrade }
     }
@@ -90,18 +118,36 @@ impl<'g> AppliedGate<'g> {
         request
     }
 
-    /// Applies the last stage to a response. `is_secure` says whether the client uses TLS.
-    pub(super) fn finish(
+    /// Adapts the head of an error response that browsers get a page or a redirect for, and returns the new body.
+    /// `is_rejected` says whether the response is an authorizer's.
+    pub(super) fn replace_error(
         self,
         request: &UpstreamRequest,
-        is_secure: bool,
+        url: RequestUrl<'_>,
+        is_rejected: bool,
         response: &mut Response<ResponseBody>,
-    ) {
-        let (route, status) = (self.route(), response.status());
-        if let Some(page) = gate::error_page(route, &request.headers, status, response.headers_mut()) {
-            *response.body_mut() = ResponseBody::own(page);
+    ) -> Option<Bytes> {
+        let status = response.status();
+        if is_rejected {
+            if status == StatusCode::UNAUTHORIZED
+                && let Some(sign_in) = self.gate.ask(self.routes).and_then(|ask| ask.sign_in.as_deref())
+                && let Some(redirect) = ask::redirect_to_sign_in(
+                    sign_in,
+                    &request.method,
+                    url,
+                    &request.headers,
+                    response.headers_mut(),
+                )
+            {
+                *response.status_mut() = redirect;
+                return Some(Bytes::new());
+            }
+            // The body may be a form to sign in.
+            if !response.body().is_end_stream() {
+                return None;
+            }
         }
-        gate::finish_response(route, &request.headers, is_secure, response.headers_mut());
+        gate::error_page(self.route(), &request.headers, status, response.headers_mut())
     }
 }
 

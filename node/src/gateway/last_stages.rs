@@ -1,7 +1,9 @@
 //! The stages of the gate on the node that contacts a backend: the external authorizer, header rules and rewrites.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
+use graticule_node_core::gate::ask::ApprovalCookies;
 use graticule_node_core::gate::{self, ask};
 use graticule_node_core::policy::{Ask, TenantIndex};
 use graticule_node_core::{Reason, Snapshot};
@@ -17,12 +19,14 @@ use crate::message::{Response, UpstreamRequest};
 use crate::response_body::ResponseBody;
 use crate::upstream::{OutgoingRequest, PooledBody};
 
-/// The tenant of a request in this region, and the request's slot.
+/// A request that is served in this region.
 #[derive(Clone, Copy)]
 pub(super) struct LocalRequest<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) tenant: TenantIndex,
     pub(super) slot: &'a Slot,
+    /// Receives the cookies of an approval.
+    pub(super) cookies: &'a RefCell<ApprovalCookies>,
 }
 
 impl Gateway {
@@ -44,7 +48,7 @@ impl Gateway {
 
     async fn ask(
         &self,
-        LocalRequest { snapshot, tenant, slot }: LocalRequest<'_>,
+        LocalRequest { snapshot, tenant, slot, cookies }: LocalRequest<'_>,
         ask: &Ask,
         request: &mut UpstreamRequest,
     ) -> Result<Option<Response<PooledBody>>, Reason> {
@@ -72,6 +76,7 @@ impl Gateway {
             return Ok(Some(response));
         }
         ask::copy_headers(ask, response.headers(), &mut request.headers);
+        cookies.borrow_mut().collect(response.headers());
         // The connection is reused only if the body has been read. Its contents do not matter.
         let body = Limited::new(ResponseBody::backend(response.into_body()), APPROVAL_BYTES_MAX);
         let _ = timeout(APPROVAL_BODY_TIMEOUT, body.collect()).await;

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::body::Traffic;
 use crate::node_state::{NodeState, UsageQueue};
+use crate::response_body::BodyObserver;
 use crate::world::Clock;
 
 mod counters;
@@ -43,7 +44,13 @@ pub(super) struct MeteredRequest {
     amounts: Rc<Cell<Amounts>>,
     /// The position in [`Uploads`], if the request has a body.
     upload: Option<u32>,
+    /// Whether the client gets another body than the backend's, whose bytes [`BackendBytes`] counts.
+    is_body_changed: bool,
 }
+
+/// Counts the bytes of a backend's body that does not reach the client as it is.
+#[derive(Debug)]
+pub(super) struct BackendBytes(Rc<Cell<Amounts>>);
 
 impl Meter {
     pub(super) fn new(shared: Arc<NodeState>, clock: Arc<dyn Clock>) -> Self {
@@ -75,7 +82,7 @@ impl Meter {
         add(&amounts, Amounts { requests: 1, ..Amounts::default() });
         let upload = traffic.map(|traffic| self.uploads.borrow_mut().insert(traffic, &amounts));
         self.wake();
-        MeteredRequest { amounts, upload }
+        MeteredRequest { amounts, upload, is_body_changed: false }
     }
 
     /// Counts the last bytes of a request.
@@ -135,9 +142,29 @@ impl Meter {
 }
 
 impl MeteredRequest {
-    /// Counts bytes of the response body.
+    /// Counts bytes of the response body, if it is the backend's.
     pub(super) fn count_down(&self, bytes: usize) {
-        add(&self.amounts, Amounts { bytes_down: bytes as u64, ..Amounts::default() });
+        if !self.is_body_changed {
+            add(&self.amounts, Amounts { bytes_down: bytes as u64, ..Amounts::default() });
+        }
+    }
+
+    /// Returns the counter that takes the place of [`count_down`](Self::count_down).
+    pub(super) fn backend_bytes(&mut self) -> BackendBytes {
+        self.is_body_changed = true;
+        BackendBytes(Rc::clone(&self.amounts))
+    }
+}
+
+impl BackendBytes {
+    pub(super) fn count(&self, bytes: u64) {
+        add(&self.0, Amounts { bytes_down: bytes, ..Amounts::default() });
+    }
+}
+
+impl BodyObserver for BackendBytes {
+    fn passed(&mut self, bytes: usize) {
+        self.count(bytes as u64);
     }
 }
 

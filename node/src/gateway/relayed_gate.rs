@@ -1,16 +1,22 @@
 //! Applies a tenant's gate to a relayed request. Of the documents of the two nodes, the newer one decides about access.
 
+use std::cell::RefCell;
+
 use graticule_node_core::framing::RequestHead;
+use graticule_node_core::gate::ask::ApprovalCookies;
 use graticule_node_core::gate::{self, Attestation, CONSUMER, Caller, Denial, SUBJECT, must_authorize_again};
+use graticule_node_core::headers::Headers;
 use graticule_node_core::path::NormalizedPath;
 use graticule_node_core::policy::{Gate, MatchedRoutes, TenantIndex};
 use graticule_node_core::{Reason, Snapshot};
+use http::StatusCode;
 
-use super::Gateway;
 use super::account::RequestRecord;
 use super::credentials::{Evidence, NotAuthorized};
 use super::gated::{AppliedGate, record_denial};
 use super::last_stages::LocalRequest;
+use super::{Gateway, answer};
+use crate::informational::{InformationalResponse, InformationalSender};
 use crate::message::{Response, UpstreamRequest};
 use crate::upstream::PooledBody;
 
@@ -22,6 +28,9 @@ pub(super) struct RelayedGate {
     /// The routes of this node's gate, if it has one.
     routes: Option<MatchedRoutes>,
     must_authorize: bool,
+    /// Whether this node asks an authorizer.
+    pub(super) asks: bool,
+    cookies: RefCell<ApprovalCookies>,
 }
 
 impl RelayedGate {
@@ -44,7 +53,41 @@ impl RelayedGate {
         let ask = gate.zip(routes.as_ref()).and_then(|(gate, routes)| gate.ask(routes));
         let must_authorize =
             must_authorize_again(attestation, tenant.version.0.cmp(&head.tenant_version), ask)?;
-        Ok(Some(Box::new(Self { tenant: index, attestation, routes, must_authorize })))
+        let asks = ask.is_some();
+        let cookies = RefCell::default();
+        Ok(Some(Box::new(Self { tenant: index, attestation, routes, must_authorize, asks, cookies })))
+    }
+
+    /// Sends the cookies of an approval ahead of the response, so that the edge has them if none follows.
+    pub(super) fn announce_cookies(&self, edge: &InformationalSender) {
+        if let Some(lines) = self.cookies.borrow().lines() {
+            edge.queue_response(InformationalResponse {
+                status: StatusCode::CONTINUE,
+                headers: lines.clone(),
+            });
+        }
+    }
+
+    /// Prepares the headers of a response for the edge. `is_rejected` says whether it is an authorizer's.
+    pub(super) fn finish(
+        &self,
+        snapshot: &Snapshot,
+        request: &UpstreamRequest,
+        is_rejected: bool,
+        response: &mut Headers,
+    ) {
+        if is_rejected {
+            answer::mark_as_rejection(response);
+        } else if let Some((gate, routes)) = self.own(snapshot) {
+            gate::rewrite_response(gate.route(routes.exact), &request.authority, response);
+            // Edges of release 0.2.0, and those without a gate for the tenant, ignore the announcement.
+            self.cookies.borrow().add_to(response);
+        }
+    }
+
+    /// Returns this node's gate and its routes, if it has one.
+    fn own<'g>(&'g self, snapshot: &'g Snapshot) -> Option<(&'g Gate, &'g MatchedRoutes)> {
+        snapshot.policy.tenant(self.tenant)?.gate.as_deref().zip(self.routes.as_ref())
     }
 }
 
@@ -58,11 +101,7 @@ impl Gateway {
         account: &mut RequestRecord,
     ) -> Result<Option<Response<PooledBody>>, Reason> {
         let tenant = relayed.tenant;
-        let own = snapshot
-            .policy
-            .tenant(tenant)
-            .and_then(|tenant| tenant.gate.as_deref())
-            .zip(relayed.routes.as_ref());
+        let own = relayed.own(snapshot);
         let mut caller = None;
         match own {
             Some((gate, routes)) if relayed.must_authorize => {
@@ -85,7 +124,7 @@ impl Gateway {
             .into_iter()
             .for_each(|attestation| attestation.remove_with_keys(&mut request.headers));
         let Some((gate, routes)) = own else { return Ok(None) };
-        let local = LocalRequest { snapshot, tenant, slot: account.slot() };
+        let local = LocalRequest { snapshot, tenant, slot: account.slot(), cookies: &relayed.cookies };
         self.apply_last_stages(local, AppliedGate { gate, routes, caller: caller.as_ref() }, request).await
     }
 

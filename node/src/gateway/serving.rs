@@ -58,6 +58,7 @@ impl RelayHandler for Gateway {
     fn passes_on_informational(&self, admission: &Admission) -> bool {
         let tenant = admission.snapshot.policy.tenant(admission.tenant);
         tenant.is_some_and(|tenant| tenant.informational)
+            || admission.gate.as_ref().is_some_and(|gate| gate.asks)
     }
 
     fn forward(
@@ -90,18 +91,28 @@ impl RelayHandler for Gateway {
                     Box::pin(applying).await.transpose()
                 }
             };
+            if let (Some(gate), Some(listener)) = (&gate, &listener) {
+                gate.announce_cookies(listener);
+            }
+            let is_rejected = rejection.is_some();
             let sent = match (rejection, asked) {
                 (Some(rejection), _) => rejection,
                 (None, Some(asked)) => {
                     let asked = TargetPool { last_attempt: Some(account.last_attempt()), ..asked };
-                    let outgoing =
-                        OutgoingRequest { request: &request, body: &body, listener: listener.as_ref() };
+                    let listener = listener.as_ref().filter(|_| {
+                        snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.informational)
+                    });
+                    let outgoing = OutgoingRequest { request: &request, body: &body, listener };
                     self.send_to_backend(account.slot(), &asked, outgoing).await
                 }
                 (None, None) => Err(Reason::NoCompliantRegion),
             };
             let response = sent.inspect_err(|reason| account.refused(*reason))?;
-            Ok(self.response_for_edge(response, account))
+            let mut response = self.response_for_edge(response, account);
+            if let Some(gate) = &gate {
+                gate.finish(&snapshot, &request, is_rejected, response.headers_mut());
+            }
+            Ok(response)
         }
     }
 }

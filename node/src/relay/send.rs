@@ -1,5 +1,6 @@
 //! Sends a request through a tunnel, and waits for the head of the response.
 
+use std::cell::RefCell;
 use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use graticule_node_core::framing::{
     BodyLength, FramingError, RequestHeadRef, ResponseDecoder, ResponseFrame, ResponseHead, ResponseProtocol,
     StreamKind,
 };
+use graticule_node_core::gate::ask::ApprovalCookies;
 use graticule_node_core::policy::TenantId;
 use graticule_node_core::retry::{Failure, Replay};
 use graticule_node_core::slots::ClientKey;
@@ -41,6 +43,8 @@ pub struct TunnelRequest<'a, M> {
     pub client: ClientKey,
     /// Receives the backend's informational responses, if they are passed on.
     pub listener: Option<&'a InformationalSender>,
+    /// Receives the cookies of an authorizer's approval, which the peer sends ahead with status 100.
+    pub cookies: Option<&'a RefCell<ApprovalCookies>>,
 }
 
 /// Sends a request and waits for the head of its response.
@@ -194,7 +198,11 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
             match frame {
                 Ok(Some(ResponseFrame::Head(head))) => return Ok(head),
                 Ok(Some(ResponseFrame::Informational(ResponseHead { status, headers, .. }))) => {
-                    if let Some(listener) = self.request.listener {
+                    if status == StatusCode::CONTINUE {
+                        if let Some(cookies) = self.request.cookies {
+                            cookies.borrow_mut().collect(&headers);
+                        }
+                    } else if let Some(listener) = self.request.listener {
                         listener.queue_response(InformationalResponse { status, headers });
                     }
                 }

@@ -45,6 +45,15 @@ fn truncated_body_does_not_report_its_end() {
     });
 }
 
+#[test]
+fn discarded_body_has_its_length_or_that_of_its_first_frames() {
+    assert_eq!(ResponseBody::own(Bytes::from("four")).discard(), 4);
+    for (count, bytes) in [(2, 6), (DISCARDED_FRAMES_MAX + 1, 3 * DISCARDED_FRAMES_MAX as u64)] {
+        let sent = (0..count).map(|_| Ok::<_, std::io::Error>(Frame::data(Bytes::from("two")))).collect();
+        assert_eq!(ResponseBody::test(frames(sent)).discard(), bytes);
+    }
+}
+
 /// Records the number of bytes, whether the body has ended, and whether the observer was dropped.
 #[derive(Debug)]
 struct Seeing(Rc<Cell<(usize, bool, bool)>>);

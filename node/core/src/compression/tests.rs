@@ -14,7 +14,8 @@ fn headers(text: &str) -> Headers {
 fn negotiated(request: &str, status: u16, response: &str) -> String {
     let (settings, mut response) = (Compression::default(), headers(response));
     let was_encoded = response.get("content-encoding") == Some(b"br");
-    let negotiation = Negotiation::new(&settings, &headers(request));
+    let request = headers(request);
+    let negotiation = Negotiation::new(&settings, &request);
     let encoding = negotiation.apply(&settings, StatusCode::from_u16(status).unwrap(), &mut response, None);
     if !was_encoded {
         assert_eq!(encoding.map(|encoding| encoding.name().as_bytes()), response.get("content-encoding"));
@@ -27,7 +28,7 @@ fn negotiated(request: &str, status: u16, response: &str) -> String {
 fn compressed_response_loses_the_headers_about_its_bytes() {
     let response = "content-type: Text/HTML ; charset=utf-8|content-length: 1024|etag: \"v1\"|accept-ranges: bytes|\
                     content-digest: a|repr-digest: b|digest: c|content-md5: d|vary: Origin|vary: Cookie";
-    let expected = "content-type: Text/HTML ; charset=utf-8|etag: W/\"v1\"|\
+    let expected = "content-type: Text/HTML ; charset=utf-8|etag: \"v1-graticule-gzip\"|\
                     vary: Origin, Cookie, Accept-Encoding|content-encoding: gzip";
     for status in [200, 201, 404, 500] {
         assert_eq!(negotiated(GZIP, status, response), expected);
@@ -87,7 +88,8 @@ fn excluded_responses_are_unchanged() {
 #[test]
 fn length_of_the_body_counts_without_content_length() {
     let settings = Compression::default();
-    let negotiation = Negotiation::new(&settings, &headers(GZIP));
+    let request = headers(GZIP);
+    let negotiation = Negotiation::new(&settings, &request);
     let apply =
         |bytes| negotiation.apply(&settings, StatusCode::OK, &mut headers("content-type: text/css"), bytes);
     assert_eq!([Some(0), Some(1_024), None].map(apply), [None, Some(Encoding::Gzip), Some(Encoding::Gzip)]);
@@ -96,13 +98,52 @@ fn length_of_the_body_counts_without_content_length() {
 #[test]
 fn not_modified_has_the_etag_of_the_variant_that_the_client_holds() {
     let response = "etag: \"v1\"|content-length: 5000";
-    let revalidated = |request: &str| negotiated(request, 304, response);
-    assert_eq!(
-        revalidated("accept-encoding: gzip|if-none-match: W/\"v1\""),
-        format!("etag: W/\"v1\"|{VARY}")
-    );
-    assert_eq!(revalidated("accept-encoding: gzip|if-none-match: \"v1\""), format!("{response}|{VARY}"));
-    assert_eq!(revalidated("if-none-match: W/\"v1\""), format!("{response}|{VARY}"));
+    for (accepted, held, expected) in [
+        ("gzip", "\"v1-graticule-gzip\"", Some("gzip")),
+        ("gzip", "W/\"v1-graticule-gzip\"", Some("gzip")),
+        ("gzip, br", "\"v0-graticule-br\", \"v1-graticule-gzip\"", Some("gzip")),
+        ("gzip, br", "\"v1-graticule-gzip\", \"v1-graticule-br\"", Some("br")),
+        ("gzip", "W/\"v1\"", Some("gzip")),
+        ("gzip", "\"v1\"", None),
+        ("identity", "\"v1-graticule-gzip\"", None),
+        ("identity", "W/\"v1\"", None),
+    ] {
+        let expected = expected.map_or(response.to_owned(), |name| format!("etag: \"v1-graticule-{name}\""));
+        let request = format!("accept-encoding: {accepted}|if-none-match: {held}");
+        assert_eq!(negotiated(&request, 304, response), format!("{expected}|{VARY}"), "{request}");
+    }
+}
+
+fn restored(request: &str) -> Headers {
+    let mut request = headers(request);
+    restore_entity_tags(&mut request);
+    request
+}
+
+#[test]
+fn preconditions_get_the_tags_of_the_backend() {
+    for name in ["if-match", "if-none-match", "if"] {
+        for (sent, expected) in [
+            ("\"v1-graticule-zstd\"", "\"v1\""),
+            ("\"a,b-graticule-br\", \"c\",W/\"-graticule-gzip\"", "\"a,b\", \"c\",W/\"\""),
+            ("</a> ([\"v1-graticule-gzip\"])", "</a> ([\"v1\"])"),
+            ("\"v1-gzip\", W/\"v1\", \"v1-graticule-lzma\"", "\"v1-gzip\", W/\"v1\", \"v1-graticule-lzma\""),
+            ("*", "*"),
+        ] {
+            assert_eq!(
+                restored(&format!("{name}: \"v0\"|{name}: {sent}")),
+                headers(&format!("{name}: \"v0\"|{name}: {expected}"))
+            );
+        }
+    }
+}
+
+#[test]
+fn compressed_response_is_not_continued_with_a_range() {
+    assert_eq!(restored("range: bytes=9-|if-range: \"v1-graticule-gzip\""), Headers::new());
+    assert_eq!(restored("range: bytes=9-|if-match: \"v1-graticule-gzip\""), headers("if-match: \"v1\""));
+    let uncompressed = "range: bytes=9-|if-range: \"v1\"|if-match: \"v1\"";
+    assert_eq!(restored(uncompressed), headers(uncompressed));
 }
 
 const GZIP: &str = "accept-encoding: gzip";

@@ -128,6 +128,8 @@ const KEYS: &[(u32, &str, &str)] = &[
     (2, "compression", "encodings content_types body_bytes_min"),
     (3, "fleet", "removals_max"),
     (3, "signer", "backend_networks"),
+    (3, "route", "rewrite_responses"),
+    (3, "ask", "sign_in"),
 ];
 
 #[cfg(test)]

@@ -6,6 +6,12 @@ use http::uri::{Authority, PathAndQuery};
 use crate::headers::{self, Headers, X_FORWARDED_PROTO};
 use crate::policy::Ask;
 
+mod cookies;
+mod sign_in;
+
+pub use cookies::ApprovalCookies;
+pub use sign_in::redirect_to_sign_in;
+
 /// Returns the headers of the question about a request. It is a GET request without a body.
 pub fn question(method: &Method, authority: &Authority, target: &PathAndQuery, request: &Headers) -> Headers {
     let described = [

@@ -115,8 +115,10 @@ impl Explainer<'_> {
     /// Returns the stages that change a request or its response.
     fn changes(self) -> impl Iterator<Item = Stage> {
         let route = self.gate.route(self.routes.exact);
-        let rewrite =
-            |target| applied("rewrite", route.rewrite.as_ref(), |_| format!("the backend receives {target}"));
+        let reverse = if route.rewrites_responses { "; paths in its response are mapped back" } else { "" };
+        let rewrite = |target| {
+            applied("rewrite", route.rewrite.as_ref(), |_| format!("the backend receives {target}{reverse}"))
+        };
         let stages = [
             applied("headers.request", route.request_headers.as_ref(), headers),
             rewritten_target(route, self.request.target).and_then(rewrite),
@@ -139,7 +141,8 @@ fn applied<T>(
 }
 
 fn authorizer(ask: &Ask) -> String {
-    format!("pool {} of the serving region decides at {}", ask.pool_name, ask.target)
+    let sign_in = ask.sign_in.as_ref().map(|url| format!("; browsers sign in at {url}")).unwrap_or_default();
+    format!("pool {} of the serving region decides at {}{sign_in}", ask.pool_name, ask.target)
 }
 
 fn error_pages(pages: &ErrorPages) -> String {

@@ -67,9 +67,30 @@ pub fn prepare_for_backend(route: &GateRoute, target: &mut PathAndQuery, headers
     }
     if let (Some(rewrite), Some(rewritten)) = (&route.rewrite, rewritten_target(route, target)) {
         *target = rewritten;
-        headers.remove_in_any_spelling(FORWARDED_PREFIX);
-        let prefix = rewrite.path_prefix.as_str();
-        headers.append(FORWARDED_PREFIX, if prefix.is_empty() { "/" } else { prefix });
+        extend_forwarded_prefix(&rewrite.path_prefix, headers);
+    }
+}
+
+/// Appends `prefix` to those that proxies in front have removed. The edge keeps the header only from trusted ones.
+fn extend_forwarded_prefix(prefix: &PathPrefix, headers: &mut Headers) {
+    let mut extended = Vec::new();
+    for mut outer in headers.elements(FORWARDED_PREFIX) {
+        while let Some(shorter) = outer.strip_suffix(b"/") {
+            outer = shorter;
+        }
+        // Backends begin links with the value, so it must not name a host.
+        if matches!(outer, [b'/', second, ..] if !b"/\\".contains(second))
+            && outer.iter().all(u8::is_ascii_graphic)
+        {
+            extended.extend_from_slice(outer);
+        }
+    }
+    headers.remove_in_any_spelling(FORWARDED_PREFIX);
+    if extended.is_empty() {
+        headers.append(FORWARDED_PREFIX, prefix.as_path());
+    } else {
+        extended.extend_from_slice(prefix.as_str().as_bytes());
+        headers.append(FORWARDED_PREFIX, extended);
     }
 }
 
@@ -79,8 +100,8 @@ pub fn rewritten_target(route: &GateRoute, target: &PathAndQuery) -> Option<Path
     replace_prefix(target, &rewrite.path_prefix, &rewrite.table).try_into().ok()
 }
 
-/// Replaces the prefix in a target whose normalized path has it. The rest keeps its spelling, but begins with
-/// one `/`, so that the result cannot be read as `//host`.
+/// Replaces the prefix in a target whose normalized path has it. The separator after the prefix becomes `/`,
+/// so that the rest cannot extend the last segment or the host of `replacement`. All later bytes are kept.
 pub(super) fn replace_prefix(target: &PathAndQuery, prefix: &PathPrefix, replacement: &str) -> String {
     let mut rest = if target.as_str() == "*" { "" } else { target.path() };
     for _ in prefix.as_str().matches('/') {
@@ -91,7 +112,7 @@ pub(super) fn replace_prefix(target: &PathAndQuery, prefix: &PathPrefix, replace
     let mut replaced = replacement.to_owned();
     if !rest.is_empty() || replaced.is_empty() {
         replaced.truncate(replacement.trim_end_matches('/').len());
-        replaced.extend(["/", skip_separators(rest)]);
+        replaced.extend(["/", &rest[separator_bytes(rest.as_bytes())..]]);
     }
     replaced.extend(target.query().into_iter().flat_map(|query| ["?", query]));
     replaced
@@ -143,6 +164,26 @@ mod tests {
     }
 
     #[test]
+    fn prefixes_of_proxies_in_front_are_extended() {
+        let gate =
+            gate("route = [{ path_prefix = '/a', rewrite = '/' }, { path_prefix = '/', rewrite = '/b' }]");
+        for (path, outer, expected) in [
+            ("/a/1", &["/shop"][..], "/shop/a"),
+            ("/a/1", &["/shop/"], "/shop/a"),
+            ("/a/1", &["/"], "/a"),
+            ("/a/1", &["/eu, /shop", "/v1"], "/eu/shop/v1/a"),
+            ("/a/1", &["//b.example", "/\\b.example", "https://b.example", "/b c", ""], "/a"),
+            ("/1", &["/shop"], "/shop"),
+        ] {
+            let mut headers: Headers = outer.iter().map(|value| (FORWARDED_PREFIX, *value)).collect();
+            headers.append("x_forwarded_prefix", "/other");
+            let route = gate.route(gate.match_routes(path).exact);
+            prepare_for_backend(route, &mut PathAndQuery::from_static(path), &mut headers);
+            assert_eq!(headers, lines(&[(FORWARDED_PREFIX, expected)]), "{outer:?}");
+        }
+    }
+
+    #[test]
     fn empty_query_is_kept() {
         assert_eq!(prepared("path_prefix = '/a', rewrite = '/b'", "/a?").0.as_str(), "/b?");
     }
@@ -167,18 +208,16 @@ mod tests {
         #![proptest_config(seeded())]
 
         #[test]
-        fn rewritten_path_is_the_replacement_and_the_rest_in_any_spelling(
+        fn rest_is_kept_byte_for_byte_after_any_spelling_of_the_prefix(
             prefix in "/(/|%2[fF])?(a|%61)(/|%2[fF]){1,2}(b|%62)",
-            rest in "((/|%2[fF]){1,3}[a-c]{0,2}){0,3}",
+            separator in "/|%2[fF]",
+            rest in "(/|%2[fF]|%41|;|[a-c]){0,6}",
             query in "(\\?[a/]{0,4})?",
             replacement in "(/v2){0,2}",
         ) {
-            let target: PathAndQuery = format!("{prefix}{rest}{query}").parse().unwrap();
+            let target: PathAndQuery = format!("{prefix}{separator}{rest}{query}").parse().unwrap();
             let replaced = replace_prefix(&target, &PathPrefix::new("/a/b").unwrap(), &replacement);
-            let path = replaced.strip_suffix(&query).unwrap();
-            let normalized = |path: &str| crate::path::read(&format!("/{path}")).unwrap().path.into_owned();
-            prop_assert!(path.starts_with('/') && !path.starts_with("//"), "{}", path);
-            prop_assert_eq!(normalized(path), normalized(&format!("{replacement}{rest}")));
+            prop_assert_eq!(replaced, format!("{replacement}/{rest}{query}"));
         }
     }
 }

@@ -103,7 +103,7 @@ impl RequestUrl<'_> {
         }
     }
 
-    fn scheme(self) -> &'static str {
+    pub(super) fn scheme(self) -> &'static str {
         if self.is_secure { "https" } else { "http" }
     }
 }

@@ -1,7 +1,7 @@
 //! The last stage of every response, including refusals: error pages, header rules and CORS.
 
 use bytes::Bytes;
-use http::StatusCode;
+use http::{HeaderName, StatusCode};
 
 use crate::headers::{Headers, KnownName, add_to_vary};
 use crate::policy::{Cors, GateRoute};
@@ -19,13 +19,18 @@ pub fn error_page(
     if !request.get_all("accept").any(accepts_html) {
         return None;
     }
-    response.retain(|name, _| !BODY_HEADERS.iter().any(|known| known.as_bytes() == name));
+    remove_body_headers(response);
     response.append("content-type", page.content_type);
     Some(page.body.clone())
 }
 
+/// Removes the headers that describe a body which is replaced.
+pub(super) fn remove_body_headers(response: &mut Headers) {
+    response.retain(|name, _| !BODY_HEADERS.iter().any(|known| known.as_bytes() == name));
+}
+
 /// Returns whether a value of `accept` names HTML. `*/*` does not count, because programs send it.
-fn accepts_html(accept: &[u8]) -> bool {
+pub(super) fn accepts_html(accept: &[u8]) -> bool {
     String::from_utf8_lossy(accept).split(',').any(|range| {
         let mut parts = range.split(';').map(str::trim);
         let is_refused = |part: &str| {
@@ -50,8 +55,9 @@ pub fn finish_response(route: &GateRoute, request: &Headers, is_secure: bool, re
     }
 }
 
-/// Replaces the backend's CORS headers, so that the document alone decides and browsers get each header once.
+/// Replaces the backend's CORS headers, so that the document alone decides which pages may read a response.
 fn add_cors(cors: &Cors, origin: Option<&[u8]>, response: &mut Headers) {
+    let exposed = response.contains(EXPOSE_HEADERS.name()).then(|| with_exposed_by_backend(cors, response));
     for header in [ALLOW_ORIGIN, ALLOW_CREDENTIALS, EXPOSE_HEADERS] {
         response.remove(header.name());
     }
@@ -61,9 +67,21 @@ fn add_cors(cors: &Cors, origin: Option<&[u8]>, response: &mut Headers) {
     if cors.credentials {
         response.append_known(ALLOW_CREDENTIALS, b"true");
     }
-    if let Some(names) = &cors.expose {
-        response.append_known(EXPOSE_HEADERS, names.as_bytes());
+    response.append_known(EXPOSE_HEADERS, exposed.as_deref().unwrap_or(cors.expose.as_bytes()));
+}
+
+/// Returns the exposed headers of `cors`, followed by the further ones that the backend exposes.
+fn with_exposed_by_backend(cors: &Cors, response: &Headers) -> Vec<u8> {
+    let mut names = cors.expose.as_bytes().to_vec();
+    for name in response.elements(EXPOSE_HEADERS.name()) {
+        let is_listed = cors.expose.split(", ").any(|listed| name.eq_ignore_ascii_case(listed.as_bytes()));
+        // Browsers ignore the whole list if one name is invalid.
+        if !is_listed && HeaderName::from_bytes(name).is_ok() {
+            names.extend_from_slice(b", ");
+            names.extend_from_slice(name);
+        }
     }
+    names
 }
 
 const ALLOW_ORIGIN: KnownName = KnownName::new("access-control-allow-origin: ");
@@ -140,7 +158,25 @@ mod tests {
     #[test]
     fn any_origin_is_answered_with_a_star_instead_of_being_reflected() {
         let headers = finished("cors.origins = ['*']", &[("origin", "null")], &[]);
-        assert_eq!(headers, lines(&[("vary", "Origin"), ("access-control-allow-origin", "*")]));
+        assert_eq!(headers.get_only("access-control-allow-origin"), Some(&b"*"[..]));
+    }
+
+    #[test]
+    fn pages_read_the_headers_of_the_document_the_gateway_and_the_backend() {
+        let cors = "cors = { origins = ['https://app.example'], expose = ['etag'] }";
+        let name = EXPOSE_HEADERS.name();
+        let exposed = |policies: &str, origin| {
+            let backend = [(name, "X-Total, ETag"), (name, "not valid,, link")];
+            let headers = finished(policies, &[("origin", origin)], &backend);
+            headers.get_all(name).map(|line| line.escape_ascii().to_string()).collect::<Vec<_>>()
+        };
+        let own = format!("etag, {}", Cors::OWN_HEADERS.join(", "));
+        assert_eq!(exposed(cors, "https://app.example"), [format!("{own}, X-Total, link")]);
+        assert_eq!(
+            exposed(&format!("{cors}\nheaders.response.{name} = false"), "https://app.example"),
+            [own]
+        );
+        assert!(exposed(cors, "https://other.example").is_empty());
     }
 
     #[test]

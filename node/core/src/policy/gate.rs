@@ -69,6 +69,8 @@ pub struct GateRoute {
     pub respond: Option<Inherited<Respond>>,
     /// The path that replaces the prefix, without a trailing `/`.
     pub rewrite: Option<Inherited<Box<str>>>,
+    /// Whether the paths in the responses of backends are mapped back.
+    pub rewrites_responses: bool,
     /// The external authorizer.
     pub ask: Option<Inherited<Ask>>,
     /// The pages that replace error responses.

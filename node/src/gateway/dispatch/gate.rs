@@ -1,11 +1,17 @@
 //! The stages of a tenant's gate that the edge applies after it has routed a request.
 
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use graticule_node_core::compression::forbids_transformation;
 use graticule_node_core::decide::{ClientTransport, Decision, ExplainedDecision};
+use graticule_node_core::gate::ask::ApprovalCookies;
 use graticule_node_core::gate::{self, Answer, RequestUrl};
 use graticule_node_core::{Reason, Snapshot, headers};
 
 use super::Pending;
 use crate::gateway::credentials::{Evidence, KeyWait, NotAuthorized};
+use crate::gateway::facts::RequestFacts;
 use crate::gateway::gated::{AppliedGate, GatedRequest, record_denial};
 use crate::message::Response;
 use crate::response_body::ResponseBody;
@@ -32,10 +38,17 @@ impl Pending {
             self.gated = None;
             return Ok(());
         };
-        self.gated.take_if(|gated| !gated.is_current(snapshot));
-        let new =
-            || GatedRequest::new(self.gateway.active(snapshot), index, gate.match_routes(self.facts.path()));
-        let gated = self.gated.get_or_insert_with(|| Box::new(new()));
+        let outdated = self.gated.take_if(|gated| !gated.is_current(snapshot));
+        let gated = self.gated.get_or_insert_with(|| {
+            let routes = gate.match_routes(self.facts.path());
+            let cookies = outdated.map(|outdated| outdated.cookies.take()).unwrap_or_default();
+            Box::new(GatedRequest::new(self.gateway.active(snapshot), index, routes, cookies))
+        });
+        let cookies = gated.cookies.get_mut();
+        if cookies.lines().is_some() {
+            let request = Rc::make_mut(&mut self.facts.request);
+            cookies.renew(request.target.path(), &mut request.headers);
+        }
         if gated.is_authorized || !matches!(decided.decision, Decision::Local { .. } | Decision::Relay { .. })
         {
             return Ok(());
@@ -75,30 +88,50 @@ impl Pending {
         self.gated.as_ref()?.applied()
     }
 
+    /// Returns where the cookies of approvals are kept, if the tenant has a gate.
+    pub(super) fn approval_cookies(&self) -> Option<&RefCell<ApprovalCookies>> {
+        self.gated.as_ref().map(|gated| &gated.cookies)
+    }
+
+    /// Records that the response is an authorizer's.
+    pub(super) fn set_rejected(&self) {
+        if let Some(gated) = &self.gated {
+            gated.is_rejected.set(true);
+        }
+    }
+
     /// Returns a response that needs no backend.
     pub(super) fn own_response(&self, answer: Answer) -> Option<Response<ResponseBody>> {
-        let request = &self.facts.request;
-        let url = RequestUrl {
-            is_secure: self.is_secure(),
-            authority: &request.authority,
-            target: &request.target,
-        };
-        let mut own = gate::own_response(self.gate()?.gate, answer, url, &request.headers);
+        let url = requested_url(&self.facts);
+        let mut own = gate::own_response(self.gate()?.gate, answer, url, &self.facts.request.headers);
         self.request_id().into_iter().for_each(|id| own.headers.append(headers::X_REQUEST_ID, id));
         Some(Response::from_parts(own.status, own.headers, ResponseBody::own(own.body)))
     }
 
     /// Applies the last stage of the gate to any response.
-    pub(in crate::gateway) fn finish(&self, response: &mut Response<ResponseBody>) {
-        if let Some(gate) = self.gate() {
-            gate.finish(&self.facts.request, self.is_secure(), response);
-            if let Some(settings) = gate.gate.compression(gate.routes) {
-                self.gateway.compress(settings, &self.facts.request, response);
-            }
+    pub(in crate::gateway) fn finish(&mut self, response: &mut Response<ResponseBody>) {
+        let Some(gated) = &self.gated else { return };
+        let Some(applied) = gated.applied() else { return };
+        let request = &self.facts.request;
+        let url = requested_url(&self.facts);
+        gated.cookies.borrow().add_to(response.headers_mut());
+        if let Some(body) = applied.replace_error(request, url, gated.is_rejected.get(), response) {
+            self.account.meter_replaced(std::mem::replace(response.body_mut(), ResponseBody::own(body)));
+        }
+        // Before the header rules, which can replace `cache-control`.
+        let compression =
+            applied.gate.compression(applied.routes).filter(|_| !forbids_transformation(response.headers()));
+        gate::finish_response(applied.route(), &request.headers, url.is_secure, response.headers_mut());
+        if let Some(settings) = compression
+            && let Some((encoding, slot)) = self.gateway.negotiate_encoding(settings, request, response)
+        {
+            self.account.meter_uncompressed(response.body_mut());
+            response.body_mut().compress(encoding, slot);
         }
     }
+}
 
-    fn is_secure(&self) -> bool {
-        self.facts.arrival() != ClientTransport::Cleartext
-    }
+fn requested_url(facts: &RequestFacts) -> RequestUrl<'_> {
+    let is_secure = facts.arrival() != ClientTransport::Cleartext;
+    RequestUrl { is_secure, authority: &facts.request.authority, target: &facts.request.target }
 }

@@ -7,6 +7,7 @@ use crate::informational::InformationalSender;
 use crate::message::Response;
 use crate::response_body::ResponseBody;
 use crate::upstream::{OutgoingRequest, PooledBody, TargetPool};
+use graticule_node_core::gate::rewrite_response;
 use graticule_node_core::policy::{PoolIndex, Tenant, TenantIndex};
 use graticule_node_core::retry::Failure;
 use graticule_node_core::{Reason, Snapshot};
@@ -25,13 +26,14 @@ impl Pending {
             return Err(Failure::not_sent(Reason::NoCompliantRegion));
         };
         let (slot, mut prepared) = (self.account.slot(), None);
-        if let Some(gate) = self.gate() {
+        if let Some((gate, cookies)) = self.gate().zip(self.approval_cookies()) {
             let (local, request) = (
-                LocalRequest { snapshot, tenant, slot },
+                LocalRequest { snapshot, tenant, slot, cookies },
                 prepared.insert(gate.for_this_region(&self.facts.request)),
             );
             let rejection = self.gateway.apply_last_stages(local, gate, request).await;
             if let Some(rejection) = rejection.map_err(Failure::not_sent)? {
+                self.set_rejected();
                 return Ok(self.local_response(snapshot, owner, rejection));
             }
         }
@@ -42,7 +44,10 @@ impl Pending {
         let asked = TargetPool { last_attempt: Some(self.account.last_attempt()), ..asked };
         let request = prepared.as_ref().unwrap_or(&self.facts.request);
         let outgoing = OutgoingRequest { request, body: &self.body, listener };
-        let response = self.gateway.backends.send(&asked, self.gateway.chance(), outgoing).await?;
+        let mut response = self.gateway.backends.send(&asked, self.gateway.chance(), outgoing).await?;
+        if let Some(gate) = self.gate() {
+            rewrite_response(gate.route(), &request.authority, response.headers_mut());
+        }
         Ok(self.local_response(snapshot, owner, response))
     }
 

@@ -37,10 +37,14 @@ impl Pending {
         let open_timeout = gateway.settings.open_timeout;
         let may_leave = || self.has_other_node(owner, region) || self.has_other_region(region);
         let (body, client) = (&self.body, self.client);
-        let request = TunnelRequest { head, body, may_leave, open_timeout, client, listener };
+        let cookies = self.approval_cookies();
+        let request = TunnelRequest { head, body, may_leave, open_timeout, client, listener, cookies };
         let sent = relay::send(&gateway.world, &tunnel, request, |at| gateway.shared.suspect(peer, at)).await;
         let response = sent.map_err(|failure| self.relay_failure(failure, peer, owner))?;
         let mut response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
+        if answer::is_marked_as_rejection(response.headers()) {
+            self.set_rejected();
+        }
         answer::add_edge_headers(
             &gateway.own_lines,
             &mut response,

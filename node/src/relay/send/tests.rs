@@ -158,6 +158,7 @@ impl Edge {
             open_timeout: OPEN_TIMEOUT,
             client: ClientKey::of(std::net::Ipv4Addr::LOCALHOST.into()),
             listener: None,
+            cookies: None,
         };
         let suspect = |_| self.suspected.set(self.suspected.get() + 1);
         send(&World::system(), &self.tunnel, request, suspect).await.map(as_http)

@@ -57,7 +57,7 @@ pub(in crate::document) enum TableName {
 /// The keys of the gate that both tenants and routes have.
 pub(super) const SHARED_KEYS: &str = "access networks cors headers respond ask error_pages compression";
 /// The keys of the gate that only routes have.
-pub(super) const ROUTE_KEYS: &str = "rewrite limits";
+pub(super) const ROUTE_KEYS: &str = "rewrite rewrite_responses limits";
 /// The keys of the gate that only tenants have.
 pub(super) const TENANT_KEYS: &str = "consumers redirect_host";
 

@@ -91,16 +91,19 @@ fn rewrite_replaces_the_prefix_in_any_spelling_and_keeps_the_rest() {
         ("//%61pi%2forders%2F1", "/v2/1"),
         ("/API/orders", "/API/orders"),
         ("/strip?a", "/?a"),
-        ("/strip//evil.example", "/evil.example"),
+        ("/api/orders/%2F", "/v2/%2F"),
+        ("/api/orders/%2fa/b", "/v2/%2fa/b"),
+        ("/api/orders//a//", "/v2//a//"),
+        ("/strip//a", "//a"),
         ("/strip/not/x", "/strip/not/x"),
         ("/strip/web/x", "/web/x"),
     ] {
         assert_eq!(forwarded(&gate, &format!("GET {sent}"), &[]).0, received);
     }
-    let sent = [("x_tier", "free"), ("x-debug", "1"), ("x-forwarded-prefix", "/evil")];
+    let sent = [("x_tier", "free"), ("x-debug", "1"), ("x-forwarded-prefix", "/outer")];
     assert_eq!(
         forwarded(&gate, "GET /strip/x", &sent).1,
-        lines(&[("x-tier", "gold"), ("x-forwarded-prefix", "/strip")])
+        lines(&[("x-tier", "gold"), ("x-forwarded-prefix", "/outer/strip")])
     );
 }
 
@@ -113,8 +116,9 @@ fn redirect_is_absolute_and_stays_on_its_host() {
     );
     for (path, status, location) in [
         ("/old/a?b=1", 307, "https://a.example/a?b=1"),
-        ("/old//evil.example", 307, "https://a.example/evil.example"),
-        ("/old/%2fevil.example", 307, "https://a.example/evil.example"),
+        ("/old//evil.example", 307, "https://a.example//evil.example"),
+        ("/old/%2fevil.example", 307, "https://a.example/%2fevil.example"),
+        ("/docs%2F@evil.example", 301, "https://docs.example/@evil.example"),
         ("/docs", 301, "https://docs.example"),
         ("/docs/@evil.example", 301, "https://docs.example/@evil.example"),
         ("/login/x?y", 307, "https://a.example/account?login=1"),
@@ -161,7 +165,7 @@ fn cors_headers_replace_those_of_the_backend() {
     let permitted = [
         ("access-control-allow-origin", "https://app.example"),
         ("access-control-allow-credentials", "true"),
-        ("access-control-expose-headers", "etag"),
+        ("access-control-expose-headers", &format!("etag, {}", crate::policy::Cors::OWN_HEADERS.join(", "))),
     ];
     assert_eq!(
         finished(&gate, &[("origin", "https://app.example")], true, &backend),

@@ -38,6 +38,24 @@ impl Headers {
         }
     }
 
+    /// Replaces the values of a header for which `map` returns another. Its lines keep their order.
+    pub(crate) fn map_values(&mut self, name: &str, map: impl Fn(&[u8]) -> Option<Vec<u8>>) {
+        if !self.may_contain(name) {
+            return;
+        }
+        let storage = &mut *self.storage;
+        for at in 0..storage.lines.len() {
+            let line = storage.lines[at];
+            if line.is_named(name, &storage.text)
+                && let Some(value) = map(line.value(&storage.text))
+            {
+                let start = storage.text.len() as u32;
+                let (_, value_bytes) = storage.write_line(name.as_bytes(), &value);
+                storage.lines[at] = Line { start, value_bytes: value_bytes as u32, ..line };
+            }
+        }
+    }
+
     /// Adds an element to a header that is a list. All of its lines become one, in which commas separate
     /// them.
     pub(in crate::headers) fn append_element(&mut self, name: &str, element: &[u8]) {

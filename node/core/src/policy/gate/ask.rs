@@ -15,6 +15,8 @@ pub struct Ask {
     pub target: PathAndQuery,
     /// The headers of its response that are copied into the request to the backend, in lower case.
     pub headers: Vec<Box<str>>,
+    /// The path or URL that browsers are sent to after a 401. If it ends with `=`, the original URL is appended.
+    pub sign_in: Option<Box<str>>,
     /// The digest of the table.
     pub digest: Digest,
 }

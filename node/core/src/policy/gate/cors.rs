@@ -15,8 +15,8 @@ pub struct Cors {
     pub origins: Vec<OriginPattern>,
     /// Whether pages may send cookies and client certificates.
     pub credentials: bool,
-    /// The value of `access-control-expose-headers`, if there is one.
-    pub expose: Option<Box<str>>,
+    /// The value of `access-control-expose-headers`: the document's names and [`OWN_HEADERS`](Self::OWN_HEADERS).
+    pub expose: Box<str>,
     /// How long browsers may cache the response to a preflight request.
     pub max_age: Duration,
 }
@@ -38,6 +38,17 @@ pub enum OriginPattern {
 }
 
 impl Cors {
+    /// The headers in which nodes tell a client about its request. Pages may always read them.
+    pub const OWN_HEADERS: [&str; 7] = [
+        "proxy-status",
+        "ratelimit",
+        "ratelimit-policy",
+        "retry-after",
+        "www-authenticate",
+        "x-graticule-region",
+        "x-request-id",
+    ];
+
     /// Returns the value of `access-control-allow-origin` for a request from `origin`, if it is permitted.
     pub fn allowed_origin<'o>(&self, origin: Option<&'o [u8]>) -> Option<&'o [u8]> {
         self.origins.iter().find_map(|pattern| match pattern {
@@ -121,7 +132,7 @@ mod tests {
 
     fn permits(pattern: &str, origin: &str) -> bool {
         let origins = vec![pattern.parse().unwrap()];
-        let cors = Cors { origins, credentials: false, expose: None, max_age: Duration::ZERO };
+        let cors = Cors { origins, credentials: false, expose: Box::default(), max_age: Duration::ZERO };
         cors.allowed_origin(Some(origin.as_bytes())).is_some()
     }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use graticule_gossip_core::RegionName;
 use http::uri::PathAndQuery;
 
-use super::headers;
 use super::reader::{GateReader, TenantParts, canonical_text};
+use super::{headers, pages};
 use crate::document::diagnostics::{Diagnostics, Located, listed, shortened};
 use crate::document::table_reader::{Key, Table, key, keys};
 use crate::document::tenant::ByRegion;
@@ -22,6 +22,7 @@ pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Ask> {
         headers::name(diagnostics, &text(diagnostics, node)?, node.location)
     };
     let headers = table.or("headers", Vec::new(), values(HEADERS_MAX, header));
+    let sign_in = table.optional("sign_in", |_, node| pages::redirect(reader, node));
     let name = name?;
     let pool = pool(reader, &name)?;
     Some(Ask {
@@ -29,6 +30,7 @@ pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Ask> {
         pool,
         target: target?.value,
         headers,
+        sign_in: sign_in.map(|url| url.value),
         digest: canonical_text(node).digest(),
     })
 }
@@ -74,7 +76,7 @@ fn target(diagnostics: &Diagnostics, node: &Node) -> Option<PathAndQuery> {
     target
 }
 
-const KEYS: &[Key] = &[key("pool", "\"auth\""), key("path", "\"/verify\""), keys("headers")];
+const KEYS: &[Key] = &[key("pool", "\"auth\""), key("path", "\"/verify\""), keys("headers sign_in")];
 const HEADERS_MAX: usize = 32;
 
 #[cfg(test)]
@@ -106,6 +108,14 @@ mod tests {
         for name in ["host", "x-graticule-consumer", "content-length", "x_forwarded_for"] {
             let ask = format!("ask = {{ pool = 'auth', path = '/', headers = ['{name}'] }}");
             assert_rejected(&format!("{AUTHORIZER}{ask}"), "cannot be changed");
+        }
+    }
+
+    #[test]
+    fn sign_in_is_a_path_or_a_web_url() {
+        for url in ["", "start", "//b.example/", "javascript:a", "/a b"] {
+            let ask = format!("ask = {{ pool = 'auth', path = '/', sign_in = '{url}' }}");
+            assert_rejected(&format!("{AUTHORIZER}{ask}"), "expected a path such as");
         }
     }
 

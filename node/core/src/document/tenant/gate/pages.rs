@@ -62,7 +62,8 @@ fn page_status(diagnostics: &Diagnostics, node: &Node, has_body: bool) -> Option
     None
 }
 
-fn redirect(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>> {
+/// Reads the target of a redirect.
+pub(super) fn redirect(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>> {
     let written = text(reader.diagnostics, node)?;
     let is_plain =
         written.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\') && !written.starts_with("//");

@@ -29,8 +29,25 @@ struct Redirects<'g> {
 }
 
 impl Redirects<'_> {
-    /// Reports the redirect of a table if it does not end.
     fn check(&self, table: &Table<'_>) {
+        self.check_respond(table);
+        self.check_sign_in(table);
+    }
+
+    /// Warns about a `sign_in` that only those can reach who have signed in. Another tenant may claim the path.
+    fn check_sign_in(&self, table: &Table<'_>) {
+        let Some(node) = table.entry("ask").and_then(|ask| ask.node.get("sign_in")) else { return };
+        let Some(path) = node.as_text().and_then(|target| self.own_path(target)) else { return };
+        let routes = self.gate.match_routes(&path);
+        let is_answered = self.gate.route(routes.exact).respond.is_some();
+        if !is_answered && self.gate.ask(&routes).is_some_and(|ask| ask.sign_in.is_some()) {
+            let help = "give this path a route with `ask = false`";
+            table.diagnostics().warn(node.location, "browsers need a session to reach this path", help);
+        }
+    }
+
+    /// Reports the redirect of a table if it does not end.
+    fn check_respond(&self, table: &Table<'_>) {
         let Some(node) = table.entry("respond").and_then(|respond| respond.node.get("redirect")) else {
             return;
         };
@@ -124,7 +141,7 @@ const REDIRECTS_MAX: usize = 20;
 
 #[cfg(test)]
 mod tests {
-    use crate::document::testing::{CONSUMERS, Example, assert_accepted, assert_rejected};
+    use crate::document::testing::{AUTHORIZER, CONSUMERS, Example, assert_accepted, assert_rejected};
 
     const ENDLESS: &str = "redirected again, without end";
 
@@ -164,6 +181,20 @@ mod tests {
         };
         assert_accepted(&chain(20));
         assert_rejected(&chain(21), ENDLESS);
+    }
+
+    #[test]
+    fn sign_in_behind_its_own_authorizer_is_a_warning() {
+        let keys = |url: &str| {
+            let open = "route = [{ path_prefix = '/open', ask = false }]";
+            format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/', sign_in = '{url}' }}\n{open}")
+        };
+        for url in ["/start?rd=", "https://a.example/start"] {
+            assert_eq!(Example::new(&keys(url)).messages(), "browsers need a session to reach this path");
+        }
+        for url in ["/open/start?rd=", "https://login.example/start?rd="] {
+            assert_accepted(&keys(url));
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::{access, ask, compression, cors, headers, is_in_route, networks, page
 use crate::document::diagnostics::{Diagnostics, shortened};
 use crate::document::table_reader::Table;
 use crate::document::toml_tree::Node;
-use crate::document::value_readers::text;
+use crate::document::value_readers::{boolean, text};
 use crate::path;
 use crate::policy::{Consumers, Depths, GateRoute, Inherited, PathPrefix, RequestLimits, Written};
 
@@ -40,6 +40,17 @@ impl RouteReader<'_> {
         self.read_shared(section, &mut route);
         section.replace(&mut route.limits, "limits", |node| RequestLimits::read(diagnostics, node));
         section.replace(&mut route.rewrite, "rewrite", |node| rewrite(diagnostics, node));
+        if let Some(written) = section.table.optional("rewrite_responses", boolean) {
+            route.rewrites_responses = written.value;
+            let has_rewrite = match section.table.entry("rewrite") {
+                Some(entry) => entry.node.as_boolean() != Some(false),
+                None => parent.rewrite.is_some(),
+            };
+            if written.value && !has_rewrite {
+                let help = "add `rewrite` to this route, or remove `rewrite_responses`";
+                diagnostics.error_with(written.location, "there is no `rewrite` to reverse", help);
+            }
+        }
         route
     }
 
@@ -160,7 +171,7 @@ mod tests {
             route = [{ path_prefix = '/a', cors.origins = ['https://b.example'] }]",
         );
         let cors = &at(&gate, "/a").cors.as_ref().unwrap().table;
-        assert_eq!((cors.origins.len(), cors.credentials, cors.expose.as_deref()), (1, false, None));
+        assert_eq!((cors.origins.len(), cors.credentials, cors.expose.contains("etag")), (1, false, false));
     }
 
     #[test]
@@ -176,6 +187,19 @@ mod tests {
         );
         assert_eq!(gate.routes.len(), 1);
         assert_eq!(at(&gate, "/a/eu").limits.as_ref().unwrap().table.body_bytes_max, Some(7));
+    }
+
+    #[test]
+    fn only_a_route_with_a_rewrite_can_rewrite_responses() {
+        let routes = |keys: &str| {
+            format!(
+                "route = [{{ path_prefix = '/a', rewrite = '/' }}, {{ rewrite_responses = true, {keys} }}]"
+            )
+        };
+        assert!(at(&gate(&routes("path_prefix = '/a/b'")), "/a/b").rewrites_responses);
+        for keys in ["path_prefix = '/b'", "path_prefix = '/a/b', rewrite = false"] {
+            assert_rejected(&routes(keys), "no `rewrite` to reverse");
+        }
     }
 
     #[test]
