@@ -394,11 +394,16 @@ impl Drop for Collector {
 #[ignore = "needs OpenTelemetry's collector: .ci/otlp builds it and runs this"]
 fn collector_receives_one_trace_for_two_nodes() {
     let binary = std::env::var("COLLECTOR_UNDER_TEST").expect(".ci/otlp sets COLLECTOR_UNDER_TEST");
-    run_test(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(4), async {
         let mut fleet = prepared().await;
         let collectors: Vec<_> =
             fleet.nodes.iter().map(|node| Collector::start(&binary, &fleet.scratch(&node.name))).collect();
         for (node, collector) in fleet.nodes.iter_mut().zip(&collectors) {
+            // Nodes drop the spans that a collector does not accept.
+            eventually("the collector listens", Duration::from_mins(1), async || {
+                TcpStream::connect(collector.address).await
+            })
+            .await;
             node.configure_also(&format!(
                 "[otlp]\nendpoint = \"http://{}\"\ntraces_percent = 0",
                 collector.address
