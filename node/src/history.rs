@@ -73,6 +73,8 @@ pub struct HistoryStatus {
     pub failing_disks: Vec<String>,
     /// The nodes that have given up changes for a recovery, until the next change.
     pub discarded_on: Vec<String>,
+    /// The nodes that have announced other documents or changes than this node has.
+    pub differing_nodes: Vec<String>,
     /// Whether this node has asked the reachable nodes for newer documents since its start.
     pub has_started: bool,
     /// Whether one of them has announced entries that this node lacks.

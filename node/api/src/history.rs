@@ -45,6 +45,10 @@ pub struct History {
     /// The nodes that have given up changes for a recovery, until the next change. Their logs name the changes.
     #[serde(default)]
     pub discarded_on: Vec<String>,
+    /// The nodes that have announced other documents or changes than the called node has. After a change, all are
+    /// listed for a moment.
+    #[serde(default)]
+    pub differing_nodes: Vec<String>,
 }
 
 /// The query of `GET /v1/history`.

@@ -65,6 +65,7 @@ fn describe(history: &HistoryState, mesh: String) -> api::History {
         conflicts: history.status.conflicts.clone(),
         failing_disks: history.status.failing_disks.clone(),
         discarded_on: history.status.discarded_on.clone(),
+        differing_nodes: history.status.differing_nodes.clone(),
     }
 }
 

@@ -56,6 +56,29 @@ pub(super) async fn find(
     }
 }
 
+/// Like [`find`], but the nodes must also announce the same history. Digests do not show comments, or which branch of
+/// a fork a version belongs to, and a node that has just started or resumed has not heard of all others yet.
+pub(super) async fn find_exactly(
+    admin: Caller<'_>,
+    published: PublishedDocuments,
+) -> Result<NodeDrift, Failure> {
+    if published.history.index > 0 {
+        sleep(ANNOUNCEMENT_TIME).await;
+    }
+    let begun = Instant::now();
+    while !call_as(admin, &client::history()).await?.differing_nodes.is_empty()
+        && begun.elapsed() < GOSSIP_TIME_MAX
+    {
+        sleep(POLL_INTERVAL).await;
+    }
+    let mut drift = find(admin, published, GOSSIP_TIME_MAX.saturating_sub(begun.elapsed())).await?;
+    let differing = drift.history.differing_nodes.iter().filter(|node| !drift.dead.contains(node));
+    drift.behind.extend(differing.cloned());
+    drift.behind.sort_unstable();
+    drift.behind.dedup();
+    Ok(drift)
+}
+
 /// The digests that nodes should announce.
 #[derive(Default)]
 struct Digests {
@@ -86,3 +109,7 @@ impl Digests {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time within which every connected node announces its history.
+const ANNOUNCEMENT_TIME: Duration = Duration::from_millis(2_500);
+/// How long it may take until all nodes know which documents the others use.
+const GOSSIP_TIME_MAX: Duration = Duration::from_secs(3);

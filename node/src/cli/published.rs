@@ -21,7 +21,7 @@ use super::signing::DocumentSigner;
 use crate::history::signing_key::SigningKey;
 
 /// The documents that the fleet has published.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct PublishedDocuments {
     /// The history, just before the documents were read.
     pub(super) history: History,

@@ -1,7 +1,6 @@
 //! `graticule verify`: checks that all nodes use the documents of a directory, and will go on doing so.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use graticule_node_api::history::{History, HistoryConflict};
 use serde::Serialize;
@@ -55,13 +54,18 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
 
 impl Drift {
     async fn find(admin: Caller<'_>, local: &LocalDocuments) -> Result<(Self, History), Failure> {
-        let published = PublishedDocuments::get_latest(admin).await?;
+        let mut published = PublishedDocuments::get_latest(admin).await?;
+        let NodeDrift { behind, dead, history } = drift::find_exactly(admin, published.clone()).await?;
+        let has_lost_leader =
+            published.history.leader.is_some() && history.leader != published.history.leader;
+        if has_lost_leader || history.changes != published.history.changes {
+            published = PublishedDocuments::get_latest(admin).await?;
+        }
         let plan = Plan {
             rolling: published.rollouts().collect(),
             ..Plan::of(&published.load()?, &local.loaded, published.differences(local).len())
         };
         let leader = published.history.leader.clone();
-        let NodeDrift { behind, dead, history } = drift::find(admin, published, GOSSIP_TIME_MAX).await?;
         Ok((
             Self { plan, nodes: behind, leader, conflicts: history.conflicts.clone(), unknown: dead },
             history,
@@ -86,9 +90,6 @@ impl Drift {
         [self.plan.text(), nodes].into_iter().chain(unknown).chain(differs).collect::<Vec<_>>().join("\n")
     }
 }
-
-/// How long it may take until all nodes know which documents the others use.
-const GOSSIP_TIME_MAX: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {

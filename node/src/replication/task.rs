@@ -162,6 +162,7 @@ impl Driver {
             conflicts,
             failing_disks: nodes_where(|condition| condition.is_disk_failing),
             discarded_on: nodes_where(|condition| condition.discarded > 0),
+            differing_nodes: peers.differing(&self.catalogue).map(ToString::to_string).collect(),
             has_started: self.startup.is_over(),
             is_behind: peers.are_ahead_of(&self.catalogue),
         }

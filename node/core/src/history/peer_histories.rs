@@ -126,6 +126,20 @@ impl PeerHistories {
         })
     }
 
+    /// Returns the nodes that have announced other documents or changes than this node has, whether they conflict or
+    /// are only on their way. Nodes of release 0.2.0 do not announce enough to tell.
+    pub fn differing(&self, catalogue: &Catalogue) -> impl Iterator<Item = &NodeName> {
+        let own = Contents::of(&Progress::of(catalogue));
+        let differs = move |progress: &Progress| {
+            let theirs = Contents::of(progress);
+            let is_same_epoch = theirs.epoch.compare(&own.epoch).is_some_and(Ordering::is_eq);
+            let checksums = theirs.checksum.zip(own.checksum);
+            progress.lineage.is_some()
+                && (!is_same_epoch || checksums.is_some_and(|(theirs, own)| theirs != own))
+        };
+        self.peers.iter().filter(move |(_, peer)| differs(&peer.progress)).map(|(node, _)| node)
+    }
+
     /// Returns the leader that a voter of this node's history has named last.
     pub fn leader(&self, now: Moment) -> Option<NodeName> {
         let recent = self.of_own_epoch().filter(|(_, peer)| now.since(peer.heard) <= LEADER_LIFETIME);
@@ -220,6 +234,28 @@ mod tests {
         assert_eq!(peers.hear(&node("b"), other.clone(), &own, at(1)), Offer::Nothing);
         assert_eq!((peers.conflicts().count(), peers.are_ahead_of(&own)), (2, false));
         assert!(peers.forbid_leading());
+    }
+
+    #[test]
+    fn node_differs_before_its_records_are_compared() {
+        let common = founded(&Author::new(1));
+        let own = changed(&common, "acme");
+        let announced = [
+            ("behind", Progress::of(&common)),
+            ("equal", Progress::of(&own)),
+            ("forked", Progress::of(&changed(&common, "beta"))),
+            ("released", Progress { lineage: None, ..Progress::of(&own) }),
+            ("stranger", stranger(None)),
+        ];
+        let mut peers = PeerHistories::default();
+        for (name, progress) in announced {
+            peers.hear(&node(name), progress, &own, at(0));
+        }
+        assert_eq!(peers.conflicts().count(), 0);
+        assert_eq!(
+            peers.differing(&own).cloned().collect::<Vec<_>>(),
+            ["behind", "forked", "stranger"].map(node)
+        );
     }
 
     #[test]
