@@ -10,15 +10,18 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
-use graticule_node_core::policy::PresentedCertificate;
+use graticule_node_core::policy::{AuthorityNames, PresentedCertificate};
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ClientHello, NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
+use rustls::server::{
+    ClientHello, NoClientAuth, NoServerSessionStorage, ProducesTickets, ResolvesServerCert,
+};
 use rustls::sign::CertifiedKey;
+use rustls::time_provider::TimeProvider;
 
-use crate::identity::WallClock;
 use crate::identity::inspection::log_warnings;
+use crate::identity::{HandshakeSignatures, WallClock};
 use crate::world::World;
 
 mod key_possession;
@@ -145,7 +148,10 @@ impl Certificates {
     /// Returns the configurations with and without client certificates. They have separate keys for tickets, so a
     /// session that began without a certificate is not resumed where one is wanted.
     pub fn server_configs(&self) -> Result<Arc<ServerConfigs>, rustls::Error> {
-        let possession = KeyPossession(self.0.provider.signature_verification_algorithms);
+        let possession = KeyPossession {
+            signatures: HandshakeSignatures(self.0.provider.signature_verification_algorithms),
+            authorities: Vec::new(),
+        };
         Ok(Arc::new(ServerConfigs {
             anonymous: self.server_config()?,
             mutual: self.config_with(Arc::new(possession))?,
@@ -154,18 +160,13 @@ impl Certificates {
 
     fn config_with(&self, clients: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, rustls::Error> {
         let clock = Arc::new(WallClock(Arc::clone(&self.0.world.clock)));
-        let mut tls = ServerConfig::builder_with_details(Arc::clone(&self.0.provider), clock)
-            .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
-            .with_client_cert_verifier(clients)
-            .with_cert_resolver(Arc::new(self.clone()));
-        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        // Sessions are resumed by tickets. The library accepts one only for the server name that it was
-        // issued for.
-        tls.session_storage = Arc::new(NoServerSessionStorage {});
-        tls.ticketer = aws_lc_rs::Ticketer::new()?;
-        tls.send_tls13_tickets = 1;
-        tls.max_early_data_size = 0;
-        Ok(Arc::new(tls))
+        configure(
+            Arc::clone(&self.0.provider),
+            clock,
+            Arc::new(self.clone()),
+            aws_lc_rs::Ticketer::new()?,
+            clients,
+        )
     }
 
     /// Returns the TLS configuration for serving only HTTP/1.1 with these certificates.
@@ -219,6 +220,48 @@ impl Certificates {
             digest.map_err(|error| error.kind())
         })
     }
+}
+
+impl ServerConfigs {
+    /// Returns the configuration that asks for a certificate of one of these authorities, and accepts any. It shares
+    /// its tickets with [`mutual`](Self::mutual).
+    pub fn naming(&self, authorities: &AuthorityNames) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let authorities: Vec<_> = authorities.iter().map(|name| name.to_vec().into()).collect();
+        let mutual = &self.mutual;
+        if authorities.is_empty() {
+            return Ok(Arc::clone(mutual));
+        }
+        let provider = Arc::clone(mutual.crypto_provider());
+        let signatures = HandshakeSignatures(provider.signature_verification_algorithms);
+        configure(
+            provider,
+            Arc::clone(&mutual.time_provider),
+            Arc::clone(&mutual.cert_resolver),
+            Arc::clone(&mutual.ticketer),
+            Arc::new(KeyPossession { signatures, authorities }),
+        )
+    }
+}
+
+fn configure(
+    provider: Arc<CryptoProvider>,
+    clock: Arc<dyn TimeProvider>,
+    certificates: Arc<dyn ResolvesServerCert>,
+    tickets: Arc<dyn ProducesTickets>,
+    clients: Arc<dyn ClientCertVerifier>,
+) -> Result<Arc<ServerConfig>, rustls::Error> {
+    let mut tls = ServerConfig::builder_with_details(provider, clock)
+        .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
+        .with_client_cert_verifier(clients)
+        .with_cert_resolver(certificates);
+    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    // Sessions are resumed by tickets. The library accepts one only for the server name that it was
+    // issued for.
+    tls.session_storage = Arc::new(NoServerSessionStorage {});
+    tls.ticketer = tickets;
+    tls.send_tls13_tickets = 1;
+    tls.max_early_data_size = 0;
+    Ok(Arc::new(tls))
 }
 
 impl ResolvesServerCert for Certificates {

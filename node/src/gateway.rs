@@ -1,6 +1,6 @@
 //! Serves requests: reads their heads, routes them, and returns the responses.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use graticule_node_core::frame_meter::Flood;
 use graticule_node_core::gate::{CredentialCache, VerifiedToken};
 use graticule_node_core::headers::{self, ClientAddressRule, Headers, NodeHeaders, RecentHosts};
 use graticule_node_core::outcome::{Outcome, Protocol};
-use graticule_node_core::policy::{HashKey, Policy, PoolIndex, TenantIndex};
+use graticule_node_core::policy::{AuthorityNames, HashKey, Policy, PoolIndex, TenantIndex};
 use graticule_node_core::shared::{InFlight, Rejection, RequestCounters};
 use graticule_node_core::{Moment, Reason, RegionIndex, Snapshot};
 use http::Version;
@@ -111,8 +111,6 @@ struct ActivePolicy {
     request_counters: Arc<RequestCounters>,
     /// This node's region in the policy.
     region: RegionIndex,
-    /// The tenants whose clients are asked for certificates; computed for the first handshake.
-    with_client_certificates: OnceCell<Vec<TenantIndex>>,
 }
 
 impl ActivePolicy {
@@ -122,7 +120,6 @@ impl ActivePolicy {
             policy: Arc::clone(policy),
             request_counters: Arc::clone(request_counters),
             region: here.region,
-            with_client_certificates: OnceCell::new(),
         }
     }
 
@@ -279,13 +276,9 @@ impl Handler for Gateway {
         self.shared.rejections.count(rejection);
     }
 
-    fn wants_client_certificate(&self, server_name: Option<&str>) -> bool {
-        let active = self.active(&self.snapshot());
-        let tenants =
-            active.with_client_certificates.get_or_init(|| active.policy.tenants_with_client_certificates());
-        tenants
-            .iter()
-            .any(|tenant| active.policy.claims.allows_host(server_name.unwrap_or_default(), *tenant))
+    fn client_authorities(&self, server_name: Option<&str>) -> Option<AuthorityNames> {
+        let policy = &self.snapshot().policy;
+        policy.client_authorities.for_server_name(&policy.claims, server_name.unwrap_or_default())
     }
 }
 

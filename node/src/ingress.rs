@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use graticule_node_core::Reason;
 use graticule_node_core::frame_meter::Flood;
+use graticule_node_core::policy::AuthorityNames;
 use graticule_node_core::shared::InFlight;
 use graticule_node_core::shared::Rejection;
 use http::Version;
@@ -71,9 +72,10 @@ pub trait Handler: 'static {
     /// Called for a connection that was closed before its first request.
     fn rejected(&self, rejection: Rejection);
 
-    /// Returns whether a client that requests this server name, or none, is asked for a certificate.
-    fn wants_client_certificate(&self, _server_name: Option<&str>) -> bool {
-        false
+    /// Returns the authorities to name to a client that requests this server name, or none, if it is asked for a
+    /// certificate.
+    fn client_authorities(&self, _server_name: Option<&str>) -> Option<AuthorityNames> {
+        None
     }
 }
 

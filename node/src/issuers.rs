@@ -8,28 +8,30 @@ use std::time::Duration;
 
 use graticule_node_core::Policy;
 use graticule_node_core::gate::issuer::IssuerState;
-use graticule_node_core::policy::{KeyId, KeySet, KeySource};
+use graticule_node_core::policy::{KeyId, KeySet, KeySource, SkippedKey};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use crate::node_state::{Issuer, IssuerTable, NodeState};
 use crate::task::{self, Task};
-use crate::world::World;
 
+mod dial;
 mod fetch;
+
+pub(crate) use dial::Dialer;
 
 /// What the tasks of all issuers share.
 struct Fetcher {
     shared: Arc<NodeState>,
-    world: World,
+    dialer: Dialer,
     /// Limits the number of fetches at a time.
     permits: Semaphore,
 }
 
 /// Runs one task for each source of keys in the active policy.
-pub(crate) async fn run(shared: Arc<NodeState>, world: World) {
+pub(crate) async fn run(shared: Arc<NodeState>, dialer: Dialer) {
     let mut published = shared.published();
-    let fetcher = Rc::new(Fetcher { shared, world, permits: Semaphore::new(FETCHES_MAX) });
+    let fetcher = Rc::new(Fetcher { shared, dialer, permits: Semaphore::new(FETCHES_MAX) });
     let (mut followed, mut tasks) = (Weak::new(), BTreeMap::new());
     loop {
         let policy = Arc::clone(&fetcher.shared.snapshot().policy);
@@ -61,7 +63,7 @@ impl Fetcher {
             }
             let (issuer, task) = known.get(source).cloned().zip(before.remove(source)).unwrap_or_else(|| {
                 has_new = true;
-                let issuer = Arc::new(Issuer::new(self.world.clock.now()));
+                let issuer = Arc::new(Issuer::new(self.dialer.world().clock.now()));
                 let refresh = Rc::clone(self).refresh(Arc::clone(source), Arc::clone(&issuer));
                 (issuer, task::spawn("issuer keys", refresh))
             });
@@ -76,11 +78,14 @@ impl Fetcher {
 
     /// Fetches the keys of one source whenever that is due.
     async fn refresh(self: Rc<Self>, source: Arc<KeySource>, issuer: Arc<Issuer>) {
-        let (clock, issuers) = (&self.world.clock, &self.shared.issuers);
+        let (clock, issuers) = (&self.dialer.world().clock, &self.shared.issuers);
         let (mut state, mut wanted) = (IssuerState::clone(&issuer.state()), Vec::new());
         let mut last_error = None;
         loop {
             collect_wanted(&issuer, &state, &mut wanted);
+            if issuer.take_replacement_wanted() {
+                state.want_replacement(clock.now());
+            }
             let pause = state.next_fetch(&wanted).since(clock.now());
             if !pause.is_zero() {
                 if timeout(pause, issuer.key_wanted.notified()).await.is_ok() {
@@ -91,6 +96,9 @@ impl Fetcher {
             state.begin_fetch(&wanted, clock.now());
             issuers.publish(&issuer, &state);
             let keys = self.fetch(&source, &mut last_error).await;
+            if let Some(keys) = &keys {
+                log_unusable_keys(&source, state.keys().map(|before| &**before), keys);
+            }
             let has_failed = keys.is_none();
             state.end_fetch(&wanted, keys, clock.now());
             if !has_failed {
@@ -105,7 +113,7 @@ impl Fetcher {
     /// Fetches keys, and logs each change of the result.
     async fn fetch(&self, source: &KeySource, last_error: &mut Option<String>) -> Option<KeySet> {
         let _permit = self.permits.acquire().await;
-        let fetched = Box::pin(fetch::keys(&self.world, source)).await;
+        let fetched = Box::pin(fetch::keys(&self.dialer, source)).await;
         let (issuers, issuer) = (&self.shared.issuers, source.location.url());
         if fetched.is_ok() { &issuers.successes } else { &issuers.failures }.fetch_add(1, Ordering::Relaxed);
         match (&fetched, &*last_error) {
@@ -117,6 +125,19 @@ impl Fetcher {
         }
         *last_error = fetched.as_ref().err().cloned();
         fetched.ok()
+    }
+}
+
+/// Logs the keys that are skipped for the first time, and that a set has become empty.
+fn log_unusable_keys(source: &KeySource, before: Option<&KeySet>, keys: &KeySet) {
+    let issuer = source.location.url();
+    let known = before.map(KeySet::skipped).unwrap_or_default();
+    let is_new = |key: &&SkippedKey| !known.iter().any(|old| old.id == key.id && old.fault == key.fault);
+    for key in keys.skipped().iter().filter(is_new) {
+        tracing::warn!(issuer, problem = %key, "an issuer publishes a key that cannot verify tokens");
+    }
+    if keys.is_empty() && !before.is_some_and(KeySet::is_empty) {
+        tracing::warn!(issuer, "an issuer publishes no usable key; all its tokens are refused");
     }
 }
 

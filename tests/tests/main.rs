@@ -20,6 +20,7 @@ mod history_migration;
 mod history_upgrade;
 mod history_writers;
 mod http2;
+mod identity_providers;
 mod interface;
 mod peers;
 mod policy_examples;

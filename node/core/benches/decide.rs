@@ -72,8 +72,13 @@ fn request(headers: &Headers) -> Request<'_> {
 fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
     let tenants: Vec<_> = (0..TENANTS).map(|number| Arc::new(tenant(number, tiers))).collect();
     let claims = (0..TENANTS).map(|number| (TenantIndex(number), vec![claim(number)]));
-    let policy =
-        Policy { fleet: fleet(), claims: Claims::build(claims).unwrap(), tenants, digest: Digest([0; 32]) };
+    let policy = Policy {
+        fleet: fleet(),
+        claims: Claims::build(claims).unwrap(),
+        client_authorities: graticule_node_core::policy::ClientAuthorities::default(),
+        tenants,
+        digest: Digest([0; 32]),
+    };
     let mut pools = Pools::default();
     pools.adopt(&policy, Some(region(0)), &Names::default(), Moment::default());
     Snapshot {

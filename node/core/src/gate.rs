@@ -7,19 +7,23 @@
 pub mod ask;
 mod attestation;
 mod authorization;
+mod challenge;
 mod credential_cache;
 mod explanation;
 mod fingerprint;
 mod forwarding;
 pub mod issuer;
 mod own_response;
+mod presented;
 mod response;
 mod screening;
 mod subject;
 mod token;
+mod token_kind;
 
 pub use attestation::{Attestation, must_authorize_again};
-pub use authorization::{Caller, Credentials, Denial, authorize};
+pub use authorization::{Caller, CertificateRefusal, Credentials, Denial, authorize};
+pub use challenge::challenge;
 pub use credential_cache::CredentialCache;
 pub use explanation::{Hypothesis, Stage, explain_access, explain_stages};
 pub use fingerprint::Fingerprint;
@@ -31,7 +35,7 @@ pub use own_response::{OwnResponse, RequestUrl, own_response};
 pub use response::{error_page, finish_response};
 pub use screening::{Answer, ScreenedRequest, screen};
 pub use subject::encode_subject;
-pub use token::{MissingKey, TokenError, VerifiedToken, verify_token};
+pub use token::{MissingKey, TokenError, VerifiedToken, WantedKey, verify_token};
 
 #[cfg(test)]
 mod tests;

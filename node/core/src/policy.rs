@@ -11,6 +11,7 @@ mod address_mask;
 mod budget;
 mod certificate_requirements;
 mod claims;
+mod client_authorities;
 mod client_certificate;
 mod client_country;
 mod compression;
@@ -34,6 +35,7 @@ pub use certificate_requirements::{
     CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
 };
 pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim, HostPattern, HostPatternError};
+pub use client_authorities::{AuthorityNames, ClientAuthorities};
 pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
 pub use client_country::ClientCountry;
 pub use compression::{Compression, Encoding, MediaTypePattern, MediaTypePatternError};
@@ -43,9 +45,11 @@ pub use fleet::{Fleet, Region};
 pub use gate::{
     Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Cors,
     Credential, Depths, ErrorPages, FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules,
-    HttpsUrl, Inherited, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, NetworkDenial,
+    Inherited, IssuerUrl, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, NetworkDenial,
     NetworkList, Networks, OriginPattern, Page, Respond, SignatureFault, TokenIssuer, TokenKeys, Written,
 };
+pub use gate::{ClaimName, CredentialPlace, IssuerName, KeyFault, PlaceKind, SkippedKey, TokenKind};
+pub(crate) use gate::{Repeated, granted_names};
 pub use graticule_node_shared::{Quota, Rate, RateError};
 pub use id::{TenantId, TenantIdError};
 pub use limits::RequestLimits;
@@ -69,6 +73,8 @@ pub struct Policy {
     pub tenants: Vec<Arc<Tenant>>,
     /// The index of the hosts, paths and headers that tenants claim.
     pub claims: Claims,
+    /// The index of the authorities that issue the certificates of clients.
+    pub client_authorities: ClientAuthorities,
     /// A digest of all documents.
     pub digest: Digest,
 }
@@ -110,15 +116,6 @@ impl Policy {
         let [own, theirs] =
             [self, other].map(|policy| policy.tenants.iter().map(|tenant| &tenant.backend_networks));
         self.digest == other.digest && own.eq(theirs)
-    }
-
-    /// Returns the tenants that have consumers with client certificates.
-    pub fn tenants_with_client_certificates(&self) -> Vec<TenantIndex> {
-        let has_any = |gate: &Arc<Gate>| gate.consumers.with_certificates().next().is_some();
-        let tenants = (0..).map(TenantIndex).zip(&self.tenants);
-        tenants
-            .filter_map(|(index, tenant)| tenant.gate.as_ref().is_some_and(has_any).then_some(index))
-            .collect()
     }
 
     /// Returns the tenant at `index`; `None` if the index belongs to another policy.

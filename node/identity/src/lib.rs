@@ -30,7 +30,6 @@ mod error;
 mod fault;
 pub mod inspection;
 mod leaf;
-pub mod listed;
 mod material;
 mod pair;
 mod pem;
@@ -43,6 +42,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod trust;
 mod verifier;
 
 pub use certificate::system_time;
@@ -50,9 +50,10 @@ pub use certificate::{PeerIdentity, Serial};
 pub use error::IdentityError;
 pub use leaf::LeafCertificate;
 pub use pair::PairFiles;
-pub use roots::{Roots, parse_authorities, read_roots};
+pub use roots::{Roots, parse_listed, read_roots};
 pub use secret::TunnelSecret;
 pub use tls::{WallClock, protocol_version};
+pub use trust::{CertificateVerifier, HandshakeSignatures, certificate_refusal};
 
 use material::Material;
 use verifier::PeerVerifier;

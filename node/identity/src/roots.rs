@@ -1,5 +1,5 @@
-//! Reads the certificates by which pools verify their backends, which are unrelated to those of the
-//! mesh.
+//! Reads the certificates by which backends, issuers and clients are verified. They are unrelated to
+//! those of the mesh.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use super::{certificate, pem};
 /// The trusted certificates of a file.
 #[derive(Debug)]
 pub struct Roots {
-    /// The certificates of the file. A backend that presents one of them is trusted, regardless of the
+    /// The certificates of the file. A peer that presents one of them is trusted, regardless of the
     /// issuer.
     pub listed: Vec<CertificateDer<'static>>,
     /// The certificates of `listed` that may issue others: all except those that declare not to be an
@@ -26,11 +26,12 @@ impl Roots {
         Self { listed: Vec::new(), authorities: webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect() }
     }
 
-    /// Returns the authorities that [`parse_authorities`] has found.
-    pub fn of_authorities(found: &[Vec<u8>]) -> Self {
+    /// Returns the certificates that [`parse_listed`] has found.
+    pub fn of_listed(found: &[Vec<u8>]) -> Self {
+        let listed: Vec<_> = found.iter().cloned().map(CertificateDer::from).collect();
         let mut authorities = RootCertStore::empty();
-        authorities.add_parsable_certificates(found.iter().map(|der| CertificateDer::from(der.as_slice())));
-        Self { listed: Vec::new(), authorities }
+        authorities.add_parsable_certificates(listed.iter().filter(|der| may_issue(der)).cloned());
+        Self { listed, authorities }
     }
 }
 
@@ -41,16 +42,10 @@ pub fn read_roots(disk: &dyn Disk, path: &Path) -> Result<Roots, String> {
     parse_roots(&contents)
 }
 
-/// Returns the certificates in the contents of a file that may issue others, in DER; at least one. The error is
-/// like that of [`read_roots`].
-pub fn parse_authorities(contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-    let authorities: Vec<_> =
-        parse_roots(contents)?.listed.iter().filter(|der| may_issue(der)).map(|der| der.to_vec()).collect();
-    if authorities.is_empty() {
-        Err("has only certificates that cannot issue others".to_owned())
-    } else {
-        Ok(authorities)
-    }
+/// Returns the certificates in the contents of a file, in DER; at least one. The error is like that of
+/// [`read_roots`].
+pub fn parse_listed(contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    Ok(parse_roots(contents)?.listed.iter().map(|der| der.to_vec()).collect())
 }
 
 fn parse_roots(contents: &[u8]) -> Result<Roots, String> {

@@ -13,8 +13,11 @@ use graticule_node_core::Moment;
 use graticule_node_runtime::world::{Clock, Disk, World};
 use rcgen::string::Ia5String;
 use rcgen::{
-    CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_ED25519, SanType, date_time_ymd,
+    CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_ED25519, SanType, SigningKey,
+    date_time_ymd,
 };
+use rustls::pki_types::CertificateDer;
+use x509_parser::asn1_rs::{Any, Class, FromDer};
 
 use super::ca::{Authority, Issued};
 use super::{Identity, IdentityError, IdentityFiles};
@@ -200,3 +203,34 @@ impl Clock for SetClock {
 
 /// A day.
 pub const DAY: Duration = Duration::from_hours(24);
+
+/// Converts a certificate to X.509 version 1, which has neither a version field nor extensions.
+pub fn as_version_1(der: &[u8], issuer_key: &KeyPair) -> CertificateDer<'static> {
+    let whole = Any::from_der(der).unwrap().1;
+    let (rest, fields) = Any::from_der(whole.data).unwrap();
+    let (_, algorithm) = Any::from_der(rest).unwrap();
+    let (mut rest, mut kept) = (fields.data, Vec::new());
+    while let Ok((behind, field)) = Any::from_der(rest) {
+        if field.class() == Class::Universal {
+            kept.extend_from_slice(&rest[..rest.len() - behind.len()]);
+        }
+        rest = behind;
+    }
+    let signed = element(SEQUENCE, &kept);
+    let signature = [&[0], &*issuer_key.sign(&signed).unwrap()].concat();
+    let parts = [signed, element(SEQUENCE, algorithm.data), element(BIT_STRING, &signature)];
+    element(SEQUENCE, &parts.concat()).into()
+}
+
+fn element(tag: u8, contents: &[u8]) -> Vec<u8> {
+    let [high, low] = u16::try_from(contents.len()).unwrap().to_be_bytes();
+    let length = match contents.len() {
+        ..0x80 => vec![low],
+        0x80..0x100 => vec![0x81, low],
+        _ => vec![0x82, high, low],
+    };
+    [&[tag], &*length, contents].concat()
+}
+
+const SEQUENCE: u8 = 0x30;
+const BIT_STRING: u8 = 0x03;

@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use graticule_node_core::Moment;
+use graticule_node_core::gate::issuer::{ForwardProxy, ForwardProxyError};
 use graticule_node_core::policy::SignedBy;
 use graticule_node_core::pool::Resolved;
 use rand::rngs::SmallRng;
@@ -63,6 +64,11 @@ pub trait Net: Debug + Send + Sync {
 
     /// Binds a UDP socket for QUIC.
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>>;
+
+    /// Returns the proxy that the environment names for HTTPS, if it names one.
+    fn forward_proxy(&self) -> Option<Result<ForwardProxy, ForwardProxyError>> {
+        None
+    }
 }
 
 /// A bound TCP listener.

@@ -5,10 +5,10 @@ use graticule_node_core::Reason;
 use graticule_node_core::document::reading::listed;
 use graticule_node_core::gate::{Hypothesis, Stage, explain_access, explain_stages};
 use graticule_node_core::path::{self, NormalizedPath};
-use graticule_node_core::policy::{Consumer, Gate, TokenKeys};
+use graticule_node_core::policy::{ClaimName, Consumer, Gate, TokenKeys};
 use http::Method;
 use http::uri::PathAndQuery;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::node_state::IssuerKeys;
 
@@ -45,7 +45,7 @@ impl<'q> Request<'q> {
 struct Credentials<'g> {
     consumer: Option<&'g Consumer>,
     scopes: Vec<Box<str>>,
-    claims: Vec<(Box<str>, Value)>,
+    claims: Map<String, Value>,
 }
 
 impl<'g> Credentials<'g> {
@@ -53,7 +53,7 @@ impl<'g> Credentials<'g> {
         let consumer = query.consumer.as_deref().map(|name| consumer(gate, name)).transpose()?;
         let scopes: Vec<_> =
             query.scope.iter().flat_map(|all| all.split_whitespace()).map(Into::into).collect();
-        let claims = query.claims.as_deref().map_or(Ok(Vec::new()), claims)?;
+        let claims = query.claims.as_deref().map_or(Ok(Map::new()), claims)?;
         let has_token = consumer.is_some_and(|consumer| consumer.credential.token().is_some());
         if has_token || (scopes.is_empty() && claims.is_empty()) {
             return Ok(Self { consumer, scopes, claims });
@@ -80,6 +80,8 @@ pub(super) fn explain(
     let Some(gate) = gate else { return Ok(GateExplanation::default()) };
     let routes = gate.match_routes(&request.path.path);
     let target = request.target.parse().unwrap_or(PathAndQuery::from_static("/"));
+    let found = |name: &ClaimName| Some((name.clone(), name.find(&claims)?.clone()));
+    let claims: Vec<_> = gate.rule_claims.iter().filter_map(found).collect();
     let (method, client) = (&request.method, request.query.ip);
     let request = Hypothesis { method, target: &target, client, consumer, scopes: &scopes, claims: &claims };
     let stages = explain_stages(gate, &routes, &request).into_iter().map(describe);
@@ -120,8 +122,6 @@ fn consumer<'g>(gate: Option<&'g Gate>, name: &str) -> Result<&'g Consumer, Stri
     })
 }
 
-fn claims(json: &str) -> Result<Vec<(Box<str>, Value)>, String> {
-    let claims: serde_json::Map<String, Value> =
-        serde_json::from_str(json).map_err(|_| "`claims` must be a JSON object")?;
-    Ok(claims.into_iter().map(|(name, value)| (name.into(), value)).collect())
+fn claims(json: &str) -> Result<Map<String, Value>, String> {
+    serde_json::from_str(json).map_err(|_| "`claims` must be a JSON object".to_owned())
 }

@@ -1,14 +1,19 @@
 //! Asks clients for a certificate, and verifies only that they have its key.
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
+use crate::identity::HandshakeSignatures;
+
 /// Accepts every certificate, and none. The issuer is checked when a request has identified the tenant.
 #[derive(Debug)]
-pub(super) struct KeyPossession(pub(super) WebPkiSupportedAlgorithms);
+pub(super) struct KeyPossession {
+    pub(super) signatures: HandshakeSignatures,
+    /// The authorities by which clients select a certificate.
+    pub(super) authorities: Vec<DistinguishedName>,
+}
 
 impl ClientCertVerifier for KeyPossession {
     fn client_auth_mandatory(&self) -> bool {
@@ -16,7 +21,7 @@ impl ClientCertVerifier for KeyPossession {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
+        &self.authorities
     }
 
     fn verify_client_cert(
@@ -34,7 +39,7 @@ impl ClientCertVerifier for KeyPossession {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
+        self.signatures.verify_tls12(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -43,10 +48,10 @@ impl ClientCertVerifier for KeyPossession {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
+        self.signatures.verify_tls13(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        self.signatures.0.supported_schemes()
     }
 }

@@ -2,7 +2,12 @@
 
 use std::fs;
 
+use rustls::sign::SingleCertAndKey;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
 use super::*;
+use crate::identity::testing::as_version_1;
+use crate::identity::{CertificateVerifier, Roots};
 
 struct Directory(tempfile::TempDir);
 
@@ -192,4 +197,32 @@ fn name_conflict_ends_when_the_other_pair_is_removed() {
 #[test]
 fn missing_directory_is_an_error() {
     assert!(Certificates::load("/nowhere/at/all".into(), &World::system()).is_err());
+}
+
+#[tokio::test(flavor = "local")]
+async fn client_with_a_version_1_certificate_completes_the_handshake_only_with_its_key() {
+    let directory = Directory::new();
+    let served = directory.pair("a", &["one.example"]);
+    let configs = directory.load().0.server_configs().unwrap();
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let own = rcgen::generate_simple_self_signed([]).unwrap();
+    let certificate = as_version_1(own.cert.der(), &own.signing_key);
+    let other_key = rcgen::KeyPair::generate().unwrap();
+    for version in rustls::ALL_VERSIONS {
+        for (key, is_accepted) in [(&own.signing_key, true), (&other_key, false)] {
+            let key = provider.key_provider.load_private_key(key.serialize_der().try_into().unwrap()).unwrap();
+            let identity = SingleCertAndKey::from(CertifiedKey::new(vec![certificate.clone()], key));
+            let verifier = CertificateVerifier::new(Roots::of_listed(std::slice::from_ref(&served)));
+            let client = rustls::ClientConfig::builder_with_provider(Arc::clone(&provider))
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(verifier))
+                .with_client_cert_resolver(Arc::new(identity));
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let connecting = TlsConnector::from(Arc::new(client)).connect("one.example".try_into().unwrap(), near);
+            let (_client, accepted) = tokio::join!(connecting, TlsAcceptor::from(Arc::clone(&configs.mutual)).accept(far));
+            assert_eq!(accepted.is_ok(), is_accepted, "{version:?}");
+        }
+    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_node_core::document::FileReader;
 
-use crate::identity::parse_authorities;
+use crate::identity::parse_listed;
 use crate::world::Disk;
 
 /// The files in a directory of documents.
@@ -33,7 +33,7 @@ impl FileReader for DirectoryFiles {
     }
 
     fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-        parse_authorities(contents)
+        parse_listed(contents)
     }
 }
 

@@ -78,11 +78,6 @@ fn problem(reason: Reason, request_id: Option<&[u8]>) -> Response<ResponseBody> 
     if let Some(wait) = row.retry_after {
         fields.insert("retry-after", wait.as_secs().max(1).to_string());
     }
-    match reason {
-        Reason::ConsumerUnknown => fields.insert("www-authenticate", "Bearer"),
-        Reason::ConsumerExpired => fields.insert("www-authenticate", r#"Bearer error="invalid_token""#),
-        _ => {}
-    }
     response
 }
 

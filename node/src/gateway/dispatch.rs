@@ -260,7 +260,12 @@ impl Pending {
 
     pub(super) fn refuse(&mut self, reason: Reason) -> Response<ResponseBody> {
         self.account.refused(reason);
-        answer::refusal(&self.gateway.settings, self.error_format, reason, self.request_id())
+        let mut response =
+            answer::refusal(&self.gateway.settings, self.error_format, reason, self.request_id());
+        if self.error_format == ErrorFormat::Http {
+            self.add_challenge(reason, &mut response);
+        }
+        response
     }
 
     /// Redirects the client to HTTPS.

@@ -87,6 +87,7 @@ impl<'g> AppliedGate<'g> {
     pub(super) fn for_tunnel(self, request: &UpstreamRequest) -> UpstreamRequest {
         let mut request = self.identified(request);
         Attestation::of(self.gate, self.routes, self.caller, &request.headers).write(&mut request.headers);
+        Attestation::enclose_keys(self.gate, &mut request.headers);
         request
     }
 

@@ -2,8 +2,9 @@
 
 use graticule_node_core::framing::RequestHead;
 use graticule_node_core::gate::{self, Attestation, CONSUMER, Caller, Denial, SUBJECT, must_authorize_again};
+use graticule_node_core::headers::Headers;
 use graticule_node_core::path::NormalizedPath;
-use graticule_node_core::policy::{Gate, MatchedRoutes, TenantIndex};
+use graticule_node_core::policy::{CredentialPlace, Gate, MatchedRoutes, PlaceKind, TenantIndex};
 use graticule_node_core::{Reason, Snapshot};
 
 use super::Gateway;
@@ -46,6 +47,21 @@ impl RelayedGate {
             must_authorize_again(attestation, tenant.version.0.cmp(&head.tenant_version), ask)?;
         Ok(Some(Box::new(Self { tenant: index, attestation, routes, must_authorize })))
     }
+
+    /// Returns the headers with the keys that the edge has enclosed in its attestation, if a content rule matches one.
+    pub(super) fn headers_with_keys(&self, snapshot: &Snapshot, head: &RequestHead) -> Option<Headers> {
+        let tenant = snapshot.policy.tenant(self.tenant)?;
+        let gate = tenant.gate.as_deref()?;
+        let is_matched = |place: &CredentialPlace| {
+            let mut matched = tenant.content.iter().filter_map(|rule| rule.condition.header.as_ref());
+            place.kind == PlaceKind::KeyHeader && matched.any(|header| header.name == *place.name)
+        };
+        gate.consumers.places().iter().any(is_matched).then(|| {
+            let mut headers = head.headers.copy_with_room();
+            Attestation::restore_keys(gate, &mut headers);
+            headers
+        })
+    }
 }
 
 impl Gateway {
@@ -66,6 +82,7 @@ impl Gateway {
         let mut caller = None;
         match own {
             Some((gate, routes)) if relayed.must_authorize => {
+                Attestation::restore_keys(gate, &mut request.headers);
                 let authorized =
                     Box::pin(self.authorize_again(gate, routes, relayed.attestation, request)).await;
                 caller = authorized.map_err(|denial| refusal(account, gate, &denial))?;
@@ -105,10 +122,10 @@ impl Gateway {
         };
         let mut deadline = None;
         loop {
-            match self.authorize(gate, routes, request, evidence) {
+            match self.authorize(gate, routes, request, evidence, deadline) {
                 Ok(caller) => return Ok(caller),
                 Err(NotAuthorized::Denied(denial)) => return Err(denial),
-                Err(NotAuthorized::AwaitsKey(wait)) => self.await_key(wait, &mut deadline).await?,
+                Err(NotAuthorized::AwaitsKey(wait)) => self.await_key(wait, &mut deadline).await,
             }
         }
     }

@@ -148,8 +148,12 @@ impl Gateway {
         let (tenant, country) = (&head.tenant, head.client);
         let relayed =
             RelayedRequest { tenant, content, alternatives: &path.alternatives, client: country, chance };
-        let (tenant, pool) = serve(&snapshot, &relayed)?;
+        let (tenant, mut pool) = serve(&snapshot, &relayed)?;
         let gate = RelayedGate::of(&snapshot, tenant, head, &path)?;
+        if let Some(headers) = &gate.as_ref().and_then(|gate| gate.headers_with_keys(&snapshot, head)) {
+            let content = Content { headers, ..content };
+            (_, pool) = serve(&snapshot, &RelayedRequest { content, ..relayed })?;
+        }
         let slot = self.slots.take(counted, guard);
         self.assign_slot(&snapshot, tenant, &slot)?;
         let mut account = RequestRecord::begin(self, Protocol::Tunnel, slot);

@@ -3,16 +3,13 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use graticule_node_core::gate::encode_subject;
+use graticule_node_core::gate::{CertificateRefusal, encode_subject};
 use graticule_node_core::policy::{CertificateAuthorities, Digest};
-use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 
-use crate::identity::{LeafCertificate, Roots};
+use crate::identity::{CertificateVerifier, LeafCertificate, Roots, certificate_refusal};
 
 /// The certificate chain that the client of a connection has presented.
 #[derive(Debug)]
@@ -25,8 +22,8 @@ pub struct ClientCertificate {
 #[derive(Debug)]
 struct Check {
     verifier: Digest,
-    /// The names of the certificate as header values; none if it is invalid.
-    names: Vec<Rc<str>>,
+    /// The names of the certificate as header values, at least one.
+    names: Result<Vec<Rc<str>>, CertificateRefusal>,
     until: SystemTime,
 }
 
@@ -36,40 +33,42 @@ impl ClientCertificate {
         Self { chain: chain.iter().take(CHAIN_LENGTH_MAX).cloned().collect(), checks: RefCell::default() }
     }
 
-    /// Returns the client's name as a header value, if `trusted` accepts the certificate. `verifier` is the digest of
-    /// its authorities, under which the result is remembered for a short time.
+    /// Returns the client's name as a header value, or why `trusted` refuses the certificate. `verifier` is the
+    /// digest of its authorities, under which the result is remembered for a short time.
     pub fn subject(
         &self,
         verifier: Digest,
         trusted: &CertificateAuthorities,
         now: SystemTime,
-    ) -> Option<Rc<str>> {
+    ) -> Result<Rc<str>, CertificateRefusal> {
         let mut checks = self.checks.borrow_mut();
         checks.retain(|check| now < check.until);
-        if !checks.iter().any(|check| check.verifier == verifier) {
-            let (names, expires) = self.verify(trusted, now).unzip();
-            let until = expires.into_iter().fold(now + CHECK_AGE_MAX, SystemTime::min);
+        let at = checks.iter().position(|check| check.verifier == verifier).unwrap_or_else(|| {
+            let leaf = self.verify(trusted, now);
+            let expires = leaf.iter().map(LeafCertificate::not_after);
+            let until = expires.fold(now + CHECK_AGE_MAX, SystemTime::min);
+            let names = leaf.map(|leaf| leaf.subjects().chain([""]).map(encode_subject).collect());
             checks.truncate(CHECKS_MAX - 1);
-            checks.push(Check { verifier, names: names.unwrap_or_default(), until });
-        }
-        let check = checks.iter().find(|check| check.verifier == verifier)?;
-        check.names.iter().find(|name| trusted.accepts(name)).cloned()
+            checks.push(Check { verifier, names, until });
+            checks.len() - 1
+        });
+        let names = checks[at].names.as_ref().map_err(|refusal| *refusal)?;
+        names.iter().find(|name| trusted.accepts(name)).cloned().ok_or(CertificateRefusal::Subject)
     }
 
-    /// Returns the names of a valid certificate, at least one, and when it expires.
     fn verify(
         &self,
         trusted: &CertificateAuthorities,
         now: SystemTime,
-    ) -> Option<(Vec<Rc<str>>, SystemTime)> {
-        let (own, intermediates) = self.chain.split_first()?;
-        let roots = Arc::new(Roots::of_authorities(&trusted.authorities).authorities);
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build().ok()?;
-        let time = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).ok()?);
-        verifier.verify_client_cert(own, intermediates, time).ok()?;
-        let leaf = LeafCertificate::parse(own)?;
-        Some((leaf.subjects().chain([""]).map(encode_subject).collect(), leaf.not_after()))
+    ) -> Result<LeafCertificate<'_>, CertificateRefusal> {
+        let (own, intermediates) = self.chain.split_first().ok_or(CertificateRefusal::Invalid)?;
+        let verifier = CertificateVerifier::new(Roots::of_listed(&trusted.authorities));
+        let time = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).unwrap_or_default());
+        verifier.verify_client(own, intermediates, time).map_err(|error| {
+            tracing::debug!(%error, "a consumer does not accept the certificate of a client");
+            certificate_refusal(&error)
+        })?;
+        LeafCertificate::parse(own).ok_or(CertificateRefusal::Invalid)
     }
 }
 

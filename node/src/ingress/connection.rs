@@ -83,8 +83,8 @@ impl<H: Handler> Server<H> {
         watch: &ConnectionMonitor,
     ) -> Option<handshake::TlsConnection> {
         watch.await_handshake();
-        let wants_certificate = |name: Option<&str>| self.handler.wants_client_certificate(name);
-        match self.in_time(watch, Box::pin(handshake::make(stream, tls, wants_certificate))).await {
+        let authorities = |name: Option<&str>| self.handler.client_authorities(name);
+        match self.in_time(watch, Box::pin(handshake::make(stream, tls, authorities))).await {
             Some(Ok(shaken)) => return Some(shaken),
             Some(Err(error)) => self.reject(handshake::rejection(&error)),
             None => self.reject_late(Rejection::TlsTimeout),

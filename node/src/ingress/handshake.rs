@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use graticule_node_core::policy::AuthorityNames;
 use graticule_node_core::shared::Rejection;
 use rustls::server::Acceptor;
 use tokio_rustls::LazyConfigAcceptor;
@@ -22,18 +23,21 @@ pub(super) struct TlsConnection {
 
 /// Accepts a handshake. The caller must set a deadline.
 ///
-/// Only clients of the server names for which `wants_certificate` is true are asked for one, because browsers
-/// would show a dialog.
+/// Only clients of the server names for which there are `authorities` are asked for a certificate, because
+/// browsers would show a dialog.
 pub(super) async fn make(
     stream: Stream,
     tls: &ServerConfigs,
-    wants_certificate: impl FnOnce(Option<&str>) -> bool,
+    authorities: impl FnOnce(Option<&str>) -> Option<AuthorityNames>,
 ) -> io::Result<TlsConnection> {
     let host = |name: &str| name.trim_end_matches('.').to_ascii_lowercase();
     let accept = async {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let is_mutual = wants_certificate(hello.client_hello().server_name().map(host).as_deref());
-        hello.into_stream(Arc::clone(if is_mutual { &tls.mutual } else { &tls.anonymous })).await
+        let config = match authorities(hello.client_hello().server_name().map(host).as_deref()) {
+            Some(authorities) => tls.naming(&authorities).map_err(io::Error::other)?,
+            None => Arc::clone(&tls.anonymous),
+        };
+        hello.into_stream(config).await
     };
     let made = accept.await;
     let stream = made.inspect_err(|error| tracing::debug!(%error, "TLS handshake with a client failed"))?;

@@ -126,11 +126,12 @@ impl LocalTasks {
         let tls = resources.admin_certificates.as_ref().map(Certificates::http1_server_config).transpose();
         let tls = tls.map_err(StartError::tls)?;
         let (checking, activation) = (self.health_checker(&resources), self.activation(&resources));
-        let Resources { world, shared, sockets, .. } = resources;
+        let Resources { world, shared, sockets, net, .. } = resources;
         let mut tasks =
             Vec::from(start_pool_tasks(checking, resources.failing, policies.subscribe(), activation));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: Arc::clone(&world.clock) };
-        tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), world)));
+        let dialer = issuers::Dialer::new(world, net.unguarded(), net);
+        tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), dialer)));
         tasks.extend(
             reload::start(resources.files, &publisher, reloads, resources.threads)
                 .map_err(StartError::thread)?,

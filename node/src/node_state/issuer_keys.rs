@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use graticule_node_core::Moment;
@@ -35,7 +35,9 @@ pub(crate) struct Issuer {
     state_replaced: Notify,
     /// The ids of keys that tokens have named, or 0. One id can displace another, which is then named again.
     wanted: [AtomicU64; WANTED_SLOTS],
-    /// Notified when an id is added to `wanted`.
+    /// Whether a signature has been wrong, which a replaced key would explain.
+    is_replacement_wanted: AtomicBool,
+    /// Notified when a key becomes wanted.
     pub(crate) key_wanted: Notify,
 }
 
@@ -83,6 +85,7 @@ impl Issuer {
             state: ArcSwap::from_pointee(IssuerState::new(now)),
             state_replaced: Notify::new(),
             wanted: Default::default(),
+            is_replacement_wanted: AtomicBool::new(false),
             key_wanted: Notify::new(),
         }
     }
@@ -102,6 +105,18 @@ impl Issuer {
         if self.wanted[id as usize % WANTED_SLOTS].swap(id, Ordering::AcqRel) != id {
             self.key_wanted.notify_one();
         }
+    }
+
+    /// Asks for a fetch, because no key verifies a token that names a known one or none.
+    pub(crate) fn want_replacement(&self) {
+        if !self.is_replacement_wanted.swap(true, Ordering::AcqRel) {
+            self.key_wanted.notify_one();
+        }
+    }
+
+    /// Returns whether a replaced key has been asked for since the last call.
+    pub(crate) fn take_replacement_wanted(&self) -> bool {
+        self.is_replacement_wanted.swap(false, Ordering::AcqRel)
     }
 
     /// Returns the keys that have been asked for since the last call.

@@ -16,12 +16,8 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::client_certificates::{ClientCertificateStore, KeyPair};
 use crate::identity::inspection::log_warnings;
-use crate::identity::{Roots, WallClock, read_roots};
+use crate::identity::{CertificateVerifier, Roots, WallClock, read_roots};
 use crate::world::{Clock, World};
-
-mod verifier;
-
-use verifier::BackendVerifier;
 
 /// The TLS configurations of every pool, shared by workers and checks. Cheap to clone; clones are the same.
 #[derive(Debug, Clone, Default)]
@@ -174,7 +170,7 @@ fn read(world: &World, path: Option<&Path>, before: Option<&Config>) -> Result<C
     if let Some(path) = path {
         log_warnings(world, path);
     }
-    let verifier = Arc::new(BackendVerifier::new(roots));
+    let verifier = Arc::new(CertificateVerifier::new(roots));
     let client =
         |protocol: &[u8]| config(&world.clock, &verifier, protocol).map_err(|error| error.to_string());
     Ok(Config { http1: client(b"http/1.1")?, http2: client(b"h2")?, contents, client_certificate: None })
@@ -182,7 +178,7 @@ fn read(world: &World, path: Option<&Path>, before: Option<&Config>) -> Result<C
 
 fn config(
     clock: &Arc<dyn Clock>,
-    verifier: &Arc<BackendVerifier>,
+    verifier: &Arc<CertificateVerifier>,
     protocol: &[u8],
 ) -> Result<Arc<ClientConfig>, rustls::Error> {
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -209,5 +205,7 @@ fn files(policy: &Policy) -> BTreeSet<Option<Box<str>>> {
 /// Size limit for the digest of a file. Larger files are rejected when they are read, too.
 const CONTENTS_BYTES_MAX: usize = 1 << 20;
 
+#[cfg(test)]
+mod handshake_tests;
 #[cfg(test)]
 mod tests;

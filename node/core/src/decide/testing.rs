@@ -87,6 +87,7 @@ pub(crate) fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
     Policy {
         fleet: fleet(regions),
         claims: Claims::build(claims).unwrap(),
+        client_authorities: crate::policy::ClientAuthorities::default(),
         tenants: tenants.into_iter().map(Arc::new).collect(),
         digest: Digest([0; 32]),
     }

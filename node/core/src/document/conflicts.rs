@@ -10,7 +10,8 @@ use super::diagnostics::{Diagnostics, Located, Location};
 use super::fleet::FleetDocument;
 use super::tenant::TenantDocument;
 use crate::policy::{
-    Claim, ClaimConflict, Claims, Digest, HostPattern, Policy, Tenant, TenantId, TenantIndex,
+    Claim, ClaimConflict, Claims, ClientAuthorities, Digest, HostPattern, Policy, Tenant, TenantId,
+    TenantIndex,
 };
 
 /// The parts of a tenant's document that can conflict with other tenants.
@@ -183,7 +184,11 @@ pub(super) fn build_policy(
     let digest = digest(fleet, tenants.iter().map(|(document, _)| *document));
     let claims = tenants.iter().enumerate();
     let claims = claims.map(|(at, (document, _))| (TenantIndex(at as u32), claim_values(&document.claims)));
+    let gates = tenants.iter().filter_map(|(document, tenant)| {
+        Some((tenant.gate.as_deref()?, document.claims.iter().map(|claim| &claim.value)))
+    });
     Some(Policy {
+        client_authorities: ClientAuthorities::build(gates),
         fleet: fleet.fleet().clone(),
         claims: Claims::build(claims).ok()?,
         tenants: tenants.into_iter().map(|(_, tenant)| tenant).collect(),

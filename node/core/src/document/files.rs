@@ -20,7 +20,7 @@ pub trait FileReader: Debug + Send + Sync {
         path.to_owned()
     }
 
-    /// Returns the certificate authorities in the contents of a file, in DER, or what is wrong with it. Readers
+    /// Returns the trusted certificates in the contents of a file, in DER, or what is wrong with it. Readers
     /// whose documents are only compared need not decode them.
     fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
         Ok(vec![contents.to_vec()])

@@ -38,6 +38,13 @@ impl DocumentFormat {
     fn search(self, table: &str, node: &Node) -> Option<String> {
         match &node.value {
             Value::List(items) => items.iter().find_map(|item| self.search(table, item)),
+            Value::Table(_)
+                if self.0 < 3
+                    && table == "consumer"
+                    && let Some(key) = cleartext_key_source(node) =>
+            {
+                Some(key.to_owned())
+            }
             Value::Table(entries) => {
                 entries.iter().find_map(|entry| match self.table_of(table, &entry.key) {
                     Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
@@ -57,6 +64,12 @@ impl DocumentFormat {
             rows.flat_map(|(_, _, keys)| keys.split(' ')).map(|key| key.split_once(':').unwrap_or((key, "")));
         keys.find(|(name, _)| *name == key || *name == "*").map(|(_, inner)| inner)
     }
+}
+
+/// Returns the key of a consumer that leads to its issuer's keys, if it has an `http` URL. Format 3 has added those.
+fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
+    let (key, url) = ["jwks", "issuer"].into_iter().find_map(|key| Some((key, consumer.get(key)?)))?;
+    url.as_text()?.starts_with("http://").then_some(key)
 }
 
 /// Fails every unit test that reads a valid document with a key that [`KEYS`] lacks.
@@ -128,6 +141,7 @@ const KEYS: &[(u32, &str, &str)] = &[
     (2, "compression", "encodings content_types body_bytes_min"),
     (3, "fleet", "removals_max"),
     (3, "signer", "backend_networks"),
+    (3, "consumer", "header cookie allow_kinds"),
 ];
 
 #[cfg(test)]
@@ -150,6 +164,8 @@ mod tests {
             (1, "access = 'consumers'", "access"),
             (1, "route = [{ path_prefix = '/a' }, { networks.deny = [] }]", "route.networks"),
             (1, "named_pools.a.eu.tls.client_certificate = 'a'", "named_pools.a.eu.tls.client_certificate"),
+            (2, "consumers.a.cookie = 'id'", "consumers.a.cookie"),
+            (2, "consumers.a.issuer = 'http://localhost'", "consumers.a.issuer"),
             (2, "mesh = 'atlas'\nremovals_max = 5", "removals_max"),
         ] {
             assert_eq!(unknown(format, text).as_deref(), Some(key));

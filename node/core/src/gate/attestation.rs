@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use smallvec::SmallVec;
+
 use super::authorization::Caller;
 use super::fingerprint::Fingerprint;
 use super::forwarding::{has_key_in_authorization, remove_keys};
@@ -50,7 +52,10 @@ impl Attestation {
     /// Returns the attestation for a request that has passed `gate`.
     pub fn of(gate: &Gate, routes: &MatchedRoutes, caller: Option<&Caller>, headers: &Headers) -> Self {
         Self {
-            verifier: caller.map(|caller| Fingerprint::of(gate.consumers.all()[caller.consumer].verifier)),
+            verifier: caller.map(|caller| {
+                let consumer = &gate.consumers.all()[caller.consumer];
+                Fingerprint::of(consumer.verifier).toggled_by(caller.place.map(|at| &consumer.places[at]))
+            }),
             ask: gate.ask(routes).map(|ask| Fingerprint::of(ask.digest)),
             has_api_keys: gate.consumers.has_key_consumers(),
             has_bearer_key: has_key_in_authorization(gate, caller, headers),
@@ -69,6 +74,39 @@ impl Attestation {
             "-"
         };
         headers.insert_known(HEADER, [SCHEME, &word(self.verifier), &word(self.ask), keys].join(" "));
+    }
+
+    /// Moves the API keys in named headers to further lines of a written attestation. The serving node removes these
+    /// even if its document or its release does not know the headers.
+    pub fn enclose_keys(gate: &Gate, headers: &mut Headers) {
+        for place in gate.consumers.key_headers() {
+            // A second line is enough to keep a repeated header invalid.
+            let lines = place.header_values(headers).take(2);
+            let lines: SmallVec<[_; 2]> =
+                lines.map(|key| [ENCLOSED_KEY, place.name.as_bytes(), b" ", key].concat()).collect();
+            headers.remove_in_any_spelling(&place.name);
+            for line in lines {
+                headers.append_known(HEADER, line.trim_ascii_end());
+            }
+        }
+    }
+
+    /// Puts the enclosed keys back that `gate` has named headers for, so that it can authorize the request again.
+    pub fn restore_keys(gate: &Gate, headers: &mut Headers) {
+        for place in gate.consumers.key_headers() {
+            let key = |line: &[u8]| {
+                Some(
+                    line.strip_prefix(ENCLOSED_KEY)?
+                        .strip_prefix(place.name.as_bytes())?
+                        .strip_prefix(b" ")?
+                        .to_vec(),
+                )
+            };
+            let keys: Vec<_> = headers.get_all(HEADER.name()).filter_map(key).collect();
+            for key in keys {
+                headers.append(&place.name, key);
+            }
+        }
     }
 
     /// Reads it from the headers of a relayed request. Further words are ignored.
@@ -99,6 +137,7 @@ impl Attestation {
 
 const HEADER: KnownName = KnownName::new("proxy-authorization: ");
 const SCHEME: &str = "Graticule";
+const ENCLOSED_KEY: &[u8] = b"Graticule-Key ";
 
 #[cfg(test)]
 mod tests {
@@ -142,6 +181,25 @@ mod tests {
             Headers::new()
         );
         assert_eq!(relayed(&policies, &[("x-api-key", "a"), own[0]]), lines(&own));
+    }
+
+    #[test]
+    fn key_in_a_named_header_is_restored_only_for_a_gate_that_names_it_too() {
+        let named = gate("access = 'anyone'\nconsumers.app = { keys = ['$app-key'], header = 'api-key' }");
+        let mut relayed = lines(&[("api_key", "app-key")]);
+        let attestation = Attestation::of(&named, &named.match_routes("/"), None, &relayed);
+        attestation.write(&mut relayed);
+        Attestation::enclose_keys(&named, &mut relayed);
+        assert_eq!(Attestation::read(&relayed), Some(attestation));
+        for (own, expected) in [
+            (named, lines(&[("api-key", "app-key")])),
+            (gate(&format!("{CONSUMERS}access = 'anyone'")), Headers::new()),
+        ] {
+            let mut headers = relayed.clone();
+            Attestation::restore_keys(&own, &mut headers);
+            attestation.remove_with_keys(&mut headers);
+            assert_eq!(headers, expected);
+        }
     }
 
     #[test]

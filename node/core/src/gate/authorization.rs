@@ -4,21 +4,34 @@ use std::rc::Rc;
 
 use http::Method;
 
-use super::token::{MissingKey, TokenError, VerifiedToken};
+use super::presented::{Origin, Presented, presented};
+use super::token::{MissingKey, TokenError, VerifiedToken, WantedKey};
 use crate::Reason;
 use crate::headers::Headers;
-use crate::policy::{AccessRule, CertificateAuthorities, Consumer, Gate, Grant, MatchedRoutes};
+use crate::policy::{
+    AccessRule, CertificateAuthorities, Consumer, CredentialPlace, Gate, Grant, MatchedRoutes,
+};
 
 /// Verifies the credentials with the keys and caches of a node.
 pub trait Credentials {
-    /// Returns the subject of the client's certificate, if it is one of this consumer's.
-    fn certificate(&mut self, consumer: &Consumer, authorities: &CertificateAuthorities) -> Option<Rc<str>>;
+    /// Returns the subject of the client's certificate, or why it is not one of this consumer's; `None` if the
+    /// client has none.
+    fn certificate(
+        &mut self,
+        consumer: &Consumer,
+        authorities: &CertificateAuthorities,
+    ) -> Option<Result<Rc<str>, CertificateRefusal>>;
 
     /// Returns the position of the consumer that has an API key.
     fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize>;
 
-    /// Verifies a token, apart from the times at which it is valid.
-    fn token(&mut self, gate: &Gate, token: &[u8]) -> Result<Rc<VerifiedToken>, TokenError>;
+    /// Verifies a token, apart from the times at which it is valid. `place` is `None` for `authorization`.
+    fn token(
+        &mut self,
+        gate: &Gate,
+        token: &[u8],
+        place: Option<&CredentialPlace>,
+    ) -> Result<Rc<VerifiedToken>, TokenError>;
 
     /// Returns the seconds since 1970.
     fn unix_time(&self) -> u64;
@@ -31,8 +44,28 @@ pub struct Caller {
     pub consumer: usize,
     /// The subject of its token or certificate, as a header value.
     pub subject: Option<Rc<str>>,
-    /// Whether `authorization` is known to contain its API key.
-    pub has_bearer_key: bool,
+    /// Whether its key or token is the one in `authorization`.
+    pub is_bearer: bool,
+    /// The position of the named place with its credential, among those of its consumer.
+    pub place: Option<usize>,
+}
+
+/// Why a consumer does not accept a client's certificate. The later ones say more about a tenant with several
+/// consumers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CertificateRefusal {
+    /// It is not listed, and no listed authority has issued it.
+    Issuer,
+    /// It cannot be read, or has an unsupported algorithm or extension, or breaks a constraint of an authority.
+    Invalid,
+    /// Its extended key usage excludes clients.
+    Purpose,
+    /// It is not valid yet.
+    Early,
+    /// It has expired.
+    Expired,
+    /// It is valid, but has none of the consumer's `subjects`.
+    Subject,
 }
 
 /// Why a request is not authorized.
@@ -44,7 +77,7 @@ pub enum Denial {
     Expired(usize),
     /// The rules do not permit the consumer at this position.
     NotPermitted(usize),
-    /// The key that its token names is not known here.
+    /// No key that is known here verifies its token.
     MissingKey(MissingKey),
 }
 
@@ -62,11 +95,19 @@ pub fn authorize(
         Ok(caller) => return Ok(Some(caller)),
         Err(denial) => denial,
     };
-    match by_header(gate, headers, credentials, permits) {
-        Ok(caller) => Ok(Some(caller)),
-        Err(_) if gate.passes_access(routes, method, AccessRule::is_anyone) => Ok(None),
-        Err(Denial::Unauthenticated(MISSING)) => Err(by_certificate),
-        Err(denial) => Err(denial),
+    let mut denial = None;
+    for one in presented(gate.consumers.places(), gate.consumers.has_key_consumers(), headers) {
+        match by_presented(gate, one, credentials, permits) {
+            Ok(caller) => return Ok(Some(caller)),
+            // The request may pass when the key has arrived.
+            Err(missing @ Denial::MissingKey(_)) => denial = Some(missing),
+            Err(other) => denial = denial.or(Some(other)),
+        }
+    }
+    if gate.passes_access(routes, method, AccessRule::is_anyone) {
+        Ok(None)
+    } else {
+        Err(denial.unwrap_or(by_certificate))
     }
 }
 
@@ -75,91 +116,111 @@ fn by_certificate(
     credentials: &mut impl Credentials,
     permits: impl Fn(&Grant<'_>) -> bool,
 ) -> Result<Caller, Denial> {
-    let mut denial = Denial::Unauthenticated(MISSING);
+    let mut not_permitted = None;
+    let mut refusal = None;
     for (at, authorities) in gate.consumers.with_certificates() {
         let consumer = &gate.consumers.all()[at];
-        let Some(subject) = credentials.certificate(consumer, authorities) else { continue };
-        if permits(&Grant { consumer, scopes: &[], claims: &[] }) {
-            return Ok(Caller { consumer: at, subject: Some(subject), has_bearer_key: false });
+        match credentials.certificate(consumer, authorities) {
+            Some(Ok(subject)) if permits(&Grant { consumer, scopes: &[], claims: &[] }) => {
+                return Ok(Caller { consumer: at, subject: Some(subject), is_bearer: false, place: None });
+            }
+            Some(Ok(_)) => not_permitted = Some(Denial::NotPermitted(at)),
+            Some(Err(other)) => refusal = refusal.max(Some(other)),
+            None => {}
         }
-        denial = Denial::NotPermitted(at);
     }
-    Err(denial)
+    Err(not_permitted.unwrap_or(Denial::Unauthenticated(refusal.map_or(MISSING, CertificateRefusal::label))))
 }
 
-fn by_header(
+fn by_presented(
     gate: &Gate,
-    headers: &Headers,
+    Presented { origin, value }: Presented<'_>,
     credentials: &mut impl Credentials,
     permits: impl Fn(&Grant<'_>) -> bool,
 ) -> Result<Caller, Denial> {
-    let api_key = if gate.consumers.has_key_consumers() { only(headers, API_KEY)? } else { None };
-    let (key, has_bearer_key) = if let Some(key) = api_key {
-        (key, false)
-    } else {
-        let bearer =
-            only(headers, "authorization")?.and_then(bearer).ok_or(Denial::Unauthenticated(MISSING))?;
-        if is_token(bearer) {
-            return by_token(gate, bearer, credentials, permits);
+    let value = value.map_err(|_| Denial::Unauthenticated(MALFORMED))?;
+    let place = if let Origin::Named(place) = origin { Some(place) } else { None };
+    let is_bearer = origin == Origin::Bearer;
+    let mut unknown = Denial::Unauthenticated("api-key");
+    let may_be_key = if is_bearer { gate.consumers.has_key_consumers() } else { origin.is_for_keys() };
+    if !origin.is_for_keys() && (!may_be_key || has_two_dots(value)) {
+        match credentials.token(gate, value, place) {
+            Ok(token) => return by_token(gate, &token, place, credentials.unix_time(), permits),
+            Err(TokenError::Invalid(fault)) => unknown = Denial::Unauthenticated(fault),
+            Err(TokenError::MissingKey(missing)) => unknown = Denial::MissingKey(missing),
         }
-        (bearer, true)
-    };
-    let at = credentials.api_key(gate, key).ok_or(Denial::Unauthenticated("api-key"))?;
-    let grant = Grant { consumer: &gate.consumers.all()[at], scopes: &[], claims: &[] };
-    permits(&grant)
-        .then_some(Caller { consumer: at, subject: None, has_bearer_key })
-        .ok_or(Denial::NotPermitted(at))
+    }
+    // A key may look like a token.
+    let at = may_be_key.then(|| credentials.api_key(gate, value)).flatten().ok_or(unknown)?;
+    let consumer = &gate.consumers.all()[at];
+    if !reads(consumer, place) {
+        Err(Denial::Unauthenticated(PLACE))
+    } else if permits(&Grant { consumer, scopes: &[], claims: &[] }) {
+        Ok(Caller { consumer: at, subject: None, is_bearer, place: position(consumer, place) })
+    } else {
+        Err(Denial::NotPermitted(at))
+    }
 }
 
 /// A token can belong to several consumers. The caller is the first one that the rules permit.
 fn by_token(
     gate: &Gate,
-    token: &[u8],
-    credentials: &mut impl Credentials,
+    token: &VerifiedToken,
+    place: Option<&CredentialPlace>,
+    now: u64,
     permits: impl Fn(&Grant<'_>) -> bool,
 ) -> Result<Caller, Denial> {
-    let token = credentials.token(gate, token).map_err(|error| match error {
-        TokenError::Invalid(fault) => Denial::Unauthenticated(fault),
-        TokenError::MissingKey(missing) => Denial::MissingKey(missing),
-    })?;
-    let (now, first) = (credentials.unix_time(), token.consumers.first().map_or(0, |(at, _)| *at));
+    let all = gate.consumers.all();
+    let mut owners = token.consumers.iter().filter(|(at, _)| reads(&all[*at], place));
+    let (first, _) = owners.clone().next().ok_or(Denial::Unauthenticated(PLACE))?;
     if now >= token.valid.end {
-        return Err(Denial::Expired(first));
+        return Err(Denial::Expired(*first));
     } else if now < token.valid.start {
         return Err(Denial::Unauthenticated("early"));
     }
-    let is_permitted = |(at, scopes): &&(usize, Vec<Box<str>>)| {
-        permits(&Grant { consumer: &gate.consumers.all()[*at], scopes, claims: &token.claims })
-    };
-    let (at, _) = token.consumers.iter().find(is_permitted).ok_or(Denial::NotPermitted(first))?;
-    Ok(Caller { consumer: *at, subject: token.subject.clone(), has_bearer_key: false })
+    let permitted =
+        owners.find(|(at, scopes)| permits(&Grant { consumer: &all[*at], scopes, claims: &token.claims }));
+    let (at, _) = permitted.ok_or(Denial::NotPermitted(*first))?;
+    let subject = token.subject.clone();
+    Ok(Caller { consumer: *at, subject, is_bearer: place.is_none(), place: position(&all[*at], place) })
 }
 
-/// Returns the value of a header that must not be repeated.
-#[inline]
-fn only<'h>(headers: &'h Headers, name: &str) -> Result<Option<&'h [u8]>, Denial> {
-    match headers.get_only(name) {
-        None if headers.contains(name) => Err(Denial::Unauthenticated(MALFORMED)),
-        value => Ok(value),
+/// Returns whether the credentials of a consumer count in a named place, or in the standard headers for `None`.
+fn reads(consumer: &Consumer, place: Option<&CredentialPlace>) -> bool {
+    place.is_none_or(|place| consumer.places.contains(place))
+}
+
+fn position(consumer: &Consumer, place: Option<&CredentialPlace>) -> Option<usize> {
+    let place = place?;
+    consumer.places.iter().position(|own| own == place)
+}
+
+/// Returns whether a credential can have the three parts of a token.
+fn has_two_dots(credential: &[u8]) -> bool {
+    memchr::memchr(b'.', credential) != memchr::memrchr(b'.', credential)
+}
+
+impl CertificateRefusal {
+    /// Returns its label in the access log.
+    fn label(self) -> &'static str {
+        match self {
+            Self::Issuer => "certificate-issuer",
+            Self::Invalid => "certificate-invalid",
+            Self::Purpose => "certificate-purpose",
+            Self::Early => "certificate-early",
+            Self::Expired => "certificate-expired",
+            Self::Subject => "certificate-subject",
+        }
     }
-}
-
-/// Returns the credential in a value of `authorization` with the scheme `Bearer`.
-fn bearer(value: &[u8]) -> Option<&[u8]> {
-    let (scheme, rest) = value.split_at_checked(BEARER.len())?;
-    scheme.eq_ignore_ascii_case(BEARER).then(|| rest.trim_ascii())
-}
-
-/// Returns whether a bearer credential is meant as a token. Keys have no dots.
-fn is_token(credential: &[u8]) -> bool {
-    memchr::memchr(b'.', credential).is_some()
 }
 
 impl Denial {
     /// Returns the reason for the refusal.
     pub fn reason(&self) -> Reason {
         match self {
-            Self::Unauthenticated(_) => Reason::ConsumerUnknown,
+            Self::Unauthenticated(_) | Self::MissingKey(MissingKey { key: WantedKey::Replacement, .. }) => {
+                Reason::ConsumerUnknown
+            }
             Self::Expired(_) => Reason::ConsumerExpired,
             Self::NotPermitted(_) => Reason::ConsumerNotPermitted,
             Self::MissingKey(_) => Reason::IssuerUnavailable,
@@ -170,6 +231,7 @@ impl Denial {
     pub fn fault(&self) -> Option<&'static str> {
         match self {
             Self::Unauthenticated(fault) => Some(fault),
+            Self::MissingKey(MissingKey { key: WantedKey::Replacement, .. }) => Some("signature"),
             Self::MissingKey(_) => Some("unknown-key"),
             Self::Expired(_) | Self::NotPermitted(_) => None,
         }
@@ -189,9 +251,7 @@ impl Denial {
     }
 }
 
-/// The header for API keys.
-pub(super) const API_KEY: &str = "x-api-key";
-const BEARER: &[u8] = b"bearer ";
+const PLACE: &str = "place";
 const MISSING: &str = "missing";
 const MALFORMED: &str = "malformed";
 
@@ -200,19 +260,34 @@ mod tests {
     use super::*;
     use crate::document::testing::{CONSUMERS, Example, lines};
 
-    /// A client whose certificate, if it has one, is valid for all authorities, and whose tokens have expired.
+    /// A client with the subject of its certificate, if it has one. Its tokens have expired.
     struct Client(Option<&'static str>);
 
     impl Credentials for Client {
-        fn certificate(&mut self, _: &Consumer, authorities: &CertificateAuthorities) -> Option<Rc<str>> {
-            self.0.filter(|subject| authorities.accepts(subject)).map(Rc::from)
+        fn certificate(
+            &mut self,
+            _: &Consumer,
+            authorities: &CertificateAuthorities,
+        ) -> Option<Result<Rc<str>, CertificateRefusal>> {
+            Some(match self.0? {
+                "foreign" => Err(CertificateRefusal::Issuer),
+                "old" if authorities.subjects.is_empty() => Err(CertificateRefusal::Issuer),
+                "old" => Err(CertificateRefusal::Expired),
+                subject if authorities.accepts(subject) => Ok(subject.into()),
+                _ => Err(CertificateRefusal::Subject),
+            })
         }
 
         fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
             gate.consumers.with_key(key)
         }
 
-        fn token(&mut self, gate: &Gate, _: &[u8]) -> Result<Rc<VerifiedToken>, TokenError> {
+        fn token(
+            &mut self,
+            gate: &Gate,
+            _: &[u8],
+            _: Option<&CredentialPlace>,
+        ) -> Result<Rc<VerifiedToken>, TokenError> {
             let consumers = vec![(gate.consumers.position("staff").unwrap(), Vec::new())];
             Ok(Rc::new(VerifiedToken { consumers, claims: Vec::new(), subject: None, valid: 0..100 }))
         }
@@ -245,6 +320,17 @@ mod tests {
         assert_eq!(outcome("'consumers'", Some("p1"), &[]), "printer");
         assert_eq!(outcome("'consumers'", Some("p2"), &[]), "device");
         assert_eq!(outcome("{ consumers = ['device'] }", Some("p1"), &[]), "device");
+    }
+
+    #[test]
+    fn refused_certificate_is_reported_by_its_most_telling_fault_unless_there_is_a_header() {
+        assert_eq!(outcome("'consumers'", Some("foreign"), &[]), "consumer-unknown: certificate-issuer");
+        assert_eq!(outcome("'consumers'", Some("old"), &[]), "consumer-unknown: certificate-expired");
+        assert_eq!(
+            outcome("'consumers'", Some("old"), &[("x-api-key", "wrong")]),
+            "consumer-unknown: api-key"
+        );
+        assert_eq!(outcome("'consumers'", Some("old"), &[KEY]), "app");
     }
 
     #[test]

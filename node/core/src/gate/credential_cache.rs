@@ -1,10 +1,13 @@
 //! Remembers verified credentials, so that only the first request with one pays for its signature or digest.
 
+use aws_lc_rs::digest::{SHA256, digest};
+
 use crate::policy::{Digest, Gate};
 
 /// A set-associative cache of one worker. It takes no memory until the first credential is verified.
 ///
 /// Credentials are compared whole, because hashing one would cost more than all other request policies together.
+/// Only those above 8 KiB are kept as digests, which bounds the memory.
 #[derive(Debug)]
 pub struct CredentialCache<T> {
     /// The entries of each set, the most recently used first.
@@ -14,6 +17,7 @@ pub struct CredentialCache<T> {
 #[derive(Debug)]
 struct Entry<T> {
     credential: Box<[u8]>,
+    is_digest: bool,
     gate: Digest,
     keys_version: u64,
     verified: T,
@@ -38,8 +42,19 @@ impl<T: Clone> CredentialCache<T> {
         credential: &[u8],
         verify: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
-        let is_wanted =
-            |entry: &Entry<T>| entry.gate == gate.digest && is_equal(&entry.credential, credential);
+        let is_digest = credential.len() > WHOLE_BYTES_MAX;
+        let hashed;
+        let credential = if is_digest {
+            hashed = digest(&SHA256, credential);
+            hashed.as_ref()
+        } else {
+            credential
+        };
+        let is_wanted = |entry: &Entry<T>| {
+            entry.gate == gate.digest
+                && entry.is_digest == is_digest
+                && is_equal(&entry.credential, credential)
+        };
         if let Some(set) = self.sets.get_mut(set_of(credential))
             && let Some(at) = set.iter().position(is_wanted)
         {
@@ -54,6 +69,7 @@ impl<T: Clone> CredentialCache<T> {
         let verified = verify()?;
         self.insert(Entry {
             credential: credential.into(),
+            is_digest,
             gate: gate.digest,
             keys_version,
             verified: verified.clone(),
@@ -85,6 +101,7 @@ fn is_equal(one: &[u8], other: &[u8]) -> bool {
 
 const SETS: usize = 1_024;
 const WAYS: usize = 4;
+const WHOLE_BYTES_MAX: usize = 8 * 1024;
 /// A client that knows this much of the end of a credential has nothing left to guess.
 const SECRET_BYTES: usize = 64;
 
@@ -105,6 +122,18 @@ mod tests {
         let (gate, mut cache) = (gate("compression = true"), CredentialCache::<()>::default());
         assert_eq!(cache.get_or_verify(&gate, 0, b"guess", || Err("invalid")), Err("invalid"));
         assert_eq!(cache.sets.capacity(), 0);
+    }
+
+    #[test]
+    fn large_credential_is_remembered_by_a_digest_that_is_no_credential_itself() {
+        let gate = gate("compression = true");
+        let mut cache = CredentialCache::default();
+        let large = vec![b'x'; 4 * WHOLE_BYTES_MAX];
+        assert_eq!(cache.get_or_verify(&gate, 0, &large, || Ok::<_, ()>(7)), Ok(7));
+        assert_eq!(cache.get_or_verify(&gate, 0, &large, || Err(())), Ok(7));
+        let kept = cache.sets.iter().flatten().next().unwrap().credential.clone();
+        assert_eq!(kept.len(), 32);
+        assert_eq!(cache.get_or_verify(&gate, 0, &kept, || Err(())), Err(()));
     }
 
     #[test]

@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::forwarding::rewritten_target;
 use crate::Reason;
 use crate::policy::{
-    AccessRule, Ask, Compression, Consumer, Cors, ErrorPages, FixedResponse, Gate, Grant, HeaderRules,
-    Inherited, MatchedRoutes, NetworkDenial, PathPrefix, Respond,
+    AccessRule, Ask, ClaimName, Compression, Consumer, Cors, ErrorPages, FixedResponse, Gate, Grant,
+    HeaderRules, Inherited, MatchedRoutes, NetworkDenial, PathPrefix, Respond,
 };
 
 /// A request that is not sent. It has no credentials; they are assumed to be valid.
@@ -27,7 +27,7 @@ pub struct Hypothesis<'a> {
     /// The scopes of its token.
     pub scopes: &'a [Box<str>],
     /// The claims of its token.
-    pub claims: &'a [(Box<str>, Value)],
+    pub claims: &'a [(ClaimName, Value)],
 }
 
 /// What one table of the gate does with a request.

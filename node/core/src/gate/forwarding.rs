@@ -2,7 +2,8 @@
 
 use http::uri::PathAndQuery;
 
-use super::authorization::{API_KEY, Caller};
+use super::authorization::Caller;
+use super::presented::API_KEY;
 use crate::headers::{Headers, KnownName};
 use crate::policy::{Gate, GateRoute, PathPrefix};
 
@@ -35,6 +36,7 @@ pub fn remove_api_keys(gate: &Gate, caller: Option<&Caller>, headers: &mut Heade
     }
     let is_in_authorization = has_key_in_authorization(gate, caller, headers);
     remove_keys(headers, is_in_authorization);
+    gate.consumers.key_headers().for_each(|place| headers.remove_in_any_spelling(&place.name));
 }
 
 /// Removes `x-api-key` in every spelling, and optionally `authorization`.
@@ -54,8 +56,9 @@ pub(super) fn has_key_in_authorization(gate: &Gate, caller: Option<&Caller>, hea
             .is_some_and(|last| gate.consumers.with_key(last).is_some())
     };
     match caller {
-        Some(caller) if caller.has_bearer_key => true,
-        Some(caller) if gate.consumers.all()[caller.consumer].credential.token().is_some() => false,
+        Some(caller) if caller.is_bearer => {
+            gate.consumers.all()[caller.consumer].credential.token().is_none()
+        }
         _ => headers.get_all("authorization").any(is_key),
     }
 }

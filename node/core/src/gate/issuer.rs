@@ -6,8 +6,13 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use super::token::WantedKey;
 use crate::Moment;
-use crate::policy::{HttpsUrl, KeyId, KeySet};
+use crate::policy::{IssuerName, IssuerUrl, KeyId, KeySet};
+
+mod forward_proxy;
+
+pub use forward_proxy::{ForwardProxy, ForwardProxyError};
 
 /// What a node knows about the keys of one source.
 #[derive(Debug, Clone)]
@@ -27,6 +32,9 @@ pub struct IssuerState {
     /// When an absent key may cause the next fetch. It has its own limit, so that a client which repeats a
     /// retired key does not delay a rotation.
     absent_key_from: Moment,
+    /// When a wrong signature may cause the next fetch. It has its own limit, so that forgeries do not delay a key
+    /// with a new id.
+    replacement_from: Moment,
 }
 
 /// What happens to a token whose key is missing.
@@ -55,6 +63,7 @@ impl IssuerState {
             backoff: BACKOFF_MIN,
             new_key_from: now,
             absent_key_from: now,
+            replacement_from: now,
         }
     }
 
@@ -68,13 +77,34 @@ impl IssuerState {
         now.since(self.fetched)
     }
 
-    /// Returns what happens to a token with this key id; `None` stands for any key.
-    pub fn missing_key(&self, id: Option<KeyId>, now: Moment) -> MissingKeyOutcome {
-        match id {
-            Some(id) if self.absent.contains(&id) => MissingKeyOutcome::Absent,
+    /// Returns what happens to a token that needs this key.
+    pub fn missing_key(&self, key: WantedKey, now: Moment) -> MissingKeyOutcome {
+        match key {
+            WantedKey::Named(id) if self.absent.contains(&id) => MissingKeyOutcome::Absent,
+            // Most of these tokens are invalid, so they do not wait for an issuer that is down.
+            WantedKey::Replacement if self.is_failing() => MissingKeyOutcome::Unavailable,
             _ if self.is_fetching => MissingKeyOutcome::Wait,
-            Some(_) if now >= self.new_key_from => MissingKeyOutcome::Wait,
+            WantedKey::Named(_) if now >= self.new_key_from => MissingKeyOutcome::Wait,
+            WantedKey::Replacement if self.may_fetch_replacement(now) => MissingKeyOutcome::Wait,
             _ => MissingKeyOutcome::Unavailable,
+        }
+    }
+
+    /// Returns whether the last fetch has failed.
+    pub fn is_failing(&self) -> bool {
+        self.backoff > BACKOFF_MIN
+    }
+
+    /// Returns whether a wrong signature may cause a fetch now.
+    pub fn may_fetch_replacement(&self, now: Moment) -> bool {
+        now >= self.replacement_from
+    }
+
+    /// Makes a fetch due because of a wrong signature, unless another one has done so recently.
+    pub fn want_replacement(&mut self, now: Moment) {
+        if self.may_fetch_replacement(now) {
+            self.due = self.due.min(now);
+            self.replacement_from = now + NEW_KEY_INTERVAL_MIN;
         }
     }
 
@@ -116,26 +146,30 @@ impl IssuerState {
 }
 
 /// Returns the URL of an issuer's discovery document (OIDC Discovery, section 4).
-pub fn discovery_url(issuer: &str) -> Option<HttpsUrl> {
-    HttpsUrl::parse(&format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/')))
+pub fn discovery_url(issuer: &str) -> Option<IssuerUrl> {
+    IssuerUrl::parse(&format!("{}/.well-known/openid-configuration", IssuerName::discovery_base(issuer)))
 }
 
 /// Returns the URL of the key set in the discovery document of `issuer`, or what is wrong with the document.
-pub fn key_set_url(issuer: &str, discovery: &[u8]) -> Result<HttpsUrl, String> {
+pub fn key_set_url(issuer: &str, discovery: &[u8]) -> Result<IssuerUrl, String> {
     #[derive(Deserialize)]
     struct Discovery {
         issuer: String,
         jwks_uri: String,
     }
-    let found: Discovery = serde_json::from_slice(discovery)
-        .map_err(|_| "the discovery document is not JSON with `issuer` and `jwks_uri`".to_owned())?;
-    if found.issuer != issuer {
+    let found: Discovery =
+        serde_json::from_slice(discovery.strip_prefix("\u{feff}".as_bytes()).unwrap_or(discovery))
+            .map_err(|_| "the discovery document is not JSON with `issuer` and `jwks_uri`".to_owned())?;
+    if !IssuerName::is_discovered_as(issuer, &found.issuer) {
         let named: String = found.issuer.chars().take(200).collect();
         return Err(format!(
             "the discovery document names the issuer {named:?}; `issuer` must be exactly that"
         ));
     }
-    HttpsUrl::parse(&found.jwks_uri)
+    // A remote issuer must not direct requests to the cleartext services of this machine.
+    let is_cleartext = discovery_url(issuer).is_some_and(|url| url.is_cleartext);
+    IssuerUrl::parse(&found.jwks_uri)
+        .filter(|url| is_cleartext || !url.is_cleartext)
         .ok_or_else(|| "`jwks_uri` of the discovery document is not an https URL".to_owned())
 }
 

@@ -15,7 +15,9 @@ use super::*;
 use crate::document::testing::{fleet_source, shown, tenant};
 use crate::document::{LoadedDocuments, load_with_files};
 use crate::headers::Headers;
-use crate::policy::{ApiKeyDigest, CertificateAuthorities, Consumer, Content, Digest, Gate, KeySet};
+use crate::policy::{
+    ApiKeyDigest, CertificateAuthorities, Consumer, Content, CredentialPlace, Digest, Gate, KeySet,
+};
 use crate::{Reason, path};
 
 mod access;
@@ -23,6 +25,8 @@ mod changes;
 mod documents;
 mod issuers;
 mod messages;
+mod places;
+mod providers;
 mod tokens;
 mod vectors;
 
@@ -96,7 +100,11 @@ fn base64(bytes: impl AsRef<[u8]>) -> String {
 struct Node;
 
 impl Credentials for Node {
-    fn certificate(&mut self, _: &Consumer, _: &CertificateAuthorities) -> Option<Rc<str>> {
+    fn certificate(
+        &mut self,
+        _: &Consumer,
+        _: &CertificateAuthorities,
+    ) -> Option<Result<Rc<str>, CertificateRefusal>> {
         None
     }
 
@@ -104,7 +112,12 @@ impl Credentials for Node {
         gate.consumers.with_key(key)
     }
 
-    fn token(&mut self, gate: &Gate, token: &[u8]) -> Result<Rc<VerifiedToken>, TokenError> {
+    fn token(
+        &mut self,
+        gate: &Gate,
+        token: &[u8],
+        _: Option<&CredentialPlace>,
+    ) -> Result<Rc<VerifiedToken>, TokenError> {
         verify_token(gate, token, None, |_| Some(Arc::new(Signer(1).key_set()))).map(Rc::new)
     }
 

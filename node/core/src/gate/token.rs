@@ -13,7 +13,11 @@ use serde_json::{Map, Value};
 
 use super::fingerprint::Fingerprint;
 use super::subject::encode_subject;
-use crate::policy::{Consumer, Gate, KeyId, KeySet, KeySource, SignatureFault, TokenIssuer, TokenKeys};
+use super::token_kind::kinds_of;
+use crate::policy::{
+    ClaimName, Consumer, Gate, IssuerName, KeyId, KeySet, KeySource, SignatureFault, TokenIssuer, TokenKeys,
+    granted_names,
+};
 
 /// A token whose signature and claims are valid. It is meaningful only with the gate that it was verified for.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,7 +25,7 @@ pub struct VerifiedToken {
     /// The positions of the consumers that it belongs to, with its scopes for each; at least one.
     pub consumers: Vec<ScopedConsumer>,
     /// The claims that access rules depend on.
-    pub claims: Vec<(Box<str>, Value)>,
+    pub claims: Vec<(ClaimName, Value)>,
     /// Its subject, as a header value.
     pub subject: Option<Rc<str>>,
     /// The seconds since 1970 in which it is accepted, including the allowance for clock skew.
@@ -34,7 +38,8 @@ type ScopedConsumer = (usize, Vec<Box<str>>);
 /// Why a token is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TokenError {
-    /// It is invalid. The label says why: `malformed`, `issuer`, `audience`, `claims`, `signature` or `unknown-key`.
+    /// It is invalid. The label says why: `malformed`, `issuer`, `audience`, `claims`, `kind`, `signature` or
+    /// `unknown-key`.
     Invalid(&'static str),
     /// It may be valid, but its key has not been fetched.
     MissingKey(MissingKey),
@@ -45,8 +50,19 @@ pub enum TokenError {
 pub struct MissingKey {
     /// Where it would be fetched.
     pub source: Arc<KeySource>,
-    /// Its id; `None` if there are no keys from the source at all.
-    pub id: Option<KeyId>,
+    /// Which one it is.
+    pub key: WantedKey,
+}
+
+/// The key that a fetch would have to return.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WantedKey {
+    /// There are no keys from the source at all.
+    Any,
+    /// The token names a key that is not known.
+    Named(KeyId),
+    /// The token names a known key or none, and its signature is wrong unless the issuer has replaced that key.
+    Replacement,
 }
 
 /// The parts of a token, none of which is verified.
@@ -61,7 +77,8 @@ struct Unverified<'t> {
 #[derive(Deserialize)]
 struct Header {
     alg: String,
-    kid: Option<String>,
+    kid: Option<Value>,
+    typ: Option<Value>,
     /// Extensions that must be understood. None is.
     crit: Option<Value>,
 }
@@ -78,8 +95,11 @@ pub fn verify_token(
     let valid = token.validity().ok_or(MALFORMED)?;
     let results = attested.map(|fingerprint| (fingerprint, Ok(()))).into_iter().collect();
     let consumers = Verification { token: &token, keys, results }.consumers(gate)?;
-    let claims =
-        gate.rule_claims.iter().filter_map(|name| Some((name.clone(), token.claim(name)?.clone()))).collect();
+    let claims = gate
+        .rule_claims
+        .iter()
+        .filter_map(|name| Some((name.clone(), name.find(&token.claims)?.clone())))
+        .collect();
     Ok(VerifiedToken { consumers, claims, subject: token.text("sub").map(encode_subject), valid })
 }
 
@@ -114,33 +134,30 @@ impl<K: FnMut(&Arc<KeySource>) -> Option<Arc<KeySet>>> Verification<'_, K> {
         if let Some((_, result)) = self.results.iter().find(|(known, _)| *known == fingerprint) {
             return result.clone();
         }
-        let result = self.token.check_signature(&issuer.keys, &mut self.keys);
+        let result = self.token.check_signature(issuer, &mut self.keys);
         self.results.push((fingerprint, result.clone()));
         result
     }
 }
 
 impl TokenError {
-    fn missing_key(source: &Arc<KeySource>, id: Option<KeyId>) -> Self {
-        Self::MissingKey(MissingKey { source: Arc::clone(source), id })
+    fn missing_key(source: &Arc<KeySource>, key: WantedKey) -> Self {
+        Self::MissingKey(MissingKey { source: Arc::clone(source), key })
     }
 }
 
 impl<'t> Unverified<'t> {
     fn parse(token: &'t [u8]) -> Option<Self> {
-        let token = str::from_utf8(token).ok().filter(|token| token.len() <= TOKEN_BYTES_MAX)?;
+        let token = str::from_utf8(token).ok()?;
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header = decode::<Header>(header).filter(|header| header.crit.is_none())?;
         Some(Self { header, claims: decode(claims)?, signed, signature })
     }
 
-    /// Returns a claim by its name, or else by a path such as `realm_access.roles`.
+    /// Returns a registered claim. Some issuers write `null` for those that a token does not have.
     fn claim(&self, name: &str) -> Option<&Value> {
-        self.claims.get(name).or_else(|| {
-            let (outer, rest) = name.split_once('.')?;
-            rest.split('.').try_fold(self.claims.get(outer)?, |value, part| value.get(part))
-        })
+        self.claims.get(name).filter(|value| !value.is_null())
     }
 
     fn text(&self, name: &str) -> Option<&str> {
@@ -148,18 +165,20 @@ impl<'t> Unverified<'t> {
     }
 
     fn is_from(&self, issuer: &TokenIssuer) -> bool {
-        self.text("iss") == Some(&issuer.issuer)
+        self.text("iss").is_some_and(|name| issuer.issuer.accepts(name, self.text("tid")))
     }
 
     fn validity(&self) -> Option<Range<u64>> {
-        let not_before = self.claims.get("nbf").map_or(Some(0), seconds)?;
+        let not_before = self.claim("nbf").map_or(Some(0), seconds)?;
         let expires = seconds(self.claims.get("exp")?)?;
         Some(not_before.saturating_sub(CLOCK_SKEW_S)..expires.saturating_add(CLOCK_SKEW_S))
     }
 
     fn check_claims(&self, issuer: &TokenIssuer) -> Result<(), TokenError> {
-        // The access tokens of Amazon Cognito have no `aud`.
-        let audience = self.claims.get("aud").or_else(|| self.claims.get("client_id"));
+        // The access tokens of Amazon Cognito have no `aud`, and those of Ory Hydra can have an empty one.
+        let is_empty = |audience: &&Value| items(audience).iter().all(|item| item == "");
+        let audience =
+            self.claim("aud").filter(|audience| !is_empty(audience)).or_else(|| self.claim("client_id"));
         if !audience
             .into_iter()
             .flat_map(texts)
@@ -167,53 +186,65 @@ impl<'t> Unverified<'t> {
         {
             return Err(TokenError::Invalid("audience"));
         }
+        let media_type = self.header.typ.as_ref().and_then(Value::as_str);
+        if kinds_of(media_type, &self.claims).any(|kind| !issuer.allowed_kinds.contains(&kind)) {
+            return Err(TokenError::Invalid("kind"));
+        }
         let has_all = issuer
             .claims
             .iter()
-            .all(|wanted| self.claim(&wanted.name).is_some_and(|value| wanted.is_met_by(value)));
+            .all(|wanted| wanted.name.find(&self.claims).is_some_and(|value| wanted.is_met_by(value)));
         has_all.then_some(()).ok_or(TokenError::Invalid("claims"))
     }
 
     fn check_signature(
         &self,
-        keys: &TokenKeys,
+        issuer: &TokenIssuer,
         fetched: impl FnOnce(&Arc<KeySource>) -> Option<Arc<KeySet>>,
     ) -> Result<(), TokenError> {
-        let Header { alg, kid, .. } = &self.header;
-        if !KeySet::accepts_algorithm(alg) {
+        let algorithm = &self.header.alg;
+        if !KeySet::accepts_algorithm(algorithm) {
             return Err(TokenError::Invalid("signature"));
         }
-        let set = match keys {
+        let set = match &issuer.keys {
             TokenKeys::Fixed(set) => Arc::clone(set),
             TokenKeys::Fetched(source) => {
-                fetched(source).ok_or_else(|| TokenError::missing_key(source, None))?
+                fetched(source).ok_or_else(|| TokenError::missing_key(source, WantedKey::Any))?
             }
         };
-        let verified = set.verify(alg, kid.as_deref(), self.signed.as_bytes(), self.signature);
-        verified.map_err(|fault| self.signature_error(fault, keys))
-    }
-
-    /// Returns the error for a rejected signature. An unknown key is final only if the keys are not fetched.
-    fn signature_error(&self, fault: SignatureFault, keys: &TokenKeys) -> TokenError {
-        match (fault, keys) {
-            (SignatureFault::Invalid, _) => TokenError::Invalid("signature"),
+        let key_id = self.header.kid.as_ref().and_then(KeyId::text);
+        let [name, tenant] = ["iss", "tid"].map(|claim| self.text(claim).unwrap_or_default());
+        // A key set that many tenants share can have keys that sign for only one of them.
+        let is_issuer = |of_key: &str| issuer.issuer.is(name) || IssuerName::names(of_key, tenant, name);
+        let verified = set.verify_for_issuer(
+            algorithm,
+            key_id.as_deref(),
+            self.signed.as_bytes(),
+            self.signature,
+            is_issuer,
+        );
+        verified.map_err(|fault| match (fault, &issuer.keys) {
+            (SignatureFault::Invalid, TokenKeys::Fixed(_)) => TokenError::Invalid("signature"),
             (SignatureFault::UnknownKey, TokenKeys::Fixed(_)) => TokenError::Invalid("unknown-key"),
-            (SignatureFault::UnknownKey, TokenKeys::Fetched(source)) => {
-                TokenError::missing_key(source, self.header.kid.as_deref().map(KeyId::of))
+            (_, TokenKeys::Fetched(source)) => {
+                let unknown =
+                    key_id.as_deref().filter(|_| fault == SignatureFault::UnknownKey).map(KeyId::of);
+                TokenError::missing_key(source, unknown.map_or(WantedKey::Replacement, WantedKey::Named))
             }
-        }
+        })
     }
 
-    /// Returns the scopes: the items of a list, or the words of a string.
+    /// Returns the scopes: the items of a list, the words of a string, or the keys of an object.
     fn scopes(&self, issuer: &TokenIssuer) -> Vec<Box<str>> {
         let claim = match &issuer.scopes_claim {
-            Some(name) => self.claim(name),
-            None => self.claims.get("scope").or_else(|| self.claims.get("scp")),
+            Some(name) => name.find(&self.claims),
+            None => self.claim("scope").or_else(|| self.claim("scp")),
         };
         match claim {
             Some(Value::String(words)) => {
                 words.split(' ').filter(|word| !word.is_empty()).map(Into::into).collect()
             }
+            Some(Value::Object(members)) => granted_names(members).map(Into::into).collect(),
             other => other.into_iter().flat_map(texts).map(Into::into).collect(),
         }
     }
@@ -227,7 +258,12 @@ fn seconds(time: &Value) -> Option<u64> {
 
 /// Returns a string, or the strings of a list.
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
+    items(value).iter().filter_map(Value::as_str)
+}
+
+/// Returns the items of a list, or any other value as the only one.
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn decode<T: DeserializeOwned>(part: &str) -> Option<T> {
@@ -235,5 +271,4 @@ fn decode<T: DeserializeOwned>(part: &str) -> Option<T> {
 }
 
 const MALFORMED: TokenError = TokenError::Invalid("malformed");
-const TOKEN_BYTES_MAX: usize = 8 * 1024;
 const CLOCK_SKEW_S: u64 = 60;

@@ -124,6 +124,11 @@ impl Claims {
             || claimed.any(|scope| scope.is_claimed_by(tenant))
     }
 
+    /// Returns whether any tenant claims `host` (lower case), exactly or by a wildcard.
+    pub(super) fn has_host(&self, host: &str) -> bool {
+        self.exact.contains_key(host) || suffixes(host).any(|suffix| self.wildcard.contains_key(suffix))
+    }
+
     fn scope(&mut self, host: Option<&HostPattern>) -> &mut Scope {
         match host {
             Some(HostPattern::Exact(host)) => self.exact.entry(host.as_str().into()).or_default(),
@@ -146,7 +151,7 @@ impl ClaimConflict {
 }
 
 /// Returns the suffixes of a host: without its first label, without its first two, and so on.
-fn suffixes(host: &str) -> impl Iterator<Item = &str> {
+pub(super) fn suffixes(host: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(host), |rest| rest.split_once('.').map(|(_, rest)| rest)).skip(1)
 }
 

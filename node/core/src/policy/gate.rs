@@ -9,24 +9,32 @@ use super::{Compression, Digest, PathPrefix, RequestLimits};
 
 mod access;
 mod ask;
+mod claim_name;
 mod consumers;
 mod cors;
+mod credential_place;
 mod header_rules;
-mod https_url;
+mod issuer_name;
+mod issuer_url;
 mod key_set;
 mod networks;
 mod pages;
 
 pub use access::{Access, AccessRule, Grant};
 pub use ask::Ask;
+pub use claim_name::ClaimName;
+pub(crate) use consumers::granted_names;
 pub use consumers::{
     ApiKeyDigest, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Credential, KeyLocation,
-    KeySource, TokenIssuer, TokenKeys,
+    KeySource, TokenIssuer, TokenKeys, TokenKind,
 };
 pub use cors::{Cors, OriginPattern};
+pub(crate) use credential_place::Repeated;
+pub use credential_place::{CredentialPlace, PlaceKind};
 pub use header_rules::HeaderRules;
-pub use https_url::HttpsUrl;
-pub use key_set::{KeyId, KeySet, KeySetError, SignatureFault};
+pub use issuer_name::IssuerName;
+pub use issuer_url::IssuerUrl;
+pub use key_set::{KeyFault, KeyId, KeySet, KeySetError, SignatureFault, SkippedKey};
 pub use networks::{NetworkDenial, NetworkList, Networks};
 pub use pages::{ErrorPages, FixedResponse, Page, Respond};
 
@@ -44,7 +52,7 @@ pub struct Gate {
     /// The request headers that only the gate may set. They are removed from the requests of clients.
     pub reserved_headers: Vec<Box<str>>,
     /// The claims of tokens that access rules depend on.
-    pub rule_claims: Vec<Box<str>>,
+    pub rule_claims: Vec<ClaimName>,
     /// The digest of all of this, including the files that it was read from.
     pub digest: Digest,
 }

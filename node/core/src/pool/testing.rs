@@ -45,6 +45,7 @@ pub(super) fn policy(pools: Vec<Option<Pool>>) -> Policy {
         },
         tenants: pools.into_iter().enumerate().map(|(at, pool)| Arc::new(tenant(at, pool))).collect(),
         claims: Claims::default(),
+        client_authorities: crate::policy::ClientAuthorities::default(),
         digest: Digest([0; 32]),
     }
 }

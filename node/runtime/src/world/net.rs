@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use async_trait::async_trait;
+use graticule_node_core::gate::issuer::{ForwardProxy, ForwardProxyError};
 use rustix::net::SendFlags;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
@@ -58,6 +59,16 @@ impl Net for SystemNet {
         let _ = socket.set_send_buffer_size(UDP_BUFFER_BYTES);
         socket.bind(&address.into())?;
         Ok(Arc::new(udp::QuicSocket::new(socket.into())?))
+    }
+
+    fn forward_proxy(&self) -> Option<Result<ForwardProxy, ForwardProxyError>> {
+        let variable = |names: [&str; 2]| {
+            names
+                .into_iter()
+                .find_map(|name| std::env::var(name).ok().filter(|value| !value.trim().is_empty()))
+        };
+        let url = variable(["https_proxy", "HTTPS_PROXY"])?;
+        Some(ForwardProxy::parse(&url, &variable(["no_proxy", "NO_PROXY"]).unwrap_or_default()))
     }
 }
 

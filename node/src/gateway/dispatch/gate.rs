@@ -41,7 +41,7 @@ impl Pending {
             return Ok(());
         }
         let evidence = Evidence::Connection(self.facts.client_certificate());
-        match self.gateway.authorize(gate, &gated.routes, &self.facts.request, evidence) {
+        match self.gateway.authorize(gate, &gated.routes, &self.facts.request, evidence, gated.key_deadline) {
             Ok(caller) => (gated.caller, gated.is_authorized) = (caller, true),
             Err(NotAuthorized::Denied(denial)) => {
                 return Err(GateStop::Refuse(record_denial(&mut self.account, gate, &denial)));
@@ -60,13 +60,20 @@ impl Pending {
     pub(super) async fn stop_at_gate(&mut self, stop: GateStop) -> Result<(), Reason> {
         match (stop, &mut self.gated) {
             (GateStop::AwaitKey(wait), Some(gated)) => {
-                let waited = self.gateway.await_key(wait, &mut gated.key_deadline).await;
-                waited
-                    .inspect_err(|denial| self.account.consumer_fault = denial.fault())
-                    .map_err(|denial| denial.reason())
+                self.gateway.await_key(wait, &mut gated.key_deadline).await;
+                Ok(())
             }
             (GateStop::AwaitKey(_), None) => Err(Reason::IssuerUnavailable),
             (GateStop::Refuse(reason), _) => Err(reason),
+        }
+    }
+
+    /// Adds `WWW-Authenticate` to a refusal that is about credentials.
+    pub(super) fn add_challenge(&self, reason: Reason, response: &mut Response<ResponseBody>) {
+        let request = &self.facts.request;
+        let gate = self.gate().map(|applied| (applied.gate, applied.routes));
+        if let Some(challenge) = gate::challenge(reason, gate, &request.method, &request.headers) {
+            response.headers_mut().insert("www-authenticate", &*challenge);
         }
     }
 

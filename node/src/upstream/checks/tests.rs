@@ -53,6 +53,7 @@ fn policy(regions: &[&str], tenants: &[&[SocketAddr]]) -> Arc<Policy> {
         },
         tenants: tenants.map(|(number, backends)| Arc::new(tenant(number, at, backends))).collect(),
         claims: Claims::default(),
+        client_authorities: graticule_node_core::policy::ClientAuthorities::default(),
         digest: Digest([0; 32]),
     })
 }

@@ -59,7 +59,9 @@ impl Gates<'_> {
         match [self.before, self.after].map(|gate| gate?.consumers.named(name)) {
             [_, None] => Effect::Narrows,
             [Some(old), Some(new)] if has_keys(old) && has_keys(new) => {
-                narrows_if(!self.adds_key(name) && new.scopes.iter().all(|scope| old.scopes.contains(scope)))
+                let adds_scope = new.scopes.iter().any(|scope| !old.scopes.contains(scope));
+                let adds_place = new.places.iter().any(|place| !old.places.contains(place));
+                narrows_if(!self.adds_key(name) && !adds_scope && !adds_place)
             }
             _ => Effect::Widens,
         }
@@ -175,6 +177,13 @@ mod tests {
             effects(&app("keys = [], scopes = ['a']"), &app("keys = [], scopes = ['a', 'b']")),
             [Widens, Narrows]
         );
+    }
+
+    #[test]
+    fn further_header_or_kind_of_token_widens() {
+        assert_eq!(effects(&app("keys = []"), &app("keys = [], header = 'apikey'")), [Widens, Narrows]);
+        let token = "issuer = 'https://a.example', audience = ['a']";
+        assert_eq!(effects(&app(token), &app(&format!("{token}, allow_kinds = ['bound']")))[0], Widens);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::TenantDocument;
 use crate::destination::DestinationCheck;
 use crate::document::Diagnostic;
 use crate::document::diagnostics::{Diagnostics, Location};
-use crate::policy::{BackendHost, HttpsUrl, NetworkSet};
+use crate::policy::{BackendHost, IssuerUrl, NetworkSet};
 
 /// An address in a document.
 struct Destination<'d> {
@@ -54,7 +54,7 @@ impl TenantDocument {
         });
         let key_sources = self.gate.iter().flat_map(|written| written.gate.consumers.key_sources());
         backends.chain(key_sources.filter_map(|source| {
-            let url = HttpsUrl::parse(source.location.url())?;
+            let url = IssuerUrl::parse(source.location.url())?;
             let address = SocketAddr::new(address_of_host(url.server_name())?, url.port());
             Some(Destination { address, region: None, role: "issuer", location: Location::Document })
         }))

@@ -15,6 +15,7 @@ mod ask;
 mod compression;
 mod consumers;
 mod cors;
+mod credential_places;
 mod grants;
 mod headers;
 mod list_file;

@@ -29,7 +29,7 @@ fn each_claim_that_is_missing_or_wrong_is_named() {
         (json!({ "nbf": NOW + 60 }), "staff"),
         (json!({ "nbf": NOW + 61 }), "consumer-unknown: early"),
         (json!({ "nbf": "now" }), "consumer-unknown: malformed"),
-        (json!({ "padding": "x".repeat(6_100) }), "consumer-unknown: malformed"),
+        (json!({ "padding": "x".repeat(30_000) }), "staff"),
     ] {
         assert_eq!(result(&Signer(1).token(&changes)), expected, "{changes}");
     }
@@ -178,7 +178,7 @@ fn scope_takes_precedence_over_scp_and_items_of_a_list_are_not_split() {
 fn claim_with_a_dot_in_its_name_takes_precedence_and_others_are_not_kept() {
     let gate = gate("access.claims.realm.role = 'admin'");
     let claims = json!({ "realm.role": "guest", "realm": { "role": "admin" }, "email": "a@a.example" });
-    assert_eq!(verified(&gate, &claims).unwrap().claims, [("realm.role".into(), json!("guest"))]);
+    assert_eq!(verified(&gate, &claims).unwrap().claims, [(gate.rule_claims[0].clone(), json!("guest"))]);
 }
 
 #[test]
@@ -225,7 +225,8 @@ fn token_has_three_parts_and_its_claims_are_an_object() {
     let valid = Signer(1).token(&json!({}));
     let list = Signer(1).sign(&json!({ "alg": "EdDSA" }), &json!([claims(&json!({}))]));
     let without_algorithm = Signer(1).sign(&json!({ "kid": "1" }), &claims(&json!({})));
-    for token in [valid.rsplit_once('.').unwrap().0, &format!("{valid}.a"), "..", &list, &without_algorithm] {
+    assert_eq!(result(valid.rsplit_once('.').unwrap().0), "consumer-unknown: api-key");
+    for token in [&format!("{valid}.a"), "..", &list, &without_algorithm] {
         assert_eq!(result(token), "consumer-unknown: malformed", "{token}");
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use http::Method;
 use serde_json::Value;
 
+use super::claim_name::ClaimName;
 use super::consumers::{ClaimCondition, Consumer};
 use crate::policy::ConsumerName;
 
@@ -41,7 +42,7 @@ pub struct Grant<'a> {
     /// The scopes of the token, in addition to those of the consumer.
     pub scopes: &'a [Box<str>],
     /// Those claims of the token that rules depend on.
-    pub claims: &'a [(Box<str>, Value)],
+    pub claims: &'a [(ClaimName, Value)],
 }
 
 impl Access {
@@ -132,6 +133,7 @@ mod tests {
         Consumer {
             name: name.parse().unwrap(),
             credential: Credential::Key,
+            places: Vec::new(),
             scopes: boxed(scopes),
             verifier: Digest([0; 32]),
         }

@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use super::claim_name::ClaimName;
+use super::credential_place::{CredentialPlace, PlaceKind};
+use super::issuer_name::IssuerName;
 use super::key_set::KeySet;
 use crate::policy::{ConsumerName, Digest, NetworkSet};
 
@@ -19,6 +22,8 @@ pub struct Consumers {
     with_tokens: Vec<u32>,
     /// The positions of consumers with certificates, those that name subjects first.
     with_certificates: Vec<u32>,
+    /// The places that any consumer names, ordered by kind and name.
+    places: Vec<CredentialPlace>,
 }
 
 /// One consumer.
@@ -28,6 +33,8 @@ pub struct Consumer {
     pub name: ConsumerName,
     /// How it proves its identity.
     pub credential: Credential,
+    /// Where its credentials may be sent, in addition to the standard headers.
+    pub places: Vec<CredentialPlace>,
     /// The scopes that it always has. Tokens add theirs.
     pub scopes: Vec<Box<str>>,
     /// The digest of the keys or authorities that its credentials are verified with.
@@ -48,23 +55,36 @@ pub enum Credential {
 /// The tokens of a consumer.
 #[derive(Debug, Clone)]
 pub struct TokenIssuer {
-    /// The exact value of `iss`.
-    pub issuer: Box<str>,
+    /// The value of `iss`.
+    pub issuer: IssuerName,
     /// The audiences, of which a token must name one.
     pub audience: Vec<Box<str>>,
     /// The claims that a token must have.
     pub claims: Vec<ClaimCondition>,
     /// The claim that lists scopes; `None` for `scope` and `scp`.
-    pub scopes_claim: Option<Box<str>>,
+    pub scopes_claim: Option<ClaimName>,
+    /// The special kinds of tokens that are accepted too.
+    pub allowed_kinds: Vec<TokenKind>,
     /// The keys that sign the tokens.
     pub keys: TokenKeys,
+}
+
+/// A kind of token that is not meant to give access to whoever bears it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TokenKind {
+    /// A logout token of OIDC.
+    Logout,
+    /// Any other security event token (RFC 8417).
+    SecurityEvent,
+    /// A token that is bound to a key by `cnf` (RFC 7800). Nodes do not check that the client has this key.
+    Bound,
 }
 
 /// A claim that a token must have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimCondition {
-    /// Its name, or a path such as `realm_access.roles`.
-    pub name: Box<str>,
+    /// Its name.
+    pub name: ClaimName,
     /// The accepted values.
     pub values: Vec<Value>,
 }
@@ -101,8 +121,10 @@ pub enum KeyLocation {
 /// The client certificates of a consumer.
 #[derive(Debug, Clone)]
 pub struct CertificateAuthorities {
-    /// The authorities that issue them, in DER.
+    /// The authorities that issue them, or the certificates themselves, in DER.
     pub authorities: Arc<[Vec<u8>]>,
+    /// The distinguished names of their issuers, in DER.
+    pub names: Vec<Arc<[u8]>>,
     /// The names of which a certificate must have one, as header values; empty for all.
     pub subjects: Vec<Box<str>>,
 }
@@ -122,7 +144,10 @@ impl Consumers {
         };
         let with_tokens = positions(|credential| Some(credential.token()?.claims.len()));
         let with_certificates = positions(|credential| Some(credential.certificate()?.subjects.len().min(1)));
-        Self { all, keys: keys.into(), with_tokens, with_certificates }
+        let mut places: Vec<_> = all.iter().flat_map(|consumer| consumer.places.iter().cloned()).collect();
+        places.sort_unstable();
+        places.dedup();
+        Self { all, keys: keys.into(), with_tokens, with_certificates, places }
     }
 
     /// Returns all consumers, ordered by name.
@@ -148,6 +173,16 @@ impl Consumers {
     /// Returns whether any consumer is identified by API keys, even if all of them are revoked.
     pub fn has_key_consumers(&self) -> bool {
         self.all.len() > self.with_tokens.len() + self.with_certificates.len()
+    }
+
+    /// Returns the places that consumers name for their credentials, the headers before the cookies.
+    pub fn places(&self) -> &[CredentialPlace] {
+        &self.places
+    }
+
+    /// Returns the headers that consumers name for their API keys.
+    pub(crate) fn key_headers(&self) -> impl Iterator<Item = &CredentialPlace> {
+        self.places.iter().take_while(|place| place.kind == PlaceKind::KeyHeader)
     }
 
     /// Returns the position of the consumer that has this API key.
@@ -202,11 +237,30 @@ impl Credential {
 }
 
 impl ClaimCondition {
-    /// Returns whether the claim has an accepted value, or is a list that contains one.
+    /// Returns whether the claim has an accepted value, is a list that contains one, or an object that grants one.
     pub fn is_met_by(&self, claim: &Value) -> bool {
-        let items = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
-        items.iter().any(|item| self.values.contains(item))
+        match claim {
+            Value::Array(items) => items.iter().any(|item| self.values.contains(item)),
+            Value::Object(members) => {
+                granted_names(members).any(|name| self.values.iter().any(|own| own == name))
+            }
+            value => self.values.contains(value),
+        }
     }
+}
+
+/// Returns the roles or scopes of a claim that has them as the keys of an object. A key whose value denies it, such as
+/// `"admin": false`, does not count.
+pub(crate) fn granted_names(members: &Map<String, Value>) -> impl Iterator<Item = &str> {
+    let is_granted = |value: &Value| match value {
+        Value::Null => false,
+        Value::Bool(is_granted) => *is_granted,
+        Value::Number(number) => number.as_f64().is_some_and(f64::is_normal),
+        Value::String(text) => !text.is_empty() && text != "false",
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(_) => true,
+    };
+    members.iter().filter(move |(_, value)| is_granted(value)).map(|(name, _)| name.as_str())
 }
 
 impl CertificateAuthorities {
@@ -284,10 +338,17 @@ mod tests {
     }
 
     #[test]
-    fn claim_is_met_by_an_equal_value_of_the_same_type_or_a_list_with_one() {
+    fn claim_is_met_by_an_equal_value_of_the_same_type_or_a_list_or_object_with_one() {
         let condition =
             ClaimCondition { name: "a".into(), values: vec![json!("gold"), json!(7), json!(true)] };
-        for claim in [json!("gold"), json!(7), json!(true), json!([null, 7])] {
+        for claim in [
+            json!("gold"),
+            json!(7),
+            json!(true),
+            json!([null, 7]),
+            json!({ "gold": { "1": "a.example" } }),
+            json!({ "gold": true }),
+        ] {
             assert!(condition.is_met_by(&claim), "{claim}");
         }
         for claim in [
@@ -297,7 +358,10 @@ mod tests {
             json!("true"),
             json!([]),
             json!([[7]]),
-            json!({ "gold": 7 }),
+            json!({ "gold": false }),
+            json!({ "gold": null }),
+            json!({ "gold": 0 }),
+            json!({ "7": true, "plan": "gold" }),
         ] {
             assert!(!condition.is_met_by(&claim), "{claim}");
         }

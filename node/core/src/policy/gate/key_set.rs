@@ -1,34 +1,52 @@
 //! JSON Web Key Sets (RFC 7517), and the verification of signatures with their keys.
 
+use std::borrow::Cow;
+use std::fmt;
 use std::num::NonZeroU64;
 
-use jsonwebtoken::{Algorithm, DecodingKey, crypto};
+use jsonwebtoken::crypto;
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
 
 use crate::policy::Digest;
 
-/// The usable public keys of an issuer; at least one.
+mod jwk;
+
+pub use jwk::KeyFault;
+use jwk::{Jwk, accepted_algorithm};
+
+/// The usable public keys of an issuer. There may be none: an issuer can withdraw its last key.
 #[derive(Debug)]
 pub struct KeySet {
     keys: Vec<PublicKey>,
+    skipped: Vec<SkippedKey>,
     digest: Digest,
 }
 
 #[derive(Debug)]
 struct PublicKey {
     id: Option<KeyId>,
-    /// The algorithms that fit the key. A token cannot select any other.
-    algorithms: Vec<Algorithm>,
-    key: DecodingKey,
+    jwk: Jwk,
+}
+
+/// A key of a set that cannot verify signatures.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SkippedKey {
+    /// Its position in the set, from 1.
+    pub number: usize,
+    /// The beginning of its `kid`.
+    pub id: Option<String>,
+    /// What is wrong with it.
+    pub fault: KeyFault,
 }
 
 /// A hash of a key's `kid`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyId(pub NonZeroU64);
 
-/// The error for a text that is not a usable key set.
+/// The error for a text that is not a key set.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
     /// It exceeds [`KeySet::BYTES_MAX`].
@@ -42,9 +60,6 @@ pub enum KeySetError {
         /// The column of the error.
         column: usize,
     },
-    /// None of its keys can verify signatures.
-    #[error("the key set has no public signing key for RSA (2048 bits or more), P-256, P-384 or Ed25519")]
-    NoUsableKey,
 }
 
 /// Why a signature is not accepted.
@@ -58,42 +73,52 @@ pub enum SignatureFault {
 
 #[derive(Deserialize)]
 struct WrittenSet<'t> {
-    #[serde(borrow)]
-    keys: Vec<&'t RawValue>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct WrittenKey {
-    kty: String,
-    crv: String,
-    kid: Option<String>,
-    alg: Option<String>,
-    r#use: Option<String>,
-    key_ops: Option<Vec<String>>,
-    n: String,
-    e: String,
-    x: String,
-    y: String,
+    /// It is required, so that no error message in JSON withdraws keys. Go writes `null` for an empty list.
+    #[serde(borrow, deserialize_with = "Option::deserialize")]
+    keys: Option<Vec<&'t RawValue>>,
 }
 
 impl KeySet {
     /// The maximum size of a key set, and of a discovery document.
     pub const BYTES_MAX: usize = 256 * 1024;
 
-    /// Parses a key set. Keys that cannot verify signatures are ignored, as RFC 7517 demands.
+    /// Parses a key set. Keys that cannot verify signatures are [skipped](Self::skipped), as RFC 7517 demands.
     pub fn parse(json: &[u8]) -> Result<Self, KeySetError> {
         if json.len() > Self::BYTES_MAX {
             return Err(KeySetError::TooLarge);
         }
-        let written: WrittenSet<'_> = serde_json::from_slice(json)
-            .map_err(|error| KeySetError::Malformed { line: error.line(), column: error.column() })?;
-        let key = |raw: &&RawValue| serde_json::from_str::<WrittenKey>(raw.get()).ok()?.public_key();
-        let keys: Vec<_> = written.keys.iter().filter_map(key).collect();
-        if keys.is_empty() {
-            return Err(KeySetError::NoUsableKey);
+        let text = json.strip_prefix(BYTE_ORDER_MARK).unwrap_or(json);
+        // The library would also read a list as the members of the set, in their order.
+        if text.trim_ascii_start().starts_with(b"[") {
+            return Err(KeySetError::Malformed { line: 1, column: 1 });
         }
-        Ok(Self { keys, digest: Digest(Sha256::digest(json).into()) })
+        let written: WrittenSet<'_> = serde_json::from_slice(text)
+            .map_err(|error| KeySetError::Malformed { line: error.line(), column: error.column() })?;
+        let mut set =
+            Self { keys: Vec::new(), skipped: Vec::new(), digest: Digest(Sha256::digest(json).into()) };
+        for (number, key) in (1..).zip(written.keys.iter().flatten()) {
+            let key: Value = serde_json::from_str(key.get()).unwrap_or_default();
+            let id = key.get("kid").and_then(KeyId::text);
+            match Jwk::read(&key) {
+                Ok(jwk) => set.keys.push(PublicKey { id: id.as_deref().map(KeyId::of), jwk }),
+                Err(fault) if set.skipped.len() < SKIPPED_KEYS_MAX => {
+                    let id = id.map(|id| id.chars().take(SHOWN_ID_CHARS_MAX).collect());
+                    set.skipped.push(SkippedKey { number, id, fault });
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(set)
+    }
+
+    /// Returns whether it has no usable key.
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Returns the first 100 keys that cannot verify signatures.
+    pub fn skipped(&self) -> &[SkippedKey] {
+        &self.skipped
     }
 
     /// Returns the digest of the text that the set was parsed from.
@@ -124,12 +149,25 @@ impl KeySet {
         message: &[u8],
         signature: &str,
     ) -> Result<(), SignatureFault> {
+        self.verify_for_issuer(algorithm, key_id, message, signature, |_| true)
+    }
+
+    /// Like [`verify`](Self::verify), but a key that names an issuer counts only if `is_issuer` holds for that.
+    pub(crate) fn verify_for_issuer(
+        &self,
+        algorithm: &str,
+        key_id: Option<&str>,
+        message: &[u8],
+        signature: &str,
+        is_issuer: impl Fn(&str) -> bool,
+    ) -> Result<(), SignatureFault> {
         let algorithm = accepted_algorithm(algorithm).ok_or(SignatureFault::Invalid)?;
         let key_id = key_id.map(KeyId::of);
         let has_id = |key: &&PublicKey| key_id.is_none() || key.id.is_none() || key.id == key_id;
-        let fitting = self.keys.iter().filter(has_id).filter(|key| key.algorithms.contains(&algorithm));
-        let is_signer =
-            |key: &PublicKey| crypto::verify(signature, message, &key.key, algorithm).unwrap_or(false);
+        let fitting = self.keys.iter().filter(has_id).map(|key| &key.jwk).filter(|key| {
+            key.algorithms.contains(&algorithm) && key.issuer.as_deref().is_none_or(&is_issuer)
+        });
+        let is_signer = |key: &Jwk| crypto::verify(signature, message, &key.key, algorithm).unwrap_or(false);
         if fitting.take(KEYS_TRIED_MAX).any(is_signer) {
             return Ok(());
         }
@@ -144,46 +182,29 @@ impl KeyId {
         let start = Sha256::digest(kid).first_chunk().copied().map_or(0, u64::from_be_bytes);
         Self(NonZeroU64::new(start).unwrap_or(NonZeroU64::MIN))
     }
-}
 
-impl WrittenKey {
-    fn public_key(self) -> Option<PublicKey> {
-        let is_for_signatures = self.r#use.as_deref().is_none_or(|purpose| purpose == "sig")
-            && self.key_ops.as_ref().is_none_or(|operations| operations.iter().any(|one| one == "verify"));
-        // Some issuers pad their numbers, although RFC 7518 forbids it.
-        let [n, e, x, y] = [&self.n, &self.e, &self.x, &self.y].map(|number| number.trim_end_matches('='));
-        let (key, fitting): (_, &[Algorithm]) = match (self.kty.as_str(), self.crv.as_str()) {
-            ("RSA", _) if n.len() >= RSA_MODULUS_DIGITS_MIN => (DecodingKey::from_rsa_components(n, e), &RSA),
-            ("EC", "P-256") => (DecodingKey::from_ec_components(x, y), &[Algorithm::ES256]),
-            ("EC", "P-384") => (DecodingKey::from_ec_components(x, y), &[Algorithm::ES384]),
-            ("OKP", "Ed25519") => (DecodingKey::from_ed_components(x), &[Algorithm::EdDSA]),
-            _ => return None,
-        };
-        let is_named =
-            |one: &Algorithm| self.alg.as_deref().is_none_or(|name| accepted_algorithm(name) == Some(*one));
-        let algorithms: Vec<_> = fitting.iter().copied().filter(is_named).collect();
-        let key = key.ok().filter(|_| is_for_signatures && !algorithms.is_empty())?;
-        Some(PublicKey { id: self.kid.as_deref().map(KeyId::of), algorithms, key })
+    /// Returns the text of the `kid` of a key or token. Some issuers write a number, or an empty string for none.
+    pub(crate) fn text(kid: &Value) -> Option<Cow<'_, str>> {
+        match kid {
+            Value::String(text) if !text.is_empty() => Some(text.into()),
+            Value::Number(number) => Some(number.to_string().into()),
+            _ => None,
+        }
     }
 }
 
-/// Returns the algorithm with this name, unless it is `none` or uses a shared secret.
-fn accepted_algorithm(name: &str) -> Option<Algorithm> {
-    let algorithm = if name == "Ed25519" { Algorithm::EdDSA } else { name.parse().ok()? };
-    let is_curve = matches!(algorithm, Algorithm::ES256 | Algorithm::ES384 | Algorithm::EdDSA);
-    (is_curve || RSA.contains(&algorithm)).then_some(algorithm)
+impl fmt::Display for SkippedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.id {
+            Some(id) => write!(f, "key `{}` is skipped: {}", id.escape_debug(), self.fault),
+            None => write!(f, "key number {} is skipped: {}", self.number, self.fault),
+        }
+    }
 }
 
-const RSA: [Algorithm; 6] = [
-    Algorithm::RS256,
-    Algorithm::RS384,
-    Algorithm::RS512,
-    Algorithm::PS256,
-    Algorithm::PS384,
-    Algorithm::PS512,
-];
-/// The length of 2048 bits in base64.
-const RSA_MODULUS_DIGITS_MIN: usize = 342;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+const SKIPPED_KEYS_MAX: usize = 100;
+const SHOWN_ID_CHARS_MAX: usize = 100;
 /// The maximum number of keys that one signature is checked with, if key ids are missing or ambiguous.
 const KEYS_TRIED_MAX: usize = 8;
 
@@ -192,7 +213,7 @@ mod tests {
     use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
     use base64::Engine;
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 
@@ -253,15 +274,40 @@ mod tests {
     }
 
     #[test]
-    fn set_without_a_key_for_a_documented_algorithm_is_unusable() {
-        assert_eq!(set(&[]).err(), Some(KeySetError::NoUsableKey));
-        for (member, value) in
-            [("crv", "X25519"), ("crv", "Ed448"), ("kty", "oct"), ("alg", "ES256"), ("x", "!")]
-        {
-            let mut key = jwk(1, None);
+    fn set_without_a_usable_key_is_valid_and_says_why() {
+        for (member, value, fault) in [
+            ("crv", "X25519", KeyFault::Type),
+            ("crv", "Ed448", KeyFault::Type),
+            ("kty", "oct", KeyFault::Type),
+            ("alg", "ES256", KeyFault::Algorithm),
+            ("use", "enc", KeyFault::Purpose),
+            ("x", "!", KeyFault::Member("x")),
+            ("x", "AAAA", KeyFault::Point),
+        ] {
+            let mut key = jwk(1, Some("a"));
             key[member] = value.into();
-            assert_eq!(set(&[key]).err(), Some(KeySetError::NoUsableKey), "{member}: {value}");
+            let set = set(&[key]).unwrap();
+            assert!(set.is_empty(), "{member}: {value}");
+            assert_eq!(set.skipped(), [SkippedKey { number: 1, id: Some("a".into()), fault }]);
         }
+    }
+
+    #[test]
+    fn only_an_object_with_the_member_keys_withdraws_all_keys() {
+        for text in [r#"{"keys": []}"#, r#"{"keys": null}"#, "\u{feff}{\"keys\": [7]}"] {
+            assert!(KeySet::parse(text.as_bytes()).unwrap().is_empty(), "{text}");
+        }
+        for text in ["", "{}", "[[]]", "null", r#"{"error": "busy"}"#, r#"{"keys": {}}"#] {
+            assert!(KeySet::parse(text.as_bytes()).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn reports_of_skipped_keys_are_bounded_and_have_one_line() {
+        let set = set(&vec![json!({ "kid": "a\n".repeat(100) }); 200]).unwrap();
+        assert_eq!(set.skipped().len(), SKIPPED_KEYS_MAX);
+        let text = set.skipped()[0].to_string();
+        assert!(text.len() < 250 && !text.contains('\n'), "{text}");
     }
 
     #[test]

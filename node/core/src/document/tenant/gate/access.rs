@@ -7,7 +7,7 @@ use crate::document::diagnostics::{Diagnostics, shortened};
 use crate::document::table_reader::{Key, Table, at_most, keys};
 use crate::document::toml_tree::{Entry, Node};
 use crate::document::value_readers::{mismatch, non_empty, one_of, parsed, values};
-use crate::policy::{Access, AccessRule, ConsumerName, Consumers, GateRoute};
+use crate::policy::{Access, AccessRule, ClaimName, ConsumerName, Consumers, GateRoute};
 
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<Access> {
     let is_method =
@@ -79,7 +79,7 @@ fn name(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option
 }
 
 /// Returns the names of all claims that rules of these routes depend on.
-pub(super) fn claim_names<'g>(routes: impl Iterator<Item = &'g GateRoute>) -> Vec<Box<str>> {
+pub(super) fn claim_names<'g>(routes: impl Iterator<Item = &'g GateRoute>) -> Vec<ClaimName> {
     let rules = routes.filter_map(|route| route.access.as_ref()).flat_map(|access| access.table.all_rules());
     let conditions = rules.flat_map(|rule| match rule {
         AccessRule::Consumers { claims, .. } => claims.as_slice(),
@@ -151,6 +151,7 @@ mod tests {
             "{CONSUMERS}access = {{ PUT.claims.plan = 'gold', '*' = {{ claims.org = 'a' }} }}
             route = [{{ path_prefix = '/a', access.claims = {{ plan = 'free', realm.roles = 'admin' }} }}]"
         ));
-        assert_eq!(gate.rule_claims, ["org", "plan", "realm.roles"].map(Box::from));
+        let names: Vec<_> = gate.rule_claims.iter().map(ToString::to_string).collect();
+        assert_eq!(names, ["org", "plan", "realm.roles"]);
     }
 }

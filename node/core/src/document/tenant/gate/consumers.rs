@@ -2,17 +2,18 @@
 
 use std::sync::{Arc, LazyLock};
 
+use super::credential_places;
 use super::grants::{claims, scopes};
 use super::reader::{GateReader, is_file};
 use crate::document::canonical::Canonical;
 use crate::document::diagnostics::{Diagnostics, Location, shortened};
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use crate::document::toml_tree::{Entry, Node};
-use crate::document::value_readers::{mismatch, non_empty, text, values};
+use crate::document::value_readers::{mismatch, non_empty, one_of, text, values};
 use crate::gate::encode_subject;
 use crate::policy::{
-    ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, Digest, HttpsUrl, KeyLocation,
-    KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys,
+    ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, Digest, IssuerName, IssuerUrl,
+    KeyLocation, KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind,
 };
 
 pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
@@ -32,7 +33,9 @@ pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
         let message = format!("`{}` and `{}` have the same key", all[first].name, all[second].name);
         diagnostics.error_with(locations[second], message, NEW_KEY);
     }
-    Some(Consumers::new(all, keys))
+    let consumers = Consumers::new(all, keys);
+    credential_places::check_all(diagnostics, node.location, consumers.places());
+    Some(consumers)
 }
 
 /// Reads one consumer, and the digests of its keys. An invalid one keeps its name, so that rules which name it
@@ -49,6 +52,7 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
     let consumer = Consumer {
         scopes: table.or("scopes", Vec::new(), scopes),
         name: name(diagnostics, entry)?,
+        places: credential_places::read(&table),
         credential,
         verifier: verifier(reader, &table),
     };
@@ -68,10 +72,22 @@ fn credential(reader: &GateReader<'_>, table: &Table<'_>) -> (Credential, Vec<Ap
 }
 
 fn certificate_authorities(reader: &GateReader<'_>, table: &Table<'_>) -> CertificateAuthorities {
+    let authorities = table.or("ca", Arc::default(), |_, node| reader.authorities(node));
     CertificateAuthorities {
-        authorities: table.or("ca", Arc::default(), |_, node| reader.authorities(node)),
+        names: authorities.iter().flat_map(|certificate| issuer_names(certificate)).collect(),
+        authorities,
         subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
     }
+}
+
+/// Returns the names that the certificates of clients have as their issuer if `ca` lists this one: its subject if it
+/// may issue others, and its own issuer if it may be that of a client.
+fn issuer_names(der: &[u8]) -> Vec<Arc<[u8]>> {
+    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(der) else { return Vec::new() };
+    let is_authority = certificate.basic_constraints().ok().flatten().map(|constraints| constraints.value.ca);
+    let subject = (is_authority != Some(false)).then(|| certificate.subject());
+    let issuer = (is_authority != Some(true)).then(|| certificate.issuer());
+    subject.into_iter().chain(issuer).map(|name| name.as_raw().into()).collect()
 }
 
 /// Returns the digest of the keys or authorities that the credentials of a consumer are verified with.
@@ -82,14 +98,14 @@ fn verifier(reader: &GateReader<'_>, table: &Table<'_>) -> Digest {
 
 /// Returns the key that determines the kind of credential, and reports keys of other kinds.
 fn kind(table: &Table<'_>) -> Option<&'static str> {
-    let Some((kind, _)) = KINDS.into_iter().find(|(kind, _)| table.entry(kind).is_some()) else {
+    let Some((kind, own)) = KINDS.into_iter().find(|(kind, _)| table.entry(kind).is_some()) else {
         let help =
             "add `keys` for API keys, `issuer` and `audience` for tokens, or `ca` for client certificates";
         table.diagnostics().error_with(table.location, "this consumer has no credentials", help);
         return None;
     };
-    let foreign = KINDS.into_iter().filter(|(other, _)| *other != kind).flat_map(|(_, keys)| keys);
-    for entry in foreign.filter_map(|key| table.entry(key)) {
+    let is_foreign = |key: &str| !own.contains(&key) && KINDS.iter().any(|(_, keys)| keys.contains(&key));
+    for entry in table.entries().iter().filter(|entry| is_foreign(&entry.key)) {
         let message = format!("`{}` does not apply to a consumer with `{kind}`", entry.key);
         table.diagnostics().error_with(
             entry.location,
@@ -134,7 +150,8 @@ fn key_digest(written: &str) -> Result<ApiKeyDigest, &'static str> {
 fn token_issuer(reader: &GateReader<'_>, table: &Table<'_>) -> Option<TokenIssuer> {
     let audience = table.required("audience", non_empty(values(AUDIENCES_MAX, boxed_text)));
     let claims = table.or("claims", Vec::new(), claims);
-    let scopes_claim = table.optional("scopes_claim", boxed_text).map(|claim| claim.value);
+    let scopes_claim = table.optional("scopes_claim", boxed_text).map(|claim| (*claim.value).into());
+    let allowed_kinds = table.or("allow_kinds", Vec::new(), values(TOKEN_KINDS.len(), one_of(TOKEN_KINDS)));
     let authorities = table.or("issuer_ca", Arc::default(), |_, node| reader.authorities(node));
     let fetched =
         |location| TokenKeys::Fetched(Arc::new(KeySource { location, authorities, networks: None }));
@@ -143,38 +160,49 @@ fn token_issuer(reader: &GateReader<'_>, table: &Table<'_>) -> Option<TokenIssue
         Some(node) if is_file(node) => (table.required("issuer", boxed_text), key_file(reader, node)),
         Some(node) => (
             table.required("issuer", boxed_text),
-            https_url(reader.diagnostics, node).map(KeyLocation::KeySet).map(fetched),
+            issuer_url(reader.diagnostics, node).map(KeyLocation::KeySet).map(fetched),
         ),
         None => {
-            let issuer = table.required("issuer", https_url);
+            let issuer = table.required("issuer", issuer_url);
             let keys = issuer.as_ref().map(|issuer| fetched(KeyLocation::Discovery(issuer.value.clone())));
             (issuer, keys)
         }
     };
-    Some(TokenIssuer { issuer: issuer?.value, audience: audience?.value, claims, scopes_claim, keys: keys? })
+    let issuer = IssuerName::new(issuer?.value, claims.iter().any(|claim| claim.name == "tid".into()));
+    Some(TokenIssuer { issuer, audience: audience?.value, claims, scopes_claim, allowed_kinds, keys: keys? })
 }
 
 fn key_file(reader: &GateReader<'_>, node: &Node) -> Option<TokenKeys> {
-    let keys = reader.parse_text(&reader.file(node)?, |text, diagnostics| {
+    let file = reader.file(node)?;
+    let keys = reader.parse_text(&file, |text, diagnostics| {
         let report = |error: KeySetError| {
             let location = match error {
                 KeySetError::Malformed { line, column } => {
                     Location::Text { line: line as u32, column: column.max(1) as u32 }
                 }
-                _ => Location::Document,
+                KeySetError::TooLarge => Location::Document,
             };
             diagnostics.error_with(location, error.to_string(), "save the issuer's `jwks_uri` as this file");
         };
         KeySet::parse(text.as_bytes()).map_err(report).ok()
-    });
-    Some(TokenKeys::Fixed(Arc::new(keys?)))
+    })?;
+    for skipped in keys.skipped() {
+        let help = "tokens that are signed with this key are refused; remove it from the file";
+        reader.diagnostics.warn(node.location, format!("in `{}`, {skipped}", file.path), help);
+    }
+    // An error would keep the last good version of the document, with the keys that the issuer has withdrawn.
+    if keys.is_empty() {
+        let message = format!("`{}` has no usable key, so all tokens are refused", file.path);
+        reader.diagnostics.warn(node.location, message, "save the issuer's `jwks_uri` as this file");
+    }
+    Some(TokenKeys::Fixed(Arc::new(keys)))
 }
 
-fn https_url(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+fn issuer_url(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     let written = text(diagnostics, node)?;
-    if HttpsUrl::parse(&written).is_none() {
+    if IssuerUrl::parse(&written).is_none() {
         let message = format!("expected a URL that begins with `https://`, found `{}`", shortened(&written));
-        let help = "for a private authority, add `issuer_ca = \"FILE.pem\"`; for keys in a file, `jwks = \"file:PATH\"`";
+        let help = "`http://` is for loopback only; for a private authority, add `issuer_ca = \"FILE.pem\"`; for keys in a file, `jwks = \"file:PATH\"`";
         diagnostics.error_with(node.location, message, help);
         return None;
     }
@@ -196,13 +224,31 @@ fn boxed_text(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
 const KEYS: &[Key] = &[
     key("issuer", "\"https://login.example\""),
     key("audience", "[\"orders-api\"]"),
-    keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects"),
+    keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds"),
 ];
-/// The key that selects each kind of credential, with all keys that only this kind has.
+/// The key that selects each kind of credential, with the keys that it has and another kind lacks.
 const KINDS: [(&str, &[&str]); 3] = [
-    ("keys", &["keys"]),
-    ("issuer", &["issuer", "audience", "claims", "jwks", "scopes_claim", "issuer_ca"]),
+    ("keys", &["keys", "header"]),
+    (
+        "issuer",
+        &[
+            "issuer",
+            "audience",
+            "claims",
+            "jwks",
+            "scopes_claim",
+            "issuer_ca",
+            "header",
+            "cookie",
+            "allow_kinds",
+        ],
+    ),
     ("ca", &["ca", "subjects"]),
+];
+const TOKEN_KINDS: &[(&str, TokenKind)] = &[
+    ("logout", TokenKind::Logout),
+    ("security-event", TokenKind::SecurityEvent),
+    ("bound", TokenKind::Bound),
 ];
 static EMPTY_KEY: LazyLock<ApiKeyDigest> = LazyLock::new(|| ApiKeyDigest::of(b""));
 const NEW_KEY: &str = "`graticule consumer key` generates a key and its digest";
@@ -291,6 +337,17 @@ mod tests {
         );
         let direct = location("issuer = 'any name', jwks = 'https://keys.example/k'");
         assert_eq!(direct, [KeyLocation::KeySet("https://keys.example/k".into())]);
+    }
+
+    #[test]
+    fn file_without_a_usable_key_is_valid_with_a_warning_for_each_key() {
+        let example = Example::new(&format!(
+            "{OPEN}consumers.a = {{ issuer = 'a', audience = ['a'], jwks = 'file:k' }}"
+        ));
+        let loaded = example.file("k", r#"{"keys": [{"kid": "shared", "kty": "oct"}]}"#).loaded();
+        let warnings = crate::document::testing::shown(&loaded.warnings);
+        assert!(warnings.contains("in `k`, key `shared` is skipped: it is not a key for RSA"), "{warnings}");
+        assert!(warnings.contains("`k` has no usable key"), "{warnings}");
     }
 
     #[test]

@@ -27,10 +27,8 @@ pub(super) fn claims(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Claim
         let name = entry.key.as_str().into();
         match &entry.node.value {
             Value::Table(inner) if !inner.is_empty() => {
-                let nested = |inner: ClaimCondition| ClaimCondition {
-                    name: format!("{name}.{}", inner.name).into(),
-                    ..inner
-                };
+                let nested =
+                    |inner: ClaimCondition| ClaimCondition { name: inner.name.inside(&entry.key), ..inner };
                 conditions.extend(claims(diagnostics, &entry.node)?.into_iter().map(nested));
             }
             Value::List(_) => {
@@ -71,10 +69,11 @@ mod tests {
 
     #[test]
     fn claims_keep_their_types_and_nested_tables_become_paths() {
-        let gate = gate(&consumer("claims = { a = 7, b = ['7', true], c.d.e = 'x' }"));
+        let gate = gate(&consumer("claims = { a = 7, b = ['7', true], c.'d.d'.e = 'x' }"));
         let (_, issuer) = gate.consumers.with_tokens().next().unwrap();
-        let claims: Vec<_> = issuer.claims.iter().map(|claim| (&*claim.name, json!(claim.values))).collect();
-        assert_eq!(claims, [("a", json!([7])), ("b", json!(["7", true])), ("c.d.e", json!(["x"]))]);
+        let claims: Vec<_> =
+            issuer.claims.iter().map(|claim| format!("{} {}", claim.name, json!(claim.values))).collect();
+        assert_eq!(claims, ["a [7]", r#"b ["7",true]"#, r#"c."d.d".e ["x"]"#]);
     }
 
     #[test]

@@ -3,20 +3,16 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SigningKey,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     date_time_ymd,
 };
-use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use x509_parser::asn1_rs::{Any, Class, FromDer};
 
 use super::*;
-use crate::identity::read_roots;
-use crate::identity::testing::Machine;
+use crate::identity::testing::{Machine, as_version_1};
 use crate::testing::run;
 
 /// The name that the pool expects.
@@ -51,36 +47,9 @@ fn issued_by(issuer: &Identity) -> Identity {
     Identity { der: params(&[NAME], "leaf").signed_by(&key, &issuer).unwrap().der().clone(), key }
 }
 
-/// Converts a certificate to X.509 version 1, which has neither a version field nor extensions.
 fn version_1(own: Identity) -> Identity {
-    let whole = Any::from_der(&own.der).unwrap().1;
-    let (rest, fields) = Any::from_der(whole.data).unwrap();
-    let (_, algorithm) = Any::from_der(rest).unwrap();
-    let (mut rest, mut kept) = (fields.data, Vec::new());
-    while let Ok((behind, field)) = Any::from_der(rest) {
-        if field.class() == Class::Universal {
-            kept.extend_from_slice(&rest[..rest.len() - behind.len()]);
-        }
-        rest = behind;
-    }
-    let signed = element(SEQUENCE, &kept);
-    let signature = [&[0], &*own.key.sign(&signed).unwrap()].concat();
-    let parts = [signed, element(SEQUENCE, algorithm.data), element(BIT_STRING, &signature)];
-    Identity { der: element(SEQUENCE, &parts.concat()).into(), key: own.key }
+    Identity { der: as_version_1(&own.der, &own.key), key: own.key }
 }
-
-fn element(tag: u8, contents: &[u8]) -> Vec<u8> {
-    let [high, low] = u16::try_from(contents.len()).unwrap().to_be_bytes();
-    let length = match contents.len() {
-        ..0x80 => vec![low],
-        0x80..0x100 => vec![0x81, low],
-        _ => vec![0x82, high, low],
-    };
-    [&[tag], &*length, contents].concat()
-}
-
-const SEQUENCE: u8 = 0x30;
-const BIT_STRING: u8 = 0x03;
 
 /// Connects in 2027 to a backend that presents `own`, for a pool with the certificate `listed` in its
 /// `tls.ca`.
@@ -93,8 +62,7 @@ async fn connect(
     machine.clock.set(UNIX_EPOCH + Duration::from_hours(24 * 365 * 57 + 24 * 90));
     machine.disk.put("ca.pem", &listed.der);
     let roots = read_roots(&*machine.disk, "ca.pem".as_ref())?;
-    let config =
-        super::super::config(&machine.world.clock, &Arc::new(BackendVerifier::new(roots)), b"h2").unwrap();
+    let config = config(&machine.world.clock, &Arc::new(CertificateVerifier::new(roots)), b"h2").unwrap();
 
     let provider = Arc::new(aws_lc_rs::default_provider());
     let key = PrivateKeyDer::try_from(own.key.serialize_der()).unwrap();
