@@ -42,7 +42,10 @@ impl Contexts {
     /// Returns the path in `GRATICULE_CONTEXTS`, or the default path in the user's configuration
     /// directory.
     pub fn path() -> Option<PathBuf> {
-        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let variable = |name| {
+            let value = std::env::var_os(name).filter(|value| !value.is_empty())?;
+            Some(value.to_str().map_or_else(|| PathBuf::from(&value), |text| text.trim().into()))
+        };
         let settings = || variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
         variable("GRATICULE_CONTEXTS").or_else(|| Some(settings()?.join("graticule/contexts.toml")))
     }

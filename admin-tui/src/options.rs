@@ -60,7 +60,8 @@ impl Options {
     /// over the named context, which takes precedence over the environment, and that over the current
     /// context.
     pub fn access(&self) -> Result<(Access, bool), String> {
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+        let variable =
+            |name: &str| Some(std::env::var(name).ok()?.trim().to_owned()).filter(|value| !value.is_empty());
         let is_elsewhere = self.context.is_none() && variable("GRATICULE_ADMIN").is_some();
         let context = if !self.admin.is_empty() || is_elsewhere { None } else { self.context()? };
         self.access_from(context, variable)

@@ -15,7 +15,7 @@ mod source;
 mod traffic;
 mod upgrade;
 
-pub use client::{fault, strip_unsafe_trailers};
+pub use client::{ClientUpload, fault, strip_unsafe_trailers};
 pub use pieces::AdaptiveBuffer;
 #[cfg(test)]
 pub(crate) use replay::REPLAY_BYTES_MAX;

@@ -21,6 +21,7 @@ mod demo;
 mod descriptors;
 mod drain;
 mod drift;
+mod environment;
 mod export_base;
 mod history;
 mod init;
@@ -106,6 +107,7 @@ enum Command {
 struct AdminOptions {
     /// Address of a node's admin API; `https://HOST:PORT` if it has TLS
     #[arg(long, env = "GRATICULE_ADMIN", default_value = ADMIN_DEFAULT, value_name = "HOST:PORT")]
+    #[arg(value_parser = environment::text())]
     admin: String,
     #[command(flatten)]
     access: AdminAccess,
@@ -121,7 +123,7 @@ struct AdminAccess {
     #[arg(long, env = "GRATICULE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     token: Option<String>,
     /// CA certificates to trust for an `https://` address, instead of those that browsers trust
-    #[arg(long, env = "GRATICULE_ADMIN_CA", value_name = "FILE")]
+    #[arg(long, env = "GRATICULE_ADMIN_CA", value_name = "FILE", value_parser = environment::path())]
     admin_ca: Option<PathBuf>,
 }
 

@@ -16,8 +16,11 @@ use http::HeaderMap;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
+mod inboxes;
 #[cfg(test)]
 pub(crate) mod testing;
+
+use inboxes::Inboxes;
 
 /// The budget from which the windows of one worker's clients, or of its backends, grow.
 pub(crate) type SharedBudget = Rc<RefCell<GrowthBudget>>;
@@ -35,6 +38,10 @@ pub(crate) struct ReceiveWindows {
     /// Wakes the task that polls the connection.
     driver: RefCell<Option<Waker>>,
     opened: Instant,
+    /// The data that occupies the windows.
+    inboxes: RefCell<Inboxes>,
+    /// The number of small DATA frames that have arrived since the frames in `inboxes` were last joined.
+    small_frames: Cell<u32>,
 }
 
 /// An HTTP/2 connection of either role, whose windows can be changed.
@@ -48,7 +55,8 @@ pub(crate) trait Resize {
 /// The receiving side of a stream, whose reads let the windows grow.
 #[derive(Debug)]
 pub(crate) struct MeteredStream {
-    stream: RecvStream,
+    /// The place of the stream among the inboxes of `windows`.
+    place: usize,
     meter: ReadMeter,
     windows: Rc<ReceiveWindows>,
 }
@@ -63,6 +71,8 @@ impl ReceiveWindows {
             is_changed: Cell::new(false),
             driver: RefCell::default(),
             opened: Instant::now(),
+            inboxes: RefCell::default(),
+            small_frames: Cell::new(0),
         })
     }
 
@@ -77,10 +87,31 @@ impl ReceiveWindows {
         self.state.borrow_mut().handle_round_trip(self.opened.elapsed());
     }
 
-    /// Passes changed sizes to `connection` after it was polled. Returns whether it must be polled again to
-    /// send them.
+    /// Records that small DATA frames were read from the connection.
+    #[inline]
+    pub(crate) fn record_small_frames(&self, frames: u32) {
+        self.small_frames.set(self.small_frames.get() + frames);
+    }
+
+    /// Ready when more may be read from the connection. After many small frames, that is only after the next
+    /// call of [`apply`](Self::apply).
+    #[inline]
+    pub(crate) fn poll_room(&self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.small_frames.get() < SMALL_FRAMES_MAX {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    /// Joins small frames and passes changed sizes to `connection`, after it was polled. Returns whether it must be
+    /// polled again to send them.
     #[inline]
     pub(crate) fn apply(&self, connection: &mut impl Resize) -> bool {
+        if self.small_frames.get() >= SMALL_FRAMES_MAX {
+            self.small_frames.set(0);
+            self.inboxes.borrow_mut().join_frames();
+        }
         if !self.is_changed.get() {
             return false;
         }
@@ -176,16 +207,16 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Resize for h2::client::Connection<T, Byt
 impl MeteredStream {
     /// Wraps a stream of the connection that has `windows`.
     pub(crate) fn new(stream: RecvStream, windows: &Rc<ReceiveWindows>) -> Self {
-        Self { stream, meter: ReadMeter::default(), windows: Rc::clone(windows) }
+        let place = windows.inboxes.borrow_mut().insert(stream);
+        Self { place, meter: ReadMeter::default(), windows: Rc::clone(windows) }
     }
 
     /// Returns the next data, and lets the peer send as much again.
     pub(crate) fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
-        let polled = self.stream.poll_data(cx);
+        let polled = self.windows.inboxes.borrow_mut().get(self.place).map(|inbox| inbox.poll_data(cx));
+        let polled = polled.unwrap_or(Poll::Ready(None));
         match &polled {
             Poll::Ready(Some(Ok(data))) => {
-                // This fails only on a closed stream, which needs no flow-control window.
-                let _ = self.stream.flow_control().release_capacity(data.len());
                 if self.meter.handle_read(data.len()) {
                     self.windows.measure(&mut self.meter);
                 }
@@ -201,12 +232,19 @@ impl MeteredStream {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<HeaderMap>, h2::Error>> {
-        self.stream.poll_trailers(cx)
+        let mut inboxes = self.windows.inboxes.borrow_mut();
+        inboxes.get(self.place).map_or(Poll::Ready(Ok(None)), |inbox| inbox.stream.poll_trailers(cx))
     }
 
     /// Returns whether the stream has ended, and everything was read.
     pub(crate) fn is_end_stream(&self) -> bool {
-        self.stream.is_end_stream()
+        self.windows.inboxes.borrow_mut().get(self.place).is_none_or(|inbox| inbox.is_end_stream())
+    }
+}
+
+impl Drop for MeteredStream {
+    fn drop(&mut self) {
+        self.windows.inboxes.borrow_mut().remove(self.place);
     }
 }
 
@@ -236,6 +274,12 @@ pub(crate) fn reset_reason(error: &(dyn Error + 'static)) -> Reason {
     }
     Reason::INTERNAL_ERROR
 }
+
+/// Disables the HTTP library's limit on unread small frames, which [`ReceiveWindows`] joins instead. That limit also
+/// counts frames of cancelled streams for as long as the connection exists.
+pub(crate) const DATA_FRAME_BUDGET: usize = usize::MAX;
+/// The number of small DATA frames after which no more is read until they are joined.
+const SMALL_FRAMES_MAX: u32 = 512;
 
 #[cfg(test)]
 mod tests {

@@ -28,6 +28,7 @@ mod client_certificate;
 mod client_io;
 mod connection;
 mod connection_monitor;
+mod departure;
 mod handshake;
 mod http1;
 mod http2;

@@ -5,6 +5,7 @@ mod budgets;
 mod cli;
 mod client_certificates;
 mod compression;
+mod connections;
 mod cycles;
 mod demo;
 mod destinations;

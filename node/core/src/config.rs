@@ -22,6 +22,7 @@ mod geo;
 mod history;
 mod http2;
 mod ingress;
+mod literal;
 mod mesh;
 mod metrics;
 mod otlp;
@@ -35,6 +36,7 @@ pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;
 pub use ingress::{IngressConfig, IngressLimits};
+pub use literal::{PathError, check_path, without_line_ends};
 pub use mesh::{HostAndPort, HostAndPortError, MeshConfig};
 pub use metrics::MetricsConfig;
 pub use otlp::OtlpConfig;
@@ -201,11 +203,12 @@ fn address(diagnostics: &Diagnostics, node: &Node) -> Option<SocketAddr> {
 
 fn path(diagnostics: &Diagnostics, node: &Node) -> Option<PathBuf> {
     let written = text(diagnostics, node)?;
-    let legal = !written.is_empty() && !written.contains('\0');
-    if !legal {
+    if written.is_empty() {
         diagnostics.error(node.location, "expected a path");
+        return None;
     }
-    legal.then(|| PathBuf::from(written))
+    check_path(&written).map_err(|error| diagnostics.error(node.location, error.to_string())).ok()?;
+    Some(PathBuf::from(written))
 }
 
 const MESH_EXAMPLE: &str = "{ certificate = \"node.pem\", key = \"node.key\", authorities = \"ca.pem\" }";

@@ -4,8 +4,18 @@
 //! data. Each of them is valid, but floods of them are a known denial-of-service attack on HTTP/2
 //! servers. A meter parses the frame headers in the bytes that a client sends, and counts such frames
 //! per second. It validates nothing else: the HTTP library rejects invalid HTTP/2.
+//!
+//! gRPC clients send a PING whenever data arrives, to size their windows. So each frame of a response permits
+//! one PING that is not counted.
 
 use crate::shared::atomic::{AtomicU64, Ordering};
+
+mod scanner;
+
+use scanner::{
+    ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, WINDOW_UPDATE,
+};
+pub use scanner::{FrameHeader, FrameScanner};
 
 /// The number of frames that a client may send per second on one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,11 +81,10 @@ pub struct FrameMeter {
     control_frames: u32,
     resets: u32,
     empty_frames: u32,
-    /// The bytes of the next frame's header that have arrived.
-    header: [u8; HEADER_BYTES],
-    header_bytes: usize,
-    /// The number of bytes before the next header.
-    skipped: usize,
+    received: FrameScanner,
+    sent: FrameScanner,
+    /// The number of PING frames that responses have permitted, and that the client has not sent.
+    permitted_pings: u32,
     has_settings_ack: bool,
 }
 
@@ -88,9 +97,9 @@ impl FrameMeter {
             control_frames: 0,
             resets: 0,
             empty_frames: 0,
-            header: [0; HEADER_BYTES],
-            header_bytes: 0,
-            skipped: PREFACE.len(),
+            received: FrameScanner::after(PREFACE),
+            sent: FrameScanner::default(),
+            permitted_pings: 0,
             has_settings_ack: false,
         }
     }
@@ -101,34 +110,29 @@ impl FrameMeter {
     }
 
     /// Counts the frames in `bytes`, which were received in `second`, a monotonic count. Returns the
-    /// limit that the client exceeds, if any.
-    pub fn read(&mut self, mut bytes: &[u8], second: u32) -> Result<(), Flood> {
+    /// number of [small DATA frames](FrameHeader::is_small_data), or the limit that the client exceeds.
+    pub fn read(&mut self, mut bytes: &[u8], second: u32) -> Result<u32, Flood> {
         if second != self.second {
             (self.second, self.control_frames, self.resets, self.empty_frames) = (second, 0, 0, 0);
         }
-        while !bytes.is_empty() {
-            if self.skipped > 0 {
-                let skipped = self.skipped.min(bytes.len());
-                self.skipped -= skipped;
-                bytes = &bytes[skipped..];
-                continue;
-            }
-            let taken = (HEADER_BYTES - self.header_bytes).min(bytes.len());
-            self.header[self.header_bytes..self.header_bytes + taken].copy_from_slice(&bytes[..taken]);
-            self.header_bytes += taken;
-            bytes = &bytes[taken..];
-            if self.header_bytes == HEADER_BYTES {
-                self.header_bytes = 0;
-                self.count()?;
-            }
+        let mut small_frames = 0;
+        while let Some(header) = self.received.next_header(&mut bytes) {
+            self.count(header)?;
+            small_frames += u32::from(header.is_small_data());
         }
-        Ok(())
+        Ok(small_frames)
     }
 
-    fn count(&mut self) -> Result<(), Flood> {
-        let [high, middle, low, kind, flags, ..] = self.header;
-        let length = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
-        self.skipped = length;
+    /// Records the next `bytes` that were sent to the client.
+    pub fn write(&mut self, mut bytes: &[u8]) {
+        while let Some(header) = self.sent.next_header(&mut bytes) {
+            if header.is_message() && self.permitted_pings < PERMITTED_PINGS_MAX {
+                self.permitted_pings += 1;
+            }
+        }
+    }
+
+    fn count(&mut self, FrameHeader { length, kind, flags }: FrameHeader) -> Result<(), Flood> {
         let limits = self.limits;
         match kind {
             DATA | CONTINUATION if length == 0 && flags & end_flag(kind) == 0 => {
@@ -138,6 +142,10 @@ impl FrameMeter {
             // Acknowledgements are no flood, because this node determines their number.
             PING | SETTINGS if flags & ACK != 0 => {
                 self.has_settings_ack |= kind == SETTINGS;
+                Ok(())
+            }
+            PING if self.permitted_pings > 0 => {
+                self.permitted_pings -= 1;
                 Ok(())
             }
             DATA | HEADERS | CONTINUATION | WINDOW_UPDATE => Ok(()),
@@ -162,19 +170,8 @@ fn end_flag(kind: u8) -> u8 {
 /// The preface that a client sends at the start of every HTTP/2 connection.
 pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-const HEADER_BYTES: usize = 9;
-
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const WINDOW_UPDATE: u8 = 8;
-const CONTINUATION: u8 = 9;
-
-const ACK: u8 = 1;
-const END_STREAM: u8 = 1;
-const END_HEADERS: u8 = 4;
+/// The number of PING frames that a client can save up.
+const PERMITTED_PINGS_MAX: u32 = 1_000;
 
 #[cfg(test)]
 mod tests {
@@ -200,7 +197,7 @@ mod tests {
     fn read(frames: &[Vec<u8>]) -> Result<(), Flood> {
         let mut bytes = PREFACE.to_vec();
         bytes.extend(frames.concat());
-        FrameMeter::new(LIMITS).read(&bytes, 0)
+        FrameMeter::new(LIMITS).read(&bytes, 0).map(drop)
     }
 
     fn times(count: usize, frame: Vec<u8>) -> Vec<Vec<u8>> {
@@ -250,6 +247,34 @@ mod tests {
         assert_eq!(meter.read(&frame(PING, 0, &[0; 8]), 99), Err(Flood::ControlFrames));
     }
 
+    /// Returns how many PING frames a client may send at once after it was sent these frames.
+    fn pings_after(sent: &[Vec<u8>]) -> usize {
+        let mut meter = FrameMeter::new(LIMITS);
+        meter.read(PREFACE, 0).unwrap();
+        for piece in sent.concat().chunks(7) {
+            meter.write(piece);
+        }
+        (0..10_000).take_while(|_| meter.read(&frame(PING, 0, &[0; 8]), 0).is_ok()).count()
+    }
+
+    #[test]
+    fn each_frame_of_a_response_permits_one_more_ping() {
+        assert_eq!(pings_after(&[frame(HEADERS, END_HEADERS, b"x"), frame(DATA, END_STREAM, b"ok")]), 3 + 2);
+        assert_eq!(pings_after(&times(5_000, frame(DATA, 0, b"x"))), 3 + PERMITTED_PINGS_MAX as usize);
+    }
+
+    #[test]
+    fn frames_that_a_flood_provokes_permit_no_pings() {
+        let provoked = [frame(PING, ACK, &[0; 8]), frame(SETTINGS, ACK, &[]), frame(RST_STREAM, 0, &[0; 4])];
+        assert_eq!(pings_after(&provoked), 3);
+    }
+
+    #[test]
+    fn small_data_frames_are_reported() {
+        let frames = [frame(DATA, 0, b"x"), frame(DATA, 0, &[0; 512]), frame(HEADERS, 0, b"x")].concat();
+        assert_eq!(FrameMeter::new(LIMITS).read(&[PREFACE, &frames[..], &frames].concat(), 0), Ok(2));
+    }
+
     #[test]
     fn payloads_are_not_parsed_as_frames() {
         let ping = frame(PING, 0, &[0; 8]);
@@ -271,7 +296,7 @@ mod tests {
             let mut cut = Ok(());
             while cut.is_ok() && !rest.is_empty() {
                 let (next, after) = rest.split_at((*cuts.next().unwrap()).min(rest.len()));
-                cut = meter.read(next, 0);
+                cut = meter.read(next, 0).map(drop);
                 rest = after;
             }
             prop_assert_eq!(cut, read(&frames));

@@ -88,6 +88,14 @@ pub struct IncomingConnection {
     pub peer: SocketAddr,
     /// Detects a reset. Drop it with the stream, because it keeps the connection open.
     pub reset: Reset,
+    /// Determines how the connection ends. Drop it with the stream, too.
+    pub close_mode: Arc<dyn CloseMode>,
+}
+
+/// Determines how a TCP connection ends when its stream is dropped without a shutdown.
+pub trait CloseMode: Send + Sync {
+    /// Sets whether the peer gets a reset instead of an orderly end. A reset discards data that was not sent yet.
+    fn set_reset(&self, resets: bool);
 }
 
 /// Completes when the peer has reset a connection or the network has timed it out, even if nothing reads

@@ -17,6 +17,12 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::{BodyError, Traffic};
 use crate::tunnel::ReadError;
 
+/// The body of a request as it arrives from a client.
+pub trait ClientUpload: Body<Data = Bytes, Error = BodyError> + Unpin {
+    /// Returns whether the client may send nothing for any time. Once this is true, it stays true.
+    fn may_pause(&self) -> bool;
+}
+
 /// The body of a client's request. Reading fails if the client sends nothing for too long while more of
 /// the body is awaited, and receives nothing of the response either.
 pub(super) struct ClientBody<U: ?Sized> {
@@ -126,10 +132,7 @@ impl<U: ?Sized> ClientBody<U> {
     }
 }
 
-impl<U> Body for ClientBody<U>
-where
-    U: Body<Data = Bytes, Error = BodyError> + Unpin + ?Sized,
-{
+impl<U: ClientUpload + ?Sized> Body for ClientBody<U> {
     type Data = Bytes;
     type Error = BodyError;
 
@@ -142,7 +145,7 @@ where
                 self.moved = true;
                 Poll::Ready(frame.map(|frame| frame.and_then(|frame| self.count(frame))))
             }
-            Poll::Pending if self.poll_alarm(cx).is_ready() => {
+            Poll::Pending if !self.upload.may_pause() && self.poll_alarm(cx).is_ready() => {
                 Poll::Ready(Some(Err(TooSlow(self.rest_max).into())))
             }
             Poll::Pending => Poll::Pending,

@@ -13,8 +13,8 @@ use graticule_node_core::Reason;
 use graticule_node_core::retry::Replay;
 use http_body::{Body, SizeHint};
 
-use super::client::ClientBody;
-use super::source::{NextFrame, Source, Upload};
+use super::client::{ClientBody, ClientUpload};
+use super::source::{NextFrame, Source};
 use super::{BodyError, BoxedBody, Traffic, UpgradeBody};
 
 mod state;
@@ -50,11 +50,8 @@ pub struct Reader {
 
 impl RequestBody {
     /// Wraps a client's request body. The body fails if the client sends nothing for `rest_max` while
-    /// more of it is awaited.
-    pub fn client<B>(upload: B, rest_max: Duration, is_idempotent: bool) -> Self
-    where
-        B: Body<Data = Bytes, Error = BodyError> + Unpin + 'static,
-    {
+    /// more of it is awaited, unless it [may pause](ClientUpload::may_pause).
+    pub fn client(upload: impl ClientUpload + 'static, rest_max: Duration, is_idempotent: bool) -> Self {
         if upload.is_end_stream() {
             return Self::default();
         }
@@ -99,7 +96,7 @@ impl RequestBody {
         self.change_client_body(ClientBody::drop_trailers);
     }
 
-    fn change_client_body(&self, change: impl FnOnce(&mut ClientBody<Upload>)) {
+    fn change_client_body(&self, change: impl FnOnce(&mut ClientBody<dyn ClientUpload>)) {
         if let Some(body) = &self.0
             && let Source::Client(client) = &mut body.rest.borrow_mut().source
         {

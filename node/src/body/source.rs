@@ -7,19 +7,16 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 
-use super::client::ClientBody;
+use super::client::{ClientBody, ClientUpload};
 use super::{BodyError, BoxedBody, UpgradeBody};
 
 /// The result of polling a body; `None` at its end.
 pub(super) type NextFrame = Option<Result<Frame<Bytes>, BodyError>>;
 
-/// The body of a request that arrives from a client.
-pub(super) type Upload = dyn Body<Data = Bytes, Error = BodyError> + Unpin;
-
 /// The sender of a body.
 pub(super) enum Source {
     /// The client's connection.
-    Client(Box<ClientBody<Upload>>),
+    Client(Box<ClientBody<dyn ClientUpload>>),
     /// A tunnel.
     Tunnel(BoxedBody),
     /// The client's connection after an upgrade.

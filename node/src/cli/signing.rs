@@ -23,7 +23,7 @@ pub(super) struct PublishOptions {
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyOption {
     /// The private key of the signer
-    #[arg(long, env = "GRATICULE_KEY", value_name = "FILE")]
+    #[arg(long, env = "GRATICULE_KEY", value_name = "FILE", value_parser = super::environment::path())]
     key: PathBuf,
 }
 

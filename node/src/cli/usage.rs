@@ -41,6 +41,7 @@ struct NodesOptions {
     /// Admin APIs of the nodes, repeated or separated by commas; `https://HOST:PORT` with TLS
     /// [default: 127.0.0.1:9901]
     #[arg(long, env = "GRATICULE_ADMIN", value_delimiter = ',', value_name = "HOST:PORT")]
+    #[arg(value_parser = super::environment::text())]
     admin: Vec<String>,
     #[command(flatten)]
     access: AdminAccess,

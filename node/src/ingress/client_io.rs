@@ -1,11 +1,12 @@
 //! The stream of an HTTP/1 client, which the tasks that read a request and write its response share.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::Future;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::stream::ClientStream;
 use crate::buffers;
+use crate::world::CloseMode;
 
 /// A client's stream, with the bytes that were received and not parsed yet. Clones share the same
 /// stream.
@@ -23,6 +25,8 @@ pub(super) struct ClientIo(Rc<Inner>);
 struct Inner {
     stream: RefCell<ClientStream>,
     input: RefCell<BytesMut>,
+    close_mode: Arc<dyn CloseMode>,
+    resets_on_close: Cell<bool>,
 }
 
 /// What was received on a connection.
@@ -42,8 +46,13 @@ impl fmt::Debug for Inner {
 }
 
 impl ClientIo {
-    pub(super) fn new(stream: ClientStream) -> Self {
-        Self(Rc::new(Inner { stream: RefCell::new(stream), input: RefCell::default() }))
+    pub(super) fn new(stream: ClientStream, close_mode: Arc<dyn CloseMode>) -> Self {
+        Self(Rc::new(Inner {
+            stream: RefCell::new(stream),
+            input: RefCell::default(),
+            close_mode,
+            resets_on_close: Cell::new(false),
+        }))
     }
 
     /// Parses the bytes that were received. `parse` removes what it uses.
@@ -95,9 +104,27 @@ impl ClientIo {
         })
     }
 
-    /// Fails if the client has closed its sending side, and nothing has been written for `limit` since.
-    pub(super) fn limit_pause(&self, limit: Duration, cx: &mut Context<'_>) -> io::Result<()> {
-        self.0.stream.borrow_mut().limit_pause(limit, cx)
+    /// Returns whether the client has closed its sending side. If not, the task is woken when it does.
+    pub(super) fn is_half_closed(&self, cx: &mut Context<'_>) -> io::Result<bool> {
+        self.0.stream.borrow_mut().is_half_closed(cx)
+    }
+
+    /// Ready when there has been nothing to write for `limit`.
+    pub(super) fn poll_pause(&self, limit: Duration, cx: &mut Context<'_>) -> Poll<()> {
+        self.0.stream.borrow_mut().poll_pause(limit, cx)
+    }
+
+    /// Sets whether the connection ends with a reset, even if its task is aborted or the process is killed.
+    #[inline]
+    pub(super) fn set_reset_on_close(&self, resets: bool) {
+        if self.0.resets_on_close.replace(resets) != resets {
+            self.0.close_mode.set_reset(resets);
+        }
+    }
+
+    /// Returns whether the connection ends with a reset.
+    pub(super) fn resets_on_close(&self) -> bool {
+        self.0.resets_on_close.get()
     }
 
     /// Gives the buffer back if everything that was received has been parsed.

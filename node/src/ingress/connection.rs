@@ -4,6 +4,7 @@ use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use super::{Accepted, Client, Handler};
 use super::{handshake, proxy_header};
 use crate::certificates::ServerConfigs;
 use crate::task::{self, Task};
-use crate::world::{IncomingConnection, Stream, WriteTimeoutStream};
+use crate::world::{CloseMode, IncomingConnection, Stream, WriteTimeoutStream};
 
 mod multiplexed;
 
@@ -33,8 +34,11 @@ impl<H: Handler> Server<H> {
     /// Serves one connection to its end. If the client resets it, its requests are cancelled at once,
     /// even if nothing is reading from it.
     pub(super) async fn serve(self: Rc<Self>, accepted: Accepted) {
-        let Accepted { arrival: IncomingConnection { mut stream, peer, reset }, is_announced, tls } =
-            accepted;
+        let Accepted {
+            arrival: IncomingConnection { mut stream, peer, reset, close_mode },
+            is_announced,
+            tls,
+        } = accepted;
         let _watching = abort_on_reset(reset, peer).await;
         let watch = ConnectionMonitor::new(&self.ticker, self.deadlines, self.closing.clone());
         let mut client = Client { address: peer.ip(), secured: None, early: None };
@@ -49,7 +53,7 @@ impl<H: Handler> Server<H> {
                 return Box::pin(self.serve_2((Opening::default(), stream), watch, client)).await;
             }
         }
-        self.serve_by_first_bytes(stream, watch, client).await;
+        self.serve_by_first_bytes(stream, close_mode, watch, client).await;
     }
 
     /// Replaces the client's address by the one that a load balancer announces. Returns `None` if the
@@ -96,6 +100,7 @@ impl<H: Handler> Server<H> {
     async fn serve_by_first_bytes(
         self: Rc<Self>,
         mut stream: Stream,
+        close_mode: Arc<dyn CloseMode>,
         watch: Rc<ConnectionMonitor>,
         client: Client,
     ) {
@@ -108,7 +113,7 @@ impl<H: Handler> Server<H> {
             // Over TLS, HTTP/2 must be negotiated in the handshake. Without that, its preface is an
             // invalid request.
             Some(Ok((Version::Http1 | Version::Http2, opening))) => {
-                Box::pin(self.serve_1((opening, stream), watch, client)).await;
+                Box::pin(self.serve_1((opening, stream), close_mode, watch, client)).await;
             }
             Some(Ok((Version::Neither, _))) => {
                 self.reject(Some(Rejection::NotHttp));
@@ -145,11 +150,12 @@ impl<H: Handler> Server<H> {
     async fn serve_1(
         self: Rc<Self>,
         stream: (Opening, Stream),
+        close_mode: Arc<dyn CloseMode>,
         watch: Rc<ConnectionMonitor>,
         mut client: Client,
     ) {
         watch.open();
-        let io = ClientIo::new(ClientStream::new(self.taking(stream), Rc::clone(&watch)));
+        let io = ClientIo::new(ClientStream::new(self.taking(stream), Rc::clone(&watch)), close_mode);
         client.early = Some(InformationalWriter::Http1(watch.early().clone()));
         let end = tokio::select! {
             biased;
@@ -185,6 +191,9 @@ impl<H: Handler> Server<H> {
             End::Failure(error) => {
                 tracing::debug!(%error, "client connection ended");
                 LINGER_TIMEOUT
+            }
+            End::Reset(error) => {
+                return tracing::debug!(%error, "response broke off; resetting the connection");
             }
             End::Close if watch.closes_during_upload() => UPLOAD_LINGER_TIMEOUT,
             End::Close => LINGER_TIMEOUT,

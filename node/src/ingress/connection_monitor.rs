@@ -149,10 +149,9 @@ impl ConnectionMonitor {
         self.is_response_late.get() || self.early.is_waiting()
     }
 
-    /// Returns whether the response is slow, and nothing else reads from the connection, which would notice that the
-    /// client disconnects.
-    pub(super) fn is_unattended(&self) -> bool {
-        self.is_response_late.get() && !self.is_uploading.get()
+    /// Returns whether the body of an HTTP/1 request is being read.
+    pub(super) fn is_uploading(&self) -> bool {
+        self.is_uploading.get()
     }
 
     /// Records bytes that were read from the client.

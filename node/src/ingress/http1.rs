@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::client_io::{Arrival, ClientIo};
 use super::connection_monitor::ConnectionMonitor;
+use super::departure::Presence;
 use super::pending_response::{PendingResponse, RequestInfo, TrackedBody};
 use super::remainder::Remainder;
 use super::server::{LAST_REQUEST_GRACE, Server};
@@ -47,6 +48,8 @@ pub(super) enum End {
     Upgrade(Box<UpgradeTarget>),
     /// The connection or a response has failed.
     Failure(BodyError),
+    /// A response has failed that an orderly close would complete.
+    Reset(BodyError),
 }
 
 impl<H: Handler> Server<H> {
@@ -137,19 +140,33 @@ impl<H: Handler> Server<H> {
         // The writer borrows the body, because it is moved while it is prepared.
         let writer = MessageWriter::new(output, framing, &mut body).reading_ahead();
         let mut writer = if sends_trailers { writer } else { writer.without_trailers() };
+        // Where the end of the connection marks the end of the body, only a reset tells the client of a failure.
+        io.set_reset_on_close(framing == Some(Framing::UntilClose));
         let mut stream = io.clone();
+        let mut presence = Presence::default();
         let written = poll_fn(|cx| {
             // Some clients read the response only after they have sent the whole request.
             if let Some(remainder) = remainder.as_ref().filter(|_| !closes) {
                 let _ = remainder.poll_discard(cx);
             }
             let written = writer.poll(&mut stream, cx);
-            if written.is_pending() && watch.is_unattended() {
-                io.limit_pause(self.limits.client.body_timeout, cx).map_err(WriteError::Connection)?;
+            if written.is_ready() {
+                return written;
             }
-            written
+            if let Some(remainder) = remainder.as_ref().filter(|_| watch.is_uploading()) {
+                remainder.wake_at_end(cx);
+                presence = Presence::Uploading;
+            } else {
+                let pause_max = self.limits.client.body_timeout;
+                presence.check(io, framing, pause_max, cx).map_err(WriteError::Connection)?;
+            }
+            Poll::Pending
         });
-        written.await.map_err(|error| End::Failure(error.into()))?;
+        match written.await {
+            Ok(()) => io.set_reset_on_close(false),
+            Err(error) if io.resets_on_close() => return Err(End::Reset(error.into())),
+            Err(error) => return Err(End::Failure(error.into())),
+        }
         buffers::give_back(writer.into_buffer());
         drop(body);
 

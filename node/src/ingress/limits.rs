@@ -4,6 +4,7 @@ use graticule_node_core::config::{self, Http2Limits};
 use h2::server;
 
 use super::lingering_close::LINGER_TIMEOUT;
+use crate::http2::DATA_FRAME_BUDGET;
 use crate::ticker::Ticks;
 
 /// The limits of one worker's ingress.
@@ -47,6 +48,7 @@ impl IngressLimits {
         builder
             .initial_window_size(windows.stream_bytes)
             .initial_connection_window_size(windows.connection_bytes)
+            .data_frame_budget(DATA_FRAME_BUDGET)
             .enable_connect_protocol()
             .max_concurrent_streams(limits.streams_max)
             .max_frame_size(limits.frame_bytes_max)

@@ -52,11 +52,10 @@ impl ProbedStream {
         Ok(())
     }
 
-    /// Fails once nothing has been written for `limit`. Must be polled while a half-closed client waits for more of
-    /// its response: then nothing can be sent as a probe.
-    pub(super) fn limit_pause(&mut self, limit: Duration, cx: &mut Context<'_>) -> io::Result<()> {
-        let alarm = self.alarm.get_or_insert_with(|| Box::pin(sleep(limit)));
-        if alarm.as_mut().poll(cx).is_ready() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
+    /// Ready when there has been nothing to write for `limit`, which counts from the first call after the last
+    /// attempt to write.
+    pub(super) fn poll_pause(&mut self, limit: Duration, cx: &mut Context<'_>) -> Poll<()> {
+        self.alarm.get_or_insert_with(|| Box::pin(sleep(limit))).as_mut().poll(cx)
     }
 
     /// Stops probing. Returns how many leading bytes of `piece` have already been sent, or `None` if
@@ -104,7 +103,11 @@ impl AsyncWrite for ProbedStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        if flushed.is_pending() {
+            self.alarm = None;
+        }
+        flushed
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

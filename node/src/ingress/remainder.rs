@@ -123,12 +123,17 @@ impl Remainder {
         !self.has_ended() && !is_discarded
     }
 
+    /// Wakes the calling task when the body has been read, has failed or is dropped.
+    pub(super) fn wake_at_end(&self, cx: &Context<'_>) {
+        self.connection.set(Some(cx.waker().clone()));
+    }
+
     /// Discards the body if its reader has dropped it. Completes at the end of the body, and fails if it
     /// never comes.
     pub(super) fn poll_discard(&self, cx: &mut Context<'_>) -> Poll<Result<(), BodyError>> {
         while !self.has_ended() {
             if !self.is_abandoned.get() {
-                self.connection.set(Some(cx.waker().clone()));
+                self.wake_at_end(cx);
                 return Poll::Pending;
             }
             ready!(self.poll_next(cx)).transpose()?;

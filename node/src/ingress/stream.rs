@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use graticule_node_core::frame_meter::{FrameLimits, FrameMeter, PREFACE};
+use graticule_node_core::frame_meter::{Flood, FrameLimits, FrameMeter, PREFACE};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::connection_monitor::ConnectionMonitor;
@@ -80,10 +80,36 @@ pub(super) struct ClientStream {
     is_half_closed: bool,
     stream: ProbedStream,
     watch: Rc<ConnectionMonitor>,
-    meter: Option<FrameMeter>,
-    /// The windows of an HTTP/2 connection, until the client has acknowledged the settings.
-    unacknowledged: Option<Rc<ReceiveWindows>>,
+    /// `None` unless the connection uses HTTP/2.
+    metering: Option<Box<Metering>>,
     parting: LingeringClose,
+}
+
+/// What observes the frames of an HTTP/2 connection.
+#[derive(Debug)]
+struct Metering {
+    meter: FrameMeter,
+    windows: Rc<ReceiveWindows>,
+}
+
+impl Metering {
+    fn read(&mut self, bytes: &[u8], second: u32) -> Result<(), Flood> {
+        let had_settings_ack = self.meter.has_settings_ack();
+        self.windows.record_small_frames(self.meter.read(bytes, second)?);
+        if !had_settings_ack && self.meter.has_settings_ack() {
+            self.windows.record_acknowledgement();
+        }
+        Ok(())
+    }
+
+    /// Records that the first `bytes` of `pieces` were written.
+    fn write(&mut self, pieces: &[IoSlice<'_>], mut bytes: usize) {
+        for piece in pieces {
+            let written = bytes.min(piece.len());
+            self.meter.write(&piece[..written]);
+            bytes -= written;
+        }
+    }
 }
 
 impl ClientStream {
@@ -97,15 +123,15 @@ impl ClientStream {
             is_half_closed: false,
             stream: ProbedStream::new(stream),
             watch,
-            meter: None,
-            unacknowledged: None,
+            metering: None,
             parting: LingeringClose::default(),
         }
     }
 
-    /// Meters HTTP/2 frames, and reports the first round trip to `windows`.
+    /// Meters HTTP/2 frames, and reports small ones and the first round trip to `windows`.
     pub(super) fn metered(self, frames: FrameLimits, windows: &Rc<ReceiveWindows>) -> Self {
-        Self { meter: Some(FrameMeter::new(frames)), unacknowledged: Some(Rc::clone(windows)), ..self }
+        let metering = Metering { meter: FrameMeter::new(frames), windows: Rc::clone(windows) };
+        Self { metering: Some(Box::new(metering)), ..self }
     }
 
     fn poll_early(
@@ -127,6 +153,15 @@ impl ClientStream {
         Poll::Ready(Ok(()))
     }
 
+    /// Records that the first `bytes` of `pieces` were written.
+    #[inline]
+    fn record_write(&mut self, pieces: &[IoSlice<'_>], bytes: usize) {
+        self.watch.has_written(bytes);
+        if let Some(metering) = &mut self.metering {
+            metering.write(pieces, bytes);
+        }
+    }
+
     /// Detects a client that disconnects while it waits for a response. Nothing else is read meanwhile,
     /// because a half-closed client still gets its response. Probes a half-closed client after
     /// `probe_delay`.
@@ -134,14 +169,13 @@ impl ClientStream {
         if self.is_half_closed(cx)? { self.stream.probe(probe_delay, cx) } else { Ok(()) }
     }
 
-    /// Fails if the client has closed its sending side, and the response has then paused for `limit`. Most likely,
-    /// the client is gone.
-    pub(super) fn limit_pause(&mut self, limit: Duration, cx: &mut Context<'_>) -> io::Result<()> {
-        if self.is_half_closed(cx)? { self.stream.limit_pause(limit, cx) } else { Ok(()) }
+    /// Ready when there has been nothing to write for `limit`.
+    pub(super) fn poll_pause(&mut self, limit: Duration, cx: &mut Context<'_>) -> Poll<()> {
+        self.stream.poll_pause(limit, cx)
     }
 
     /// Reads a few bytes ahead, unless some are waiting, to find the end of what the client sends.
-    fn is_half_closed(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+    pub(super) fn is_half_closed(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let Opening { bytes, from, to } = &mut self.opening;
         if !self.is_half_closed && from == to {
             let mut buffer = ReadBuf::new(bytes);
@@ -159,20 +193,20 @@ impl AsyncRead for ClientStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let Some(metering) = &self.metering {
+            ready!(metering.windows.poll_room(cx));
+        }
         let before = buffer.filled().len();
         ready!(self.poll_bytes(cx, buffer))?;
         let read = &buffer.filled()[before..];
         if read.is_empty() {
             return Poll::Ready(Ok(()));
         }
-        let Self { watch, meter, unacknowledged, .. } = &mut *self;
+        let Self { watch, metering, .. } = &mut *self;
         watch.has_read(read);
-        if let Some(meter) = meter {
-            let metered = meter.read(read, watch.second());
+        if let Some(metering) = metering {
+            let metered = metering.read(read, watch.second());
             metered.inspect_err(|flood| watch.record_flood(*flood)).map_err(io::Error::other)?;
-            if let Some(windows) = unacknowledged.take_if(|_| meter.has_settings_ack()) {
-                windows.record_acknowledgement();
-            }
         }
         Poll::Ready(Ok(()))
     }
@@ -182,7 +216,7 @@ impl AsyncWrite for ClientStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.poll_early(cx, InformationalQueue::poll_finish_partial))?;
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes));
-        self.watch.has_written(*written.as_ref().unwrap_or(&0));
+        self.record_write(&[IoSlice::new(bytes)], *written.as_ref().unwrap_or(&0));
         Poll::Ready(written)
     }
 
@@ -193,7 +227,7 @@ impl AsyncWrite for ClientStream {
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_early(cx, InformationalQueue::poll_finish_partial))?;
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, pieces));
-        self.watch.has_written(*written.as_ref().unwrap_or(&0));
+        self.record_write(pieces, *written.as_ref().unwrap_or(&0));
         Poll::Ready(written)
     }
 

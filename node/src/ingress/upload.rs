@@ -13,6 +13,7 @@ use http_body::{Body, Frame, SizeHint};
 
 use super::informational::InformationalWriter;
 use super::remainder::Remainder;
+use crate::body::ClientUpload;
 use crate::http2::{MeteredStream, ReceiveWindows};
 use crate::message::BodyError;
 
@@ -53,6 +54,8 @@ pub(super) struct UploadCounter(Rc<Progress>);
 struct Progress {
     bytes: Cell<u64>,
     has_ended: Cell<bool>,
+    /// Whether the request is a call, or its response has begun.
+    is_two_way: Cell<bool>,
 }
 
 impl UploadCounter {
@@ -62,6 +65,11 @@ impl UploadCounter {
 
     pub(super) fn has_ended(&self) -> bool {
         self.0.has_ended.get()
+    }
+
+    /// Records that the response has begun.
+    pub(super) fn record_response(&self) {
+        self.0.is_two_way.set(true);
     }
 
     fn record(&self, bytes: usize, has_ended: bool) {
@@ -89,6 +97,7 @@ impl Upload {
     pub(super) fn http2(
         stream: RecvStream,
         windows: &Rc<ReceiveWindows>,
+        headers: &Headers,
         length: Option<u64>,
         continue_writer: Option<InformationalWriter>,
     ) -> (Self, Option<UploadCounter>) {
@@ -96,6 +105,7 @@ impl Upload {
             return (Self::empty(), None);
         }
         let progress = UploadCounter::default();
+        progress.0.is_two_way.set(length.is_none() && is_call(headers));
         let body = Http2Body {
             stream: MeteredStream::new(stream, windows),
             unread: length,
@@ -138,7 +148,7 @@ impl Http2Body {
                     self.progress.record(data.len(), self.stream.is_end_stream());
                     return Poll::Ready(Some(Ok(Frame::data(data))));
                 }
-                Some(Err(error)) => return Poll::Ready(end_of_failed_stream(error)),
+                Some(Err(error)) => return Poll::Ready(Some(Err(failure(error)))),
                 None => self.data_ended = true,
             }
         }
@@ -146,15 +156,33 @@ impl Http2Body {
         self.progress.record(0, true);
         Poll::Ready(match trailers {
             Ok(trailers) => trailers.map(|trailers| Ok(Frame::trailers(trailers))),
-            Err(error) => end_of_failed_stream(error),
+            Err(error) => Some(Err(failure(error))),
         })
     }
 }
 
-/// Ends a body whose stream failed. A client that resets its stream with `NO_ERROR` only cancels the
-/// rest of its body (RFC 9113, section 8.1), which is not an error.
-fn end_of_failed_stream(error: h2::Error) -> Option<Result<Frame<Bytes>, BodyError>> {
-    (error.reason() != Some(Reason::NO_ERROR)).then(|| Err(error.into()))
+/// Returns the error of a body whose stream failed before its end. Only `END_STREAM` completes a request (RFC 9113,
+/// section 8.1), so `NO_ERROR` must not reach the backend as a reason that suggests success.
+fn failure(error: h2::Error) -> BodyError {
+    let is_disguised = error.reason() == Some(Reason::NO_ERROR);
+    if is_disguised { h2::Error::from(Reason::CANCEL).into() } else { error.into() }
+}
+
+/// Returns whether a request is a call of gRPC or Connect. Their servers may send the head of the response only
+/// with their first message.
+fn is_call(headers: &Headers) -> bool {
+    let media_type = headers.get("content-type").unwrap_or_default();
+    let begins_with =
+        |start: &[u8]| media_type.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start));
+    begins_with(b"application/grpc") || begins_with(b"application/connect+")
+}
+
+impl ClientUpload for Upload {
+    /// An HTTP/2 request of unknown length may be one direction of a two-way stream. Pings find out if its client
+    /// is lost.
+    fn may_pause(&self) -> bool {
+        matches!(&self.0, Source::Http2(body) if body.unread.is_none() && body.progress.0.is_two_way.get())
+    }
 }
 
 impl Body for Upload {

@@ -3,7 +3,8 @@
 //! An HTTP/1.1 connection serves one request at a time, from its selection to the end of the response
 //! body; HTTP/2 connections are shared. Dropping a request before that end closes its connection or
 //! stream at once, so that the backend notices that the client has disconnected. A request that may have
-//! reached a backend is retried only if it may be repeated and the tenant's retry budget allows it.
+//! reached a backend is retried only if it may be repeated and the tenant's retry budget allows it. If it has
+//! only met a connection that the backend closed as idle, the budget is not needed.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -18,6 +19,7 @@ use graticule_node_core::pool::{Fault, MemberId, PoolState, SelectionContext, re
 use graticule_node_core::retry::{Failure, Replay, Step};
 use graticule_node_core::shared::{RetryBudget, StreakEvent};
 use graticule_node_core::{Moment, Reason};
+use http::StatusCode;
 use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;
 
@@ -32,17 +34,18 @@ use crate::world::World;
 mod backends;
 mod connection;
 mod exchange;
+mod frame_observer;
 mod handle;
 mod http1;
 mod http2;
 mod http2_state;
+mod idle_timer;
 mod in_flight;
 mod open;
 mod response_body;
 mod response_timeout;
 mod retries;
 mod send;
-mod settings_frame;
 mod sweeper;
 mod upgraded;
 mod upload;
@@ -56,6 +59,7 @@ use http2::RequestContent;
 use in_flight::InFlight;
 pub use response_body::PooledBody;
 use retries::Attempts;
+use send::{BROKEN, ExchangeError, Exchanged};
 use upload::anticipates_content;
 
 /// One worker's connections to recently used backends. Must be created and used on that worker's
@@ -242,28 +246,51 @@ impl PoolRequest<'_> {
     }
 
     /// Sends the request to one backend: on an open connection if there is one, and on a new one if
-    /// there is none or the backend closed the open one before it processed the request.
+    /// there is none, the backend closed the open one before it processed the request, or it was stale.
     async fn exchange_with(&self, member: usize) -> Sent {
         let Self { connections, asked, handle, outgoing, auth } = self;
         let in_flight = connections.enter(handle, member)?;
-        asked.note(in_flight.backend().endpoint.address);
+        let address = in_flight.backend().endpoint.address;
+        asked.note(address);
         let load = RequestContent::of(outgoing, *auth);
-        let in_flight = match connections.find_open_connection(in_flight.backend(), load, outgoing).await {
-            None => in_flight,
-            Some(connection) => {
-                let exchange = Exchange::new(in_flight, connection, *auth);
-                match exchange.run(outgoing, asked.pool.response_timeout).await {
-                    Err(failure) if failure.is_unprocessed() => {
-                        outgoing.body.end_reader();
-                        connections.enter(handle, member)?
-                    }
-                    done => return done,
-                }
-            }
+        let Some(connection) = connections.find_open_connection(in_flight.backend(), load, outgoing).await
+        else {
+            return Box::pin(self.exchange_on_new_connection(in_flight, load)).await;
         };
-        let connection = Box::pin(connections.open(handle, asked.pool, in_flight.backend(), load)).await;
-        let connection = connection.map_err(Failure::not_sent)?;
-        Exchange::new(in_flight, connection, *auth).run(outgoing, asked.pool.response_timeout).await
+        let exchange = Exchange::new(in_flight, connection, *auth);
+        let may_be_processed = match exchange.run(outgoing, asked.pool.response_timeout).await {
+            Err(ExchangeError::Failed(failure)) if failure.is_unprocessed() => false,
+            done if is_stale(&done) && outgoing.replay() == Replay::Always => true,
+            done => return done.map_err(Failure::from),
+        };
+        outgoing.body.end_reader();
+        if may_be_processed {
+            asked.note(address);
+        }
+        let again = async { self.exchange_on_new_connection(connections.enter(handle, member)?, load).await };
+        match Box::pin(again).await {
+            Err(failure) if may_be_processed && failure.is_unprocessed() => Err(BROKEN),
+            done => done,
+        }
+    }
+
+    async fn exchange_on_new_connection(&self, in_flight: InFlight, load: RequestContent) -> Sent {
+        let Self { connections, asked, handle, outgoing, auth } = self;
+        let connection = connections.open(handle, asked.pool, in_flight.backend(), load).await;
+        let exchange = Exchange::new(in_flight, connection.map_err(Failure::not_sent)?, *auth);
+        exchange.run(outgoing, asked.pool.response_timeout).await.map_err(Failure::from)
+    }
+}
+
+/// Returns whether the result on a reused connection means that the backend had given the connection up as idle. Some
+/// backends send 408 before they close it.
+fn is_stale(result: &Exchanged) -> bool {
+    match result {
+        Ok(response) => {
+            response.status() == StatusCode::REQUEST_TIMEOUT
+                && response.headers().has_element("connection", "close")
+        }
+        Err(error) => matches!(error, ExchangeError::Closed),
     }
 }
 

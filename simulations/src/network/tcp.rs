@@ -147,7 +147,7 @@ impl Tcp {
     /// left unread: then the connection is reset.
     fn close(&mut self, wire: &mut Wire, id: EndId) {
         let Some(end) = self.ends.remove(&id) else { return };
-        let is_clean = end.connected && end.received.is_empty();
+        let is_clean = end.connected && end.received.is_empty() && !end.resets_on_close;
         send(wire, end.latency, id.peer(), if is_clean { Content::Fin } else { Content::Reset });
     }
 }

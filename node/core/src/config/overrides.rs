@@ -1,6 +1,7 @@
 //! Applies settings from the environment and from flags over those from the file.
 
 use super::NodeConfig;
+use super::literal::without_line_ends;
 use crate::document::diagnostics::{Diagnostics, Location, shortened};
 use crate::document::table_reader::Key;
 use crate::document::toml_tree::{Entry, Node, Value};
@@ -9,6 +10,7 @@ use crate::document::toml_tree::{Entry, Node, Value};
 /// location.
 pub(super) fn apply(tree: &mut Node, overrides: &[(String, String)], diagnostics: &Diagnostics) {
     for (at, (name, value)) in overrides.iter().enumerate() {
+        let value = without_line_ends(value);
         if is_kubernetes_service_variable(name, value) {
             continue;
         }
@@ -25,7 +27,7 @@ pub(super) fn apply(tree: &mut Node, overrides: &[(String, String)], diagnostics
         } else if let Some(suggestion) = with_double_underscore(name) {
             diagnostics.error_with(location, "names no setting", format!("did you mean `{suggestion}`?"));
         } else {
-            set(tree, &path, Node { location, value: Value::Loose(value.clone()) }, diagnostics);
+            set(tree, &path, Node { location, value: Value::Loose(value.to_owned()) }, diagnostics);
         }
     }
 }

@@ -488,3 +488,32 @@ fn readiness_path_must_be_a_normalized_request_path() {
         "{found}"
     );
 }
+
+#[test]
+fn line_ends_around_overrides_are_removed() {
+    for end in ["\n", "\r", "\r\n"] {
+        let data = format!("my state{end}");
+        let workers = format!("3{end}");
+        let (config, found) = parse_with(MINIMAL, &[("GRATICULE_DATA", &data), ("workers", &workers)]);
+        let config = config.unwrap_or_else(|| panic!("{found}"));
+        assert_eq!((&*config.data, config.workers), (Path::new("my state"), Some(3)));
+    }
+}
+
+#[test]
+fn paths_that_a_shell_would_have_changed_are_refused() {
+    for (value, expected) in [
+        ("~/state", "begins with `~`"),
+        ("~graticule", "begins with `~`"),
+        ("$HOME/state", "begins with `$`"),
+        ("\"state\"", "quotation mark"),
+        ("state ", "a space"),
+        ("one\ntwo", "control character"),
+    ] {
+        for name in ["GRATICULE_DATA", "GRATICULE_MESH__KEY", "GRATICULE_ACCESS_LOG__PATH"] {
+            let found = errors(MINIMAL, &[(name, value)]);
+            assert!(found.starts_with(name) && found.contains(expected), "{found}");
+        }
+    }
+    assert_eq!(read(&MINIMAL.replace("\"docs\"", "\"./~docs\"")).documents, Path::new("./~docs"));
+}

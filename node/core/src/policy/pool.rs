@@ -40,12 +40,17 @@ pub struct Pool {
     pub connect_timeout: Duration,
     /// Timeout for the beginning of a response.
     pub response_timeout: Duration,
+    /// How long a connection is kept for further requests; zero to keep none.
+    pub idle_timeout: Duration,
 }
 
 impl Pool {
     /// Maximum number of backends in a pool. A name counts as one here, and again with each of its
     /// addresses.
     pub const BACKENDS_MAX: usize = 1_024;
+
+    /// The default of `idle_timeout`.
+    pub const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_mins(1);
 
     /// Creates a pool of these backends, with the defaults of documents and without health checks.
     pub fn of(backends: impl IntoIterator<Item = SocketAddr>) -> Self {
@@ -59,6 +64,7 @@ impl Pool {
             slow_start: Duration::ZERO,
             limits: PoolLimits::default(),
             retry: RetryRule::default(),
+            idle_timeout: Self::IDLE_TIMEOUT_DEFAULT,
             connect_timeout: Duration::from_secs(1),
             response_timeout: Duration::from_secs(30),
         }

@@ -5,15 +5,16 @@ use std::net::{IpAddr, Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use rustix::net::SendFlags;
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{IncomingConnection, Listener, Net, Reset, Stream};
+use super::{CloseMode, IncomingConnection, Listener, Net, Reset, Stream};
 
 mod inherited;
 mod local_address;
@@ -44,6 +45,8 @@ impl Net for SystemNet {
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
+        // Without this option, the connection still works, but a lost host is noticed later.
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
         Ok(Box::new(SystemStream::new(stream)))
     }
 
@@ -83,7 +86,8 @@ impl Listener for SystemListener {
             let _ = stream.set_nodelay(true);
             let stream = SystemStream::new(stream);
             let reset = stream.reset();
-            IncomingConnection { stream: Box::new(stream), peer, reset }
+            let close_mode = Arc::<Writer>::clone(&stream.writer);
+            IncomingConnection { stream: Box::new(stream), peer, reset, close_mode }
         })
     }
 
@@ -150,6 +154,15 @@ impl Writer {
     }
 }
 
+impl CloseMode for Writer {
+    fn set_reset(&self, resets: bool) {
+        if let Ok(half) = self.half() {
+            // This fails only if the connection has ended.
+            let _ = SockRef::from(half.as_ref()).set_linger(resets.then_some(Duration::ZERO));
+        }
+    }
+}
+
 impl Drop for Writer {
     fn drop(&mut self) {
         // Dropping the half would first shut down the sending side in an orderly way.
@@ -211,6 +224,12 @@ impl AsyncWrite for SystemStream {
 /// The amount of data that the kernel holds for each client beyond what it has sent. Otherwise, it would
 /// hold megabytes for a client that stops reading fast, and report free space only after seconds.
 const UNSENT_BYTES_MAX: u32 = 128 * 1024;
+/// Probes of quiet outgoing connections, which find a lost host within 30 s and keep the entries of NAT gateways.
+/// Unlike pings, applications do not see them.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(15))
+    .with_interval(Duration::from_secs(5))
+    .with_retries(3);
 /// The number of connections that the kernel holds until they are accepted.
 const ACCEPT_BACKLOG: i32 = 1_024;
 /// The buffer size that is requested for each UDP socket and direction.

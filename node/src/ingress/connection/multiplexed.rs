@@ -100,7 +100,7 @@ impl<H: Handler> Server<H> {
         let ((body, upload), input) = if method == Method::CONNECT {
             ((Upload::empty(), None), Some(Box::new(MeteredStream::new(stream, windows))))
         } else {
-            (Upload::http2(stream, windows, content_length(&parts.headers), continue_writer), None)
+            (Upload::http2(stream, windows, &fields, content_length(&parts.headers), continue_writer), None)
         };
         let info = RequestInfo { version, is_head: method == Method::HEAD, remainder: None };
         // h2 does not limit the number of headers.

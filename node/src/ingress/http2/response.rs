@@ -47,6 +47,9 @@ pub(in crate::ingress) async fn respond(
         () = responder.reset() => return tracing::debug!("client reset its stream before the response was ready"),
     };
     let (status, fields, mut body) = response.into_parts();
+    if let Some(upload) = &upload {
+        upload.record_response();
+    }
     let upgrade = body.take_upgrade().zip(input);
     let end_of_stream = upgrade.is_none() && body.is_end_stream();
     let length = body.size_hint().exact().filter(|_| !end_of_stream && upgrade.is_none());

@@ -14,6 +14,10 @@ type Source = Sender<Result<Frame<Bytes>, io::Error>>;
 /// Starts an ingress for one request, and returns the source of the response's body. It is closed when the request
 /// has ended. `body_timeout` is 1 s.
 fn streaming() -> (SocketAddr, Source, Running) {
+    streaming_with(Duration::from_secs(1))
+}
+
+fn streaming_with(body_timeout: Duration) -> (SocketAddr, Source, Running) {
     let (source, body) = channel();
     let body = Cell::new(Some(body));
     let respond = move |request: Box<ClientRequest<Upload>>| {
@@ -21,7 +25,7 @@ fn streaming() -> (SocketAddr, Source, Running) {
         std::future::ready(Response::new(ResponseBody::test(body.take().unwrap())))
     };
     let limits = limits_with(|limits| {
-        (limits.body_timeout, limits.idle_timeout) = (Duration::from_secs(1), Duration::from_mins(1));
+        (limits.body_timeout, limits.idle_timeout) = (body_timeout, Duration::from_mins(1));
         (limits.sniff_timeout, limits.header_timeout) = (Duration::from_mins(1), Duration::from_mins(1));
     });
     let (address, running) = serve(&Rc::new(HandlerFn(respond)), limits, &[]);
@@ -47,9 +51,55 @@ async fn subscribe(address: SocketAddr, source: &Source) -> TcpStream {
 #[test]
 fn silent_response_ends_after_its_client_has_closed_the_connection() {
     run(async {
-        let (address, source, _running) = streaming();
-        drop(subscribe(address, &source).await);
+        for stay in [Duration::ZERO, Duration::from_millis(300)] {
+            let (address, source, _running) = streaming_with(Duration::from_hours(1));
+            let stream = subscribe(address, &source).await;
+            sleep(stay).await;
+            drop(stream);
+            eventually("the request is cancelled", || source.is_closed()).await;
+        }
+    });
+}
+
+#[test]
+fn silent_response_ends_after_a_half_close_long_after_the_request() {
+    run(async {
+        let (address, source, _running) = streaming_with(Duration::from_hours(1));
+        let mut stream = subscribe(address, &source).await;
+        sleep(Duration::from_millis(300)).await;
+        stream.shutdown().await.unwrap();
         eventually("the request is cancelled", || source.is_closed()).await;
+    });
+}
+
+#[test]
+fn client_that_leaves_after_an_upload_that_outlasted_the_head_is_noticed() {
+    run(async {
+        let (address, source, _running) = streaming_with(Duration::from_hours(1));
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n").await.unwrap();
+        assert_ne!(stream.read(&mut [0; 1_024]).await.unwrap(), 0);
+        sleep(Duration::from_millis(300)).await;
+        stream.write_all(b"0\r\n\r\n").await.unwrap();
+        sleep(Duration::from_millis(500)).await;
+        drop(stream);
+        eventually("the request is cancelled", || source.is_closed()).await;
+    });
+}
+
+#[test]
+fn client_that_half_closes_with_its_request_gets_a_response_with_a_long_pause() {
+    run(async {
+        let (address, source, _running) = streaming_with(Duration::from_hours(1));
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(format!("{GET}\r\n").as_bytes()).await.unwrap();
+        stream.shutdown().await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        send(&source, "late").await;
+        drop(source);
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(response.ends_with("4\r\nlate\r\n0\r\n\r\n"), "{response}");
     });
 }
 

@@ -108,3 +108,23 @@ fn client_that_negotiates_http2_and_sends_nothing_times_out() {
         }
     });
 }
+
+#[test]
+fn http_1_0_response_ends_with_close_notify_only_if_it_is_complete() {
+    run(async {
+        let tls = TlsConfigs::new(b"http/1.1");
+        for is_complete in [true, false] {
+            let respond = move |_| async move {
+                let mut pieces = vec![Ok(Frame::data("half".into()))];
+                pieces.extend((!is_complete).then(|| Err(std::io::Error::other("the backend is gone"))));
+                Response::new(ResponseBody::test(frames(pieces)))
+            };
+            let handler = Rc::new(HandlerFn(respond));
+            let (address, _running) =
+                serve_secured(&handler, limits_with_long_timeouts(), &[], Some(Arc::clone(&tls.server)));
+            let mut stream = tls.connect(address).await;
+            stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+            assert_eq!(stream.read_to_end(&mut Vec::new()).await.is_ok(), is_complete);
+        }
+    });
+}

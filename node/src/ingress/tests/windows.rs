@@ -44,7 +44,8 @@ impl Ingress {
     async fn connect(&self) -> SendRequest<Bytes> {
         let (near, stream) = tokio::io::duplex(1 << 16);
         let reset = Box::pin(std::future::pending());
-        (self.connect)(IncomingConnection { stream: Box::new(stream), peer: LOOPBACK, reset });
+        let close_mode = Arc::new(WithoutReset);
+        (self.connect)(IncomingConnection { stream: Box::new(stream), peer: LOOPBACK, reset, close_mode });
         let (client, connection) = h2::client::handshake(distant(near)).await.unwrap();
         task::spawn_detached("client", async move { drop(connection.await) });
         client
@@ -140,4 +141,13 @@ async fn unused_growth_is_freed_by_goaway_if_the_budget_is_scarce() {
         open.push(client.ready().await.is_ok());
     }
     assert!(open.contains(&false) && open.contains(&true), "{open:?}");
+}
+
+/// The close mode of a pipe, which cannot be reset.
+struct WithoutReset;
+
+impl crate::world::CloseMode for WithoutReset {
+    fn set_reset(&self, _: bool) {
+        panic!("HTTP/2 resets streams, not connections");
+    }
 }

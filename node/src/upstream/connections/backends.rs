@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 use graticule_node_core::Moment;
 use graticule_node_core::pool::{Fault, PeakEwma};
@@ -16,7 +17,8 @@ use crate::upstream::transport::Endpoint;
 /// All backends that a pool in use, a request or an idle connection refers to.
 #[derive(Debug, Default)]
 pub(super) struct Backends {
-    by_endpoint: RefCell<HashMap<Endpoint, Rc<Backend>>>,
+    /// By endpoint and idle timeout, because pools share connections only if they agree in both.
+    by_endpoint: RefCell<HashMap<(Endpoint, Duration), Rc<Backend>>>,
     /// The number of idle connections to all backends.
     idle: Cell<usize>,
     /// The number of ticks of the sweeper so far: a clock that costs nothing to read.
@@ -27,6 +29,8 @@ pub(super) struct Backends {
 #[derive(Debug)]
 pub(super) struct Backend {
     pub(super) endpoint: Endpoint,
+    /// How long its connections may be idle.
+    pub(super) idle_timeout: Duration,
     /// Its HTTP/2 connections.
     pub(super) multiplexed: Http2Connections,
     in_flight: Cell<u32>,
@@ -84,9 +88,10 @@ impl Backend {
 
 impl Backends {
     /// Returns the state of a backend, and creates it if there is none.
-    pub(super) fn get(&self, endpoint: Endpoint) -> Rc<Backend> {
+    pub(super) fn get(&self, endpoint: Endpoint, idle_timeout: Duration) -> Rc<Backend> {
         let fresh = |endpoint: &Endpoint| Backend {
             endpoint: endpoint.clone(),
+            idle_timeout,
             multiplexed: Http2Connections::default(),
             in_flight: Cell::default(),
             ewma: Cell::default(),
@@ -94,7 +99,11 @@ impl Backends {
             idle: RefCell::default(),
         };
         let mut known = self.by_endpoint.borrow_mut();
-        Rc::clone(known.entry(endpoint).or_insert_with_key(|endpoint| Rc::new(fresh(endpoint))))
+        Rc::clone(
+            known
+                .entry((endpoint, idle_timeout))
+                .or_insert_with_key(|(endpoint, _)| Rc::new(fresh(endpoint))),
+        )
     }
 
     /// Returns the number of ticks of the sweeper so far.
@@ -144,14 +153,13 @@ impl Backends {
     /// Closes connections that were idle for too long, and removes unused backends.
     pub(super) fn remove_unused(&self) {
         let now = self.ticks.get();
-        let keep =
-            |idle: &mut Idle| now.wrapping_sub(idle.since) < IDLE_TICKS_MAX && idle.connection.is_ready();
+        let keep = |idle: &mut Idle| idle.connection.may_stay_idle(now.wrapping_sub(idle.since));
         self.by_endpoint.borrow_mut().retain(|_, backend| {
             let mut idle = backend.idle.borrow_mut();
             let before = idle.len();
             idle.retain_mut(keep);
             self.idle.set(self.idle.get() - (before - idle.len()));
-            let multiplexed = backend.multiplexed.sweep(IDLE_TICKS_MAX);
+            let multiplexed = backend.multiplexed.sweep();
             !idle.is_empty() || multiplexed || Rc::strong_count(backend) > 1
         });
     }
@@ -169,8 +177,6 @@ impl Backends {
     }
 }
 
-/// The number of ticks after which an idle connection is closed: at most a minute, at least a tick less.
-pub(super) const IDLE_TICKS_MAX: u32 = 60;
 /// The maximum number of idle connections of one worker to one backend.
 const IDLE_PER_BACKEND_MAX: usize = 256;
 /// The maximum number of idle connections of one worker to all backends.

@@ -15,16 +15,16 @@ pub(super) enum Connection {
 }
 
 impl Connection {
-    /// Returns whether the connection is open and another request can use it. Streams of shared ones are
-    /// never kept.
-    pub(super) fn is_ready(&mut self) -> bool {
+    /// Returns whether another request can still use the connection after this many ticks of the sweeper. Streams
+    /// of shared ones are never kept.
+    pub(super) fn may_stay_idle(&mut self, ticks: u32) -> bool {
         match self {
-            Self::Http1(connection) => connection.is_ready(),
+            Self::Http1(connection) => connection.may_stay_idle(ticks),
             Self::Http2(_) => false,
         }
     }
 
-    /// Like [`is_ready`](Self::is_ready), immediately before a request is sent.
+    /// Returns whether the connection is open and a request can be sent on it now.
     pub(super) fn watch(&mut self, cx: &mut Context<'_>) -> bool {
         match self {
             Self::Http1(connection) => connection.watch(cx),
@@ -39,7 +39,7 @@ impl Connection {
         }
     }
 
-    /// Returns whether another request may use the connection, if it [is ready](Self::is_ready) then.
+    /// Returns whether another request may use the connection, if it is still open then.
     pub(super) fn is_reusable(&mut self) -> bool {
         match self {
             Self::Http1(connection) => connection.is_reusable(),

@@ -19,7 +19,7 @@ pub(super) struct Exchange {
 impl Exchange {
     /// Creates an exchange without sending anything.
     pub(super) fn new(in_flight: InFlight, connection: Connection, auth: ConnectionAuth) -> Self {
-        let is_single_use = auth != ConnectionAuth::None;
+        let is_single_use = auth != ConnectionAuth::None || in_flight.backend().idle_timeout.is_zero();
         Self { connection, in_flight, is_single_use }
     }
 

@@ -83,14 +83,19 @@ impl PoolHandle {
         backends: &Backends,
         failing: mpsc::Sender<(MemberId, StreakEvent)>,
     ) -> Self {
-        let Pool { limits, protocol, tls, ejection, .. } = asked.pool;
+        let Pool { limits, protocol, tls, ejection, idle_timeout, .. } = asked.pool;
         let endpoint = |member: &graticule_node_core::pool::Member| Endpoint {
             address: member.address,
             protocol: *protocol,
             tls: tls.clone(),
         };
         Self {
-            members: asked.state.members().iter().map(|member| backends.get(endpoint(member))).collect(),
+            members: asked
+                .state
+                .members()
+                .iter()
+                .map(|member| backends.get(endpoint(member), *idle_timeout))
+                .collect(),
             state: Arc::clone(asked.state),
             requests_max: limits.requests_max,
             connecting_max: limits.connecting_max,

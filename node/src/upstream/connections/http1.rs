@@ -18,6 +18,7 @@ use http_body::{Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf};
 
 use super::OutgoingRequest;
+use super::idle_timer::IdleTimer;
 use super::response_timeout::{Alarm, ResponseTimeout};
 use super::upload::Upload;
 use crate::buffers;
@@ -43,6 +44,9 @@ pub(super) struct Http1 {
     keep_alive: bool,
     /// Whether the current task is woken when something arrives.
     is_watched: bool,
+    /// Runs from the last moment at which the backend was known to be still responding. Its own timer does not wait
+    /// for a slow client to read the rest.
+    idle: IdleTimer,
 }
 
 enum Io {
@@ -64,12 +68,14 @@ pub(super) enum SendError {
     Late,
     /// The body of the request has failed.
     Body(BodyError),
+    /// The connection has ended before the first byte of a response.
+    Closed(BodyError),
     /// The connection or the response is broken.
     Response(BodyError),
 }
 
 impl Http1 {
-    pub(super) fn new(stream: Stream) -> Self {
+    pub(super) fn new(stream: Stream, idle_timeout: Duration) -> Self {
         Self {
             io: Io::Open(stream),
             input: BytesMut::new(),
@@ -78,6 +84,7 @@ impl Http1 {
             body: BodyDecoder::new(Framing::Length(0)),
             keep_alive: true,
             is_watched: false,
+            idle: IdleTimer::new(idle_timeout),
         }
     }
 
@@ -85,6 +92,12 @@ impl Http1 {
     /// neither closed the connection nor sent anything else.
     pub(super) fn is_ready(&mut self) -> bool {
         self.is_ready_or_wakes(&mut Context::from_waker(Waker::noop()))
+    }
+
+    /// Returns whether the connection [is ready](Self::is_ready), and may still be used after this many ticks of the
+    /// sweeper.
+    pub(super) fn may_stay_idle(&mut self, ticks: u32) -> bool {
+        !self.idle.has_expired_after(ticks) && self.is_ready()
     }
 
     /// Like [`is_ready`](Self::is_ready), immediately before a request is sent. The task is woken when
@@ -100,11 +113,15 @@ impl Http1 {
         is_reusable && Pin::new(stream).poll_read(cx, &mut ReadBuf::new(&mut [0])).is_pending()
     }
 
-    /// Returns whether the last exchange is complete and left the connection open. The backend may still
-    /// close it.
+    /// Returns whether the last exchange is complete and left the connection open, and its idle time is not over.
+    /// The backend may still close it.
     pub(super) fn is_reusable(&mut self) -> bool {
         self.join_halves();
-        matches!(self.io, Io::Open(_)) && self.keep_alive && self.body.has_ended() && self.input.is_empty()
+        matches!(self.io, Io::Open(_))
+            && self.keep_alive
+            && self.body.has_ended()
+            && self.input.is_empty()
+            && !self.idle.has_expired()
     }
 
     /// Releases the read buffer before the connection becomes idle.
@@ -128,12 +145,19 @@ impl Http1 {
         let mut timeout = ResponseTimeout::new(limit, upload.progress(), self.alarm.take());
         let mut upload = request::writer(outgoing, upload, is_last, buffers::take());
         let mut reader = HeadReader::default();
+        let mut has_responded = false;
         let head = loop {
             let head = poll_fn(|cx| match self.poll_exchange(&mut upload, (&mut reader, is_head), cx) {
                 Poll::Pending => timeout.poll(cx).map(|()| Err(SendError::Late)),
                 exchanged @ Poll::Ready(_) => exchanged,
             });
-            let head = head.await?;
+            let head = match head.await {
+                Err(SendError::Response(error)) if !has_responded && self.input.is_empty() => {
+                    return Err(SendError::Closed(error));
+                }
+                head => head?,
+            };
+            has_responded = true;
             if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
                 break head;
             }
@@ -142,6 +166,7 @@ impl Http1 {
             }
         };
         self.alarm = Some(timeout.into_alarm());
+        self.idle.handle_response(&head.headers);
         self.body = BodyDecoder::new(head.framing);
         self.keep_alive = head.keep_alive && !is_last && !upload.has_failed();
         self.settle_upload(upload);
@@ -210,7 +235,11 @@ impl Http1 {
                 None if self.body.has_ended() => return Poll::Ready(None),
                 None => {}
             }
-            if ready!(self.poll_read(cx))? == 0 {
+            let read = self.poll_read(cx);
+            if read.is_pending() {
+                self.idle.restart();
+            }
+            if ready!(read)? == 0 {
                 let is_complete = self.body.finish();
                 let error = io::Error::from(io::ErrorKind::UnexpectedEof);
                 return Poll::Ready((!is_complete).then(|| Err(error.into())));
@@ -292,7 +321,7 @@ impl fmt::Display for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Late => f.write_str("no response in time"),
-            Self::Body(error) | Self::Response(error) => error.fmt(f),
+            Self::Body(error) | Self::Closed(error) | Self::Response(error) => error.fmt(f),
         }
     }
 }

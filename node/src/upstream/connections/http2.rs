@@ -6,6 +6,7 @@ use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_core::Reason;
@@ -15,13 +16,15 @@ use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::{Request, Response, header};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use super::OutgoingRequest;
+use super::frame_observer::FrameObserver;
 use super::http2_state::ConnectionState;
-use super::settings_frame::SettingsDetector;
+use super::idle_timer::IdleTimer;
 use super::upload::Upload;
 use super::uploads::ConnectionUploads;
-use crate::http2::{MeteredStream, ReceiveWindows, SharedBudget};
+use crate::http2::{DATA_FRAME_BUDGET, MeteredStream, ReceiveWindows, SharedBudget};
 use crate::message::UpstreamRequest;
 use crate::task::{self, Task};
 use crate::upstream::transport::ConnectError;
@@ -49,7 +52,9 @@ struct SharedConnection {
     state: Rc<ConnectionState>,
     may_grow: bool,
     /// The number of ticks without a stream.
-    idle: Cell<u32>,
+    idle_ticks: Cell<u32>,
+    /// Runs from the end of the last stream.
+    idle: IdleTimer,
     /// Whether the connection accepts no new streams, and closes with its last one.
     retired: Cell<bool>,
     uploads: ConnectionUploads,
@@ -75,6 +80,8 @@ pub(super) struct StreamPermit {
     /// backend that does not read.
     sending: Option<Task>,
     of: Rc<SharedConnection>,
+    /// When the backend had last sent anything as the stream was reserved.
+    last_read: Instant,
 }
 
 /// Why a request got no response.
@@ -126,12 +133,14 @@ impl Http2Connections {
         &self,
         load: RequestContent,
         budget: &SharedBudget,
+        idle_timeout: Duration,
         connect: impl Future<Output = Result<Stream, ConnectError>>,
     ) -> Result<StreamPermit, Option<ConnectError>> {
         if load == RequestContent::Authentication {
             let stream = connect.await.map_err(Some)?;
             // The connection is not shared, so it closes with the request.
-            return StreamPermit::on(&handshake(stream, budget, true).await.map_err(Some)?).ok_or(None);
+            return StreamPermit::on(&handshake(stream, budget, true, idle_timeout).await.map_err(Some)?)
+                .ok_or(None);
         }
         let _turn = self.opening.lock().await;
         if let Some(permit) = self.permit(load) {
@@ -142,7 +151,8 @@ impl Http2Connections {
         }
         let stream = connect.await.map_err(Some)?;
         let growing = self.open.borrow().iter().filter(|shared| shared.may_grow).count();
-        let shared = handshake(stream, budget, growing < GROWING_CONNECTIONS_MAX).await.map_err(Some)?;
+        let shared =
+            handshake(stream, budget, growing < GROWING_CONNECTIONS_MAX, idle_timeout).await.map_err(Some)?;
         self.open.borrow_mut().push(Rc::clone(&shared));
         StreamPermit::on(&shared).ok_or(None)
     }
@@ -155,22 +165,29 @@ impl Http2Connections {
         ready.into_iter().find_map(StreamPermit::on)
     }
 
-    /// Closes connections that were idle for `ticks_max` ticks. Called once per tick. Returns whether
-    /// any are open.
-    pub(super) fn sweep(&self, ticks_max: u32) -> bool {
+    /// Closes connections that were idle for too long, and retires silent ones. Called once per tick. Returns
+    /// whether any are open.
+    pub(super) fn sweep(&self) -> bool {
         let mut open = self.open.borrow_mut();
-        open.retain(|shared| {
-            let idle = if shared.state.streams.get() == 0 { shared.idle.get() + 1 } else { 0 };
-            shared.idle.set(idle);
-            idle < ticks_max && shared.is_usable()
-        });
+        open.retain(|shared| shared.count_tick() && shared.is_usable());
         !open.is_empty()
     }
 }
 
 impl SharedConnection {
+    /// Counts a tick of the sweeper. Returns whether the connection is kept for further requests.
+    fn count_tick(&self) -> bool {
+        let is_idle = self.state.streams.get() == 0;
+        self.idle_ticks.set(if is_idle { self.idle_ticks.get() + 1 } else { 0 });
+        let unanswered_ticks = self.state.unanswered_ticks.get().map(|ticks| ticks + 1);
+        self.state.unanswered_ticks.set(unanswered_ticks);
+        let has_expired = is_idle && self.idle.has_expired_after(self.idle_ticks.get());
+        !has_expired && unanswered_ticks.is_none_or(|ticks| ticks < UNANSWERED_TICKS_MAX)
+    }
+
     fn is_usable(&self) -> bool {
-        !self.retired.get() && !self.is_closed()
+        let has_expired = self.state.streams.get() == 0 && self.idle.has_expired();
+        !self.retired.get() && !has_expired && !self.is_closed()
     }
 
     /// Returns whether the connection has ended, the backend has sent GOAWAY, or no stream ID is left.
@@ -193,10 +210,11 @@ async fn handshake(
     stream: Stream,
     budget: &SharedBudget,
     may_grow: bool,
+    idle_timeout: Duration,
 ) -> Result<Rc<SharedConnection>, ConnectError> {
     let windows = ReceiveWindows::new(ConnectionWindows::of_backend(INITIAL_WINDOWS, may_grow), budget);
     let state = ConnectionState::new(windows);
-    let (stream, greeting) = SettingsDetector::listen(stream, Rc::clone(&state));
+    let (stream, greeting) = FrameObserver::listen(stream, Rc::clone(&state));
     let refused = |error| ConnectError::Untrusted(io::Error::other(error));
     let (sender, connection) = builder().handshake(stream).await.map_err(refused)?;
     let driver = task::spawn("backend connection", driver::drive(connection, Rc::clone(&state)));
@@ -207,7 +225,8 @@ async fn handshake(
         sender: RefCell::new(sender),
         state,
         may_grow,
-        idle: Cell::new(0),
+        idle_ticks: Cell::new(0),
+        idle: IdleTimer::new(idle_timeout),
         retired: Cell::new(false),
         uploads: ConnectionUploads::default(),
         _driver: driver,
@@ -221,6 +240,7 @@ fn builder() -> Builder {
         .initial_max_send_streams(STREAMS_MAX as usize)
         .initial_window_size(INITIAL_WINDOWS.stream_bytes)
         .initial_connection_window_size(INITIAL_WINDOWS.connection_bytes)
+        .data_frame_budget(DATA_FRAME_BUDGET)
         .max_send_buffer_size(SEND_BUFFER_BYTES_MAX)
         .max_header_list_size(RESPONSE_HEAD_BYTES_MAX)
         .max_concurrent_reset_streams(RESET_STREAMS_MAX)
@@ -234,7 +254,7 @@ impl StreamPermit {
         let state = &shared.state;
         state.windows.try_open_stream().then(|| {
             state.streams.set(state.streams.get() + 1);
-            Self { sending: None, of: Rc::clone(shared) }
+            Self { sending: None, of: Rc::clone(shared), last_read: state.last_read.get() }
         })
     }
 
@@ -244,6 +264,8 @@ impl StreamPermit {
         request: Request<()>,
         end_of_stream: bool,
     ) -> Result<(ResponseFuture, SendStream<Bytes>), Error> {
+        let unanswered_ticks = &self.of.state.unanswered_ticks;
+        unanswered_ticks.set(unanswered_ticks.get().or(Some(0)));
         // A sender whose stream has to wait for the backend's limit refuses further requests.
         let mut sender = self.of.sender.borrow().clone();
         let sent = sender.send_request(request, end_of_stream);
@@ -275,6 +297,12 @@ impl StreamPermit {
         self.of.retired.set(true);
     }
 
+    /// Returns whether `error` means that the connection has ended without a byte since the stream was reserved.
+    pub(super) fn was_closed_silently(&self, error: &Error) -> bool {
+        matches!(error, Error::Stream(error) if error.is_io())
+            && self.of.state.last_read.get() == self.last_read
+    }
+
     /// Returns whether the backend has announced that it supports upgrades.
     pub(super) fn supports_upgrades(&self) -> bool {
         self.of.sender.borrow().is_extended_connect_protocol_enabled()
@@ -286,6 +314,7 @@ impl Drop for StreamPermit {
         let state = &self.of.state;
         state.streams.set(state.streams.get() - 1);
         state.windows.close_stream();
+        self.of.idle.restart();
     }
 }
 
@@ -324,6 +353,9 @@ const STREAMS_MAX: u32 = 100;
 /// for all streams, so that slow clients do not block others.
 const INITIAL_WINDOWS: WindowSizes =
     WindowSizes { stream_bytes: 256 << 10, connection_bytes: (256 << 10) * STREAMS_MAX };
+/// The number of ticks for which a connection may be silent after a request, and still get new ones. Pings are too
+/// rare to find a backend that hangs, and new connections show whether it does. A first ping takes less time.
+const UNANSWERED_TICKS_MAX: u32 = 17;
 /// The maximum number of connections of one worker to one backend.
 const CONNECTIONS_MAX: usize = 32;
 /// How many of them may grow their windows. The others accept new streams even if the budget is used up.
@@ -334,5 +366,6 @@ const SEND_BUFFER_BYTES_MAX: usize = 1 << 20;
 const ERROR_RESETS_MAX: usize = 1_024;
 /// The maximum size of a response's head, and of its trailers.
 const RESPONSE_HEAD_BYTES_MAX: u32 = 64 * 1024;
-/// The maximum number of reset streams whose last frames may still arrive.
-const RESET_STREAMS_MAX: usize = 64;
+/// The maximum number of reset streams whose last frames may still arrive. Each frame of a further one counts as an
+/// error of the backend, so this covers all streams being cancelled several times within the second that they are kept.
+const RESET_STREAMS_MAX: usize = 10 * STREAMS_MAX as usize;

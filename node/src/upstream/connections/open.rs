@@ -2,6 +2,7 @@
 
 use std::io;
 use std::rc::Rc;
+use std::time::Duration;
 
 use graticule_node_core::Reason;
 use graticule_node_core::policy::{Pool, Protocol};
@@ -32,10 +33,11 @@ impl Connections {
         let (endpoint, limit) = (&backend.endpoint, pool.connect_timeout);
         let connect = transport::connect(&*self.world.net, &self.trust, endpoint, limit);
         let opened = match endpoint.protocol {
-            Protocol::Http1 => open_http1(connect).await.map_err(Some),
+            Protocol::Http1 => open_http1(connect, backend.idle_timeout).await.map_err(Some),
             Protocol::Http2 => {
                 // The timeout includes the wait for another request that is opening a connection.
-                let opening = backend.multiplexed.open(load, &self.window_budget, connect);
+                let opening =
+                    backend.multiplexed.open(load, &self.window_budget, backend.idle_timeout, connect);
                 let opened = tokio::time::timeout(limit, opening).await;
                 opened.unwrap_or(Err(Some(ConnectError::TimedOut))).map(Connection::Http2)
             }
@@ -46,11 +48,12 @@ impl Connections {
 
 async fn open_http1(
     connect: impl Future<Output = Result<Stream, ConnectError>>,
+    idle_timeout: Duration,
 ) -> Result<Connection, ConnectError> {
     let stream = connect.await?;
     // A server that sends data first does not use HTTP. Yielding lets the runtime receive this data.
     tokio::task::yield_now().await;
-    let mut connection = Http1::new(stream);
+    let mut connection = Http1::new(stream, idle_timeout);
     if !connection.is_ready() {
         return Err(ConnectError::Unreachable(io::ErrorKind::ConnectionAborted.into()));
     }

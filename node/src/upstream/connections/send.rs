@@ -18,14 +18,42 @@ use super::response_body::PooledBody;
 use super::response_timeout::ResponseTimeout;
 use super::upgraded::Upgraded;
 use super::upload::Upload;
-use super::{OutgoingRequest, Sent, http2};
+use super::{OutgoingRequest, http2};
 use crate::body::{self, ReplayRetention};
 use crate::message::Response;
+
+/// Why an exchange has no response.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ExchangeError {
+    /// The connection has ended without a byte after the request. If it was used before, the backend has probably
+    /// closed it as idle while the request was on its way.
+    Closed,
+    /// Any other failure.
+    Failed(Failure),
+}
+
+impl From<Failure> for ExchangeError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl From<ExchangeError> for Failure {
+    fn from(error: ExchangeError) -> Self {
+        match error {
+            ExchangeError::Closed => BROKEN,
+            ExchangeError::Failed(failure) => failure,
+        }
+    }
+}
+
+/// The result of one exchange.
+pub(super) type Exchanged = Result<Response<PooledBody>, ExchangeError>;
 
 impl Exchange {
     /// Sends the request and waits for the head of the response. Fails if the backend takes longer than
     /// `limit`.
-    pub(super) async fn run(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Sent {
+    pub(super) async fn run(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Exchanged {
         let is_last = self.is_single_use;
         let Connection::Http1(connection) = &mut self.connection else {
             return Box::pin(self.run_http2(outgoing, limit)).await;
@@ -40,7 +68,7 @@ impl Exchange {
         }
         let is_switching = head.status == StatusCode::SWITCHING_PROTOCOLS;
         if is_switching && !outgoing.request.is_upgrade {
-            return Err(BROKEN);
+            return Err(BROKEN.into());
         }
         let body =
             if is_switching { self.upgrade_http1(outgoing).ok_or(BROKEN)? } else { PooledBody::http1(self) };
@@ -55,9 +83,9 @@ impl Exchange {
         Some(PooledBody::upgraded(Upgraded::http1(stream, opening, input), self))
     }
 
-    async fn run_http2(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Sent {
+    async fn run_http2(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Exchanged {
         let tls = self.in_flight.backend().endpoint.tls.is_some();
-        let Connection::Http2(permit) = &mut self.connection else { return Err(BROKEN) };
+        let Connection::Http2(permit) = &mut self.connection else { return Err(BROKEN.into()) };
         let asked = http2::upgrade(outgoing.request, permit).transpose().map_err(Failure::sent)?;
         let upload = Upload::begin(outgoing, ReplayRetention::UntilProcessed);
         let mut timeout = ResponseTimeout::new(limit, upload.progress(), None);
@@ -83,7 +111,7 @@ impl Exchange {
         };
         let Some((mut status, mut headers)) = http2::head(&response) else {
             self.warn_of_ambiguous_response();
-            return Err(BROKEN);
+            return Err(BROKEN.into());
         };
         if headers::is_connection_authenticated(&headers) {
             permit.retire();
@@ -92,14 +120,14 @@ impl Exchange {
         // Only 200 without content is agreement to an upgrade. Passing on another success would deny that
         // there is one.
         match upgrade {
-            None if status == StatusCode::SWITCHING_PROTOCOLS => Err(BROKEN),
+            None if status == StatusCode::SWITCHING_PROTOCOLS => Err(BROKEN.into()),
             Some((conversion, stream)) if status == StatusCode::OK && body.size_hint().lower() == 0 => {
                 let input = outgoing.body.reader(ReplayRetention::Nothing).ok_or(BROKEN)?;
                 permit.send_body(stream, Upload::streaming(input), true);
                 conversion.answer(&mut status, &mut headers);
                 Ok(Response::from_parts(status, headers, PooledBody::upgraded_http2(body, self)))
             }
-            Some(_) if status.is_success() => Err(BROKEN),
+            Some(_) if status.is_success() => Err(BROKEN.into()),
             _ => Ok(Response::from_parts(status, headers, PooledBody::http2(body, self))),
         }
     }
@@ -113,29 +141,36 @@ impl Exchange {
     }
 
     /// Returns why there is no response over HTTP/1.1.
-    fn failed_http1(&self, error: &SendError) -> Failure {
+    fn failed_http1(&self, error: &SendError) -> ExchangeError {
         tracing::debug!(%error, "no response from backend");
         if error.is_ambiguous_response() {
             self.warn_of_ambiguous_response();
         }
         match error {
-            SendError::Late => LATE,
-            SendError::Body(error) => Failure::sent(body::fault(&**error)),
-            SendError::Response(_) => BROKEN,
+            SendError::Late => LATE.into(),
+            SendError::Body(error) => Failure::sent(body::fault(&**error)).into(),
+            SendError::Closed(_) => ExchangeError::Closed,
+            SendError::Response(_) => BROKEN.into(),
         }
     }
 
     /// Returns why there is no response over HTTP/2.
-    fn failed_http2(&self, error: &http2::Error, outgoing: &OutgoingRequest<'_>) -> Failure {
+    fn failed_http2(&self, error: &http2::Error, outgoing: &OutgoingRequest<'_>) -> ExchangeError {
         tracing::debug!(%error, "no response from backend");
+        if let Some(reason) = outgoing.body.fault() {
+            // This node has reset the stream, so the backend is not to blame.
+            return Failure::sent(reason).into();
+        }
         let is_unprocessed = error.is_unprocessed();
         if is_unprocessed {
             self.retire_shared();
         }
         if is_unprocessed && outgoing.body.is_whole() {
-            Failure::unprocessed(Reason::BackendFailed)
+            Failure::unprocessed(Reason::BackendFailed).into()
+        } else if matches!(&self.connection, Connection::Http2(permit) if permit.was_closed_silently(error)) {
+            ExchangeError::Closed
         } else {
-            BROKEN
+            BROKEN.into()
         }
     }
 }
@@ -143,4 +178,4 @@ impl Exchange {
 /// The backend has not responded in time.
 const LATE: Failure = Failure::sent(Reason::BackendTimeout);
 /// The connection or the response is broken.
-const BROKEN: Failure = Failure::sent(Reason::BackendFailed);
+pub(super) const BROKEN: Failure = Failure::sent(Reason::BackendFailed);

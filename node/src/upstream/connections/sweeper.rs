@@ -3,8 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::backends::{Backends, IDLE_TICKS_MAX};
+use super::backends::Backends;
 use super::handle::PoolHandles;
+use super::idle_timer::IDLE_TICKS_MAX;
 
 /// Sweeps once per tick until dropped.
 pub(super) async fn run(backends: Rc<Backends>, handles: Rc<PoolHandles>) {

@@ -118,6 +118,8 @@ async fn fetch(connections: &Connections, backends: &[SocketAddr]) -> Bytes {
 }
 
 mod authentication;
+mod idle;
+mod quiet;
 mod requests;
 mod responses;
 mod reuse;

@@ -19,6 +19,8 @@ pub(super) struct End {
     /// The latency in both directions.
     pub(super) latency: Duration,
     pub(super) connected: bool,
+    /// Whether closing resets the connection even if everything was read.
+    pub(super) resets_on_close: bool,
     /// The reason why the connection has failed.
     error: Option<io::ErrorKind>,
     /// Data that has not been read yet.
@@ -53,6 +55,7 @@ impl End {
             remote,
             latency,
             connected: false,
+            resets_on_close: false,
             error: None,
             received: BytesMut::new(),
             received_fin: false,

@@ -66,7 +66,8 @@ impl Listener for MemoryListener {
         let stream = MemoryStream { network: Arc::clone(&self.network), end };
         let peer = SocketAddr::new(seen_by(self.local, client.ip()), client.port());
         let reset = Box::pin(stream.reset());
-        Poll::Ready(Ok(IncomingConnection { stream: Box::new(stream), peer, reset }))
+        let close_mode = stream.close_mode();
+        Poll::Ready(Ok(IncomingConnection { stream: Box::new(stream), peer, reset, close_mode }))
     }
 
     fn local_address(&self) -> io::Result<SocketAddr> {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use graticule::world::CloseMode;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 
@@ -39,6 +40,26 @@ impl MemoryStream {
     pub(super) fn reset(&self) -> impl Future<Output = ()> + Send + use<> {
         let (network, end) = (Arc::clone(&self.network), self.end);
         poll_fn(move |cx| poll(&network, end, |end, _| end.poll_failed(cx)))
+    }
+
+    /// Returns what determines how the connection ends.
+    pub(super) fn close_mode(&self) -> Arc<dyn CloseMode> {
+        Arc::new(MemoryCloseMode { network: Arc::clone(&self.network), end: self.end })
+    }
+}
+
+struct MemoryCloseMode {
+    network: Arc<Network>,
+    end: EndId,
+}
+
+impl CloseMode for MemoryCloseMode {
+    fn set_reset(&self, resets: bool) {
+        self.network.enter(|state| {
+            if let Some(end) = state.tcp.ends.get_mut(&self.end) {
+                end.resets_on_close = resets;
+            }
+        });
     }
 }
 

@@ -20,6 +20,7 @@ pub(super) fn description(pool: &Pool) -> Part {
         slow_start,
         limits,
         retry,
+        idle_timeout,
         connect_timeout,
         response_timeout,
     } = pool;
@@ -31,6 +32,7 @@ pub(super) fn description(pool: &Pool) -> Part {
         .with("tls", tls.as_ref().map(self::tls))
         .with("connect_timeout", duration(*connect_timeout))
         .with("response_timeout", duration(*response_timeout))
+        .with("idle_timeout", duration(*idle_timeout))
         .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))
         .with("ejection", ejection.map(self::ejection))
         .with("slow_start", (!slow_start.is_zero()).then(|| duration(*slow_start)))

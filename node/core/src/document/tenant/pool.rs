@@ -101,6 +101,7 @@ impl<'d> PoolReader<'d> {
             balance,
             limits: table.or("limits", default.limits, PoolLimits::read),
             retry: table.or("retry", default.retry, RetryRule::read),
+            idle_timeout: table.or("idle_timeout", default.idle_timeout, duration(Duration::ZERO..=HOUR)),
             connect_timeout: table.or("connect_timeout", default.connect_timeout, up_to(MINUTE)),
             response_timeout: table.or("response_timeout", default.response_timeout, up_to(HOUR)),
             backends: backends.into_iter().map(|at| at.value).collect(),
@@ -137,6 +138,7 @@ pub(in crate::document) const UNNAMED: &str = "default";
 const KEYS: &[Key] = &[
     key("backends", "[\"127.0.0.1:9001\"]"),
     keys("balance hash protocol tls connect_timeout response_timeout check ejection slow_start limits retry"),
+    keys("idle_timeout"),
 ];
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];

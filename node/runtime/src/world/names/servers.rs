@@ -48,7 +48,7 @@ impl Servers {
         Self::new(&config, &options)
     }
 
-    fn new(config: &ResolverConfig, options: &ResolverOpts) -> io::Result<Self> {
+    pub(super) fn new(config: &ResolverConfig, options: &ResolverOpts) -> io::Result<Self> {
         let servers = config.name_servers().iter().map(|server| Server::new(server.clone(), options));
         let domains = config.domain().into_iter().chain(config.search()).cloned().collect();
         Ok(Self { list: servers.collect::<Result<_, _>>()?, domains, dots_min: options.ndots })
@@ -113,6 +113,8 @@ impl Server {
         options.use_hosts_file = ResolveHosts::Never;
         options.timeout = ATTEMPT_TIMEOUT;
         options.attempts = 0;
+        // Without EDNS, Consul responds with three of a name's addresses, and does not report that there are more.
+        options.edns0 = true;
         Ok(Self { resolver: builder.build().map_err(io::Error::other)?, last_unanswered: Mutex::default() })
     }
 
@@ -163,7 +165,7 @@ fn join(ipv4: Answer, ipv6: Answer) -> io::Result<Resolved> {
     failure.filter(|_| resolved.addresses.is_empty()).map_or(Ok(resolved), Err)
 }
 
-fn name_server(address: SocketAddr) -> NameServerConfig {
+pub(super) fn name_server(address: SocketAddr) -> NameServerConfig {
     let with_port = |mut connection: ConnectionConfig| {
         connection.port = address.port();
         connection

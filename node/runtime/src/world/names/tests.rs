@@ -6,8 +6,10 @@ use std::path::Path;
 use std::rc::Rc;
 
 use graticule_node_core::pool::Family;
+use hickory_resolver::config::ResolverConfig;
 use hickory_resolver::proto::op::{Message, ResponseCode};
 use hickory_resolver::proto::rr::{RData, Record, RecordType};
+use hickory_resolver::system_conf::parse_resolv_conf;
 use tokio::net::UdpSocket as Socket;
 
 use super::*;
@@ -68,7 +70,9 @@ fn answer(question: &Message, zone: &BTreeMap<(&'static str, bool), Reply>) -> O
         Some(Silence) => return None,
         Some(Code(code)) => answer.metadata.response_code = *code,
         Some(Addresses(addresses)) => {
-            let data = addresses.iter().map(|address| RData::from(address.parse::<IpAddr>().unwrap()));
+            // Consul shortens its response like this.
+            let fitting = addresses.iter().take(if question.edns.is_some() { usize::MAX } else { 3 });
+            let data = fitting.map(|address| RData::from(address.parse::<IpAddr>().unwrap()));
             answer.insert_answers(
                 data.map(|data| Record::from_rdata(query.name().clone(), 60, data)).collect(),
             );
@@ -228,4 +232,14 @@ fn resolv_conf_without_servers_keeps_previous_servers() {
         let kept = Sources::new(files.read(), Some(&good)).servers.unwrap();
         assert!(Arc::ptr_eq(&kept, good.servers.as_ref().unwrap()), "{broken}");
     }
+}
+
+#[tokio::test(flavor = "local")]
+async fn edns_is_used_even_if_resolv_conf_does_not_ask_for_it() {
+    const ADDRESSES: &[&str] = &["127.0.1.1", "127.0.1.2", "127.0.1.3", "127.0.1.4", "127.0.1.5"];
+    let server = Server::start(&[("api.service.consul", Addresses(ADDRESSES), Addresses(&[]))]).await;
+    let (_, options) = parse_resolv_conf(b"nameserver 127.0.0.1\n").unwrap();
+    let config = ResolverConfig::from_parts(None, Vec::new(), vec![servers::name_server(server.address)]);
+    let found = servers::Servers::new(&config, &options).unwrap().lookup("api.service.consul").await.unwrap();
+    assert_eq!(found.addresses.len(), ADDRESSES.len());
 }

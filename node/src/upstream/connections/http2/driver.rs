@@ -1,7 +1,7 @@
 //! Drives an HTTP/2 connection to a backend: its frames, its windows, and keep-alive pings.
 
 use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use h2::client::Connection;
 use h2::{Ping, PingPong};
 use tokio::time::{sleep_until, timeout};
 
+use crate::upstream::connections::frame_observer::FrameObserver;
 use crate::upstream::connections::http2_state::ConnectionState;
-use crate::upstream::connections::settings_frame::SettingsDetector;
 
 /// Runs a connection until it ends, or the backend does not respond to a ping.
-pub(super) async fn drive(mut connection: Connection<SettingsDetector, Bytes>, state: Rc<ConnectionState>) {
+pub(super) async fn drive(mut connection: Connection<FrameObserver, Bytes>, state: Rc<ConnectionState>) {
     let Some(pings) = connection.ping_pong() else { return };
     state.windows.register_driver().await;
     let frames = poll_fn(|cx| {
@@ -40,19 +40,34 @@ pub(super) async fn drive(mut connection: Connection<SettingsDetector, Bytes>, s
 }
 
 /// Pings a backend that has requests and is silent. Completes when it does not respond in time.
+///
+/// gRPC servers close the connection of a client that pings more than once in five minutes, and forget its pings
+/// whenever they send a part of a response (gRFC A8).
 async fn keep_alive(mut pings: PingPong, state: &ConnectionState) {
     loop {
-        sleep_until(state.last_read.get() + KEEP_ALIVE).await;
-        // A new stream wakes the connection, and so this task.
-        poll_fn(|_| if state.streams.get() > 0 { Poll::Ready(()) } else { Poll::Pending }).await;
-        if state.last_read.get().elapsed() >= KEEP_ALIVE
-            && !matches!(timeout(KEEP_ALIVE_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_)))
-        {
+        let silence = || if state.may_ping.get() { FIRST_PING_SILENCE } else { FURTHER_PING_SILENCE };
+        let waited_for = silence();
+        let mut due = pin!(sleep_until(state.last_read.get() + waited_for));
+        // New streams and frames wake the connection, and so this task.
+        poll_fn(|cx| {
+            let is_due = due.as_mut().poll(cx).is_ready() && state.streams.get() > 0;
+            if is_due || silence() != waited_for { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        if state.last_read.get().elapsed() < silence() {
+            continue;
+        }
+        if !matches!(timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
             return;
         }
+        // Frames that precede the acknowledgement may have been sent before the backend got the ping.
+        state.may_ping.set(false);
     }
 }
 
-/// The interval of keep-alive pings on a connection with requests, and the timeout of their responses.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a connection with requests is silent before its first ping after a part of a response.
+const FIRST_PING_SILENCE: Duration = Duration::from_secs(10);
+/// How long it is silent before each further ping.
+const FURTHER_PING_SILENCE: Duration = Duration::from_secs(310);
+/// How long a backend may take to acknowledge a ping.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);

@@ -103,6 +103,7 @@ protocol = "http1"
 tls = { name = "b.example", ca = "ca/b.pem" }
 connect_timeout = "2s"
 response_timeout = "20s"
+idle_timeout = "7s"
 check = { path = "/healthz", host = "h.example", interval = "4s", timeout = "3s", fall = 4, rise = 5 }
 ejection = { failures = 6, base = "10s", max = "20s", panic_percent = 30 }
 slow_start = "6s"
@@ -238,6 +239,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("tls", "tls = { name = \"b.example\", ca = \"ca/b.pem\" }", "", &["pool in de: tls removed"]),
         Case("connect_timeout", "\"2s\"", "\"1m\"", &["pool in de: connect_timeout 1m instead of 2s"]),
         Case("response_timeout", "\"20s\"", "\"90s\"", &["pool in de: response_timeout 90s instead of 20s"]),
+        Case("idle_timeout", "\"7s\"", "\"0s\"", &["pool in de: idle_timeout 0s instead of 7s"]),
         Case("check", "check = { kind = \"grpc\", service = \"a.B\" }", "", &["pool in fr: check removed"]),
         Case("ejection", "hash =", "ejection = false\nhash =", &["pool in fr: ejection removed"]),
         Case("slow_start", "slow_start = \"6s\"", "", &["pool in de: slow_start removed"]),

@@ -16,7 +16,7 @@ fn canonical(pool: &Pool) -> Canonical {
         let numbers = Canonical::default().number(rule.failures.into()).number(rule.panic_percent.into());
         numbers.number(micros(rule.base)).number(micros(rule.max))
     });
-    Canonical::default()
+    let canonical = Canonical::default()
         .set(pool.backends.iter().map(backend))
         .list([balance(&pool.balance)])
         .number(protocol(pool.protocol))
@@ -29,7 +29,13 @@ fn canonical(pool: &Pool) -> Canonical {
         .number(pool.retry.retries_max.into())
         .number(micros(pool.retry.backoff))
         .number(micros(pool.connect_timeout))
-        .number(micros(pool.response_timeout))
+        .number(micros(pool.response_timeout));
+    // Pools with the default have the same digest as in releases without the key.
+    if pool.idle_timeout == Pool::IDLE_TIMEOUT_DEFAULT {
+        canonical
+    } else {
+        canonical.text("idle_timeout").number(micros(pool.idle_timeout))
+    }
 }
 
 fn backend(backend: &Backend) -> Canonical {

@@ -204,6 +204,7 @@ fn settings_are_accepted_exactly_within_their_documented_ranges() {
     for (setting, [below, least, most, above]) in [
         ("connect_timeout = '#'", ["0ms", "1ms", "1m", "60001ms"]),
         ("response_timeout = '#'", ["0ms", "1ms", "1h", "3600001ms"]),
+        ("idle_timeout = '#'", ["-1ms", "0s", "1h", "3600001ms"]),
         ("slow_start = '#'", ["0ms", "1ms", "1h", "3600001ms"]),
         ("check = { timeout = '10ms', interval = '#' }", ["99ms", "100ms", "1h", "3600001ms"]),
         ("check = { interval = '1h', timeout = '#' }", ["9ms", "10ms", "1m", "60001ms"]),
@@ -263,4 +264,11 @@ fn hash_key_names_a_header_or_cookie_by_a_token() {
     {
         assert!(!is_key(key), "{key}");
     }
+}
+
+#[test]
+fn idle_timeout_is_a_minute_by_default_and_can_be_zero() {
+    let seconds =
+        |setting: &str| pool(&format!("backends = ['10.0.0.1:80']\n{setting}")).idle_timeout.as_secs();
+    assert_eq!(["", "idle_timeout = '0s'", "idle_timeout = '5m'"].map(seconds), [60, 0, 300]);
 }

@@ -1,12 +1,12 @@
-//! Detects what the HTTP library does not report: when a backend's SETTINGS frames arrive, and when it last
-//! sent anything.
+//! Detects what the HTTP library does not report: which frames a backend sends, and when.
 
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
+use graticule_node_core::frame_meter::FrameScanner;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -15,83 +15,73 @@ use super::http2_state::ConnectionState;
 use crate::world::Stream;
 
 /// A connection that signals when its first frame has been read: the server's SETTINGS (RFC 9113,
-/// section 3.4). It reports reads, and the acknowledgement of this node's settings, to `state`.
-pub(super) struct SettingsDetector {
+/// section 3.4). It reports reads and frames to `state`.
+pub(super) struct FrameObserver {
     stream: Stream,
     state: Rc<ConnectionState>,
+    scanner: FrameScanner,
+    /// The number of frames whose headers have been read.
+    frames: u64,
     greeting: Option<oneshot::Sender<()>>,
-    /// The frame that is being read; `None` after the acknowledgement.
-    frame: Option<PartialFrame>,
+    has_settings_ack: bool,
 }
 
-#[derive(Default)]
-struct PartialFrame {
-    head: [u8; HEAD_BYTES],
-    seen: usize,
-}
-
-impl fmt::Debug for SettingsDetector {
+impl fmt::Debug for FrameObserver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SettingsDetector").finish_non_exhaustive()
+        f.debug_struct("FrameObserver").finish_non_exhaustive()
     }
 }
 
-impl SettingsDetector {
+impl FrameObserver {
     /// Wraps `stream`. The receiver completes when the settings have arrived; it fails if the connection
     /// ends before.
     pub(super) fn listen(stream: Stream, state: Rc<ConnectionState>) -> (Self, oneshot::Receiver<()>) {
         let (sender, receiver) = oneshot::channel();
-        (Self { stream, state, greeting: Some(sender), frame: Some(PartialFrame::default()) }, receiver)
+        let scanner = FrameScanner::default();
+        (
+            Self { stream, state, scanner, frames: 0, greeting: Some(sender), has_settings_ack: false },
+            receiver,
+        )
     }
 
     fn scan(&mut self, mut bytes: &[u8]) {
-        while let Some(head) = self.frame.as_mut().and_then(|frame| frame.complete(&mut bytes)) {
-            if let Some(greeting) = self.greeting.take() {
-                // The receiver may have been dropped.
-                let _ = greeting.send(());
-            }
-            let [_, _, _, kind, flags, ..] = head;
-            if kind == SETTINGS && flags & ACK != 0 {
+        while let Some(header) = self.scanner.next_header(&mut bytes) {
+            self.frames += 1;
+            self.state.windows.record_small_frames(header.is_small_data().into());
+            if header.is_message() {
+                self.state.may_ping.set(true);
+            } else if header.is_settings_ack() && !self.has_settings_ack {
+                self.has_settings_ack = true;
                 self.state.windows.record_acknowledgement();
-                self.frame = None;
             }
         }
-    }
-}
-
-impl PartialFrame {
-    /// Consumes `bytes` up to the end of the frame. If that is reached, returns the frame's header and
-    /// begins the next frame.
-    fn complete(&mut self, bytes: &mut &[u8]) -> Option<[u8; HEAD_BYTES]> {
-        for (head, byte) in self.head.iter_mut().skip(self.seen).zip(*bytes) {
-            *head = *byte;
+        let has_whole_frame = self.frames > u64::from(self.scanner.is_in_payload());
+        if let Some(greeting) = self.greeting.take_if(|_| has_whole_frame) {
+            // The receiver may have been dropped.
+            let _ = greeting.send(());
         }
-        let [high, middle, low, ..] = self.head;
-        let length = HEAD_BYTES + u32::from_be_bytes([0, high, middle, low]) as usize;
-        let taken = bytes.len().min(length - self.seen);
-        *bytes = &bytes[taken..];
-        self.seen += taken;
-        (self.seen == length).then(|| std::mem::take(self).head)
     }
 }
 
-impl AsyncRead for SettingsDetector {
+impl AsyncRead for FrameObserver {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        ready!(self.state.windows.poll_room(cx));
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if buffer.filled().len() > before {
             self.state.last_read.set(Instant::now());
+            self.state.unanswered_ticks.set(None);
             self.scan(&buffer.filled()[before..]);
         }
         read
     }
 }
 
-impl AsyncWrite for SettingsDetector {
+impl AsyncWrite for FrameObserver {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
@@ -117,11 +107,6 @@ impl AsyncWrite for SettingsDetector {
     }
 }
 
-/// The length of a frame header, which begins with the length of the payload.
-const HEAD_BYTES: usize = 9;
-const SETTINGS: u8 = 4;
-const ACK: u8 = 1;
-
 #[cfg(test)]
 mod tests {
     use graticule_node_core::http2_windows::{ConnectionWindows, WindowSizes};
@@ -134,6 +119,7 @@ mod tests {
 
     /// A SETTINGS frame with one value, and the header of the next frame.
     const FRAMES: &[u8] = b"\0\0\x06\x04\0\0\0\0\0\0\x08\0\0\0\x01\0\0\0\x04\x01\0\0\0\0";
+    const HEAD_BYTES: usize = 9;
     const SETTINGS_BYTES: usize = HEAD_BYTES + 6;
 
     fn state() -> Rc<ConnectionState> {
@@ -147,7 +133,7 @@ mod tests {
         run(async {
             for piece in [1, 4, HEAD_BYTES, SETTINGS_BYTES - 1, SETTINGS_BYTES, FRAMES.len()] {
                 let (here, mut there) = tokio::io::duplex(64);
-                let (mut greeted, mut told) = SettingsDetector::listen(Box::new(here), state());
+                let (mut greeted, mut told) = FrameObserver::listen(Box::new(here), state());
                 let mut read = 0;
                 for bytes in FRAMES.chunks(piece) {
                     if read < SETTINGS_BYTES {
@@ -168,7 +154,7 @@ mod tests {
     fn connection_that_ends_early_reports_no_settings() {
         run(async {
             let (here, mut there) = tokio::io::duplex(64);
-            let (mut greeted, told) = SettingsDetector::listen(Box::new(here), state());
+            let (mut greeted, told) = FrameObserver::listen(Box::new(here), state());
             there.write_all(&FRAMES[..HEAD_BYTES]).await.unwrap();
             drop(there);
             greeted.read_to_end(&mut Vec::new()).await.unwrap();
