@@ -144,6 +144,7 @@ const KEYS: &[(u32, &str, &str)] = &[
     (3, "route", "rewrite_responses"),
     (3, "ask", "sign_in"),
     (3, "consumer", "header cookie allow_kinds"),
+    (3, "pool", "idle_timeout"),
 ];
 
 #[cfg(test)]
