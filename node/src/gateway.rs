@@ -111,6 +111,8 @@ struct ActivePolicy {
     request_counters: Arc<RequestCounters>,
     /// This node's region in the policy.
     region: RegionIndex,
+    /// Whether any pool preserves the spelling of header names.
+    preserves_header_case: bool,
     /// The tenants whose clients are asked for certificates; computed for the first handshake.
     with_client_certificates: OnceCell<Vec<TenantIndex>>,
 }
@@ -122,6 +124,7 @@ impl ActivePolicy {
             policy: Arc::clone(policy),
             request_counters: Arc::clone(request_counters),
             region: here.region,
+            preserves_header_case: policy.tenants.iter().any(|tenant| tenant.preserves_header_case()),
             with_client_certificates: OnceCell::new(),
         }
     }
@@ -277,6 +280,10 @@ impl Handler for Gateway {
 
     fn rejected(&self, rejection: Rejection) {
         self.shared.rejections.count(rejection);
+    }
+
+    fn wants_spellings(&self) -> bool {
+        self.active(&self.snapshot()).preserves_header_case
     }
 
     fn wants_client_certificate(&self, server_name: Option<&str>) -> bool {

@@ -71,6 +71,11 @@ pub trait Handler: 'static {
     /// Called for a connection that was closed before its first request.
     fn rejected(&self, rejection: Rejection);
 
+    /// Returns whether requests need the spelling of their header names.
+    fn wants_spellings(&self) -> bool {
+        false
+    }
+
     /// Returns whether a client that requests this server name, or none, is asked for a certificate.
     fn wants_client_certificate(&self, _server_name: Option<&str>) -> bool {
         false

@@ -1,5 +1,6 @@
 //! The heads of requests and responses between the client's side of the node and the backend's.
 
+use bytes::Bytes;
 use graticule_node_core::headers::Headers;
 use http::uri::{self, Authority, PathAndQuery};
 use http::{Method, StatusCode, Version};
@@ -35,6 +36,17 @@ pub struct UpstreamRequest {
     pub headers: Headers,
     /// Whether the request asks for a protocol upgrade of its connection.
     pub is_upgrade: bool,
+    /// The whole body of a request for an upgrade, which is sent with the head; usually empty.
+    pub upgrade_body: Bytes,
+}
+
+impl UpstreamRequest {
+    /// Turns a request for an upgrade into an ordinary one, as the protocol allows. Returns the body that it had.
+    pub(crate) fn ignore_upgrade(&mut self) -> Bytes {
+        self.is_upgrade = false;
+        self.headers.remove("upgrade");
+        std::mem::take(&mut self.upgrade_body)
+    }
 }
 
 /// A response with its body.

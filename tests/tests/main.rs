@@ -21,6 +21,7 @@ mod history_upgrade;
 mod history_writers;
 mod http2;
 mod interface;
+mod messages;
 mod peers;
 mod policy_examples;
 mod pools;

@@ -115,6 +115,7 @@ fn request() -> RequestHead {
         ]),
         body: BodyLength::None,
         upgrade: false,
+        upgrade_body: bytes::Bytes::new(),
     }
 }
 

@@ -24,6 +24,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use crate::headers::Headers;
 pub use crate::mesh::Probe;
 
 mod admin;
@@ -113,7 +114,7 @@ pub enum ProtocolVersion {
     V1,
     /// Adds [`HeadForm::Lines`].
     V2,
-    /// Adds [`Credit`].
+    /// Adds [`Credit`], [`HeadForm::Wide`], upgrades with a body, and `upgrade` in responses with status 426.
     V3,
 }
 
@@ -130,9 +131,31 @@ impl ProtocolVersion {
         }
     }
 
-    /// Returns the encoding of heads.
-    pub fn head_form(self) -> HeadForm {
-        if self >= Self::V2 { HeadForm::Lines } else { HeadForm::Texts }
+    /// Calls `encode` with the fastest form that the version has, and that can carry a frame with these headers.
+    #[inline]
+    pub fn encode(
+        self,
+        headers: &Headers,
+        mut encode: impl FnMut(HeadForm) -> Result<(), FramingError>,
+    ) -> Result<(), FramingError> {
+        let mut form = match self {
+            Self::V1 => HeadForm::Texts,
+            Self::V3 if headers.has_spellings() => HeadForm::Wide,
+            Self::V2 | Self::V3 => HeadForm::Lines,
+        };
+        loop {
+            match encode(form) {
+                Err(FramingError::TooLarge(_)) if self >= Self::V3 && form != HeadForm::Wide => {
+                    form = HeadForm::Wide
+                }
+                encoded => return encoded,
+            }
+        }
+    }
+
+    /// Returns whether an upgrade can have a body, and a response with status 426 can name the protocol.
+    pub fn has_all_upgrades(self) -> bool {
+        self >= Self::V3
     }
 
     /// Returns whether long bodies need [`Credit`].
@@ -150,6 +173,20 @@ pub enum HeadForm {
     /// The lengths of all names and values, followed by the headers as lines of HTTP/1.1, which can be
     /// copied at once.
     Lines,
+    /// Like [`Texts`](Self::Texts), with room for everything that a node accepts, and with the spellings of names.
+    Wide,
+}
+
+impl HeadForm {
+    /// Returns the form of informational heads and trailers, which are never sent as lines.
+    const fn without_lines(self) -> Self {
+        if matches!(self, Self::Lines) { Self::Texts } else { self }
+    }
+
+    /// Returns the maximum payload of a frame with headers in this form.
+    const fn bytes_max(self) -> usize {
+        if matches!(self, Self::Wide) { WIDE_HEAD_BYTES_MAX } else { HEAD_BYTES_MAX }
+    }
 }
 
 /// Appends a complete gossip stream: the preface and `message`, which has 1 to [`GOSSIP_BYTES_MAX`]
@@ -184,6 +221,9 @@ pub const FRAME_HEADER_BYTES: usize = 5;
 pub(crate) const HEAD_BYTES_MAX: usize = 128 * 1024;
 /// The maximum number of header lines in a head or in trailers.
 pub(crate) const HEADERS_MAX: usize = 256;
+/// The same two limits in the form [`HeadForm::Wide`]. A client's head has at most 1 MiB and 1,000 lines.
+pub(crate) const WIDE_HEAD_BYTES_MAX: usize = 3 * 1024 * 1024;
+pub(crate) const WIDE_HEADERS_MAX: usize = 4_096;
 /// The maximum length of a header's name.
 pub const HEADER_NAME_BYTES_MAX: usize = 255;
 /// The maximum length of a header's value.

@@ -18,6 +18,7 @@ mod hop_by_hop;
 mod host;
 mod kind;
 mod lines;
+mod max_forwards;
 mod recent_hosts;
 mod tracing;
 mod upgrade;
@@ -40,6 +41,7 @@ pub use host::{Host, HostName, request_host, without_port};
 pub use kind::KnownName;
 pub(crate) use kind::{Kind, KindSet};
 pub use lines::Headers;
+pub use max_forwards::count_forward;
 pub use recent_hosts::RecentHosts;
 pub use tracing::{
     NewTrace, TraceContext, TraceId, X_REQUEST_ID, ensure_trace_context, read_trace_context, request_id,

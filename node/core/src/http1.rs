@@ -15,7 +15,9 @@ use std::fmt;
 pub use body::{BodyDecoder, BodyPart, write_chunk_size, write_last_chunk};
 pub use fields::correct_content_length;
 pub use head::HeadReader;
-pub use request::{RequestHead, RequestLine, read_request, write_request_head};
+pub use request::{
+    RequestHead, RequestLine, TARGET_BYTES_MAX, blame_target, read_request, write_request_head,
+};
 pub use response::{ResponseHead, has_body, read_response, write_response_head};
 
 /// How the end of a message's body is found (RFC 9112, section 6.3).
@@ -36,6 +38,8 @@ pub enum MessageError {
     Syntax,
     /// The head or the trailers exceed a limit.
     TooLarge,
+    /// The target of a request exceeds its limit, or that of the head.
+    TargetTooLong,
     /// The message declares its length twice, in ways that can contradict each other.
     AmbiguousLength,
     /// The body has a transfer coding other than `chunked`.
@@ -47,6 +51,7 @@ impl fmt::Display for MessageError {
         f.write_str(match self {
             Self::Syntax => "invalid HTTP/1.1 syntax",
             Self::TooLarge => "head or trailers exceed the limit",
+            Self::TargetTooLong => "request target exceeds the limit",
             Self::AmbiguousLength => "ambiguous body length",
             Self::UnsupportedCoding => "unsupported transfer coding, expected chunked",
         })
@@ -57,7 +62,7 @@ impl std::error::Error for MessageError {}
 
 /// The maximum length of a message head or of trailers.
 pub(crate) const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// The maximum number of headers in a response. A tunnel carries 256, including those that nodes add.
+/// The maximum number of headers in a response. A tunnel of release 0.2.0 carries 256, including those that nodes add.
 pub(crate) const RESPONSE_HEADERS_MAX: usize = 250;
 
 #[cfg(test)]

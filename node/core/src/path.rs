@@ -1,9 +1,8 @@
 //! Normalizes request paths, so that no alternative spelling of a path bypasses the rules for it.
 //!
 //! Backends interpret `/%65u/x`, `//eu/x` and `/eu%2fx` as `/eu/x`, so a rule for `/eu` must match them
-//! too. Backends differ on `;` and on encoded backslashes. A path that contains one of them has a
+//! too. Backends differ on `;`, on encoded backslashes and on dot segments. A path that contains one of them has a
 //! normalized form for each interpretation, and is forwarded only if the same rules apply to all forms.
-//! Dot segments are refused.
 //!
 //! Normalized paths are only used for matching; the request is forwarded with its original path.
 //! Matching is case-sensitive: rules for a case-insensitive backend must cover all upper-case and
@@ -13,6 +12,11 @@ use std::borrow::Cow;
 
 use crate::Reason;
 
+mod dot_segments;
+mod segment;
+
+use segment::{HEX, PathByte, Segment, form_of, stays_encoded};
+
 /// The normalized forms of one path, under every interpretation that backends use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NormalizedPath<'a> {
@@ -21,22 +25,22 @@ pub struct NormalizedPath<'a> {
     /// Visible ASCII characters other than `%` are decoded, including `/`, and all other bytes are
     /// percent-encoded with upper-case digits. Empty segments are removed, except for a trailing `/`.
     /// Path parameters (from `;` to the end of the segment) are removed, and an encoded backslash
-    /// becomes `/`.
+    /// becomes `/`. Dot segments are resolved.
     pub path: Cow<'a, str>,
-    /// The forms for backends that interpret `;` or a backslash differently; at most
-    /// [`ALTERNATIVES_MAX`], and none for a path without these characters. No rule can match a segment
-    /// that still contains one of them.
+    /// The forms for backends that interpret `;`, a backslash or a dot segment differently; at most
+    /// [`ALTERNATIVES_MAX`], and none for a path without them. No rule can match a segment that still contains one of
+    /// them. The directory that `..` climbs to is among the forms, so that a path never leaves a prefix that is replaced.
     pub alternatives: Vec<String>,
 }
 
 /// Maximum number of [`NormalizedPath::alternatives`] of a path.
-pub const ALTERNATIVES_MAX: usize = 5;
+pub const ALTERNATIVES_MAX: usize = 15;
 
 /// Normalizes `path`, which must not include a query. The `*` of an OPTIONS request for the whole server
 /// becomes `/`.
 ///
-/// Fails with [`Reason::BadRequest`] if the path does not begin with `/`, has dot segments under any
-/// interpretation, or contains a malformed escape, NUL or an unencoded backslash.
+/// Fails with [`Reason::BadRequest`] if the path does not begin with `/`, climbs above the root under any
+/// interpretation, has too many forms, or contains a malformed escape, NUL or an unencoded backslash.
 pub fn read(path: &str) -> Result<NormalizedPath<'_>, Reason> {
     let only = |path| Ok(NormalizedPath { path, alternatives: Vec::new() });
     match path {
@@ -45,6 +49,11 @@ pub fn read(path: &str) -> Result<NormalizedPath<'_>, Reason> {
         path if is_normalized(path) => only(Cow::Borrowed(path)),
         path => normalize_all(path),
     }
+}
+
+/// Returns whether one of the [alternatives](NormalizedPath::alternatives) of a path has a segment `.` or `..`.
+pub(crate) fn has_dot_segments(alternatives: &[String]) -> bool {
+    alternatives.iter().flat_map(|form| form.split('/')).any(|segment| matches!(segment, "." | ".."))
 }
 
 /// Returns whether `path` is valid and already normalized.
@@ -60,17 +69,6 @@ fn is_normalized(path: &str) -> bool {
     .all(|plain| plain);
     let mut segments = path.strip_suffix('/').unwrap_or(path).split('/').skip(1);
     plain && (path == "/" || segments.all(|segment| !matches!(segment, "" | "." | "..")))
-}
-
-fn stays_encoded(byte: u8) -> bool {
-    byte != b'\0' && (byte == b'%' || !byte.is_ascii_graphic())
-}
-
-/// One byte of a path, and whether it was percent-encoded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct PathByte {
-    byte: u8,
-    is_encoded: bool,
 }
 
 /// One interpretation of a path.
@@ -108,11 +106,21 @@ fn normalize_all(path: &str) -> Result<NormalizedPath<'_>, Reason> {
             .map(|separates| Interpretation { parameters: *parameters, backslash_separates: *separates })
     });
     let mut forms: Vec<String> = Vec::new();
-    for interpretation in interpretations {
-        let form = interpretation.normalize(&decoded)?;
+    let mut add = |form: String| {
         if !forms.contains(&form) {
             forms.push(form);
         }
+        if forms.len() > 1 + ALTERNATIVES_MAX { Err(Reason::BadRequest) } else { Ok(()) }
+    };
+    for interpretation in interpretations {
+        let segments = interpretation.split(&decoded);
+        if segments.iter().any(Segment::is_dots) {
+            if path.len() > DOTTED_PATH_BYTES_MAX {
+                return Err(Reason::BadRequest);
+            }
+            dot_segments::for_each_form(&segments, &mut add)?;
+        }
+        add(form_of(&segments))?;
     }
     let path = Cow::Owned(forms.remove(0));
     Ok(NormalizedPath { path, alternatives: forms })
@@ -143,28 +151,22 @@ fn escaped(bytes: &mut impl Iterator<Item = u8>) -> Option<u8> {
 }
 
 impl Interpretation {
-    fn normalize(self, decoded: &[PathByte]) -> Result<String, Reason> {
-        let mut form = String::with_capacity(decoded.len());
-        let mut segment = Vec::new();
-        let mut in_parameters = false;
+    /// Returns all segments, including empty ones.
+    fn split(self, decoded: &[PathByte]) -> Vec<Segment<'_>> {
+        let mut segments = Vec::new();
         // The first byte is always `/`.
-        for path_byte in decoded.iter().skip(1) {
-            if self.separates(*path_byte, in_parameters) {
-                push_segment(&mut form, &segment)?;
-                segment.clear();
-                in_parameters = false;
-            } else {
-                in_parameters |= self.begins_parameters(*path_byte);
-                if !in_parameters {
-                    segment.push(path_byte.byte);
-                }
+        let mut start = 1;
+        let mut parameters = None;
+        for at in 1..=decoded.len() {
+            if decoded.get(at).is_none_or(|path_byte| self.separates(*path_byte, parameters.is_some())) {
+                let text = &decoded[start..parameters.take().unwrap_or(at)];
+                segments.push(Segment { text, follows_escape: decoded[start - 1].is_encoded });
+                start = at + 1;
+            } else if parameters.is_none() && self.begins_parameters(decoded[at]) {
+                parameters = Some(at);
             }
         }
-        push_segment(&mut form, &segment)?;
-        if segment.is_empty() {
-            form.push('/');
-        }
-        Ok(form)
+        segments
     }
 
     fn separates(self, path_byte: PathByte, in_parameters: bool) -> bool {
@@ -184,30 +186,8 @@ impl Interpretation {
     }
 }
 
-/// Appends a segment to a normalized path, unless the segment is empty. Refuses dot segments.
-fn push_segment(form: &mut String, segment: &[u8]) -> Result<(), Reason> {
-    if matches!(segment, b"." | b"..") {
-        return Err(Reason::BadRequest);
-    }
-    if !segment.is_empty() {
-        form.push('/');
-        for byte in segment {
-            push(form, *byte);
-        }
-    }
-    Ok(())
-}
-
-fn push(form: &mut String, byte: u8) {
-    if stays_encoded(byte) {
-        let digit = |value: u8| char::from(HEX[usize::from(value & 0xf)]);
-        form.extend(['%', digit(byte >> 4), digit(byte)]);
-    } else {
-        form.push(char::from(byte));
-    }
-}
-
-const HEX: &[u8; 16] = b"0123456789ABCDEF";
+/// The maximum length of a path with dot segments, which takes longer to read. It suffices for every key of S3.
+const DOTTED_PATH_BYTES_MAX: usize = 4 * 1024;
 
 #[cfg(test)]
 mod tests;

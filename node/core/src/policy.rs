@@ -53,8 +53,8 @@ pub use network_set::NetworkSet;
 pub(crate) use network_set::reached_address;
 pub use path_prefix::PathPrefix;
 pub use pool::{
-    Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HealthCheck, Pool,
-    PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, RetryRule,
+    Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
+    Pool, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, RetryRule,
 };
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
 pub use signer::{SignedBy, Signer, SignerKey, SignerKeyError, SignerName};
@@ -100,16 +100,17 @@ pub struct TenantIndex(pub u32);
 impl Policy {
     /// Returns the pools of all tenants, with their regions.
     pub fn all_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
-        self.tenants
-            .iter()
-            .flat_map(|tenant| tenant.pools.iter().chain(tenant.named.iter().flat_map(|named| &named.pools)))
+        self.tenants.iter().flat_map(|tenant| tenant.all_pools())
     }
 
-    /// Returns whether both policies are the same. The digest alone does not cover who has signed the documents.
+    /// Returns whether both policies are the same. The digest alone does not cover who has signed the documents, and is
+    /// the same for the default `response_timeout` and for 30 s.
     pub fn is_same_as(&self, other: &Self) -> bool {
         let [own, theirs] =
             [self, other].map(|policy| policy.tenants.iter().map(|tenant| &tenant.backend_networks));
-        self.digest == other.digest && own.eq(theirs)
+        let [own_timeouts, their_timeouts] =
+            [self, other].map(|policy| policy.all_pools().map(|(_, pool)| pool.response_timeout));
+        self.digest == other.digest && own.eq(theirs) && own_timeouts.eq(their_timeouts)
     }
 
     /// Returns the tenants that have consumers with client certificates.

@@ -94,10 +94,10 @@ reasons! {
         proxy_error: "http_request_error", title: "The request's body was not received in time.",
         cause: Cause::Request,
     }
-    /// The path or the headers of the request exceed their limits.
+    /// The headers of the request exceed their limits.
     HeadersTooLarge {
         label: "headers-too-large", status: 431, grpc_status: RESOURCE_EXHAUSTED,
-        proxy_error: "http_request_error", title: "The request's path or headers exceed the limit.",
+        proxy_error: "http_request_error", title: "The request's headers exceed the limit.",
         cause: Cause::Request,
     }
     /// The request's body is longer than the tenant's limit.
@@ -202,6 +202,12 @@ reasons! {
         proxy_error: "destination_unavailable", title: "The tenant's authorizer did not respond.",
         cause: Cause::Region, retry_after: SOON, unprocessed: true,
     }
+    /// The path and query of the request exceed their limit.
+    TargetTooLong {
+        label: "target-too-long", status: 414, grpc_status: RESOURCE_EXHAUSTED,
+        proxy_error: "http_request_error", title: "The request's path and query exceed the limit.",
+        cause: Cause::Request,
+    }
 }
 
 /// How a [`Reason`] is reported to clients, operators and metrics, and what it means for retries.
@@ -256,6 +262,7 @@ impl Reason {
     pub(crate) const fn closest_in_0_1_0(self) -> Self {
         match self {
             Self::NtlmNotSupported => Self::NotSupported,
+            Self::TargetTooLong => Self::HeadersTooLarge,
             Self::BudgetExceeded
             | Self::BudgetUnavailable
             | Self::NetworkNotPermitted

@@ -333,7 +333,7 @@ fn why_rejects_invalid_queries() {
             ("tenant=acme&ip=x", 400, "bad-query"),
             ("tenant=acme&edge=No%20body", 400, "bad-query"),
             ("tenant=acme&path=x", 400, "bad-query"),
-            ("tenant=acme&path=/a/../b", 400, "bad-query"),
+            ("tenant=acme&path=/a/../../b", 400, "bad-query"),
         ] {
             let (got, problem) = server.get(&format!("/v1/why?{query}")).await;
             assert_eq!(

@@ -26,8 +26,9 @@ impl<'q> Request<'q> {
     /// Reads the path and the method of `query`. The error says which of them is invalid.
     pub(super) fn read(query: &'q WhyQuery) -> Result<Self, &'static str> {
         let target = query.path.as_deref().unwrap_or("/");
-        let path = path::read(target.split('?').next().unwrap_or_default())
-            .map_err(|_| "a path must begin with `/` and must not have dot segments or malformed escapes")?;
+        let path = path::read(target.split('?').next().unwrap_or_default()).map_err(
+            |_| "a path must begin with `/` and must not climb above the root or have malformed escapes",
+        )?;
         let method =
             query.method.as_deref().map_or(Ok(Method::GET), |method| method.to_ascii_uppercase().parse());
         let method = method.map_err(|_| "`method` is not the name of a method")?;

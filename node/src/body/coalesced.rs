@@ -3,10 +3,11 @@
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
+use http::HeaderMap;
 use http_body::{Frame, SizeHint};
 
-use super::Traffic;
 use super::source::{NextFrame, Source};
+use super::{BodyError, Traffic};
 
 /// A body that joins its tiny chunks as long as the next one is available without waiting.
 #[derive(Debug)]
@@ -104,6 +105,30 @@ impl Coalesced {
             self.next = Some(ready!(self.poll_source(cx)));
         }
         Poll::Ready(())
+    }
+
+    /// Reads ahead until the body ends or more than `bytes_max` bytes wait. Returns the error that has ended it, if any.
+    pub(super) fn poll_ahead(&mut self, bytes_max: usize, cx: &mut Context<'_>) -> Poll<Option<&BodyError>> {
+        while self.joined.len() <= bytes_max {
+            let next = match self.next.take() {
+                Some(next) => next,
+                None => ready!(self.poll_source(cx)),
+            };
+            match data(next) {
+                Ok(chunk) => self.joined.push(chunk),
+                // Trailers that were all removed need no chunked body.
+                Err(Some(Ok(frame))) if frame.trailers_ref().is_some_and(HeaderMap::is_empty) => {}
+                Err(next) => {
+                    return Poll::Ready(self.next.insert(next).as_ref().and_then(|next| next.as_ref().err()));
+                }
+            }
+        }
+        Poll::Ready(None)
+    }
+
+    /// Takes the whole body if it was [read ahead](Self::poll_ahead) to its end.
+    pub(super) fn take_whole(&mut self) -> Option<Bytes> {
+        matches!(self.next, Some(None)).then(|| self.joined.take())
     }
 
     pub(super) fn is_end_stream(&self) -> bool {

@@ -3,6 +3,7 @@
 //! Each attempt to send the request reads the body from its beginning. What was read is kept as long as
 //! another attempt may need it, which depends on the recipient.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
@@ -12,8 +13,9 @@ use bytes::Bytes;
 use graticule_node_core::Reason;
 use graticule_node_core::retry::Replay;
 use http_body::{Body, SizeHint};
+use http_body_util::{BodyExt, Full};
 
-use super::client::ClientBody;
+use super::client::{ClientBody, fault};
 use super::source::{NextFrame, Source, Upload};
 use super::{BodyError, BoxedBody, Traffic, UpgradeBody};
 
@@ -70,7 +72,17 @@ impl RequestBody {
 
     /// Wraps what a client sends after an upgrade.
     pub fn upgrade(body: UpgradeBody) -> Self {
-        Self::new(Source::Upgrade(body), Traffic::default(), true)
+        Self::default().continued_by(body)
+    }
+
+    /// Like [`upgrade`](Self::upgrade), after this body. Both are counted together.
+    pub(crate) fn continued_by(&self, body: UpgradeBody) -> Self {
+        Self::new(Source::Upgrade(body), self.traffic().cloned().unwrap_or_default(), true)
+    }
+
+    /// Wraps a body that has been received.
+    pub(crate) fn whole(bytes: Bytes, is_idempotent: bool) -> Self {
+        Self::tunnel(Box::pin(Full::new(bytes).map_err(BodyError::from)), is_idempotent)
     }
 
     /// Wraps any body.
@@ -145,6 +157,21 @@ impl RequestBody {
     /// is empty.
     pub(crate) fn poll_first(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.0.as_ref().map_or(Poll::Ready(()), |body| body.rest.borrow_mut().poll_first(cx))
+    }
+
+    /// Reads ahead until the body ends or more than `bytes_max` bytes wait, so that the length of a short one is known.
+    pub(crate) async fn read_ahead(&self, bytes_max: usize) -> Result<(), Reason> {
+        let Some(body) = &self.0 else { return Ok(()) };
+        let failure = poll_fn(|cx| {
+            let mut rest = body.rest.borrow_mut();
+            rest.poll_ahead(bytes_max, cx).map(|error| error.map(|error| fault(&**error)))
+        });
+        failure.await.map_or(Ok(()), Err)
+    }
+
+    /// Takes the whole body if it was [read ahead](Self::read_ahead) to its end, and has had no reader.
+    pub(crate) fn take_whole(&self) -> Option<Bytes> {
+        self.0.as_ref().map_or(Some(Bytes::new()), |body| body.rest.borrow_mut().take_whole())
     }
 
     /// Records that the recipient of [`ReplayRetention::UntilAccepted`] has accepted the request, so

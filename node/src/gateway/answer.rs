@@ -152,8 +152,9 @@ pub(super) fn redirect(
 /// Prepares a backend's response for forwarding. Called by the node that sent the request to the
 /// backend.
 pub(super) fn strip_backend_headers<B>(response: &mut Response<B>) {
-    let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-    headers::strip_hop_by_hop(response.headers_mut(), is_upgrade);
+    let names_protocol =
+        matches!(response.status(), StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED);
+    headers::strip_hop_by_hop(response.headers_mut(), names_protocol);
     response.headers_mut().remove(REGION.name());
 }
 

@@ -11,6 +11,7 @@ use graticule_node_core::slots::ClientKey;
 use graticule_node_core::{Reason, RegionIndex, RegionSet, Snapshot, headers};
 use graticule_node_runtime::pinned_in_place;
 use http::StatusCode;
+use http_body::Body;
 use smallvec::SmallVec;
 use tokio::time::{Instant, timeout_at};
 
@@ -26,6 +27,7 @@ use crate::message::Response;
 use crate::response_body::ResponseBody;
 
 mod admission;
+mod duty;
 mod failover;
 mod gate;
 mod local;
@@ -78,7 +80,7 @@ impl Pending {
         upload: ingress::Upload,
         mut account: Box<RequestRecord>,
     ) -> Self {
-        let (input, body) = if facts.upgrade.is_some() {
+        let (input, body) = if facts.upgrade.is_some() && upload.is_end_stream() {
             let (input, body) = body::upgrade();
             (Some(input), RequestBody::upgrade(body))
         } else {
@@ -134,6 +136,11 @@ impl Pending {
                 && let Some(refusal) = self.admit(&snapshot, &decided)
             {
                 return refusal;
+            }
+            if let Some(duty) = self.facts.duty
+                && let Some(response) = Box::pin(self.fulfil(duty, &snapshot, &decided)).await
+            {
+                return response;
             }
             self.account_for(&snapshot, &decided, true);
             let sent = match self.options(&snapshot, &decided) {

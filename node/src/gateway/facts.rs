@@ -4,8 +4,10 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use graticule_node_core::decide::ClientTransport;
 use graticule_node_core::headers::{self, Headers, HostName, NewTrace, TraceContext};
+use graticule_node_core::http1::TARGET_BYTES_MAX;
 use graticule_node_core::policy::Content;
 use graticule_node_core::{Reason, path};
 use http::uri::PathAndQuery;
@@ -32,6 +34,8 @@ pub(super) struct RequestFacts {
     pub(super) early: Option<(InformationalWriter, Version)>,
     /// The upgrade that the client requests, if any.
     pub(super) upgrade: Option<Upgrade>,
+    /// What the edge owes the client before it forwards the request, if anything.
+    pub(super) duty: Option<EdgeDuty>,
     /// The results of the TLS handshake, if the connection uses TLS.
     secured: Option<Rc<TlsInfo>>,
     /// Whether the client of a trusted proxy used TLS, if the proxy reports it.
@@ -54,6 +58,17 @@ pub(super) enum Upgrade {
         /// The `sec-websocket-key` that the backend has to confirm, if the protocol is WebSocket.
         key: Option<String>,
     },
+}
+
+/// What the edge has to do for a request that it would forward.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum EdgeDuty {
+    /// To respond itself, because `max-forwards` is 0.
+    Respond,
+    /// To read the body that precedes an upgrade.
+    ReadBody,
+    /// To send `100 Continue`, although no body will be read.
+    Continue,
 }
 
 impl RequestFacts {
@@ -104,7 +119,11 @@ pub(super) fn read(
     if request.method.as_str() == "PRI" {
         return Err(Reason::BadRequest);
     }
+    if request.method.as_str().len() > METHOD_BYTES_MAX {
+        return Err(Reason::NotSupported);
+    }
     let upgrade = upgrade(&mut request, gateway)?;
+    let duty = duty(&mut request, upgrade.is_some());
     let ClientRequest { method, target, version, headers: fields, .. } = &mut *request;
     let version = *version;
     let (authority, host) =
@@ -135,9 +154,11 @@ pub(super) fn read(
             authority,
             headers,
             is_upgrade: upgrade.is_some(),
+            upgrade_body: Bytes::new(),
         }),
         early: client.early.clone().map(|early| (early, version)),
         upgrade,
+        duty,
         secured: client.secured.clone(),
         behind_tls,
         matched_path,
@@ -155,7 +176,7 @@ pub(super) fn read(
 #[inline]
 fn matched_paths(target: &PathAndQuery) -> Result<(Option<String>, Vec<String>), Reason> {
     if target.as_str().len() > TARGET_BYTES_MAX {
-        return Err(Reason::HeadersTooLarge);
+        return Err(Reason::TargetTooLong);
     }
     let path::NormalizedPath { path, alternatives } = path::read(target.path())?;
     let matched_path = match path {
@@ -163,6 +184,19 @@ fn matched_paths(target: &PathAndQuery) -> Result<(Option<String>, Vec<String>),
         form => Some(form.into_owned()),
     };
     Ok((matched_path, alternatives))
+}
+
+#[inline]
+fn duty(request: &mut ClientRequest<Upload>, is_upgrade: bool) -> Option<EdgeDuty> {
+    let ClientRequest { method, headers: fields, body, .. } = request;
+    if !headers::count_forward(method, fields) {
+        Some(EdgeDuty::Respond)
+    } else if is_upgrade && !body.is_end_stream() {
+        Some(EdgeDuty::ReadBody)
+    } else {
+        let expects = fields.get("expect").is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
+        (expects && body.is_end_stream()).then_some(EdgeDuty::Continue)
+    }
 }
 
 /// Removes what concerns only the connection to the client.
@@ -200,18 +234,16 @@ impl Gateway {
     }
 }
 
-/// Returns the requested upgrade, and converts the request to the form of HTTP/1.1. An upgrade is
-/// ignored if the request has a body, as the protocol allows.
+/// Returns the requested upgrade, and converts the request to the form of HTTP/1.1.
 fn upgrade(request: &mut ClientRequest<Upload>, gateway: &Gateway) -> Result<Option<Upgrade>, Reason> {
-    let ClientRequest { method, headers: fields, version, protocol, body, .. } = request;
+    let ClientRequest { method, headers: fields, version, protocol, .. } = request;
     if *method == Method::CONNECT {
         // Without a protocol, it would open a tunnel to any destination that the client names.
         let protocol = protocol.as_ref().ok_or(Reason::NotSupported)?;
         let key = headers::connect_to_upgrade(method, fields, protocol.as_str(), gateway.chance_bits())?;
         return Ok(Some(Upgrade::Connect { key }));
     }
-    let asked =
-        *version == Version::HTTP_11 && headers::has_forwardable_upgrade(fields) && body.is_end_stream();
+    let asked = *version == Version::HTTP_11 && headers::has_forwardable_upgrade(fields);
     Ok(asked.then_some(Upgrade::Header))
 }
 
@@ -226,8 +258,8 @@ fn to_origin_form(target: Option<PathAndQuery>) -> Result<PathAndQuery, Reason> 
     }
 }
 
-/// The maximum length of path and query.
-const TARGET_BYTES_MAX: usize = 16 * 1024;
+/// The maximum length of a method, as in tunnels.
+const METHOD_BYTES_MAX: usize = 255;
 
 #[cfg(test)]
 mod tests {
@@ -254,6 +286,6 @@ mod tests {
     fn limit_of_the_target_includes_the_query() {
         let of_length = |bytes: usize| target(&format!("/?{}", "a".repeat(bytes - 2)));
         assert!(matched_paths(&of_length(16 * 1024)).is_ok());
-        assert_eq!(matched_paths(&of_length(16 * 1024 + 1)), Err(Reason::HeadersTooLarge));
+        assert_eq!(matched_paths(&of_length(16 * 1024 + 1)), Err(Reason::TargetTooLong));
     }
 }

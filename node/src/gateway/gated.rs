@@ -69,11 +69,18 @@ impl<'g> AppliedGate<'g> {
 
     /// Returns a copy of the request with the caller's identity. The original stays as it is, for other attempts.
     fn identified(self, request: &UpstreamRequest) -> UpstreamRequest {
-        let UpstreamRequest { method, target, authority, headers, is_upgrade } = request;
+        let UpstreamRequest { method, target, authority, headers, is_upgrade, upgrade_body } = request;
         let mut headers = headers.copy_with_room();
         gate::add_identity(self.gate, self.caller, &mut headers);
         let (method, target, authority) = (method.clone(), target.clone(), authority.clone());
-        UpstreamRequest { method, target, authority, headers, is_upgrade: *is_upgrade }
+        UpstreamRequest {
+            method,
+            target,
+            authority,
+            headers,
+            is_upgrade: *is_upgrade,
+            upgrade_body: upgrade_body.clone(),
+        }
     }
 
     /// Returns the request as the last stages on this node receive it.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use graticule_node_core::gate::{self, ask};
 use graticule_node_core::policy::{Ask, TenantIndex};
 use graticule_node_core::{Reason, Snapshot};
@@ -54,6 +55,7 @@ impl Gateway {
             authority: request.authority.clone(),
             headers: ask::question(&request.method, &request.authority, &request.target, &request.headers),
             is_upgrade: false,
+            upgrade_body: Bytes::new(),
         };
         let pool = self
             .asked(snapshot, (tenant, ask.pool), &question.headers)

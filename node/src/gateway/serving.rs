@@ -109,10 +109,11 @@ impl RelayHandler for Gateway {
 impl Gateway {
     #[inline]
     fn upstream_request(&self, head: RequestHead) -> Rc<UpstreamRequest> {
-        let RequestHead { method, target, mut headers, authority, upgrade: is_upgrade, .. } = head;
+        let RequestHead { method, target, mut headers, authority, upgrade: is_upgrade, upgrade_body, .. } =
+            head;
         headers.append_all(self.own_lines.via(Version::HTTP_11));
         headers.insert("host", authority.as_str());
-        Rc::new(UpstreamRequest { method, target, authority, headers, is_upgrade })
+        Rc::new(UpstreamRequest { method, target, authority, headers, is_upgrade, upgrade_body })
     }
 
     #[inline]

@@ -443,7 +443,7 @@ fn invalid_request_is_refused_with_its_reason() {
         assert_refused(&site.ask("POST", "/", coded).await, Reason::NotSupported);
         assert_refused(&site.get("acme.example", "").await, Reason::BadRequest);
         assert_refused(&site.ask("PRI", "/", "").await, Reason::BadRequest);
-        for path in ["/a/../b", "/%2e%2e/b", "/a%", "/a%00", "/a\\b"] {
+        for path in ["/a/../../b", "/%2e%2e/b", "/a%", "/a%00", "/a\\b"] {
             assert_refused(&site.get(path, "").await, Reason::BadRequest);
         }
         assert_refused(&site.get("/", "host: other.example\r\n").await, Reason::BadRequest);
@@ -452,7 +452,7 @@ fn invalid_request_is_refused_with_its_reason() {
         let unknown = raw(site.address, "GET / HTTP/1.1\r\nhost: other.example\r\nconnection: close\r\n\r\n");
         assert_refused(&unknown.await, Reason::UnknownTenant);
         let long = format!("/{}", "x".repeat(17 * 1024));
-        assert!([414, 431].contains(&status(&site.get(&long, "").await)));
+        assert_refused(&site.get(&long, "").await, Reason::TargetTooLong);
     });
 }
 

@@ -177,6 +177,7 @@ impl<H: Handler> Server<H> {
                 tracing::debug!(%error, "cannot parse a client's request");
                 let (reason, response) = match error {
                     MessageError::TooLarge => (Reason::HeadersTooLarge, HEADERS_TOO_LARGE),
+                    MessageError::TargetTooLong => (Reason::TargetTooLong, TARGET_TOO_LONG),
                     _ => (Reason::BadRequest, BAD_REQUEST),
                 };
                 self.handler.refused(HttpVersion::HTTP_11, reason);
@@ -239,6 +240,7 @@ async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, idle_max: Durat
 const REQUEST_TIMEOUT: &[u8] =
     b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 const BAD_REQUEST: &[u8] = b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+const TARGET_TOO_LONG: &[u8] = b"HTTP/1.1 414 URI Too Long\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 const HEADERS_TOO_LARGE: &[u8] =
     b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use graticule_node_core::headers::{Headers, accepts_trailers};
 use graticule_node_core::http1::{
-    Framing, HeadReader, MessageError, RequestHead, has_body, read_request, write_response_head,
+    Framing, HeadReader, MessageError, RequestHead, blame_target, has_body, read_request, write_response_head,
 };
 use http::{Method, StatusCode, Version};
 use http_body::Body;
@@ -87,15 +87,18 @@ impl<H: Handler> Server<H> {
         let mut reader = HeadReader::new(limits.header_bytes_max as usize);
         let head = poll_fn(|cx| {
             loop {
-                let read = |head: &[u8]| {
-                    let head = read_request(head, limits.headers_max as usize)?;
-                    Ok(head.map(|(head, length)| (ReceivedRequest::from(head), length)))
-                };
-                if let Some(head) = io.parse(|input| reader.read(input, read))? {
+                let read = |input: &[u8]| self.read_request(input);
+                let blame =
+                    |error, input: &[u8]| blame_target(error, input, limits.header_bytes_max as usize);
+                if let Some(head) =
+                    io.parse(|input| reader.read(input, read).map_err(|error| blame(error, input)))?
+                {
                     return Poll::Ready(Ok(Some(head)));
                 }
                 // A head that arrives in one piece is read before anything is copied.
-                match io.poll_receive_first(cx, |arrived| reader.read_first(arrived, read)) {
+                let read_first =
+                    |arrived: &[u8]| reader.read_first(arrived, read).map_err(|error| blame(error, arrived));
+                match io.poll_receive_first(cx, read_first) {
                     Poll::Ready(Ok(Arrival::Message(head))) => return Poll::Ready(head.map(Some)),
                     Poll::Ready(Ok(Arrival::Part)) => {}
                     Poll::Ready(Ok(Arrival::End) | Err(_)) => return Poll::Ready(Ok(None)),
@@ -104,6 +107,18 @@ impl<H: Handler> Server<H> {
             }
         });
         head.await
+    }
+
+    /// Reads a head from the beginning of `input`. Returns it with its length, or `None` if it is not complete.
+    #[inline]
+    fn read_request(&self, input: &[u8]) -> Result<Option<(ReceivedRequest, usize)>, MessageError> {
+        let head = read_request(input, self.limits.client.headers_max as usize)?;
+        Ok(head.map(|(mut head, length)| {
+            if self.handler.wants_spellings() {
+                head.headers.keep_spellings(&input[..length]);
+            }
+            (ReceivedRequest::from(head), length)
+        }))
     }
 
     /// Handles one request and writes its response. Succeeds if the connection can be used for another
@@ -134,6 +149,9 @@ impl<H: Handler> Server<H> {
 
         let mut output = buffers::take();
         write_response_head(&mut output, (version, status), &fields, framing);
+        if fields.has_spellings() {
+            fields.restore_spellings(&mut output);
+        }
         // The writer borrows the body, because it is moved while it is prepared.
         let writer = MessageWriter::new(output, framing, &mut body).reading_ahead();
         let mut writer = if sends_trailers { writer } else { writer.without_trailers() };
@@ -243,6 +261,13 @@ fn framing(status: StatusCode, (version, is_head): (Version, bool), body: &Track
 fn set_connection_option(status: StatusCode, headers: &mut Headers, version: Version, closes: bool) {
     let option = match (closes, version) {
         _ if status == StatusCode::SWITCHING_PROTOCOLS => return,
+        // The header concerns only this connection (RFC 9110, section 7.8).
+        _ if status == StatusCode::UPGRADE_REQUIRED && headers.contains("upgrade") => match (closes, version)
+        {
+            (true, _) => "upgrade, close",
+            (false, Version::HTTP_10) => "upgrade, keep-alive",
+            (false, _) => "upgrade",
+        },
         (true, _) => "close",
         (false, Version::HTTP_10) => "keep-alive",
         (false, _) => return,

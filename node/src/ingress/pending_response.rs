@@ -130,6 +130,7 @@ impl<F: Future<Output = Response<ResponseBody>>> Future for PendingResponse<F> {
         // HTTP/2 announces the close with a frame, and delimits requests by itself.
         if info.version == Version::HTTP_2 {
             response.headers_mut().remove("connection");
+            response.headers_mut().remove("upgrade");
         } else if let Some(activity) = &activity {
             announce_close(&mut response, info, activity);
         }

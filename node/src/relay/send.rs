@@ -56,7 +56,9 @@ pub async fn send<M: Fn() -> bool>(
     let session = session(tunnel, &request).await?;
     let mut opening = FrameWriter::buffer();
     opening.extend_from_slice(&StreamKind::Request.preface());
-    request.head.encode(session.head_form(), &mut opening).map_err(|error| {
+    let encoded =
+        session.version().encode(request.head.headers, |form| request.head.encode(form, &mut opening));
+    encoded.map_err(|error| {
         let is_large = matches!(error, FramingError::TooLarge(_));
         Failure::not_sent(if is_large { Reason::HeadersTooLarge } else { Reason::BadRequest })
     })?;

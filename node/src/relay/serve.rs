@@ -129,7 +129,10 @@ async fn serve<S: RelayHandler>(
     match answer {
         Err(reason) => Ok(writer.refused(reason).await?),
         Ok(answer) => {
-            let (status, headers, mut body) = answer.into_parts();
+            let (status, mut headers, mut body) = answer.into_parts();
+            if status == StatusCode::UPGRADE_REQUIRED && !edge.session.version().has_all_upgrades() {
+                headers.remove("upgrade");
+            }
             tokio::select! {
                 biased;
                 sent = pass_on(writer, &tenant, (status, &headers), &mut body) => sent?,

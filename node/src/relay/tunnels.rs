@@ -57,7 +57,7 @@ impl Tunnel {
     }
 
     /// Returns the session, if there is a connection.
-    pub(super) fn session(&self) -> Option<Rc<Session>> {
+    pub(crate) fn session(&self) -> Option<Rc<Session>> {
         self.session.borrow().clone()
     }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_node_core::congestion::INITIAL_WINDOW_BYTES;
-use graticule_node_core::framing::{HeadForm, ProtocolVersion};
+use graticule_node_core::framing::ProtocolVersion;
 use quinn::Connection;
 
 use super::congestion;
@@ -56,9 +56,9 @@ impl Session {
         self.gauges.received();
     }
 
-    /// Returns the encoding of heads that the peer supports.
-    pub fn head_form(&self) -> HeadForm {
-        self.version.head_form()
+    /// Returns the version of the protocol that the peer supports.
+    pub fn version(&self) -> ProtocolVersion {
+        self.version
     }
 }
 

@@ -102,7 +102,8 @@ impl FrameWriter {
             return Ok(());
         }
         self.informational += 1;
-        if let Err(error) = framing::encode_informational(status, headers, &mut self.buffer) {
+        let encode = |form| framing::encode_informational(status, headers, form, &mut self.buffer);
+        if let Err(error) = self.session.version().encode(headers, encode) {
             tracing::debug!(%error, "cannot encode an informational response; dropping it");
         }
         self.flush().await
@@ -111,7 +112,7 @@ impl FrameWriter {
     /// Buffers the head of a response, which is sent together with the next write.
     pub fn head(&mut self, head: ResponseHeadRef<'_>) -> Result<(), FramingError> {
         self.length = head.body;
-        head.encode(self.session.head_form(), &mut self.buffer)
+        self.session.version().encode(head.headers, |form| head.encode(form, &mut self.buffer))
     }
 
     /// Sends a part of the body of `tenant`, as fast as its credit and its share of the tunnel allow. A small part
@@ -218,7 +219,12 @@ impl FrameWriter {
 
     /// Buffers the trailers. If one of them cannot be encoded, all are dropped.
     pub fn trailers(&mut self, trailers: &HeaderMap) {
-        match framing::encode_trailers(&Headers::from(trailers), &mut self.buffer) {
+        let trailers = Headers::from(trailers);
+        match self
+            .session
+            .version()
+            .encode(&trailers, |form| framing::encode_trailers(&trailers, form, &mut self.buffer))
+        {
             Ok(()) => self.length = BodyLength::None,
             Err(error) => tracing::debug!(%error, "cannot encode trailers; dropping them"),
         }

@@ -193,8 +193,11 @@ impl Connections {
             // No node supports this handshake, so the request must not be sent elsewhere.
             return Err(Failure::not_sent(Reason::NtlmNotSupported));
         }
-        if asked.pool.protocol == Protocol::Http1 && outgoing.body.length().is_none() {
-            Box::pin(read_first(&outgoing)).await;
+        if outgoing.body.length().is_none() {
+            if asked.pool.protocol == Protocol::Http2 && !outgoing.request.upgrade_body.is_empty() {
+                return Box::pin(self.send_without_upgrade(asked, chance, outgoing)).await;
+            }
+            Box::pin(find_length(&outgoing, asked.pool)).await.map_err(Failure::not_sent)?;
         }
         let handle = self.handles.get(asked, &self.backends);
         let key = request_key(asked.pool, &outgoing.request.headers, asked.client);
@@ -211,6 +214,18 @@ impl Connections {
             // Boxed, because retries are rare and would enlarge the future of every request.
             step @ Step::Retry { .. } => Box::pin(sending.retry(attempts, first, step)).await,
         }
+    }
+
+    /// Sends a request for an upgrade as an ordinary one, because an upgrade has no body in HTTP/2.
+    async fn send_without_upgrade(
+        &self,
+        asked: &TargetPool<'_>,
+        chance: u32,
+        outgoing: OutgoingRequest<'_>,
+    ) -> Sent {
+        let mut request = outgoing.request.clone();
+        let body = RequestBody::whole(request.ignore_upgrade(), request.method.is_idempotent());
+        self.send(asked, chance, OutgoingRequest { request: &request, body: &body, ..outgoing }).await
     }
 }
 
@@ -252,7 +267,7 @@ impl PoolRequest<'_> {
             None => in_flight,
             Some(connection) => {
                 let exchange = Exchange::new(in_flight, connection, *auth);
-                match exchange.run(outgoing, asked.pool.response_timeout).await {
+                match exchange.run(outgoing, asked.pool).await {
                     Err(failure) if failure.is_unprocessed() => {
                         outgoing.body.end_reader();
                         connections.enter(handle, member)?
@@ -263,17 +278,25 @@ impl PoolRequest<'_> {
         };
         let connection = Box::pin(connections.open(handle, asked.pool, in_flight.backend(), load)).await;
         let connection = connection.map_err(Failure::not_sent)?;
-        Exchange::new(in_flight, connection, *auth).run(outgoing, asked.pool.response_timeout).await
+        Exchange::new(in_flight, connection, *auth).run(outgoing, asked.pool).await
     }
+}
+
+/// Reads as much of a body of unknown length as the pool needs before the head is sent.
+async fn find_length(outgoing: &OutgoingRequest<'_>, pool: &Pool) -> Result<(), Reason> {
+    match (pool.buffer_body_bytes_max, pool.protocol) {
+        _ if outgoing.request.is_upgrade => {}
+        (0, Protocol::Http1) => read_first(outgoing).await,
+        (0, Protocol::Http2) => {}
+        (bytes_max, _) => outgoing.body.read_ahead(bytes_max as usize).await?,
+    }
+    Ok(())
 }
 
 /// Determines whether a body of unknown length is empty, which HTTP/1.1 declares in the head. If the
 /// method usually has no content, this waits for the first chunk or the end; with other methods, the
 /// body may begin after the response.
 async fn read_first(outgoing: &OutgoingRequest<'_>) {
-    if outgoing.request.is_upgrade {
-        return;
-    }
     let may_wait = !anticipates_content(&outgoing.request.method);
     let first = poll_fn(|cx| match outgoing.body.poll_first(cx) {
         Poll::Pending if may_wait => Poll::Pending,

@@ -26,7 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     })?;
     request("request-trailers", BodyLength::Unknown, false, |out| {
         encode_data(b"hello", out);
-        Ok(encode_trailers(&headers(&[("x-sum", "1")]), out)?)
+        Ok(encode_trailers(&headers(&[("x-sum", "1")]), HeadForm::Texts, out)?)
     })?;
     request("request-upgrade", BodyLength::None, true, |out| {
         encode_data(b"\x81\x00", out);
@@ -39,7 +39,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     })?;
     write("response-ok", 1, |out| {
         encode_accepted(out);
-        encode_informational(StatusCode::EARLY_HINTS, &headers(&[("link", "</a.css>")]), out)?;
+        encode_informational(StatusCode::EARLY_HINTS, &headers(&[("link", "</a.css>")]), HeadForm::Texts, out)?;
         let headers = headers(&[("content-type", "text/plain"), ("content-length", "5")]);
         ResponseHead { status: StatusCode::OK, headers, body: BodyLength::Known(5) }.as_ref().encode(HeadForm::Texts, out)?;
         encode_data(b"hello", out);
@@ -146,6 +146,7 @@ fn request_as(
         headers: headers(&[&[("accept", "*/*"), ("x-own", "1")], more].concat()),
         body,
         upgrade,
+        upgrade_body: bytes::Bytes::new(),
     };
     write(name, 0, |out| {
         head.as_ref().encode(form, out)?;

@@ -62,7 +62,7 @@ pub enum Effect {
 /// Returns all differences, those of the fleet first, then by tenant. There are none if both versions
 /// have the same meaning.
 pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change> {
-    if before.policy.digest == after.policy.digest {
+    if before.policy.is_same_as(&after.policy) {
         return Vec::new();
     }
     let fleets = [before, after].map(|loaded| &*loaded.documents.fleet);
@@ -93,7 +93,7 @@ fn tenant_changes(
     let mut changes = Vec::new();
     for (id, versions) in paired(tenants(before), tenants(after)) {
         let differences = match versions {
-            Versions::Both(old, new) if is_same_fleet && old.document.digest() == new.document.digest() => {
+            Versions::Both(old, new) if is_same_fleet && old.document.is_same_as(new.document) => {
                 continue;
             }
             Versions::Both(old, new) => tenant::differences(old, new, regions),

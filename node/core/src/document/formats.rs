@@ -128,6 +128,7 @@ const KEYS: &[(u32, &str, &str)] = &[
     (2, "compression", "encodings content_types body_bytes_min"),
     (3, "fleet", "removals_max"),
     (3, "signer", "backend_networks"),
+    (3, "pool", "header_case buffer_body_bytes_max"),
 ];
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
 
@@ -165,6 +166,16 @@ impl TenantDocument {
     /// Returns the location of `receive = "allowed"`, if it is set.
     pub(super) fn exclusive_hosts(&self) -> Option<Location> {
         exclusive_hosts(Some(&self.residency), &self.routes)
+    }
+
+    /// Returns whether both documents mean the same. The default `response_timeout` has the digest of 30 s.
+    pub(super) fn is_same_as(&self, other: &Self) -> bool {
+        self.digest == other.digest && self.response_timeouts().eq(other.response_timeouts())
+    }
+
+    fn response_timeouts(&self) -> impl Iterator<Item = Duration> {
+        let pools = self.named_pools.values().map(|named| &named.value).chain([&self.pools]);
+        pools.flat_map(BTreeMap::values).map(|pool| pool.value.response_timeout())
     }
 
     fn with_digest(self) -> Self {

@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use super::fields::{self, Section};
 use super::frame::{self, FrameKind};
 use super::payload::Payload;
-use super::{DATA_BYTES_MAX, FramingError, HEAD_BYTES_MAX};
+use super::{DATA_BYTES_MAX, FramingError, HeadForm, WIDE_HEAD_BYTES_MAX};
 
 /// The length of a body as announced in the head. A `content-length` header must match it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -43,9 +43,9 @@ pub fn encode_end(out: &mut BytesMut) {
 }
 
 /// Appends the frame that ends a body, with trailers. On an error nothing is appended.
-pub fn encode_trailers(trailers: &Headers, out: &mut BytesMut) -> Result<(), FramingError> {
-    frame::encode(FrameKind::End, HEAD_BYTES_MAX, out, |out| {
-        fields::encode(trailers, Section::Trailers, out).map(drop)
+pub fn encode_trailers(trailers: &Headers, form: HeadForm, out: &mut BytesMut) -> Result<(), FramingError> {
+    frame::encode(FrameKind::End, form.bytes_max(), out, |out| {
+        fields::encode_as(form.without_lines(), trailers, Section::Trailers, out).map(drop)
     })
 }
 
@@ -76,7 +76,7 @@ impl BodyProgress {
             FrameKind::End if self.left.is_some_and(|left| left > 0) => Err(FramingError::LengthMismatch),
             FrameKind::End => {
                 self.ended = true;
-                kind.limit(length, HEAD_BYTES_MAX)
+                kind.limit(length, WIDE_HEAD_BYTES_MAX)
             }
             _ => Err(FramingError::OutOfOrder(kind.name())),
         }

@@ -5,8 +5,8 @@ use crate::headers::{Headers, Kind, KindSet};
 use crate::text::parse_decimal;
 use bytes::{BufMut, BytesMut};
 
-use super::payload::{Payload, put_long, put_short};
-use super::{BodyLength, FramingError, HEADERS_MAX, HeadForm};
+use super::payload::{Payload, put_long, put_short, put_wide};
+use super::{BodyLength, FramingError, HEADERS_MAX, HeadForm, WIDE_HEADERS_MAX};
 
 /// The part of a message that header lines belong to. It determines which headers are forbidden.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(super) enum Section {
     },
     /// The head of a response.
     Response {
-        /// Whether the status is 101.
+        /// Whether the status is 101 or 426.
         upgrade: bool,
     },
     /// The trailers after a body.
@@ -36,6 +36,7 @@ pub(super) fn encode_as(
     match form {
         HeadForm::Texts => encode(headers, section, out),
         HeadForm::Lines => encode_lines(headers, section, out),
+        HeadForm::Wide => encode_wide(headers, section, out),
     }
 }
 
@@ -46,7 +47,7 @@ pub(super) fn decode_as(
     section: Section,
 ) -> Result<(Headers, DeclaredLength), FramingError> {
     match form {
-        HeadForm::Texts => decode(payload, section),
+        HeadForm::Texts | HeadForm::Wide => decode(payload, section),
         HeadForm::Lines => decode_lines(payload, section),
     }
 }
@@ -68,12 +69,15 @@ pub(super) fn encode(
     DeclaredLength::of(lines, section)
 }
 
-/// Decodes what [`encode`] has written, up to the end of the payload.
+/// Decodes what [`encode`] or [`encode_wide`] has written, up to the end of the payload.
 pub(super) fn decode(
     payload: &mut Payload,
     section: Section,
 ) -> Result<(Headers, DeclaredLength), FramingError> {
     let count = payload.u16()?;
+    if count == WIDE_MARK {
+        return decode_wide(payload, section);
+    }
     check_count(count)?;
     if payload.left() < usize::from(count) * LINE_BYTES_MIN {
         return Err(payload.malformed());
@@ -88,6 +92,47 @@ pub(super) fn decode(
     }
     payload.finish()?;
     Ok((headers, declared))
+}
+
+#[cold]
+fn encode_wide(
+    headers: &Headers,
+    section: Section,
+    out: &mut BytesMut,
+) -> Result<DeclaredLength, FramingError> {
+    let lines = headers.iter().filter(|(name, _)| !section.omits(name));
+    let count = lines.clone().count();
+    check_wide_count(count)?;
+    out.put_u16(WIDE_MARK);
+    out.put_u16(count as u16);
+    for (name, value) in lines.clone() {
+        put_wide(name, out);
+        put_wide(value, out);
+    }
+    put_wide(headers.spellings(), out);
+    DeclaredLength::of(lines, section)
+}
+
+#[cold]
+fn decode_wide(payload: &mut Payload, section: Section) -> Result<(Headers, DeclaredLength), FramingError> {
+    let count = usize::from(payload.u16()?);
+    check_wide_count(count)?;
+    let mut headers = Headers::new();
+    let mut declared = DeclaredLength::default();
+    for _ in 0..count {
+        let name = payload.wide()?;
+        let value = payload.wide()?;
+        check_line(&name, &value)?;
+        declared.check_header(&name, &value, section)?;
+        headers.append_valid(&name, &value);
+    }
+    headers.set_spellings(&payload.wide()?);
+    payload.finish()?;
+    Ok((headers, declared))
+}
+
+fn check_wide_count(count: usize) -> Result<(), FramingError> {
+    if count <= WIDE_HEADERS_MAX { Ok(()) } else { Err(FramingError::TooLarge("headers")) }
 }
 
 fn encode_lines(
@@ -274,6 +319,8 @@ static IS_IN_NAME: [bool; 256] = {
     is_in_name
 };
 
+/// Takes the place of the number of lines in the form [`HeadForm::Wide`].
+const WIDE_MARK: u16 = u16::MAX;
 /// The number of lines that a node adds to received ones, such as `Via`. Capacity is reserved for them.
 const LINES_ADDED_LATER: usize = 4;
 /// The size of the lengths of a name and a value.

@@ -41,7 +41,7 @@ impl FrameKind {
     /// Returns the kind of heads in this form.
     pub fn head(form: HeadForm) -> Self {
         match form {
-            HeadForm::Texts => Self::Head,
+            HeadForm::Texts | HeadForm::Wide => Self::Head,
             HeadForm::Lines => Self::HeadOfLines,
         }
     }

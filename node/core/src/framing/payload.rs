@@ -74,6 +74,12 @@ impl Payload {
         Ok((name, value))
     }
 
+    /// Reads bytes that are preceded by their length in four bytes, without copying them.
+    pub(super) fn wide(&mut self) -> Result<Bytes, FramingError> {
+        let length = self.u32()? as usize;
+        self.shared(length.min(self.left() + 1))
+    }
+
     /// Reads the next `length` bytes without copying them.
     pub(super) fn shared(&mut self, length: usize) -> Result<Bytes, FramingError> {
         let end = self.at + length;
@@ -119,6 +125,12 @@ pub(super) fn put_short(text: &[u8], what: &'static str, out: &mut BytesMut) -> 
     out.put_u8(u8::try_from(text.len()).map_err(|_| FramingError::TooLarge(what))?);
     out.extend_from_slice(text);
     Ok(())
+}
+
+/// Appends `text`, preceded by its length in four bytes. The limit of the frame excludes longer ones.
+pub(super) fn put_wide(text: &[u8], out: &mut BytesMut) {
+    out.put_u32(text.len() as u32);
+    out.extend_from_slice(text);
 }
 
 /// Appends `text`, preceded by its length in two bytes.

@@ -10,8 +10,8 @@ use super::body::{BodyLength, BodyProgress};
 use super::decoder::{Decoder, Protocol};
 use super::fields::{self, Section};
 use super::frame::{self, FrameKind};
-use super::payload::{Payload, put_long, put_short};
-use super::{FramingError, HEAD_BYTES_MAX, HeadForm};
+use super::payload::{Payload, put_long, put_short, put_wide};
+use super::{FramingError, HeadForm, WIDE_HEAD_BYTES_MAX};
 use crate::policy::{ClientCountry, TenantId};
 
 /// Decodes [`RequestFrame`]s from the bytes of a request stream after the preface.
@@ -58,10 +58,12 @@ pub struct RequestHead {
     pub headers: Headers,
     /// The length of the body.
     pub body: BodyLength,
-    /// Whether the client asks for an upgrade, in which case there is no body. `headers` contains
+    /// Whether the client asks for an upgrade, in which case no body follows. `headers` contains
     /// `upgrade`, and the serving node has to add `connection`. Data after the head belongs to the
     /// upgraded connection, and must only be sent after the 101 response.
     pub upgrade: bool,
+    /// The whole body of a request for an upgrade; usually empty.
+    pub upgrade_body: Bytes,
 }
 
 /// A [`RequestHead`] to encode, with borrowed fields.
@@ -85,17 +87,19 @@ pub struct RequestHeadRef<'a> {
     pub headers: &'a Headers,
     /// The length of the body, which `content-length` must not contradict.
     pub body: BodyLength,
-    /// Whether the client asks for an upgrade, in which case there must be no body.
+    /// Whether the client asks for an upgrade, in which case no body may follow.
     pub upgrade: bool,
+    /// The whole body of a request for an upgrade. Only the form [`HeadForm::Wide`] has room for one.
+    pub upgrade_body: &'a Bytes,
 }
 
 impl RequestHeadRef<'_> {
     /// Appends the head's frame, without the stream's preface. On an error nothing is appended.
     pub fn encode(&self, form: HeadForm, out: &mut BytesMut) -> Result<(), FramingError> {
         out.reserve(HEAD_BYTES_EXPECTED);
-        frame::encode(FrameKind::head(form), HEAD_BYTES_MAX, out, |out| {
+        frame::encode(FrameKind::head(form), form.bytes_max(), out, |out| {
             self.body.encode(out);
-            out.put_u8(u8::from(self.upgrade));
+            self.encode_upgrade(form, out)?;
             encode_client(self.client, out);
             out.put_u64(self.tenant_version);
             out.put_u64(self.fleet_version);
@@ -106,8 +110,21 @@ impl RequestHeadRef<'_> {
             check_form(self.authority, self.target)?;
             let section = Section::Request { upgrade: self.upgrade };
             let declared = fields::encode_as(form, self.headers, section, out)?;
-            check_body(self.body, self.upgrade).and_then(|()| declared.check_request(self.body))
+            check_body(self.body, self.upgrade)?;
+            declared.check_request(whole_length(self.body, self.upgrade_body))
         })
+    }
+
+    fn encode_upgrade(&self, form: HeadForm, out: &mut BytesMut) -> Result<(), FramingError> {
+        if self.upgrade_body.is_empty() {
+            out.put_u8(u8::from(self.upgrade));
+        } else if form == HeadForm::Wide {
+            out.put_u8(2);
+            put_wide(self.upgrade_body, out);
+        } else {
+            return Err(FramingError::TooLarge("body of an upgrade"));
+        }
+        Ok(())
     }
 }
 
@@ -125,13 +142,14 @@ impl RequestHead {
             headers: &self.headers,
             body: self.body,
             upgrade: self.upgrade,
+            upgrade_body: &self.upgrade_body,
         }
     }
 
     fn decode(payload: Bytes, form: HeadForm) -> Result<Self, FramingError> {
         let mut payload = Payload::new(payload, FrameKind::Head.name());
         let body = BodyLength::decode(&mut payload)?;
-        let upgrade = payload.flag()?;
+        let (upgrade, upgrade_body) = decode_upgrade(&mut payload)?;
         let client = decode_client(&mut payload)?;
         let tenant_version = payload.u64()?;
         let fleet_version = payload.u64()?;
@@ -139,7 +157,8 @@ impl RequestHead {
         let method = decode_method(&mut payload)?;
         let (authority, target) = decode_address(&mut payload)?;
         let (headers, declared) = fields::decode_as(form, &mut payload, Section::Request { upgrade })?;
-        check_body(body, upgrade).and_then(|()| declared.check_request(body))?;
+        check_body(body, upgrade)?;
+        declared.check_request(whole_length(body, &upgrade_body))?;
         Ok(Self {
             tenant,
             tenant_version,
@@ -151,6 +170,7 @@ impl RequestHead {
             headers,
             body,
             upgrade,
+            upgrade_body,
         })
     }
 }
@@ -168,7 +188,7 @@ impl Protocol for RequestProtocol {
     fn admit(&mut self, kind: FrameKind, length: usize) -> Result<(), FramingError> {
         match &mut self.body {
             None if matches!(kind, FrameKind::Head | FrameKind::HeadOfLines) => {
-                kind.limit(length, HEAD_BYTES_MAX)
+                kind.limit(length, WIDE_HEAD_BYTES_MAX)
             }
             None => Err(FramingError::OutOfOrder(kind.name())),
             Some(body) => body.admit(kind, length),
@@ -220,6 +240,20 @@ fn decode_client(payload: &mut Payload) -> Result<ClientCountry, FramingError> {
         }
         _ => Err(payload.malformed()),
     }
+}
+
+fn decode_upgrade(payload: &mut Payload) -> Result<(bool, Bytes), FramingError> {
+    match payload.u8()? {
+        0 => Ok((false, Bytes::new())),
+        1 => Ok((true, Bytes::new())),
+        2 => Ok((true, payload.wide()?)),
+        _ => Err(payload.malformed()),
+    }
+}
+
+/// Returns the length that `content-length` must match.
+fn whole_length(body: BodyLength, upgrade_body: &Bytes) -> BodyLength {
+    if upgrade_body.is_empty() { body } else { BodyLength::Known(upgrade_body.len() as u64) }
 }
 
 fn decode_tenant(payload: &mut Payload) -> Result<TenantId, FramingError> {

@@ -11,7 +11,7 @@ use super::frame::{self, FrameKind};
 use super::payload::Payload;
 use super::refusal::{REASON_BYTES_MAX, decode_reason};
 use super::request::decode_trailers;
-use super::{FramingError, HEAD_BYTES_MAX, HeadForm, INFORMATIONAL_MAX};
+use super::{FramingError, HeadForm, INFORMATIONAL_MAX, WIDE_HEAD_BYTES_MAX};
 use crate::Reason;
 
 /// Decodes [`ResponseFrame`]s from the bytes that are received on a request stream.
@@ -88,25 +88,30 @@ pub fn encode_accepted(out: &mut BytesMut) {
 pub fn encode_informational(
     status: StatusCode,
     headers: &Headers,
+    form: HeadForm,
     out: &mut BytesMut,
 ) -> Result<(), FramingError> {
-    ResponseHeadRef { status, headers, body: BodyLength::None }.encode_as(FrameKind::Informational, out)
+    ResponseHeadRef { status, headers, body: BodyLength::None }.encode_as(
+        FrameKind::Informational,
+        form.without_lines(),
+        out,
+    )
 }
 
 impl ResponseHeadRef<'_> {
     /// Appends the head of a response with status 101, or 200 and above. On an error nothing is
     /// appended.
     pub fn encode(&self, form: HeadForm, out: &mut BytesMut) -> Result<(), FramingError> {
-        self.encode_as(FrameKind::head(form), out)
+        self.encode_as(FrameKind::head(form), form, out)
     }
 
-    fn encode_as(&self, kind: FrameKind, out: &mut BytesMut) -> Result<(), FramingError> {
+    fn encode_as(&self, kind: FrameKind, form: HeadForm, out: &mut BytesMut) -> Result<(), FramingError> {
         out.reserve(HEAD_BYTES_EXPECTED);
-        frame::encode(kind, HEAD_BYTES_MAX, out, |out| {
+        frame::encode(kind, form.bytes_max(), out, |out| {
             check_status(self.status, kind)?;
             out.put_u16(self.status.as_u16());
             self.body.encode(out);
-            let declared = fields::encode_as(kind.head_form(), self.headers, section(self.status), out)?;
+            let declared = fields::encode_as(form, self.headers, section(self.status), out)?;
             check_body(self.status, self.body).and_then(|()| declared.check_response(self.body))
         })
     }
@@ -158,7 +163,7 @@ impl Protocol for ResponseProtocol {
                 Err(FramingError::TooLarge("number of informational heads"))
             }
             (Phase::Accepted { .. }, FrameKind::Head | FrameKind::HeadOfLines | FrameKind::Informational) => {
-                kind.limit(length, HEAD_BYTES_MAX)
+                kind.limit(length, WIDE_HEAD_BYTES_MAX)
             }
             (Phase::Answered(body), kind) => body.admit(kind, length),
             _ => Err(FramingError::OutOfOrder(kind.name())),
@@ -226,7 +231,9 @@ impl ResponseProtocol {
 }
 
 fn section(status: StatusCode) -> Section {
-    Section::Response { upgrade: status == StatusCode::SWITCHING_PROTOCOLS }
+    Section::Response {
+        upgrade: matches!(status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED),
+    }
 }
 
 fn check_status(status: StatusCode, kind: FrameKind) -> Result<(), FramingError> {

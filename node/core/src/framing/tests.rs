@@ -27,6 +27,7 @@ fn head() -> RequestHead {
         headers: Headers::from_iter([(http::header::ACCEPT, HeaderValue::from_static("*/*"))]),
         body: BodyLength::None,
         upgrade: false,
+        upgrade_body: Bytes::new(),
     }
 }
 
@@ -70,7 +71,7 @@ impl Wire {
 
     fn informational(mut self, status: u16) -> Self {
         let status = StatusCode::from_u16(status).unwrap();
-        encode_informational(status, &Headers::new(), &mut self.0).unwrap();
+        encode_informational(status, &Headers::new(), HeadForm::Texts, &mut self.0).unwrap();
         self
     }
 
@@ -80,7 +81,7 @@ impl Wire {
     }
 
     fn trailers(mut self, trailers: &Headers) -> Self {
-        encode_trailers(trailers, &mut self.0).unwrap();
+        encode_trailers(trailers, HeadForm::Texts, &mut self.0).unwrap();
         self
     }
 
@@ -253,7 +254,10 @@ fn status_must_match_the_kind_of_head() {
     let early = response(StatusCode::EARLY_HINTS, BodyLength::None);
     assert_eq!(early.as_ref().encode(HeadForm::Texts, &mut BytesMut::new()), malformed);
     for status in [StatusCode::OK, StatusCode::SWITCHING_PROTOCOLS] {
-        assert_eq!(encode_informational(status, &Headers::new(), &mut BytesMut::new()), malformed);
+        assert_eq!(
+            encode_informational(status, &Headers::new(), HeadForm::Texts, &mut BytesMut::new()),
+            malformed
+        );
     }
 }
 
@@ -413,6 +417,30 @@ fn size_limit_of_heads_is_exact() {
     assert_eq!(over.as_ref().encode(HeadForm::Texts, &mut out), Err(FramingError::TooLarge("head")));
     assert_eq!(&out[..], b"before");
     let mut announced = BytesMut::from(&[1][..]);
-    announced.put_u32(HEAD_BYTES_MAX as u32 + 1);
+    announced.put_u32(WIDE_HEAD_BYTES_MAX as u32 + 1);
     assert_eq!(requests(announced.freeze()), Err(FramingError::TooLarge("head")));
+}
+
+#[test]
+fn only_version_3_carries_what_exceeds_the_usual_form() {
+    let with = |headers: Headers| RequestHead { headers, ..head() };
+    let heads = [
+        with([("n".repeat(256), "1")].into_iter().collect()),
+        with([("x", "v".repeat(1 << 20))].into_iter().collect()),
+        with((0..1_010).map(|number| (format!("x-{number}"), "1")).collect()),
+        RequestHead {
+            upgrade: true,
+            upgrade_body: Bytes::from_static(b"{}"),
+            ..with([("upgrade", "tcp"), ("content-length", "2")].into_iter().collect())
+        },
+    ];
+    for head in heads {
+        let mut out = BytesMut::new();
+        let mut encode = |version: ProtocolVersion| {
+            version.encode(&head.headers, |form| head.as_ref().encode(form, &mut out))
+        };
+        assert!(matches!(encode(ProtocolVersion::V2), Err(FramingError::TooLarge(_))));
+        assert_eq!(encode(ProtocolVersion::V3), Ok(()));
+        assert_eq!(requests(out.freeze()), Ok(vec![RequestFrame::Head(head)]));
+    }
 }

@@ -14,6 +14,7 @@ mod editing;
 mod line;
 mod lookup;
 mod reader;
+mod spellings;
 mod storage;
 
 /// The headers of one message, in their order. A name can have several lines, and is always in lower
@@ -44,6 +45,9 @@ impl Headers {
             self.storage.text.len() + ADDED_BYTES,
         );
         copy.append_all(self);
+        if self.has_spellings() {
+            copy.set_spellings(self.spellings());
+        }
         copy
     }
 

@@ -171,7 +171,9 @@ fn read_chunk_size(input: &mut BytesMut) -> Result<Option<u64>, MessageError> {
     // 7.1).
     let line = input[..end].strip_suffix(b"\r").ok_or(MessageError::Syntax)?;
     let digits = line.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
-    let has_size = (1..=CHUNK_SIZE_DIGITS_MAX).contains(&digits)
+    let zeros = line.iter().take_while(|byte| **byte == b'0').count();
+    let has_size = digits > 0
+        && digits - zeros <= CHUNK_SIZE_DIGITS_MAX
         && matches!(line[digits..].trim_ascii_start(), [] | [b';', ..])
         && !line.contains(&b'\r');
     if !has_size {
@@ -204,6 +206,7 @@ const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 /// The maximum length of the line with a chunk's size, including its extensions: 4 KiB. It is a part of
 /// the limit for heads, so that a buffer for heads always has room for the line.
 const CHUNK_LINE_BYTES_MAX: usize = HEAD_BYTES_MAX / 16;
+/// Without leading zeros. Recipients with signed numbers could read larger sizes as negative.
 const CHUNK_SIZE_DIGITS_MAX: usize = 15;
 /// The maximum number of trailers.
 const TRAILERS_MAX: usize = 64;

@@ -48,6 +48,16 @@ pub fn read_request(input: &[u8], headers_max: usize) -> Result<Option<(RequestH
     }
 }
 
+/// Returns [`MessageError::TargetTooLong`] if that is why the head at the beginning of `input` cannot be read within
+/// `head_bytes_max`, otherwise `error`.
+#[cold]
+pub fn blame_target(error: MessageError, input: &[u8], head_bytes_max: usize) -> MessageError {
+    let line = input.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let target = line.split(|byte| *byte == b' ').nth(1).unwrap_or_default();
+    let fills_head = error == MessageError::TooLarge && !target.is_empty() && line.len() >= head_bytes_max;
+    if fills_head || target.len() > TARGET_BYTES_MAX { MessageError::TargetTooLong } else { error }
+}
+
 /// The parts of a request line.
 struct ReceivedLine {
     method: Method,
@@ -63,8 +73,11 @@ fn read_line(input: &[u8]) -> Option<(ReceivedLine, usize)> {
     let target = &target[..visible_bytes(target, b'!')];
     let length = method.len() + 1 + target.len() + LINE_REST.len();
     let is_usual = target.starts_with(b"/") && input.get(..length)?.ends_with(LINE_REST);
+    // Parsing removes a fragment.
+    let is_whole = |parsed: &PathAndQuery| parsed.as_str().len() == target.len();
     let mut parts = uri::Parts::default();
-    parts.path_and_query = Some(PathAndQuery::try_from(target).ok().filter(|_| is_usual)?);
+    parts.path_and_query =
+        Some(PathAndQuery::try_from(target).ok().filter(|parsed| is_usual && is_whole(parsed))?);
     let method = Method::from_bytes(method).ok()?;
     Some((ReceivedLine { method, target: parts, version: Version::HTTP_11 }, length))
 }
@@ -79,6 +92,10 @@ fn parse<'h>(
     let (Some(method), Some(target)) = (request.method, request.path) else {
         return Err(MessageError::Syntax);
     };
+    // A target has no fragment (RFC 9112, section 3.2), and servers disagree on whether `#` ends it.
+    if target.contains('#') {
+        return Err(MessageError::Syntax);
+    }
     let method = Method::from_bytes(method.as_bytes()).map_err(|_| MessageError::Syntax)?;
     let version = if request.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
     let target = read_target(target).or_else(|()| read_target(&with_encoded_query(target)));
@@ -159,6 +176,8 @@ pub fn write_request_head(
     write_fields(output, headers, framing, false);
 }
 
+/// The maximum length of path and query.
+pub const TARGET_BYTES_MAX: usize = 16 * 1024;
 /// What follows the target in nearly all request lines.
 const LINE_REST: &[u8] = b" HTTP/1.1\r\n";
 /// Enough for most heads, so that the buffer seldom grows.

@@ -90,24 +90,56 @@ fn trailing_slash_is_kept() {
 }
 
 #[test]
-fn dot_segments_are_refused_in_every_encoding() {
+fn dot_segments_are_interpreted_as_resolved_and_as_literal() {
+    assert_eq!(forms("/repo/./Packages"), ["/repo/Packages", "/repo/./Packages"]);
+    assert_eq!(forms("/a/%2e"), ["/a/", "/a/."]);
+    assert_eq!(forms("/bucket/a/../b"), ["/bucket/b", "/bucket/", "/bucket/a/../b"]);
+}
+
+#[test]
+fn servers_differ_on_the_segment_that_two_dots_remove() {
+    for (path, results) in [("/a/b%2fc/../x", ["/a/b/x", "/a/x"]), ("/a/b//../x", ["/a/x", "/a/b/x"])] {
+        assert!(results.iter().all(|result| forms(path).iter().any(|form| form == result)), "{path}");
+    }
+    assert!(forms("/a/b%2fc/..;/x").iter().any(|form| form == "/a/x"));
+}
+
+#[test]
+fn path_that_leaves_a_prefix_and_returns_has_a_form_outside() {
+    assert!(forms("/api/../api/x").iter().any(|form| form == "/"));
+}
+
+#[test]
+fn climbing_above_the_root_is_refused() {
+    for path in ["/..", "/a/../..", "/%2e%2e/a", "/a%2fb/../../x", "//../a", "/a/..;/..;/b"] {
+        assert_eq!(read(path), Err(Reason::BadRequest), "{path}");
+    }
+}
+
+#[test]
+fn length_of_a_path_with_dot_segments_is_limited() {
+    let of_length = |bytes: usize| format!("/./{}", "a".repeat(bytes - 3));
+    assert!(read(&of_length(4_096)).is_ok());
+    assert_eq!(read(&of_length(4_097)), Err(Reason::BadRequest));
+}
+
+#[test]
+fn dot_segments_are_found_in_every_encoding() {
     for path in [
         "/public/../eu-only",
-        "/..",
-        "/a/.",
-        "/./a",
         "/public/%2e%2E/eu-only",
         "/public/.%2e/eu-only",
         "/public/..;/eu-only",
         "/public/..%3bx/eu-only",
         "/public%2f..%2feu-only",
-        "/a/%2e",
         "/public%5c..%5ceu-only",
         "/public/..%5ceu-only",
         "/public;x=%2f..%2feu-only",
         "/public;/..;/eu-only",
     ] {
-        assert_eq!(read(path), Err(Reason::BadRequest), "{path}");
+        let Ok(readings) = read(path) else { continue };
+        assert_eq!(readings.path, "/eu-only", "{path}");
+        assert!(has_dot_segments(&readings.alternatives), "{path}");
     }
 }
 
@@ -199,8 +231,8 @@ mod backend {
 
 fn tricky() -> impl Strategy<Value = String> {
     let pieces = [
-        "/", "/", "//", "eu", "eu", "deep", "%65u", "e%75", "e%55", "public", "..", ".", "%2e", "%2E", "%2f",
-        "%2F", ";", "%3b", ";x=1", "\\", "%5c", "%", "%25", "%00", "\u{e4}", "a:b", "?", "%20",
+        "/", "/", "//", "eu", "eu", "deep", "%65u", "e%75", "e%55", "public", "..", "/../", ".", "%2e",
+        "%2E", "%2f", "%2F", ";", "%3b", ";x=1", "\\", "%5c", "%", "%25", "%00", "\u{e4}", "a:b", "?", "%20",
     ];
     prop::collection::vec(prop::sample::select(pieces.to_vec()), 0..8)
         .prop_map(|pieces| format!("/{}", pieces.concat()))

@@ -140,8 +140,13 @@ impl Gate {
         let is_clear = routes.similar.is_empty() && alternatives.is_empty() || {
             let mut asks =
                 self.applying(&routes, |depths| depths.ask).filter_map(|(_, route)| route.ask.as_ref());
-            asks.next().is_none_or(|first| asks.all(|other| first.table.digest == other.table.digest))
-                && alternatives.iter().all(|path| self.match_routes(path) == routes)
+            let first = asks.next();
+            // An authorizer has rules of its own, and may resolve dot segments unlike the backend.
+            let is_clear_to = |first: &Inherited<Ask>| {
+                !crate::path::has_dot_segments(alternatives)
+                    && asks.all(|other| first.table.digest == other.table.digest)
+            };
+            first.is_none_or(is_clear_to) && alternatives.iter().all(|path| self.match_routes(path) == routes)
         };
         is_clear.then_some(routes)
     }

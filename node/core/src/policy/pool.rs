@@ -38,8 +38,12 @@ pub struct Pool {
     pub retry: RetryRule,
     /// Timeout for establishing a connection, including the TLS handshake.
     pub connect_timeout: Duration,
-    /// Timeout for the beginning of a response.
-    pub response_timeout: Duration,
+    /// Timeout for the beginning of a response; `None` for the default.
+    pub response_timeout: Option<Duration>,
+    /// How the names of headers are spelled between HTTP/1 clients and backends.
+    pub header_case: HeaderCase,
+    /// The length up to which a request body of unknown length is collected, so that its length can be declared.
+    pub buffer_body_bytes_max: u32,
 }
 
 impl Pool {
@@ -60,9 +64,25 @@ impl Pool {
             limits: PoolLimits::default(),
             retry: RetryRule::default(),
             connect_timeout: Duration::from_secs(1),
-            response_timeout: Duration::from_secs(30),
+            response_timeout: None,
+            header_case: HeaderCase::Lower,
+            buffer_body_bytes_max: 0,
         }
     }
+
+    /// Returns the timeout for the beginning of a response.
+    pub fn response_timeout(&self) -> Duration {
+        self.response_timeout.unwrap_or(Duration::from_mins(1))
+    }
+}
+
+/// The spelling of the names of headers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HeaderCase {
+    /// In lower case.
+    Lower,
+    /// As the sender has written them.
+    Preserve,
 }
 
 /// A server, or all servers behind one name.

@@ -73,6 +73,16 @@ impl Tenant {
         }
     }
 
+    /// Returns all pools, with their regions.
+    pub fn all_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
+        self.pools.iter().chain(self.named.iter().flat_map(|named| &named.pools))
+    }
+
+    /// Returns whether a pool preserves the spelling of header names.
+    pub fn preserves_header_case(&self) -> bool {
+        self.all_pools().any(|(_, pool)| pool.header_case == super::HeaderCase::Preserve)
+    }
+
     /// Returns the rules for `path`: those of the longest matching route, otherwise the general ones.
     pub(crate) fn residency_for(&self, path: &str) -> &Residency {
         let route = self.routes.iter().find(|route| route.path_prefix.matches(path));

@@ -64,6 +64,7 @@ const STEPS: &str = "
     consumer-not-permitted -      -     -        -       -       -         -       region  -
     issuer-unavailable    -      -     -        -       -       -         -       region  -
     authorizer-unavailable -     -     -        region  region  region+   region  region  region
+    target-too-long       -      -     -        -       -       -         -       region  -
 ";
 
 #[test]

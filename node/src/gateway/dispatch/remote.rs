@@ -1,6 +1,7 @@
 //! Sends a request to a node of another region.
 
 use super::{Pending, Sent, region_name};
+use crate::body::RequestBody;
 use crate::gateway::answer;
 use crate::informational::InformationalSender;
 use crate::message::UpstreamRequest;
@@ -27,6 +28,7 @@ impl Pending {
         let owner = owner.ok_or(Failure::not_sent(Reason::UnknownTenant))?;
         let tunnel =
             self.tunnel(snapshot, owner, region).ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
+        self.adapt_to(&tunnel, owner);
         let (gateway, peer) = (&self.gateway, tunnel.target.id);
         self.tried_peers.push(peer);
         let attested = self.gate().map(|gate| gate.for_tunnel(&self.facts.request));
@@ -50,13 +52,27 @@ impl Pending {
         Ok(response)
     }
 
+    /// Removes what the peer cannot receive, or does not need.
+    fn adapt_to(&mut self, tunnel: &Tunnel, owner: &Tenant) {
+        let request = &mut self.facts.request;
+        if request.headers.has_spellings() && !owner.preserves_header_case() {
+            Rc::make_mut(request).headers.forget_spellings();
+        }
+        let is_older = || tunnel.session().is_some_and(|session| !session.version().has_all_upgrades());
+        if !request.upgrade_body.is_empty() && is_older() {
+            self.body =
+                RequestBody::whole(Rc::make_mut(request).ignore_upgrade(), request.method.is_idempotent());
+            self.facts.upgrade = None;
+        }
+    }
+
     fn tunnel_head<'a>(
         &'a self,
         snapshot: &Snapshot,
         owner: &'a Tenant,
         client: ClientCountry,
     ) -> RequestHeadRef<'a> {
-        let UpstreamRequest { method, authority, target, headers, .. } = &*self.facts.request;
+        let UpstreamRequest { method, authority, target, headers, upgrade_body, .. } = &*self.facts.request;
         RequestHeadRef {
             tenant: &owner.id,
             tenant_version: owner.version.0,
@@ -68,6 +84,7 @@ impl Pending {
             headers,
             body: self.body_length(),
             upgrade: self.facts.upgrade.is_some(),
+            upgrade_body,
         }
     }
 

@@ -150,6 +150,7 @@ impl Edge {
             headers,
             body: if upload.is_empty() { BodyLength::None } else { length() },
             upgrade: false,
+            upgrade_body: &Bytes::new(),
         };
         let request = TunnelRequest {
             head,

@@ -7,18 +7,19 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use graticule_node_core::http1::{
     BodyDecoder, BodyPart, Framing, HeadReader, MessageError, ResponseHead, read_response,
 };
+use graticule_node_core::policy::{HeaderCase, Pool};
 use http::{HeaderMap, Method, StatusCode};
 use http_body::{Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf};
 
 use super::OutgoingRequest;
 use super::response_timeout::{Alarm, ResponseTimeout};
+use super::upgraded::end_without_close_notify;
 use super::upload::Upload;
 use crate::buffers;
 use crate::http1::{MessageWriter, WriteError};
@@ -66,6 +67,27 @@ pub(super) enum SendError {
     Body(BodyError),
     /// The connection or the response is broken.
     Response(BodyError),
+}
+
+/// What determines how the head of a response is read.
+#[derive(Clone, Copy)]
+struct ExpectedHead {
+    /// Whether the method of the request is HEAD.
+    is_head: bool,
+    case: HeaderCase,
+}
+
+impl ExpectedHead {
+    #[inline]
+    fn read(self, input: &[u8]) -> Result<Option<(ResponseHead, usize)>, MessageError> {
+        let mut read = read_response(input, self.is_head);
+        if self.case == HeaderCase::Preserve
+            && let Ok(Some((head, length))) = &mut read
+        {
+            head.headers.keep_spellings(&input[..*length]);
+        }
+        read
+    }
 }
 
 impl Http1 {
@@ -116,20 +138,21 @@ impl Http1 {
 
     /// Sends a request on a connection that [is ready](Self::is_ready), and returns the head of its
     /// response, which may arrive before the request body is sent. `is_last` announces that no other
-    /// request follows. Fails if the backend has to act and does not for `limit`.
+    /// request follows. Fails if the backend has to act and does not in time.
     pub(super) async fn send(
         &mut self,
         outgoing: &OutgoingRequest<'_>,
         upload: Upload,
         is_last: bool,
-        limit: Duration,
+        pool: &Pool,
     ) -> Result<ResponseHead, SendError> {
-        let is_head = outgoing.request.method == Method::HEAD;
-        let mut timeout = ResponseTimeout::new(limit, upload.progress(), self.alarm.take());
-        let mut upload = request::writer(outgoing, upload, is_last, buffers::take());
+        let expected =
+            ExpectedHead { is_head: outgoing.request.method == Method::HEAD, case: pool.header_case };
+        let mut timeout = ResponseTimeout::new(pool.response_timeout(), upload.progress(), self.alarm.take());
+        let mut upload = request::writer(outgoing, upload, is_last, pool.header_case, buffers::take());
         let mut reader = HeadReader::default();
         let head = loop {
-            let head = poll_fn(|cx| match self.poll_exchange(&mut upload, (&mut reader, is_head), cx) {
+            let head = poll_fn(|cx| match self.poll_exchange(&mut upload, &mut reader, expected, cx) {
                 Poll::Pending => timeout.poll(cx).map(|()| Err(SendError::Late)),
                 exchanged @ Poll::Ready(_) => exchanged,
             });
@@ -165,7 +188,8 @@ impl Http1 {
     fn poll_exchange(
         &mut self,
         upload: &mut MessageWriter<Upload>,
-        (reader, is_head): (&mut HeadReader, bool),
+        reader: &mut HeadReader,
+        expected: ExpectedHead,
         cx: &mut Context<'_>,
     ) -> Poll<Result<ResponseHead, SendError>> {
         if let Io::Open(stream) = &mut self.io
@@ -177,17 +201,17 @@ impl Http1 {
             return Poll::Pending;
         }
         // A backend may respond and close the connection without reading the whole request.
-        self.poll_head(reader, is_head, cx).map_err(SendError::Response)
+        self.poll_head(reader, expected, cx).map_err(SendError::Response)
     }
 
     fn poll_head(
         &mut self,
         reader: &mut HeadReader,
-        is_head: bool,
+        expected: ExpectedHead,
         cx: &mut Context<'_>,
     ) -> Poll<Result<ResponseHead, BodyError>> {
         loop {
-            if let Some(head) = reader.read(&mut self.input, |input| read_response(input, is_head))? {
+            if let Some(head) = reader.read(&mut self.input, |input| expected.read(input))? {
                 return Poll::Ready(Ok(head));
             }
             if ready!(self.poll_read(cx))? == 0 {
@@ -246,7 +270,7 @@ impl Http1 {
             Io::Uploading { reader, .. } => pin!(reader.read_buf(&mut self.input)).poll(cx),
             Io::Taken => Poll::Ready(Ok(0)),
         };
-        let read = ready!(read)?;
+        let read = ready!(read).or_else(end_without_close_notify)?;
         self.read_bytes = if read < READ_BYTES_MIN { READ_BYTES_MIN } else { READ_BYTES_MAX };
         Poll::Ready(Ok(read))
     }

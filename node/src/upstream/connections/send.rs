@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use graticule_node_core::Reason;
 use graticule_node_core::headers;
+use graticule_node_core::policy::Pool;
 use graticule_node_core::retry::Failure;
 use http::StatusCode;
 use http_body::Body;
@@ -24,14 +25,14 @@ use crate::message::Response;
 
 impl Exchange {
     /// Sends the request and waits for the head of the response. Fails if the backend takes longer than
-    /// `limit`.
-    pub(super) async fn run(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Sent {
+    /// the pool allows.
+    pub(super) async fn run(mut self, outgoing: &OutgoingRequest<'_>, pool: &Pool) -> Sent {
         let is_last = self.is_single_use;
         let Connection::Http1(connection) = &mut self.connection else {
-            return Box::pin(self.run_http2(outgoing, limit)).await;
+            return Box::pin(self.run_http2(outgoing, pool.response_timeout())).await;
         };
         let upload = Upload::begin(outgoing, ReplayRetention::Repeatable);
-        let head = match connection.send(outgoing, upload, is_last, limit).await {
+        let head = match connection.send(outgoing, upload, is_last, pool).await {
             Ok(head) => head,
             Err(error) => return Err(self.failed_http1(&error)),
         };

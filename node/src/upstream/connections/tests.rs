@@ -22,7 +22,7 @@ use crate::testing::{as_http, eventually};
 use crate::upstream::testing::{AnyBody, Backend, Endless, MemoryNet, OnePool, channel, full, links};
 
 fn pool() -> Pool {
-    Pool { response_timeout: Duration::from_secs(10), ..Pool::of([]) }
+    Pool { response_timeout: Some(Duration::from_secs(10)), ..Pool::of([]) }
 }
 
 fn pool_of_http2() -> Pool {
@@ -72,6 +72,7 @@ where
         target: parts.uri.path_and_query().unwrap().clone(),
         authority: parts.headers["host"].to_str().unwrap().parse().unwrap(),
         is_upgrade: headers.contains("upgrade"),
+        upgrade_body: Bytes::new(),
         headers,
     };
     let outgoing = OutgoingRequest { request: &request, body: &body, listener: None };

@@ -49,9 +49,15 @@ impl Upgraded {
         if !self.opening.is_empty() {
             return Poll::Ready(Ok(std::mem::take(&mut self.opening)));
         }
-        ready!(pin!(self.reader.read_buf(self.pieces.room())).poll(cx))?;
+        ready!(pin!(self.reader.read_buf(self.pieces.room())).poll(cx)).or_else(end_without_close_notify)?;
         Poll::Ready(Ok(self.pieces.take()))
     }
+}
+
+/// Takes a TLS connection that closes without `close_notify` for ended, as browsers do, because many servers close that
+/// way. A message with a length or chunks is still found to be incomplete, and a reset is still an error.
+pub(super) fn end_without_close_notify(error: io::Error) -> io::Result<usize> {
+    if error.kind() == io::ErrorKind::UnexpectedEof { Ok(0) } else { Err(error) }
 }
 
 /// Sends all of `input`, and then shuts down this direction. If `input` fails, the other half closes the

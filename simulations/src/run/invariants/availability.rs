@@ -149,7 +149,7 @@ const FAILURES: [&str; 7] = [
 /// Time within which a healthy edge has a response, regardless of how many peers it has to try.
 const PATIENCE_MIN: Duration = Duration::from_secs(5);
 /// The default of a pool's `response_timeout`.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The largest body that an edge can replay.
 const REPLAYED_BYTES_MAX: u32 = 64 << 10;
 

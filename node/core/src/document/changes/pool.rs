@@ -4,8 +4,8 @@ use std::mem::discriminant;
 
 use super::part::{Part, duration, value};
 use crate::policy::{
-    Backend, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HealthCheck, Pool, PoolLimits, Protocol,
-    RetryRule,
+    Backend, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck, Pool,
+    PoolLimits, Protocol, RetryRule,
 };
 
 /// Describes a pool.
@@ -21,7 +21,9 @@ pub(super) fn description(pool: &Pool) -> Part {
         limits,
         retry,
         connect_timeout,
-        response_timeout,
+        response_timeout: _,
+        header_case,
+        buffer_body_bytes_max,
     } = pool;
     Part::default()
         .with_all(backends.iter().map(backend))
@@ -30,7 +32,9 @@ pub(super) fn description(pool: &Pool) -> Part {
         .with("protocol", value(if *protocol == Protocol::Http2 { "http2" } else { "http1" }))
         .with("tls", tls.as_ref().map(self::tls))
         .with("connect_timeout", duration(*connect_timeout))
-        .with("response_timeout", duration(*response_timeout))
+        .with("response_timeout", duration(pool.response_timeout()))
+        .with("header_case", (*header_case == HeaderCase::Preserve).then(|| value("preserve")))
+        .with("buffer_body_bytes_max", (*buffer_body_bytes_max > 0).then(|| value(buffer_body_bytes_max)))
         .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))
         .with("ejection", ejection.map(self::ejection))
         .with("slow_start", (!slow_start.is_zero()).then(|| duration(*slow_start)))

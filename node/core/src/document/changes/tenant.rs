@@ -15,7 +15,7 @@ pub(super) fn differences(
 ) -> Vec<Difference> {
     let mut found = residency::differences(before, after, regions);
     let [old, new] = [before.document, after.document];
-    if old.digest() == new.digest() {
+    if old.is_same_as(new) {
         return found;
     }
     found.extend(written_differences(old, new).sentences());

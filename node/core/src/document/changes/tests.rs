@@ -194,3 +194,14 @@ fn rules_that_permit_more_widen_and_the_reverse_does_not() {
 }
 
 const EU: &str = "allow = [\"set:EU\"]";
+
+#[test]
+fn default_response_timeout_differs_from_the_value_whose_digest_it_has() {
+    let mut explicit = tenant("a", EU);
+    explicit.text = String::from_utf8(explicit.text).unwrap().replace("] }", "], response_timeout = \"30s\" }").into();
+    let before = documents(FLEET, &[explicit]);
+    let after = documents(FLEET, &[tenant("a", EU)]);
+    assert_eq!(before.policy.digest, after.policy.digest);
+    assert!(!before.policy.is_same_as(&after.policy));
+    assert!(described(&before, &after)[0].contains("response_timeout 1m instead of 30s"));
+}

@@ -9,8 +9,8 @@ use crate::RegionSet;
 use crate::document::diagnostics::{Diagnostics, Located, Location};
 use crate::document::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use crate::document::toml_tree::{Entry, Node};
-use crate::document::value_readers::{duration, one_of};
-use crate::policy::{Balance, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant, TenantId};
+use crate::document::value_readers::{count, duration, one_of};
+use crate::policy::{Balance, HeaderCase, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant, TenantId};
 
 mod backend;
 mod balance;
@@ -102,7 +102,9 @@ impl<'d> PoolReader<'d> {
             limits: table.or("limits", default.limits, PoolLimits::read),
             retry: table.or("retry", default.retry, RetryRule::read),
             connect_timeout: table.or("connect_timeout", default.connect_timeout, up_to(MINUTE)),
-            response_timeout: table.or("response_timeout", default.response_timeout, up_to(HOUR)),
+            response_timeout: table.optional("response_timeout", up_to(HOUR)).map(|at| at.value),
+            header_case: header_case(table, protocol),
+            buffer_body_bytes_max: table.or("buffer_body_bytes_max", 0, count(0..=BUFFERED_BYTES_MAX)),
             backends: backends.into_iter().map(|at| at.value).collect(),
             protocol,
             tls,
@@ -117,6 +119,17 @@ fn slow_start(table: &Table<'_>, balance: &Balance) -> Duration {
     if balance.hash_key().is_some() {
         let help = "leave it out, or use another `balance`";
         table.diagnostics().error_with(location, "`slow_start` where a key chooses the backend", help);
+    }
+    value
+}
+
+fn header_case(table: &Table<'_>, protocol: Protocol) -> HeaderCase {
+    let Some(Located { value, location }) = table.optional("header_case", one_of(HEADER_CASES)) else {
+        return HeaderCase::Lower;
+    };
+    if value == HeaderCase::Preserve && protocol == Protocol::Http2 {
+        let help = "leave it out, or use `protocol = \"http1\"`";
+        table.diagnostics().error_with(location, "HTTP/2 has header names in lower case only", help);
     }
     value
 }
@@ -137,9 +150,14 @@ pub(in crate::document) const UNNAMED: &str = "default";
 const KEYS: &[Key] = &[
     key("backends", "[\"127.0.0.1:9001\"]"),
     keys("balance hash protocol tls connect_timeout response_timeout check ejection slow_start limits retry"),
+    keys("header_case buffer_body_bytes_max"),
 ];
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];
+const HEADER_CASES: &[(&str, HeaderCase)] =
+    &[("lower", HeaderCase::Lower), ("preserve", HeaderCase::Preserve)];
+/// Each request in flight can take this much of a node's memory.
+const BUFFERED_BYTES_MAX: u32 = 1 << 20;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const MINUTE: Duration = Duration::from_mins(1);

@@ -200,7 +200,7 @@ fn pools_are_read_with_their_defaults() {
     let document = read(&Source::new("a.toml", text));
     let pool = &document.pools[&"de".parse().unwrap()].value;
     assert_eq!(pool.backends.len(), 2);
-    assert_eq!((pool.connect_timeout.as_secs(), pool.response_timeout.as_secs()), (1, 30));
+    assert_eq!((pool.connect_timeout.as_secs(), pool.response_timeout().as_secs()), (1, 60));
     let check = pool.check.as_ref().unwrap();
     let kind = CheckKind::Http { path: "/".to_owned(), host: None, protocol: Protocol::Http1 };
     assert_eq!(check.kind, kind);

@@ -57,7 +57,7 @@ fn any_headers() -> impl Strategy<Value = Headers> {
 }
 
 fn any_form() -> impl Strategy<Value = HeadForm> {
-    prop_oneof![Just(HeadForm::Texts), Just(HeadForm::Lines)]
+    prop_oneof![Just(HeadForm::Texts), Just(HeadForm::Lines), Just(HeadForm::Wide)]
 }
 
 fn any_client() -> impl Strategy<Value = ClientCountry> {
@@ -109,6 +109,7 @@ prop_compose! {
             headers,
             body: BodyLength::None,
             upgrade: false,
+upgrade_body: Bytes::new(),
         }
     }
 }
@@ -217,7 +218,7 @@ proptest! {
         let mut sent = vec![ResponseFrame::Accepted];
         for (status, headers) in informational {
             let status = StatusCode::from_u16(status).unwrap();
-            encode_informational(status, &headers, &mut wire.0).unwrap();
+            encode_informational(status, &headers, HeadForm::Texts, &mut wire.0).unwrap();
             sent.push(ResponseFrame::Informational(ResponseHead { status, headers, body: BodyLength::None }));
         }
         let head = ResponseHead { status: StatusCode::from_u16(status).unwrap(), headers, body: body.0 };

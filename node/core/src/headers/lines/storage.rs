@@ -18,6 +18,8 @@ pub(super) struct Storage {
     pub(super) kinds: KindSet,
     /// Whether a name may have several lines.
     pub(super) may_repeat: bool,
+    /// Names as the sender has spelled them, each followed by a line feed; empty unless they are to be kept.
+    pub(super) spellings: Vec<u8>,
 }
 
 /// A storage that is taken from the spare ones of the thread when it is first written, and given back when
@@ -33,12 +35,20 @@ thread_local! {
 
 impl Storage {
     const fn new() -> Self {
-        Self { text: Vec::new(), lines: Vec::new(), names: 0, kinds: KindSet::EMPTY, may_repeat: false }
+        Self {
+            text: Vec::new(),
+            lines: Vec::new(),
+            names: 0,
+            kinds: KindSet::EMPTY,
+            may_repeat: false,
+            spellings: Vec::new(),
+        }
     }
 
     fn clear(&mut self) {
         self.text.clear();
         self.lines.clear();
+        self.spellings.clear();
         (self.names, self.kinds, self.may_repeat) = (0, KindSet::EMPTY, false);
     }
 }

@@ -7,6 +7,7 @@ use crate::upstream::connections::upload::{Upload, anticipates_content};
 use bytes::BytesMut;
 use graticule_node_core::headers::gateway_mark;
 use graticule_node_core::http1::{Framing, RequestLine, write_request_head};
+use graticule_node_core::policy::HeaderCase;
 use http_body::Body;
 
 /// Returns a writer of the whole request.
@@ -14,11 +15,14 @@ pub(super) fn writer(
     outgoing: &OutgoingRequest<'_>,
     upload: Upload,
     is_last: bool,
+    case: HeaderCase,
     mut head: BytesMut,
 ) -> MessageWriter<Upload> {
-    let UpstreamRequest { method, target, headers, .. } = outgoing.request;
+    let UpstreamRequest { method, target, headers, upgrade_body, .. } = outgoing.request;
     let framing = if !upload.is_end_stream() {
         Some(upload.size_hint().exact().map_or(Framing::Chunked, Framing::Length))
+    } else if !upgrade_body.is_empty() {
+        Some(Framing::Length(upgrade_body.len() as u64))
     } else if anticipates_content(method) || headers.contains("content-length") {
         // RFC 9110, section 8.6. In HTTP/2 and HTTP/3, the end of the stream declares an empty body.
         Some(Framing::Length(0))
@@ -28,6 +32,13 @@ pub(super) fn writer(
     let line = RequestLine { method, target: target.as_str() };
     write_request_head(&mut head, line, headers, framing, connection_options(outgoing.request, is_last));
     gateway_mark::add_to_head(&mut head);
+    if case == HeaderCase::Preserve {
+        headers.restore_spellings(&mut head);
+    }
+    if !upgrade_body.is_empty() {
+        head.extend_from_slice(upgrade_body);
+        return MessageWriter::new(head, None, upload);
+    }
     MessageWriter::new(head, framing, upload)
 }
 
@@ -56,6 +67,7 @@ mod tests {
             authority: "shop.example".parse().unwrap(),
             headers: (&fields(headers)).into(),
             is_upgrade,
+            upgrade_body: bytes::Bytes::new(),
         };
         connection_options(&request, is_last)
     }

@@ -82,6 +82,7 @@ mod tests {
             authority: "shop.example".parse().unwrap(),
             headers: Headers::from_iter([("x-graticule-gateway", "0")]),
             is_upgrade: false,
+            upgrade_body: bytes::Bytes::new(),
         };
         let outgoing = OutgoingRequest { request: &head, body: &RequestBody::default(), listener: None };
         let sent =

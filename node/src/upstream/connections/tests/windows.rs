@@ -117,7 +117,7 @@ async fn silent_backend_gets_one_ping_and_is_disconnected() {
     let (address, mut incoming) = net.listen_in_memory();
     let connections = Connections::new(&net.world(), links());
     let retry = RetryRule { retries_max: 0, ..RetryRule::default() };
-    let pool = Pool { retry, response_timeout: Duration::from_mins(1), ..pool_of_http2() };
+    let pool = Pool { retry, response_timeout: Some(Duration::from_mins(1)), ..pool_of_http2() };
     let backend = async {
         let mut stream = incoming.recv().await.unwrap();
         stream.write_all(SETTINGS).await.unwrap();

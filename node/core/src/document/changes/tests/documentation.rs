@@ -103,6 +103,8 @@ protocol = "http1"
 tls = { name = "b.example", ca = "ca/b.pem" }
 connect_timeout = "2s"
 response_timeout = "20s"
+header_case = "lower"
+buffer_body_bytes_max = 1024
 check = { path = "/healthz", host = "h.example", interval = "4s", timeout = "3s", fall = 4, rise = 5 }
 ejection = { failures = 6, base = "10s", max = "20s", panic_percent = 30 }
 slow_start = "6s"
@@ -237,6 +239,8 @@ const CASES: &[(&str, &[Case])] = &[
         Case("protocol", "http1", "http2", &["pool in de: protocol http2 instead of http1"]),
         Case("tls", "tls = { name = \"b.example\", ca = \"ca/b.pem\" }", "", &["pool in de: tls removed"]),
         Case("connect_timeout", "\"2s\"", "\"1m\"", &["pool in de: connect_timeout 1m instead of 2s"]),
+        Case("header_case", "\"lower\"", "\"preserve\"", &["pool in de: header_case set to preserve"]),
+        Case("buffer_body_bytes_max", "1024", "2048", &["pool in de: buffer_body_bytes_max 2048 instead of 1024"]),
         Case("response_timeout", "\"20s\"", "\"90s\"", &["pool in de: response_timeout 90s instead of 20s"]),
         Case("check", "check = { kind = \"grpc\", service = \"a.B\" }", "", &["pool in fr: check removed"]),
         Case("ejection", "hash =", "ejection = false\nhash =", &["pool in fr: ejection removed"]),

@@ -112,7 +112,8 @@ impl Section<'_> {
 fn rewrite(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     let written = text(diagnostics, node)?;
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}*$".contains(&byte);
-    if written.bytes().all(is_plain) && !written.contains("//") && path::read(&written).is_ok() {
+    let is_path = path::read(&written).is_ok_and(|read| !path::has_dot_segments(&read.alternatives));
+    if written.bytes().all(is_plain) && !written.contains("//") && is_path {
         return Some(written.trim_end_matches('/').into());
     }
     let message = format!("expected a path such as `/v2/orders` or `/`, found `{}`", shortened(&written));

@@ -4,19 +4,24 @@ use std::time::Duration;
 
 use super::ByRegion;
 use crate::document::canonical::Canonical;
-use crate::policy::{Backend, BackendTls, Balance, CheckKind, HashKey, HealthCheck, Pool, Protocol};
+use crate::policy::{
+    Backend, BackendTls, Balance, CheckKind, HashKey, HeaderCase, HealthCheck, Pool, Protocol,
+};
 
 /// Returns the canonical encoding of each pool, with its region.
 pub(in crate::document::tenant) fn canonical_by_region(pools: &ByRegion) -> impl Iterator<Item = Canonical> {
     pools.iter().map(|(region, at)| Canonical::default().text(region.as_str()).list([canonical(&at.value)]))
 }
 
+/// Stands for the default, which was this up to release 0.2.0.
+const RELEASED_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
 fn canonical(pool: &Pool) -> Canonical {
     let ejection = pool.ejection.map(|rule| {
         let numbers = Canonical::default().number(rule.failures.into()).number(rule.panic_percent.into());
         numbers.number(micros(rule.base)).number(micros(rule.max))
     });
-    Canonical::default()
+    let mut canonical = Canonical::default()
         .set(pool.backends.iter().map(backend))
         .list([balance(&pool.balance)])
         .number(protocol(pool.protocol))
@@ -29,7 +34,15 @@ fn canonical(pool: &Pool) -> Canonical {
         .number(pool.retry.retries_max.into())
         .number(micros(pool.retry.backoff))
         .number(micros(pool.connect_timeout))
-        .number(micros(pool.response_timeout))
+        .number(micros(pool.response_timeout.unwrap_or(RELEASED_RESPONSE_TIMEOUT)));
+    // Pools without later settings have the same digest as in releases without them.
+    if pool.header_case == HeaderCase::Preserve {
+        canonical = canonical.text("header_case");
+    }
+    if pool.buffer_body_bytes_max > 0 {
+        canonical = canonical.text("buffer_body_bytes_max").number(pool.buffer_body_bytes_max.into());
+    }
+    canonical
 }
 
 fn backend(backend: &Backend) -> Canonical {

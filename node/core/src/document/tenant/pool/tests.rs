@@ -90,7 +90,7 @@ response_timeout = "3s""#,
     assert_eq!(read.ejection, Some(rule));
     assert_eq!(read.limits, PoolLimits { requests_max: 10, connecting_max: 2 });
     assert_eq!(read.retry, RetryRule { retries_max: 0, backoff: seconds(1) });
-    assert_eq!((read.connect_timeout, read.response_timeout), (seconds(2), seconds(3)));
+    assert_eq!((read.connect_timeout, read.response_timeout()), (seconds(2), seconds(3)));
 }
 
 #[test]
@@ -203,6 +203,7 @@ fn is_valid(setting: &str) -> bool {
 fn settings_are_accepted_exactly_within_their_documented_ranges() {
     for (setting, [below, least, most, above]) in [
         ("connect_timeout = '#'", ["0ms", "1ms", "1m", "60001ms"]),
+        ("buffer_body_bytes_max = #", ["-1", "0", "1048576", "1048577"]),
         ("response_timeout = '#'", ["0ms", "1ms", "1h", "3600001ms"]),
         ("slow_start = '#'", ["0ms", "1ms", "1h", "3600001ms"]),
         ("check = { timeout = '10ms', interval = '#' }", ["99ms", "100ms", "1h", "3600001ms"]),
