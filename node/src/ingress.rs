@@ -73,6 +73,11 @@ pub trait Handler: 'static {
     /// Called for a connection that was closed before its first request.
     fn rejected(&self, rejection: Rejection);
 
+    /// Returns whether requests need the spelling of their header names.
+    fn wants_spellings(&self) -> bool {
+        false
+    }
+
     /// Returns the authorities to name to a client that requests this server name, or none, if it is asked for a
     /// certificate.
     fn client_authorities(&self, _server_name: Option<&str>) -> Option<AuthorityNames> {

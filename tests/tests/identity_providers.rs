@@ -14,8 +14,8 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use graticule_node_api::client;
 use graticule_tests::{
-    Connection, EU_CENTRAL, Fleet, Issuer, Node, Plan, TestRequest, Tls, US_EAST, ask, eventually, raw_backend,
-    read_head, run_test,
+    Connection, EU_CENTRAL, Fleet, Issuer, Node, Plan, TestRequest, Tls, US_EAST, ask, eventually,
+    raw_backend, read_head, run_test,
 };
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
 use rustls::client::ResolvesClientCert;
@@ -54,7 +54,8 @@ fn publish_keys(issuer: &Issuer, keys: &[Value]) {
 
 /// Prepares the tenant `acme`, which is served in `eu-central`, with these certificates in `ca.pem`.
 async fn prepare(plan: Plan, policies: &str, trusted: &str) -> Fleet {
-    let fleet = Fleet::prepare(plan.tenant_in("acme", &format!("{IN_GERMANY}{policies}"), ["eu-central"])).await;
+    let fleet =
+        Fleet::prepare(plan.tenant_in("acme", &format!("{IN_GERMANY}{policies}"), ["eu-central"])).await;
     fs::write(fleet.documents().join("ca.pem"), trusted).unwrap();
     fleet
 }
@@ -73,7 +74,11 @@ fn get(path: &str) -> TestRequest {
 async fn outcome(fleet: &Fleet, region: &str, request: &TestRequest) -> String {
     let response = ask(fleet.edge(region), request).await;
     if response.refusal().is_some() {
-        return format!("{} {}", response.status.as_str(), response.header("www-authenticate").unwrap_or("-"));
+        return format!(
+            "{} {}",
+            response.status.as_str(),
+            response.header("www-authenticate").unwrap_or("-")
+        );
     }
     let headers = fleet.backends[0].received().pop().unwrap().headers;
     for secret in ["apikey", "proxy-authorization"] {
@@ -162,10 +167,14 @@ fn keys_are_fetched_through_the_proxy_unless_they_are_on_loopback_in_cleartext()
             stream.write_all(response.as_bytes()).await.unwrap();
         })
         .await;
-        let local = format!("consumers.local = {{ issuer = 'local', audience = ['orders-api'], jwks = 'http://{sidecar}' }}");
+        let local = format!(
+            "consumers.local = {{ issuer = 'local', audience = ['orders-api'], jwks = 'http://{sidecar}' }}"
+        );
         let policies = format!("access = 'consumers'\n{local}\n{} }}", staff(&issuer));
         let mut fleet = prepare(Plan::new([EU_CENTRAL]), &policies, &issuer.authority).await;
-        for (name, value) in [("https_proxy", &*format!("http://user:secret@{proxy}")), ("no_proxy", "other.test")] {
+        for (name, value) in
+            [("https_proxy", &*format!("http://user:secret@{proxy}")), ("no_proxy", "other.test")]
+        {
             fleet.nodes[0].set_variable(name, value);
         }
         start(&mut fleet).await;
@@ -173,8 +182,9 @@ fn keys_are_fetched_through_the_proxy_unless_they_are_on_loopback_in_cleartext()
             let request = get("/").header("authorization", &issuer.bearer(key, &claims));
             until_outcome(&fleet, "eu-central", &request, expected).await;
         }
-        let is_for_issuer =
-            |head: &String| head.starts_with(&format!("connect {address} ")) && head.contains("proxy-authorization: basic");
+        let is_for_issuer = |head: &String| {
+            head.starts_with(&format!("connect {address} ")) && head.contains("proxy-authorization: basic")
+        };
         assert!(heads.borrow().len() >= 2 && heads.borrow().iter().all(is_for_issuer), "{heads:?}");
     });
 }
@@ -206,7 +216,10 @@ fn named_places_and_challenges_are_the_same_whichever_node_decides() {
             (get("/").header("apikey", "key"), "app"),
             (get("/").header("apikey", "wrong"), "401 Bearer"),
             (get("/").header("cookie", &bound), INVALID_TOKEN),
-            (get("/admin").header("cookie", &cookie), r#"403 Bearer error="insufficient_scope", scope="admin""#),
+            (
+                get("/admin").header("cookie", &cookie),
+                r#"403 Bearer error="insufficient_scope", scope="admin""#,
+            ),
         ];
         for region in ["eu-central", "us-east"] {
             for (request, expected) in &cases {
@@ -217,7 +230,11 @@ fn named_places_and_challenges_are_the_same_whichever_node_decides() {
         // The serving node now authorizes again, and prefers a header that the edge does not verify.
         let pool = format!("pools.eu-central.backends = ['{}']", fleet.backends[0].address);
         let newer = policies("cookie = 'session', header = 'x-jwt'");
-        fs::write(serving.join("tenants/acme.toml"), format!("version = 2\nid = 'acme'\n{IN_GERMANY}{pool}\n{newer}")).unwrap();
+        fs::write(
+            serving.join("tenants/acme.toml"),
+            format!("version = 2\nid = 'acme'\n{IN_GERMANY}{pool}\n{newer}"),
+        )
+        .unwrap();
         eventually("the node uses the document", SOON, async || {
             let tenants = fleet.node("eu-central-1").call(&client::tenants()).await.unwrap();
             (tenants[0].version == 2).then_some(()).ok_or(())
@@ -237,7 +254,8 @@ fn content_rule_sees_a_key_in_a_named_header_through_a_tunnel() {
     run_test(LIMIT, async {
         let canary = raw_backend(async |mut stream| {
             let status = if read_head(&mut stream).await.contains("secret") { 500 } else { 202 };
-            let response = format!("HTTP/1.1 {status} Status\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+            let response =
+                format!("HTTP/1.1 {status} Status\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
             let _ = stream.write_all(response.as_bytes()).await;
         })
         .await;
@@ -250,7 +268,11 @@ fn content_rule_sees_a_key_in_a_named_header_through_a_tunnel() {
         let mut fleet = prepare(Plan::new([EU_CENTRAL, US_EAST]), &policies, "").await;
         start(&mut fleet).await;
         for region in ["eu-central", "us-east"] {
-            assert_eq!(ask(fleet.edge(region), &get("/").header("apikey", "secret")).await.status, 202, "{region}");
+            assert_eq!(
+                ask(fleet.edge(region), &get("/").header("apikey", "secret")).await.status,
+                202,
+                "{region}"
+            );
         }
     });
 }
@@ -286,7 +308,8 @@ fn listed_client_certificates_are_named_and_accepted_and_others_are_logged_with_
         let pinned = self_signed("pinned", |params| params.is_ca = IsCa::ExplicitNoCa);
         let old = self_signed("old", |params| params.not_after = date_time_ymd(2020, 1, 1));
         let unnamed = self_signed("unnamed", |_| {});
-        let stranger = self_signed("stranger", |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+        let stranger =
+            self_signed("stranger", |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
         let other = "match = [{ host = 'other.test' }]\nresidency.allow = ['any']\naccess = 'consumers'\nconsumers.a.ca = 'other.pem'";
         let plan = Plan::new([EU_CENTRAL, US_EAST]).certificate(&["acme.test"]).tenant("other", other);
         let policies = "access = 'consumers'\nconsumers.devices = { ca = 'ca.pem', subjects = ['pinned'] }";
@@ -306,7 +329,8 @@ fn listed_client_certificates_are_named_and_accepted_and_others_are_logged_with_
         }
         eventually("the faults are logged", SOON, async || {
             let lines = fs::read_to_string(&log).unwrap();
-            let is_logged = |fault: &str| lines.contains(&format!(r#""consumer_fault":"certificate-{fault}""#));
+            let is_logged =
+                |fault: &str| lines.contains(&format!(r#""consumer_fault":"certificate-{fault}""#));
             ["expired", "subject", "issuer"].into_iter().all(is_logged).then_some(()).ok_or(lines)
         })
         .await;
@@ -316,10 +340,14 @@ fn listed_client_certificates_are_named_and_accepted_and_others_are_logged_with_
             roots.add(CertificateDer::from_pem_file(&believes).unwrap()).unwrap();
             let resolver = Arc::new(NamedAuthorities::default());
             let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-            let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
+            let builder =
+                ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
             let config = builder.with_root_certificates(roots).with_client_cert_resolver(resolver.clone());
             let stream = TcpStream::connect(fleet.tls_edge("us-east")).await.unwrap();
-            TlsConnector::from(Arc::new(config)).connect("acme.test".try_into().unwrap(), stream).await.unwrap();
+            TlsConnector::from(Arc::new(config))
+                .connect("acme.test".try_into().unwrap(), stream)
+                .await
+                .unwrap();
             let names = resolver.0.lock().unwrap();
             assert!(names.len() == 3 && names.iter().any(|name| name.ends_with("pinned")), "{names:?}");
         }

@@ -24,6 +24,7 @@ mod history_writers;
 mod http2;
 mod identity_providers;
 mod interface;
+mod messages;
 mod peers;
 mod policy_examples;
 mod pools;

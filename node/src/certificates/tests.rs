@@ -210,7 +210,8 @@ async fn client_with_a_version_1_certificate_completes_the_handshake_only_with_i
     let other_key = rcgen::KeyPair::generate().unwrap();
     for version in rustls::ALL_VERSIONS {
         for (key, is_accepted) in [(&own.signing_key, true), (&other_key, false)] {
-            let key = provider.key_provider.load_private_key(key.serialize_der().try_into().unwrap()).unwrap();
+            let key =
+                provider.key_provider.load_private_key(key.serialize_der().try_into().unwrap()).unwrap();
             let identity = SingleCertAndKey::from(CertifiedKey::new(vec![certificate.clone()], key));
             let verifier = CertificateVerifier::new(Roots::of_listed(std::slice::from_ref(&served)));
             let client = rustls::ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -220,8 +221,10 @@ async fn client_with_a_version_1_certificate_completes_the_handshake_only_with_i
                 .with_custom_certificate_verifier(Arc::new(verifier))
                 .with_client_cert_resolver(Arc::new(identity));
             let (near, far) = tokio::io::duplex(1 << 16);
-            let connecting = TlsConnector::from(Arc::new(client)).connect("one.example".try_into().unwrap(), near);
-            let (_client, accepted) = tokio::join!(connecting, TlsAcceptor::from(Arc::clone(&configs.mutual)).accept(far));
+            let connecting =
+                TlsConnector::from(Arc::new(client)).connect("one.example".try_into().unwrap(), near);
+            let (_client, accepted) =
+                tokio::join!(connecting, TlsAcceptor::from(Arc::clone(&configs.mutual)).accept(far));
             assert_eq!(accepted.is_ok(), is_accepted, "{version:?}");
         }
     }

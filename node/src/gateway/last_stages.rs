@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use bytes::Bytes;
 use graticule_node_core::gate::ask::ApprovalCookies;
 use graticule_node_core::gate::{self, ask};
 use graticule_node_core::policy::{Ask, TenantIndex};
@@ -58,6 +59,7 @@ impl Gateway {
             authority: request.authority.clone(),
             headers: ask::question(&request.method, &request.authority, &request.target, &request.headers),
             is_upgrade: false,
+            upgrade_body: Bytes::new(),
         };
         let pool = self
             .asked(snapshot, (tenant, ask.pool), &question.headers)
