@@ -146,7 +146,7 @@ impl ProtocolVersion {
         loop {
             match encode(form) {
                 Err(FramingError::TooLarge(_)) if self >= Self::V3 && form != HeadForm::Wide => {
-                    form = HeadForm::Wide
+                    form = HeadForm::Wide;
                 }
                 encoded => return encoded,
             }

@@ -58,7 +58,7 @@ impl Pending {
             let reading = self.body.read_ahead(UPGRADE_BODY_BYTES_MAX);
             match self.deadline {
                 Some(deadline) => {
-                    timeout_at(deadline, reading).await.map_err(|_| Reason::DeadlineExceeded)??
+                    timeout_at(deadline, reading).await.map_err(|_| Reason::DeadlineExceeded)??;
                 }
                 None => reading.await?,
             }

@@ -13,6 +13,7 @@ use crate::network::{HostId, Wire, register};
 
 /// One endpoint of a connection, until its stream is dropped or its host crashes.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent property of a socket")]
 pub(super) struct End {
     pub(super) local: HostAddress,
     pub(super) remote: HostAddress,

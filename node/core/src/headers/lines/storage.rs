@@ -135,9 +135,9 @@ mod tests {
     fn reused_memory_contains_nothing_of_the_previous_message() {
         SPARE.take();
         drop(Headers::from_iter([("cookie", "secret"), ("cookie", "another"), ("host", "a.example")]));
-        let Storage { text, lines, names, kinds, may_repeat } = *take();
+        let Storage { text, lines, names, kinds, may_repeat, spellings } = *take();
         assert!(text.capacity() > 0 && lines.capacity() > 0);
-        assert!(text.is_empty() && lines.is_empty());
+        assert!(text.is_empty() && lines.is_empty() && spellings.is_empty());
         assert!(names == 0 && !kinds.contains(Kind::Host) && !may_repeat);
     }
 

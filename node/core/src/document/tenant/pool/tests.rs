@@ -90,7 +90,7 @@ response_timeout = "3s""#,
     assert_eq!(read.ejection, Some(rule));
     assert_eq!(read.limits, PoolLimits { requests_max: 10, connecting_max: 2 });
     assert_eq!(read.retry, RetryRule { retries_max: 0, backoff: seconds(1) });
-    assert_eq!((read.connect_timeout, read.response_timeout()), (seconds(2), seconds(3)));
+    assert_eq!((read.connect_timeout, read.response_timeout), (seconds(2), Some(seconds(3))));
 }
 
 #[test]
