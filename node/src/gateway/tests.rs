@@ -98,7 +98,7 @@ impl TestNode {
         let address = listener.local_address().unwrap();
         let client = config::IngressLimits {
             connections_max: 10,
-            header_bytes_max: 16 * 1024,
+            header_bytes_max: 32 * 1024,
             headers_max: 50,
             body_timeout,
             upgrade_timeout: Duration::from_secs(10),

@@ -127,6 +127,20 @@ impl Diagnostics {
         self.report(Severity::Error, location, &format!("unknown {what} `{}`", shortened(written)), help);
     }
 
+    /// Like [`unknown`](Self::unknown) for a key. Tables have few, so all are listed.
+    pub(super) fn unknown_key<'n>(
+        &self,
+        location: Location,
+        written: &str,
+        known: impl Iterator<Item = &'n str> + Clone,
+    ) {
+        let help = (!self.is_full()).then(|| match nearest(written, known.clone()) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!("there is `{}`", known.collect::<Vec<_>>().join("`, `")),
+        });
+        self.report(Severity::Error, location, &format!("unknown key `{}`", shortened(written)), help);
+    }
+
     /// Adds the diagnostics of a file that the document names.
     pub(super) fn include(&self, other: Self) {
         let mut found = self.found.borrow_mut();

@@ -49,7 +49,7 @@ impl<'d> Table<'d> {
         let names = || keys.iter().flat_map(Key::names);
         for entry in entries {
             if !names().any(|name| name == entry.key) {
-                diagnostics.unknown(entry.location, "key", &entry.key, names());
+                diagnostics.unknown_key(entry.location, &entry.key, names());
             }
         }
         Some(Self { diagnostics, location: node.location, entries, keys })

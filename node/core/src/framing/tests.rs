@@ -441,6 +441,8 @@ fn only_version_3_carries_what_exceeds_the_usual_form() {
         };
         assert!(matches!(encode(ProtocolVersion::V2), Err(FramingError::TooLarge(_))));
         assert_eq!(encode(ProtocolVersion::V3), Ok(()));
-        assert_eq!(requests(out.freeze()), Ok(vec![RequestFrame::Head(head)]));
+        let mut decoder = RequestDecoder::new();
+        decoder.push(out.freeze());
+        assert_eq!(decoder.next(), Ok(Some(RequestFrame::Head(head))));
     }
 }

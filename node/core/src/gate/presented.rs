@@ -39,10 +39,12 @@ pub(super) fn presented<'r>(
         None => cookies,
     };
     standard.into_iter().chain(places.iter().filter_map(|place| {
-        let mut value = place.find(headers).transpose()?;
-        if place.kind != PlaceKind::TokenCookie {
-            value = value.map(|value| bearer(value).unwrap_or(value));
-        }
+        let value = place.find(headers).transpose()?.map(|value| {
+            // Applications encode the space when they write a cookie.
+            let encoded =
+                || without_start(value, b"bearer%20").filter(|_| place.kind == PlaceKind::TokenCookie);
+            bearer(value).or_else(encoded).unwrap_or(value)
+        });
         Some(Presented { origin: Origin::Named(place), value })
     }))
 }
@@ -64,8 +66,13 @@ fn only<'h>(headers: &'h Headers, name: &str) -> Option<Result<&'h [u8], Repeate
 
 /// Returns the credential in a value with the scheme `Bearer`.
 fn bearer(value: &[u8]) -> Option<&[u8]> {
-    let (scheme, rest) = value.split_at_checked(BEARER.len())?;
-    scheme.eq_ignore_ascii_case(BEARER).then(|| rest.trim_ascii())
+    without_start(value, b"bearer ")
+}
+
+#[inline]
+fn without_start<'v>(value: &'v [u8], start: &[u8]) -> Option<&'v [u8]> {
+    let (found, rest) = value.split_at_checked(start.len())?;
+    found.eq_ignore_ascii_case(start).then(|| rest.trim_ascii())
 }
 
 impl Origin<'_> {
@@ -81,4 +88,3 @@ impl Origin<'_> {
 
 /// The standard header for API keys.
 pub(super) const API_KEY: &str = "x-api-key";
-const BEARER: &[u8] = b"bearer ";

@@ -65,6 +65,8 @@ impl Mapping<'_> {
         match rest.first() {
             None | Some(b'?' | b'#') if self.public.is_empty() => Some([b"/", rest].concat()),
             None | Some(b'/' | b'?' | b'#') => Some([self.public, rest].concat()),
+            // Servlet containers append `;jsessionid=`. A parameter of the public prefix would select no route.
+            Some(b';') => Some([self.public, b"/", rest].concat()),
             Some(_) => None,
         }
     }
@@ -144,6 +146,7 @@ mod tests {
             ("/app", "/v2", "/v2/%2F//a", "/app/%2F//a"),
             ("/app", "/v2", "HTTP://A.example:80/v2/a", "HTTP://A.example:80/app/a"),
             ("/app", "/v2", "//a.example/v2/a", "//a.example/app/a"),
+            ("/app", "/v2", "/v2;jsessionid=1", "/app/;jsessionid=1"),
             ("", "/v2", "/v2#a", "/#a"),
             ("", "/v2", "/v2/a", "/a"),
         ] {

@@ -113,8 +113,7 @@ struct Verification<'t, K> {
 }
 
 impl<K: FnMut(&Arc<KeySource>) -> Option<Arc<KeySet>>> Verification<'_, K> {
-    /// Returns the consumers that accept the token. If there is none, a missing key takes precedence over other
-    /// errors, because the token may be valid.
+    /// Returns the consumers that accept the token, or else the error of the one that came closest.
     fn consumers(mut self, gate: &Gate) -> Result<Vec<ScopedConsumer>, TokenError> {
         let (token, mut consumers) = (self.token, Vec::new());
         let mut error = TokenError::Invalid("issuer");
@@ -122,8 +121,8 @@ impl<K: FnMut(&Arc<KeySource>) -> Option<Arc<KeySet>>> Verification<'_, K> {
             match token.check_claims(issuer).and_then(|()| self.signature(&gate.consumers.all()[at], issuer))
             {
                 Ok(()) => consumers.push((at, token.scopes(issuer))),
-                Err(_) if matches!(error, TokenError::MissingKey(_)) => {}
-                Err(other) => error = other,
+                Err(other) if other.progress() > error.progress() => error = other,
+                Err(_) => {}
             }
         }
         if consumers.is_empty() { Err(error) } else { Ok(consumers) }
@@ -141,6 +140,18 @@ impl<K: FnMut(&Arc<KeySource>) -> Option<Arc<KeySet>>> Verification<'_, K> {
 }
 
 impl TokenError {
+    /// Returns how many checks the token has passed. With a missing key, it may even be valid.
+    fn progress(&self) -> u8 {
+        match self {
+            Self::Invalid("issuer") => 0,
+            Self::Invalid("audience") => 1,
+            Self::Invalid("kind") => 2,
+            Self::Invalid("claims") => 3,
+            Self::Invalid(_) => 4,
+            Self::MissingKey(_) => 5,
+        }
+    }
+
     fn missing_key(source: &Arc<KeySource>, key: WantedKey) -> Self {
         Self::MissingKey(MissingKey { source: Arc::clone(source), key })
     }
@@ -152,7 +163,7 @@ impl<'t> Unverified<'t> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header = decode::<Header>(header).filter(|header| header.crit.is_none())?;
-        Some(Self { header, claims: decode(claims)?, signed, signature })
+        Some(Self { header, claims: decode(claims)?, signed, signature: unpadded(signature) })
     }
 
     /// Returns a registered claim. Some issuers write `null` for those that a token does not have.
@@ -267,7 +278,13 @@ fn items(value: &Value) -> &[Value] {
 }
 
 fn decode<T: DeserializeOwned>(part: &str) -> Option<T> {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(unpadded(part)).ok()?).ok()
+}
+
+/// Removes correct padding from Base64. RFC 7515 has none, but the load balancers of AWS add it.
+fn unpadded(part: &str) -> &str {
+    let stripped = part.strip_suffix("==").or_else(|| part.strip_suffix('='));
+    stripped.filter(|_| part.len().is_multiple_of(4)).unwrap_or(part)
 }
 
 const MALFORMED: TokenError = TokenError::Invalid("malformed");

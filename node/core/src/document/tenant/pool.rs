@@ -88,7 +88,7 @@ impl<'d> PoolReader<'d> {
 
     fn pool(&self, table: &Table<'_>) -> Pool {
         let backends = table.required("backends", backend::list).map_or_else(Vec::new, |at| at.value);
-        let protocol = table.or("protocol", Protocol::Http1, one_of(PROTOCOLS));
+        let protocol = table.or("protocol", Protocol::Http1, protocol);
         let tls = table.optional("tls", |_, node| tls::read(self.diagnostics, node, self.owner.as_ref()));
         let (tls, default) = (tls.map(|at| at.value), Pool::of([]));
         let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };
@@ -111,6 +111,19 @@ impl<'d> PoolReader<'d> {
             tls,
         }
     }
+}
+
+fn protocol(diagnostics: &Diagnostics, node: &Node) -> Option<Protocol> {
+    if let Some(written @ ("grpc" | "h2" | "h2c")) = node.as_text() {
+        let message = format!("expected one of `http1`, `http2`, found `{written}`");
+        diagnostics.error_with(
+            node.location,
+            message,
+            "write \"http2\", which serves gRPC too, with or without `tls`",
+        );
+        return None;
+    }
+    one_of(PROTOCOLS)(diagnostics, node)
 }
 
 fn slow_start(table: &Table<'_>, balance: &Balance) -> Duration {

@@ -309,6 +309,9 @@ check = { path = "/h", host = "a.example" }
         ("when = [\"country:US\"]", "when = [\"country:CA\"]"),
         ("10.0.0.2", "10.0.0.3"),
         ("/h", "/i"),
+        ("check =", "idle_timeout = '5s'\ncheck ="),
+        ("check =", "header_case = 'preserve'\ncheck ="),
+        ("check =", "buffer_body_bytes_max = 1\ncheck ="),
         ("version", "expose_region = false\nversion"),
     ] {
         assert_ne!(digest(text), digest(&text.replacen(old, new, 1)), "{old}");

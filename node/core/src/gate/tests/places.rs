@@ -29,6 +29,8 @@ fn named_place_counts_for_its_consumer_only_and_the_standard_headers_for_all() {
         ("x-jwt", format!("Bearer {web}"), "web"),
         ("authorization", format!("Bearer {web}"), "web"),
         ("cookie", format!("a=1; session={web}"), "web"),
+        ("cookie", format!("session=\"Bearer {web}\""), "web"),
+        ("cookie", format!("session=Bearer%20{web}"), "web"),
         ("cookie", format!("session={staff}"), "consumer-unknown: place"),
         ("cookie", format!("shop={web}"), "consumer-unknown: place"),
         ("cookie", "session=old-key".to_owned(), "consumer-unknown: malformed"),

@@ -66,6 +66,35 @@ fn token_of_another_kind_is_refused_unless_the_consumer_allows_that_kind() {
 }
 
 #[test]
+fn parts_of_a_token_may_be_padded() {
+    let gate = gate(&format!(
+        "access = 'consumers'\nconsumers.users = {{ issuer = '{ISSUER}', audience = ['api'] }}"
+    ));
+    let padded = |bytes: &[u8]| base64::engine::general_purpose::URL_SAFE.encode(bytes);
+    let result = |token: &str| outcome(&gate, "GET /", &[("authorization", &format!("Bearer {token}"))]);
+    for subject in ["a", "ab", "abc"] {
+        let claims = claims(&json!({ "sub": subject })).to_string();
+        let signed = format!("{}.{}", padded(br#"{"alg": "EdDSA"}"#), padded(claims.as_bytes()));
+        let token = format!("{signed}.{}", padded(Signer(1).pair().sign(signed.as_bytes()).as_ref()));
+        assert_eq!(result(&token), "users", "{token}");
+        assert_eq!(result(&format!("{token}=")), "consumer-unknown: signature");
+    }
+}
+
+#[test]
+fn fault_is_that_of_the_consumer_that_came_closest() {
+    for [own, other] in [["a", "b"], ["b", "a"]] {
+        let gate = gate(&format!(
+            "access = 'consumers'
+             consumers.{own} = {{ issuer = '{ISSUER}', audience = ['api'], claims.org = 'acme' }}
+             consumers.{other} = {{ issuer = '{ISSUER}', audience = ['other'] }}"
+        ));
+        let token = format!("Bearer {}", Signer(1).token(&json!({})));
+        assert_eq!(outcome(&gate, "GET /", &[("authorization", &token)]), "consumer-unknown: claims");
+    }
+}
+
+#[test]
 fn key_of_a_shared_set_signs_only_for_the_tenants_that_it_names() {
     let template = "https://login.example/{tenantid}/v2.0";
     let [mut shared, mut own] = [1, 2].map(|seed| Signer(seed).jwk());

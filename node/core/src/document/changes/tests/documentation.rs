@@ -240,7 +240,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("protocol", "http1", "http2", &["pool in de: protocol http2 instead of http1"]),
         Case("tls", "tls = { name = \"b.example\", ca = \"ca/b.pem\" }", "", &["pool in de: tls removed"]),
         Case("connect_timeout", "\"2s\"", "\"1m\"", &["pool in de: connect_timeout 1m instead of 2s"]),
-        Case("header_case", "\"lower\"", "\"preserve\"", &["pool in de: header_case set to preserve"]),
+        Case("header_case", "\"lower\"", "\"preserve\"", &["pool in de: header_case preserve added"]),
         Case("buffer_body_bytes_max", "1024", "2048", &["pool in de: buffer_body_bytes_max 2048 instead of 1024"]),
         Case("response_timeout", "\"20s\"", "\"90s\"", &["pool in de: response_timeout 90s instead of 20s"]),
         Case("idle_timeout", "\"7s\"", "\"0s\"", &["pool in de: idle_timeout 0s instead of 7s"]),

@@ -120,6 +120,17 @@ mod tests {
     }
 
     #[test]
+    fn patterns_and_variables_cause_warnings() {
+        for (key, expected) in [
+            ("headers = ['x-auth-*']", "`*` in `x-auth-*` is a literal character"),
+            ("sign_in = 'https://login.example/?rd=$request_uri'", "`$` is sent as it is"),
+        ] {
+            let ask = format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/', {key} }}");
+            assert_eq!(Example::new(&ask).messages(), expected);
+        }
+    }
+
+    #[test]
     fn at_most_32_headers_are_copied() {
         assert_limit(
             &format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/', headers = [..] }}"),

@@ -107,11 +107,12 @@ fn kind(table: &Table<'_>) -> Option<&'static str> {
     let is_foreign = |key: &str| !own.contains(&key) && KINDS.iter().any(|(_, keys)| keys.contains(&key));
     for entry in table.entries().iter().filter(|entry| is_foreign(&entry.key)) {
         let message = format!("`{}` does not apply to a consumer with `{kind}`", entry.key);
-        table.diagnostics().error_with(
-            entry.location,
-            message,
-            "use one consumer for each kind of credential",
-        );
+        let help = match (kind, entry.key.as_str()) {
+            ("keys", "cookie") => "API keys are read from headers only",
+            ("ca", "header") => "certificates are read from the TLS handshake only",
+            _ => "use one consumer for each kind of credential",
+        };
+        table.diagnostics().error_with(entry.location, message, help);
     }
     Some(kind)
 }
@@ -164,6 +165,14 @@ fn token_issuer(reader: &GateReader<'_>, table: &Table<'_>) -> Option<TokenIssue
         ),
         None => {
             let issuer = table.required("issuer", issuer_url);
+            if let Some(url) = issuer.as_ref().filter(|url| url.value.contains("/.well-known/")) {
+                let help = "write the value of `issuer` in that document, or name the key set in `jwks`";
+                reader.diagnostics.warn(
+                    url.location,
+                    "this is the address of a document, not an issuer",
+                    help,
+                );
+            }
             let keys = issuer.as_ref().map(|issuer| fetched(KeyLocation::Discovery(issuer.value.clone())));
             (issuer, keys)
         }
@@ -210,7 +219,14 @@ fn issuer_url(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
 }
 
 fn subject(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
-    Some((*encode_subject(&boxed_text(diagnostics, node)?)).into())
+    let written = boxed_text(diagnostics, node)?;
+    if written.starts_with("*.")
+        || ["CN=", "/CN=", "DNS:", "URI:"].iter().any(|start| written.starts_with(start))
+    {
+        let message = format!("a certificate must have exactly the name `{}`", shortened(&written));
+        diagnostics.warn(node.location, message, "write each name alone, such as \"billing.acme.example\"");
+    }
+    Some((*encode_subject(&written)).into())
 }
 
 fn boxed_text(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
@@ -291,6 +307,22 @@ mod tests {
         assert_eq!(with("consumers.a.keys = ['$app-key', 'file:k.txt']").gate().consumers.keys().count(), 1);
         let shared = with("consumers.a.keys = ['$app-key']\nconsumers.b.keys = ['file:k.txt']");
         assert_eq!(shared.messages(), "`a` and `b` have the same key");
+    }
+
+    #[test]
+    fn discovery_document_as_the_issuer_causes_a_warning() {
+        let issuer = "issuer = 'https://login.example/.well-known/openid-configuration'";
+        let example = Example::new(&format!("{OPEN}consumers.a = {{ {issuer}, audience = ['api'] }}"));
+        assert_eq!(example.messages(), "this is the address of a document, not an issuer");
+    }
+
+    #[test]
+    fn subject_with_a_type_or_wildcard_causes_a_warning() {
+        for subject in ["CN=billing", "*.acme.example"] {
+            let example =
+                Example::new(&format!("{OPEN}consumers.a = {{ ca = 'ca.pem', subjects = ['{subject}'] }}"));
+            assert!(example.messages().contains(&format!("must have exactly the name `{subject}`")));
+        }
     }
 
     #[test]

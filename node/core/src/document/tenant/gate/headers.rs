@@ -51,6 +51,10 @@ pub(super) fn name(diagnostics: &Diagnostics, written: &str, location: Location)
         diagnostics.error_with(location, format!("`{name}` cannot be changed"), help);
         return None;
     }
+    if name.as_str().contains('*') {
+        let help = "names are no patterns; list each header";
+        diagnostics.warn(location, format!("`*` in `{name}` is a literal character"), help);
+    }
     Some(name.as_str().into())
 }
 

@@ -62,6 +62,10 @@ fn page_status(diagnostics: &Diagnostics, node: &Node, has_body: bool) -> Option
     None
 }
 
+/// What people copy from configurations of nginx.
+const VARIABLES: [&str; 8] =
+    ["$request_uri", "$escaped_request_uri", "$uri", "$scheme", "$host", "$http_host", "$1", "${"];
+
 /// Reads the target of a redirect.
 pub(super) fn redirect(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>> {
     let written = text(reader.diagnostics, node)?;
@@ -69,6 +73,10 @@ pub(super) fn redirect(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>>
         written.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\') && !written.starts_with("//");
     let is_target = |uri: Uri| written.starts_with('/') || matches!(uri.scheme_str(), Some("http" | "https"));
     if is_plain && written.parse().is_ok_and(is_target) {
+        if VARIABLES.iter().any(|variable| written.contains(variable)) {
+            let help = "there are no variables; a `sign_in` that ends with `=` gets the requested address";
+            reader.diagnostics.warn(node.location, "`$` is sent as it is", help);
+        }
         return Some(written.into());
     }
     mismatch(reader.diagnostics, node, "a path such as \"/new\", or a URL such as \"https://new.example/\"");

@@ -74,6 +74,10 @@ fn kind(table: &Table<'_>, transport: &PoolTransport<'_>) -> CheckKind {
     if written.is_some() || table.entry("kind").is_none() {
         kind.report_foreign_keys(table);
     }
+    if kind == Kind::Grpc && transport.protocol == Protocol::Http1 {
+        let help = "for a gRPC service, add `protocol = \"http2\"` to the pool";
+        table.diagnostics().warn(table.location, "the check uses gRPC, but requests use HTTP/1.1", help);
+    }
     match kind {
         Kind::Http => CheckKind::Http { path, host, protocol: transport.protocol },
         Kind::Tcp => CheckKind::Tcp,

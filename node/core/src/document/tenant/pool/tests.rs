@@ -273,3 +273,24 @@ fn idle_timeout_is_a_minute_by_default_and_can_be_zero() {
         |setting: &str| pool(&format!("backends = ['10.0.0.1:80']\n{setting}")).idle_timeout.as_secs();
     assert_eq!(["", "idle_timeout = '0s'", "idle_timeout = '5m'"].map(seconds), [60, 0, 300]);
 }
+
+#[test]
+fn unknown_key_is_reported_with_all_keys_of_the_table() {
+    let (_, found) = check_tenant(&source("backends = ['10.0.0.1:80']\nkeepalive = 1"), None);
+    assert!(
+        shown(&found).contains("`idle_timeout`, `header_case`, `buffer_body_bytes_max`"),
+        "{}",
+        shown(&found)
+    );
+}
+
+#[test]
+fn grpc_without_http2_is_explained() {
+    for (setting, expected) in [
+        ("protocol = 'grpc'", "help: write \"http2\""),
+        ("check.kind = 'grpc'", "warning: the check uses gRPC, but requests use HTTP/1.1"),
+    ] {
+        let (_, found) = check_tenant(&source(&format!("backends = ['10.0.0.1:80']\n{setting}")), None);
+        assert!(shown(&found).contains(expected), "{}", shown(&found));
+    }
+}
