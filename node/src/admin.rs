@@ -116,6 +116,13 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
     Server::new(router(state), tls, LIMITS).serve(listener).await;
 }
 
+/// Serves only the metrics, to every caller, until the future is dropped.
+pub(crate) async fn serve_metrics(listener: Box<dyn Listener>, state: Arc<AdminState>) {
+    let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard_metrics);
+    let router = Router::new().route(Route::Metrics.path(), handler(Route::Metrics)).layer(guard);
+    Server::new(router.with_state(state), None, LIMITS).serve(listener).await;
+}
+
 /// Responds to a call from another node. A call for a third node is forwarded to it once.
 pub(crate) async fn answer_remote(state: Arc<AdminState>, call: AdminCall) -> AdminAnswer {
     peer_calls::answer(&state, call).await

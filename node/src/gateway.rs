@@ -279,6 +279,10 @@ impl Handler for Gateway {
         self.shared.rejections.count(rejection);
     }
 
+    fn readiness(&self, path: &str) -> Option<bool> {
+        (self.settings.ready_path.as_deref() == Some(path)).then(|| self.shared.is_ready())
+    }
+
     fn wants_spellings(&self) -> bool {
         self.active(&self.snapshot()).preserves_header_case
     }

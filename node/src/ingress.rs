@@ -73,6 +73,11 @@ pub trait Handler: 'static {
     /// Called for a connection that was closed before its first request.
     fn rejected(&self, rejection: Rejection);
 
+    /// Returns whether the node is ready, if this is the path of its readiness check.
+    fn readiness(&self, _path: &str) -> Option<bool> {
+        None
+    }
+
     /// Returns whether requests need the spelling of their header names.
     fn wants_spellings(&self) -> bool {
         false

@@ -85,6 +85,8 @@ pub struct Addresses {
     pub mesh: SocketAddr,
     /// The listener of the admin API.
     pub admin: SocketAddr,
+    /// The listener for metrics, if it is configured.
+    pub metrics: Option<SocketAddr>,
 }
 
 impl Node {

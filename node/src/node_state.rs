@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -63,6 +63,8 @@ pub struct NodeState {
     pub joining: watch::Sender<bool>,
     /// Whether the node has just started with documents that others may have replaced, and accepts no clients.
     pub outdated: watch::Sender<bool>,
+    /// Whether the node's certificate has expired, so that peers refuse it.
+    pub(crate) is_certificate_expired: AtomicBool,
     /// The number of events of backends, such as ejections.
     pub pool_events: Arc<PoolEventCounts>,
     /// The number of clients that were disconnected for HTTP/2 frame floods.
@@ -111,6 +113,7 @@ impl NodeState {
             drain: Drain::default(),
             joining: watch::Sender::new(false),
             outdated: watch::Sender::new(false),
+            is_certificate_expired: AtomicBool::new(false),
             pool_events: Arc::default(),
             floods: FloodCounts::default(),
             rejections: RejectionCounts::default(),
@@ -168,7 +171,13 @@ impl NodeState {
     /// Returns why load balancers should not send requests to the node, as the admin API names the
     /// reasons. Empty if the node is ready.
     pub(crate) fn unready_reasons(&self) -> impl Iterator<Item = &'static str> {
-        let reasons = [(self.drain.is_draining(), "draining"), (*self.joining.borrow(), "joining")];
+        let snapshot = self.snapshot.load();
+        let reasons = [
+            (self.drain.is_draining(), "draining"),
+            (*self.joining.borrow(), "joining"),
+            (self.is_certificate_expired.load(Ordering::Relaxed), "certificate-expired"),
+            (snapshot.policy.fleet.revoked.contains(&snapshot.here.node), "revoked"),
+        ];
         reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason))
     }
 

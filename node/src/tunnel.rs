@@ -7,6 +7,7 @@ mod gauges;
 mod limiter;
 mod paths;
 mod peering;
+mod renewal;
 mod session;
 mod shutdown_reason;
 mod stream;
@@ -20,6 +21,7 @@ pub use paths::{PathSummary, Paths};
 pub use peering::{
     CONNECT_DEADLINE, Dial, PeeringError, accept, admit, dial, dial_with_restart, until_closed,
 };
+pub use renewal::{Renewal, close_superseded};
 pub use session::Session;
 pub use shutdown_reason::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 pub use stream::{FrameReader, FrameWriter, ReadError, Reset, kind};

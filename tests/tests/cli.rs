@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use graticule_node_api::{Node, Why};
 use graticule_tests::{
-    CommandOutput, EU_CENTRAL, Fleet, Plan, US_EAST, eventually, graticule, run, run_test,
+    CommandOutput, EU_CENTRAL, Fleet, Plan, US_EAST, eventually, graticule, run, run_test, self_signed,
 };
 use tempfile::TempDir;
 
@@ -231,6 +231,30 @@ fn check_validates_the_files_that_a_configuration_names() {
             ran.stderr
         );
         run(["check", "--written-only", configuration.to_str().unwrap()]).await.succeeded();
+    });
+}
+
+#[test]
+fn check_validates_all_certificates_of_a_node_whose_documents_are_in_a_history() {
+    run_test(QUICK, async {
+        let fleet = Fleet::prepare(plan().certificate(&["shop.example"])).await;
+        let (node, signer) = (fleet.node("eu-central-1"), fleet.scratch("root.key"));
+        let root = run(["signer", "new", signer.to_str().unwrap()]).await.succeeded().stdout;
+        node.configure_also(&format!("[history]\nroot = [{:?}]", root.trim()));
+        fs::remove_dir_all(fleet.documents()).unwrap();
+        let configuration = node.configuration();
+        let check = || run(["check", configuration.to_str().unwrap()]);
+        check().await.succeeded();
+
+        let admin = fleet.scratch("admin-certificates");
+        fs::create_dir(&admin).unwrap();
+        node.reconfigure("[admin]\n", &format!("[admin]\ncertificates = \"{}\"\n", admin.display()));
+        for (directory, stem) in [(fleet.certificates(), "for-clients"), (admin, "for-operators")] {
+            self_signed(&directory, stem, &["blog.example"]);
+            fs::copy(fleet.scratch("ca/ca.key"), directory.join(format!("{stem}.key"))).unwrap();
+            let ran = check().await.ended_with(1);
+            assert!(ran.stderr.contains(stem), "{}", ran.stderr);
+        }
     });
 }
 

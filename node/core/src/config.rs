@@ -82,7 +82,7 @@ settings! {
         /// The file of the access log, if it is enabled; [`NodeConfig::STANDARD_OUTPUT`] stands for
         /// standard output.
         access_log: Option<PathBuf> = optional(access_log);
-        /// The limits on the number of series.
+        /// The listener for metrics, and the limits on the number of series.
         metrics: MetricsConfig = section(MetricsConfig::read);
         /// The usage records for billing, if they are enabled.
         usage: Option<UsageConfig> = optional(UsageConfig::read);
@@ -169,7 +169,11 @@ impl DestinationRules {
     pub fn of(config: &NodeConfig) -> Self {
         let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
         Self {
-            listeners: [config.admin.listen, config.ingress.http].into_iter().chain(https).collect(),
+            listeners: [config.admin.listen, config.ingress.http]
+                .into_iter()
+                .chain(https)
+                .chain(config.metrics.listen)
+                .collect(),
             allow_link_local: config.backends.allow_link_local.clone(),
         }
     }

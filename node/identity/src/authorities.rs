@@ -40,6 +40,11 @@ impl Authorities {
         let unusable = self.0.len() - roots.len();
         (roots, unusable)
     }
+
+    /// Returns when each of them expires.
+    pub(super) fn expiries(&self) -> impl Iterator<Item = SystemTime> {
+        self.0.iter().map(|authority| *authority.valid.end())
+    }
 }
 
 impl Authority {

@@ -150,9 +150,9 @@ impl Identity {
         self.0.current.load().own.clone()
     }
 
-    /// Returns when the certificate in use expires.
+    /// Returns when the certificate in use expires, or an issuer that it depends on.
     pub fn not_after(&self) -> SystemTime {
-        self.0.current.load().own.not_after
+        self.0.current.load().not_after
     }
 
     /// Returns how long the certificate in use is still valid, or zero if it has expired.

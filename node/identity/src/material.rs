@@ -1,7 +1,7 @@
 //! Loads and validates the three files of an identity.
 
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_node_runtime::world::World;
 use rustls::crypto::CryptoProvider;
@@ -12,11 +12,13 @@ use super::authorities::Authorities;
 use super::fault::Fault;
 use super::pair::PairFiles;
 use super::verifier::{TunnelEnd, check_chain};
-use super::{IdentityError, IdentityFiles, PeerIdentity, TunnelSecret, pem};
+use super::{IdentityError, IdentityFiles, PeerIdentity, TunnelSecret, certificate, pem};
 
 /// The contents of the files as handshakes use them. A reload replaces them as a whole.
 pub(super) struct Material {
     pub(super) own: PeerIdentity,
+    /// When the chain of `own` ceases to be valid.
+    pub(super) not_after: SystemTime,
     pub(super) certified: Arc<CertifiedKey>,
     pub(super) authorities: Authorities,
     pub(super) secret: TunnelSecret,
@@ -43,7 +45,9 @@ impl Material {
             let remedy = if matches!(fault, Fault::NotYetValid(..)) { SET_CLOCK } else { ISSUE };
             IdentityError::file(&files.certificate, format_args!("refused: {fault}"), remedy)
         })?;
-        Ok(Self { own, certified: Arc::new(certified), authorities, secret, digests })
+        let not_after =
+            early_end(&certified, &authorities, world.clock.wall(), provider).unwrap_or(own.not_after);
+        Ok(Self { own, not_after, certified: Arc::new(certified), authorities, secret, digests })
     }
 }
 
@@ -79,6 +83,26 @@ fn check_own(
     Ok(own)
 }
 
+/// Returns when peers begin to refuse the certificate, if an intermediate or the authority expires before it.
+fn early_end(
+    certified: &CertifiedKey,
+    authorities: &Authorities,
+    now: SystemTime,
+    provider: &Arc<CryptoProvider>,
+) -> Option<SystemTime> {
+    let (leaf, intermediates) = certified.cert.split_first()?;
+    let expiry =
+        |der: &[u8]| Some(certificate::system_time(certificate::parse(der).ok()?.validity().not_after));
+    let last = expiry(leaf)?;
+    let others = intermediates.iter().filter_map(|der| expiry(der)).chain(authorities.expiries());
+    let ends_chain = |end: &SystemTime| {
+        let after = UnixTime::since_unix_epoch(end.duration_since(UNIX_EPOCH).unwrap_or_default() + SECOND);
+        check_chain(authorities, (TunnelEnd::Dialler, after), (leaf, intermediates), provider).is_err()
+    };
+    others.filter(|end| (now..last).contains(end)).filter(ends_chain).min()
+}
+
+const SECOND: Duration = Duration::from_secs(1);
 const SET_CLOCK: &str =
     "if this machine's clock is wrong, set it; otherwise wait until then or issue another certificate";
 const ISSUE: &str = "issue certificate and key together with `graticule ca issue`";

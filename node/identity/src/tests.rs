@@ -551,3 +551,14 @@ fn debug_output_contains_names_but_no_key() {
     assert!(shown.contains("atlas"));
     assert!(!shown.contains(String::from_utf8(key).unwrap().lines().nth(1).unwrap()));
 }
+
+#[test]
+fn certificate_ends_with_its_own_authority_but_not_with_another() {
+    let day = std::time::Duration::from_hours(24);
+    let brief = Authority::create(&"atlas".parse().unwrap(), 10, today()).unwrap();
+    let lasting = authority("atlas");
+    let bundle = format!("{}{}", brief.certificate(), lasting.certificate());
+    let end = |issued: &Issued| node_of(issued, &bundle).1.not_after();
+    assert_eq!(end(&odd(&brief, |_| {})), today() + 10 * day);
+    assert_eq!(end(&issued(&lasting, "eu", "eu-1")), today() + 90 * day);
+}

@@ -162,6 +162,18 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
     }
 }
 
+/// Keeps tenants from publishing the listener for metrics. Its calls do not count for the rate limit of operators.
+pub(super) async fn guard_metrics(
+    State(state): State<Arc<AdminState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match state.access.check_not_through_gateway(request.headers()) {
+        Ok(()) => next.run(request).await,
+        Err(problem) => refusal(problem),
+    }
+}
+
 /// Returns the response to a refused call, with the header that tells clients how to proceed.
 fn refusal(problem: Problem) -> Response {
     let hint = match problem.status {

@@ -20,6 +20,7 @@ use super::connection_monitor::{ConnectionMonitor, Phase};
 use super::http1::End;
 use super::informational::InformationalWriter;
 use super::lingering_close::{LINGER_TIMEOUT, LingeringClose, UPLOAD_LINGER_TIMEOUT};
+use super::proxy_header::Announcement;
 use super::server::{LAST_REQUEST_GRACE, Server};
 use super::stream::{ClientStream, Opening, Version, sniff};
 use super::{Accepted, Client, Handler};
@@ -42,8 +43,21 @@ impl<H: Handler> Server<H> {
         let _watching = abort_on_reset(reset, peer).await;
         let watch = ConnectionMonitor::new(&self.ticker, self.deadlines, self.closing.clone());
         let mut client = Client { address: peer.ip(), secured: None, early: None };
-        if is_announced && self.read_proxy_header(&mut stream, &watch, &mut client).await.is_none() {
-            return;
+        if is_announced {
+            match self.read_proxy_header(&mut stream, &watch).await {
+                Some(Announcement::Client(address)) => client.address = address.unwrap_or(client.address),
+                Some(Announcement::Check { is_head, path }) => {
+                    let Some(is_ready) = self.handler.readiness(&path).filter(|_| tls.is_none()) else {
+                        return self.reject(Some(Rejection::ProxyMissing));
+                    };
+                    return Box::pin(send_and_close(
+                        stream,
+                        &proxy_header::check_response(is_ready, is_head),
+                    ))
+                    .await;
+                }
+                None => return,
+            }
         }
         if let Some(tls) = tls {
             let Some(shaken) = self.secure(stream, &tls, &watch).await else { return };
@@ -56,20 +70,15 @@ impl<H: Handler> Server<H> {
         self.serve_by_first_bytes(stream, close_mode, watch, client).await;
     }
 
-    /// Replaces the client's address by the one that a load balancer announces. Returns `None` if the
-    /// connection is rejected.
+    /// Returns `None` if the connection is rejected.
     async fn read_proxy_header(
         &self,
         stream: &mut Stream,
         watch: &ConnectionMonitor,
-        client: &mut Client,
-    ) -> Option<()> {
+    ) -> Option<Announcement> {
         watch.await_proxy_header();
         match self.in_time(watch, proxy_header::read(stream)).await {
-            Some(Ok(address)) => {
-                client.address = address.unwrap_or(client.address);
-                return Some(());
-            }
+            Some(Ok(announcement)) => return Some(announcement),
             Some(Err(error)) => {
                 self.reject(proxy_header::rejection(&error));
                 tracing::debug!(%error, "cannot read the PROXY header of a load balancer");

@@ -22,11 +22,9 @@ use crate::world::World;
 pub(super) fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
     let directory = Documents::new(config.documents.clone(), Arc::clone(&world.disk));
     let check = Check { world, config, directory };
-    if config.history.is_some() && world.disk.stamp(&check.directory.fleet()).is_err() {
-        // The documents are in the history, which only a running node can read.
-        return check.without_documents();
-    }
-    check.with_documents()
+    // Only a running node can read the documents of a history.
+    let has_documents = config.history.is_none() || world.disk.stamp(&check.directory.fleet()).is_ok();
+    check.faults(has_documents.then(|| check.directory.load()))
 }
 
 /// The check of one configuration.
@@ -37,15 +35,9 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    fn without_documents(&self) -> Vec<Diagnostic> {
-        let errors =
-            [load_identity(self.world, self.config).err(), self.geo_fault(), self.access_log_fault()];
-        errors.iter().flatten().flat_map(|error| error.diagnostics(self.config)).collect()
-    }
-
-    fn with_documents(&self) -> Vec<Diagnostic> {
-        let (identity, documents) = (load_identity(self.world, self.config), self.directory.load());
-        let (own, loaded) = (identity.as_ref().ok(), documents.as_ref().ok());
+    fn faults(&self, documents: Option<Result<LoadedDocuments, Vec<Diagnostic>>>) -> Vec<Diagnostic> {
+        let (identity, documents) = (load_identity(self.world, self.config), documents.transpose());
+        let (own, loaded) = (identity.as_ref().ok(), documents.as_ref().ok().and_then(Option::as_ref));
         // The region cannot be checked unless both are valid.
         let place = own.zip(loaded).and_then(|(own, loaded)| reload::place(&loaded.policy, &own.own()).err());
         let (certificates, unfit) = self.certificate_faults(loaded);

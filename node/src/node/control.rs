@@ -136,6 +136,9 @@ impl LocalTasks {
             reload::start(resources.files, &publisher, reloads, resources.threads)
                 .map_err(StartError::thread)?,
         );
+        if let Some((listener, _)) = sockets.metrics {
+            tasks.push(task::spawn("metrics", admin::serve_metrics(listener, Arc::clone(&self.admin))));
+        }
         tasks.extend([
             task::spawn(
                 "tracker",

@@ -120,6 +120,7 @@ fn key_of_address(config: &NodeConfig, address: SocketAddr) -> Option<&'static s
         (Some(config.ingress.http), "ingress.http"),
         (config.ingress.https.as_ref().map(|(https, _)| *https), "ingress.https"),
         (Some(config.admin.listen), "admin.listen"),
+        (config.metrics.listen, "metrics.listen"),
         (Some(config.mesh.listen), "mesh.listen"),
     ];
     listeners.into_iter().find(|(listen, _)| *listen == Some(address)).map(|(_, key)| key)

@@ -28,7 +28,8 @@ impl GuardedNet {
 
     /// Replaces the configured listeners by those that are bound. They differ for port 0 and inherited sockets.
     pub(super) fn set_listeners(&self, addresses: Addresses) {
-        let listeners = [addresses.admin, addresses.http].into_iter().chain(addresses.https).collect();
+        let Addresses { http, https, admin, metrics, .. } = addresses;
+        let listeners = [admin, http].into_iter().chain(https).chain(metrics).collect();
         let allow_link_local = self.rules.load().allow_link_local.clone();
         self.rules.store(Arc::new(DestinationRules { listeners, allow_link_local }));
     }
@@ -107,9 +108,11 @@ mod tests {
     #[test]
     fn listeners_with_chosen_ports_are_refused_once_they_are_bound() {
         let guarded = guarded(&Arc::default(), "127.0.0.1:0");
-        let [http, https, admin, mesh] = [1, 2, 3, 4].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        guarded.set_listeners(Addresses { http, https: Some(https), mesh, admin });
-        let is_refused = [http, https, admin, mesh].map(|address| guarded.refusal(address).is_some());
-        assert_eq!(is_refused, [true, true, true, false], "the mesh uses UDP");
+        let [http, https, admin, metrics, mesh] =
+            [1, 2, 3, 4, 5].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        guarded.set_listeners(Addresses { http, https: Some(https), mesh, admin, metrics: Some(metrics) });
+        let is_refused =
+            [http, https, admin, metrics, mesh].map(|address| guarded.refusal(address).is_some());
+        assert_eq!(is_refused, [true, true, true, true, false], "the mesh uses UDP");
     }
 }

@@ -4,6 +4,7 @@
 //! Files are read and checked on background threads; the control runtime only publishes the results.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_geo::Locator;
@@ -42,6 +43,8 @@ pub(super) struct Updates {
     pub(super) policy: Option<Arc<Policy>>,
     /// The locator of new geo databases.
     pub(super) locator: Option<Arc<Locator>>,
+    /// Whether the node's certificate has expired, if that has changed.
+    pub(super) is_certificate_expired: Option<bool>,
 }
 
 /// Publishes reloaded files to the rest of the node.
@@ -101,6 +104,10 @@ impl Publisher {
         }
         if self.shared.reloads.documents() != refused {
             // Announces the refused documents to the other nodes.
+            self.shared.republish();
+        }
+        if let Some(is_expired) = updates.is_certificate_expired {
+            self.shared.is_certificate_expired.store(is_expired, Ordering::Relaxed);
             self.shared.republish();
         }
         if let Some(policy) = updates.policy {

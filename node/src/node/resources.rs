@@ -64,6 +64,8 @@ pub(super) struct ControlSockets {
     /// The listener of the admin API.
     pub(super) admin: Box<dyn Listener>,
     pub(super) admin_address: SocketAddr,
+    /// The listener for metrics and its address, if it is configured.
+    pub(super) metrics: Option<(Box<dyn Listener>, SocketAddr)>,
 }
 
 impl Resources {
@@ -161,7 +163,8 @@ impl Loader {
         let server = (self.identity.server_config()?, &self.identity.tunnel_secret());
         let endpoint = tunnel::bind(&self.world, self.config.mesh.listen, server, TunnelPurpose::Control)?;
         let (admin, admin_address) = worker::listen(&self.world, self.config.admin.listen, false)?;
-        Ok(ControlSockets { endpoint, admin, admin_address })
+        let metrics = self.config.metrics.listen.map(|address| worker::listen(&self.world, address, false));
+        Ok(ControlSockets { endpoint, admin, admin_address, metrics: metrics.transpose()? })
     }
 
     /// Loads the TLS files of the pools of `policy`.

@@ -97,7 +97,8 @@ impl Started {
     fn addresses(&self) -> Addresses {
         let ClientAddresses { http, https } = self.workers.clients;
         let Resources { config, sockets, .. } = &self.resources;
-        Addresses { http, https, mesh: config.mesh.listen, admin: sockets.admin_address }
+        let metrics = sockets.metrics.as_ref().map(|(_, address)| *address);
+        Addresses { http, https, mesh: config.mesh.listen, admin: sockets.admin_address, metrics }
     }
 }
 

@@ -5,13 +5,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_node_core::mesh::Backoff;
+use quinn::Connection;
 use rand::RngCore;
 use tokio::time::timeout;
 
+use super::streams::HISTORY_TIMEOUT;
 use super::{Mesh, Role};
-use crate::identity::ExpectedPeer;
+use crate::identity::{ExpectedPeer, PeerIdentity};
 use crate::node_state::PeerTarget;
-use crate::tunnel::{self, Dial, PeeringError, ShutdownReason, TunnelPurpose};
+use crate::task;
+use crate::tunnel::{self, Dial, PeeringError, Renewal, ShutdownReason, TunnelPurpose};
 
 /// How an established tunnel was closed.
 pub(super) struct ClosedTunnel {
@@ -78,16 +81,65 @@ impl Mesh {
             self.links.newer(&target.node, seen.get()).await;
             seen.set(self.links.newest());
         };
-        let (connection, peer) = tunnel::dial_with_restart(dial, back, target.expected_rtt).await?;
-        let begun = self.world.clock.now();
+        let renewal = Renewal::new(&self.identity, &*self.world.clock);
+        let dialled = tunnel::dial_with_restart(dial, back, target.expected_rtt).await?;
         tracing::info!(node = %target.node, address = %target.base, "tunnel up");
         self.tracking.connected(target.id);
-        let role = Role::Kept(target.id);
+        Ok(self.serve_dialled(dialled, Role::Kept(target.id), renewal).await)
+    }
+
+    /// Serves a tunnel that this node has dialled, and then its successors, until the newest one is closed.
+    pub(super) async fn serve_dialled(
+        self: &Rc<Self>,
+        (mut connection, mut peer): (Connection, PeerIdentity),
+        role: Role,
+        mut renewal: Renewal<'_>,
+    ) -> ClosedTunnel {
+        let begun = self.world.clock.now();
+        let reason = loop {
+            let mut serving =
+                Box::pin(Rc::clone(self).serve_admitted(connection.clone(), peer.clone(), role));
+            let successor = tokio::select! {
+                biased;
+                reason = &mut serving => break reason,
+                successor = renewal.successor(&peer, || self.dial_again(&connection, &peer)) => successor,
+            };
+            tracing::info!(node = %peer.node, "tunnel renewed with a newer certificate");
+            task::spawn_detached("replaced tunnel", async move {
+                // No call takes longer.
+                if timeout(HISTORY_TIMEOUT, &mut serving).await.is_err() {
+                    tunnel::close_superseded(&connection);
+                }
+            });
+            (connection, peer) = successor;
+        };
+        let lifetime = self.world.clock.now().since(begun);
+        ClosedTunnel { reason, lifetime, shutdown_reason: ShutdownReason::of(&connection) }
+    }
+
+    /// Serves a tunnel for as long as its peer is admitted. Returns why it was closed.
+    async fn serve_admitted(
+        self: Rc<Self>,
+        connection: Connection,
+        peer: PeerIdentity,
+        role: Role,
+    ) -> String {
         let serving = Rc::clone(&self).serve_link(connection.clone(), peer.clone(), role);
-        let (reason, ()) = tokio::join!(tunnel::until_closed(&connection, &peer, admit), serving);
-        let (lifetime, shutdown_reason) =
-            (self.world.clock.now().since(begun), ShutdownReason::of(&connection));
-        Ok(ClosedTunnel { reason, lifetime, shutdown_reason })
+        tokio::join!(tunnel::until_closed(&connection, &peer, |peer| self.admit(peer)), serving).0
+    }
+
+    async fn dial_again(
+        &self,
+        connection: &Connection,
+        peer: &PeerIdentity,
+    ) -> Result<(Connection, PeerIdentity), PeeringError> {
+        let dial = Dial {
+            address: connection.remote_address(),
+            expect: ExpectedPeer::node(peer.node.clone(), peer.region.clone()),
+            expected_rtt: connection.rtt(),
+            carries: TunnelPurpose::Control,
+        };
+        tunnel::dial(&self.endpoint, &self.identity, dial, |peer| self.admit(peer)).await
     }
 }
 

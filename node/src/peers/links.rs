@@ -100,7 +100,7 @@ impl Links {
         self.numbered.set(number);
         let shared = links.first().map(|link| Rc::clone(&link.pair));
         let pair = shared.unwrap_or_else(|| Rc::new(PeerProbing::new(&self.own, &peer.node)));
-        let probed = RefCell::new(pair.tunnel(role));
+        let probed = RefCell::new(pair.tunnel(role, number));
         let link = Rc::new(Link {
             connection,
             peer,
@@ -196,7 +196,7 @@ impl Drop for LinkGuard<'_> {
 
 /// Maximum number of links to one node. Both ends can dial as seed and as target, and old links can
 /// overlap new ones.
-const LINKS_PER_NODE_MAX: usize = 8;
+const LINKS_PER_NODE_MAX: usize = 16;
 /// Maximum number of gossip messages in flight on one tunnel. Further ones are dropped.
 const GOSSIP_IN_FLIGHT_MAX: usize = 16;
 /// The same for notices about the history. A steward sends 40 heartbeats a second to each voter.

@@ -25,6 +25,8 @@ pub(super) struct PeerProbing {
     pub(super) probing: RefCell<Probing>,
     /// The id of the peer in the tracker, if it is tracked.
     pub(super) peer: Cell<Option<PeerId>>,
+    /// The number of the link that has set `peer`. It may have replaced one that is still open.
+    kept: Cell<u64>,
     /// Whether a request for the peer's exceptions is in progress.
     asking: Cell<bool>,
     /// Notified when a tunnel is closed, because probes may have to move to another one.
@@ -35,20 +37,27 @@ impl PeerProbing {
     /// Creates the state between the nodes `own` and `peer` before the first probe.
     pub(super) fn new(own: &NodeName, peer: &NodeName) -> Self {
         let probing = RefCell::new(Probing::new(own, peer));
-        Self { probing, peer: Cell::new(None), asking: Cell::new(false), turned: Notify::new() }
+        Self {
+            probing,
+            peer: Cell::new(None),
+            kept: Cell::new(0),
+            asking: Cell::new(false),
+            turned: Notify::new(),
+        }
     }
 
     /// Returns the state of a new tunnel. A tunnel with [`Role::Kept`] sets the id of the peer.
-    pub(super) fn tunnel(&self, role: Role) -> ProbedTunnel {
+    pub(super) fn tunnel(&self, role: Role, number: u64) -> ProbedTunnel {
         let Role::Kept(peer) = role else { return self.probing.borrow_mut().tunnel(false) };
         self.peer.set(Some(peer));
+        self.kept.set(number);
         self.probing.borrow_mut().tunnel(true)
     }
 
     /// Removes a closed tunnel.
     pub(super) fn ended(&self, link: &Link) {
         self.probing.borrow_mut().ended(&link.probed.borrow());
-        if link.role == self.peer.get().map_or(Role::Seed, Role::Kept) {
+        if link.number == self.kept.get() {
             self.peer.set(None);
         }
         self.turned.notify_waiters();

@@ -14,7 +14,7 @@ use super::link::ClosedTunnel;
 use super::{Mesh, Role, Seed};
 use crate::identity::{ExpectedPeer, PeerIdentity};
 use crate::task;
-use crate::tunnel::{self, Dial, PeeringError, ShutdownReason, TunnelPurpose};
+use crate::tunnel::{self, Dial, PeeringError, Renewal, TunnelPurpose};
 
 impl Mesh {
     /// Maintains a tunnel to each seed.
@@ -62,15 +62,10 @@ impl Mesh {
     /// Dials a seed and serves the tunnel until it is closed. Returns `None` if the seed is this node,
     /// because all nodes can have the same list of seeds.
     async fn meet_seed(self: &Rc<Self>, seed: &Seed) -> Result<Option<ClosedTunnel>, PeeringError> {
+        let renewal = Renewal::new(&self.identity, &*self.world.clock);
         let Some((connection, peer)) = self.dial_seed(seed).await? else { return Ok(None) };
-        let admit = |peer: &_| self.admit(peer);
-        let begun = self.world.clock.now();
         self.links.learn_address(seed.alias, &peer.node);
-        let serving = Rc::clone(self).serve_link(connection.clone(), peer.clone(), Role::Seed);
-        let (reason, ()) = tokio::join!(tunnel::until_closed(&connection, &peer, admit), serving);
-        let (lifetime, shutdown_reason) =
-            (self.world.clock.now().since(begun), ShutdownReason::of(&connection));
-        Ok(Some(ClosedTunnel { reason, lifetime, shutdown_reason }))
+        Ok(Some(self.serve_dialled((connection, peer), Role::Seed, renewal).await))
     }
 
     /// Dials the addresses of a seed in order until one accepts the connection. Returns `None` if all of

@@ -56,8 +56,9 @@ pub async fn send<M: Fn() -> bool>(
     request: TunnelRequest<'_, M>,
     suspect: impl Fn(Moment),
 ) -> Result<Response<Box<TunnelBody>>, Failure> {
-    let guard = tunnel.enter();
+    let mut guard = tunnel.enter();
     let session = session(tunnel, &request).await?;
+    guard.hold(&session);
     let mut opening = FrameWriter::buffer();
     opening.extend_from_slice(&StreamKind::Request.preface());
     let encoded =

@@ -95,7 +95,7 @@ impl Tunnel {
     /// Counts one request until the guard is dropped.
     pub fn enter(self: &Rc<Self>) -> TunnelGuard {
         self.in_flight.set(self.in_flight.get() + 1);
-        TunnelGuard(Rc::clone(self))
+        TunnelGuard { tunnel: Rc::clone(self), session: None }
     }
 
     /// Records that the peer responded at `now` to data sent at `sent`, which updates the lowest
@@ -158,18 +158,26 @@ impl Tunnel {
 
 /// Counts one request in flight.
 #[derive(Debug)]
-pub struct TunnelGuard(Rc<Tunnel>);
+pub struct TunnelGuard {
+    tunnel: Rc<Tunnel>,
+    session: Option<Rc<Session>>,
+}
 
 impl TunnelGuard {
     /// Returns the backlog that tracks the reader of the response.
     pub(super) fn backlog(&self) -> &Backlog {
-        &self.0.backlog
+        &self.tunnel.backlog
+    }
+
+    /// Keeps the request's session in use, even if the tunnel gets another one.
+    pub(super) fn hold(&mut self, session: &Rc<Session>) {
+        self.session = Some(Rc::clone(session));
     }
 }
 
 impl Drop for TunnelGuard {
     fn drop(&mut self) {
-        self.0.in_flight.set(self.0.in_flight.get().saturating_sub(1));
+        self.tunnel.in_flight.set(self.tunnel.in_flight.get().saturating_sub(1));
     }
 }
 

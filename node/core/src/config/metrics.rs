@@ -1,12 +1,14 @@
-//! `[metrics]`: limits on the number of series.
+//! `[metrics]`: a listener for Prometheus, and limits on the number of series.
 
-use crate::document::settings::{default, settings};
+use crate::document::settings::{default, optional, settings};
 use crate::document::value_readers::count;
 
 settings! {
     /// The configuration of metrics.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct MetricsConfig {
+        /// The address of a listener that serves only the metrics, if there is one.
+        listen: Option<std::net::SocketAddr> = optional(super::address);
         /// Maximum number of tenants with metrics of their own; the others share one set.
         tenants_max: u32 = default(100, count(1..=10_000));
         /// Maximum number of consumers, of all tenants, with series of their own; the others share one set.

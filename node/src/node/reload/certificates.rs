@@ -16,6 +16,7 @@ pub(super) struct OwnCertificate {
     identity: Identity,
     watcher: FileWatcher,
     expiry: Expiry,
+    is_expired: bool,
     log_dedup: LogDedup,
 }
 
@@ -36,7 +37,14 @@ impl OwnCertificate {
         let IdentityFiles { certificate, key, authorities } = identity.files().clone();
         let watcher = FileWatcher::files(&world.disk, vec![certificate, key, authorities]);
         let clock = Arc::clone(&world.clock);
-        Self { clock, identity, watcher, expiry: Expiry::default(), log_dedup: LogDedup::default() }
+        Self {
+            clock,
+            identity,
+            watcher,
+            expiry: Expiry::default(),
+            is_expired: false,
+            log_dedup: LogDedup::default(),
+        }
     }
 
     /// Reloads the certificate if its files are due to be read, and logs a warning if it expires soon.
@@ -51,7 +59,17 @@ impl OwnCertificate {
             updates.results.push((Reloadable::Identity, refusal));
         }
         let now = self.clock.wall();
-        if let Some(left) = self.expiry.due(self.identity.expires_in(now), now) {
+        let left = self.identity.expires_in(now);
+        if self.is_expired != left.is_zero() {
+            self.is_expired = left.is_zero();
+            updates.is_certificate_expired = Some(self.is_expired);
+            if self.is_expired {
+                tracing::error!(
+                    "this node's certificate has expired; it is not ready until it has a new one (graticule ca issue)"
+                );
+            }
+        }
+        if let Some(left) = self.expiry.due(left, now).filter(|_| !self.is_expired) {
             let (days, hours) = (left.as_secs() / DAY.as_secs(), left.as_secs() % DAY.as_secs() / 3_600);
             tracing::warn!(
                 days,

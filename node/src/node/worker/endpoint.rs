@@ -8,7 +8,7 @@ use graticule_gossip_core::MeshAddress;
 use graticule_node_core::mesh::{Backoff, worker_address};
 use quinn::{Endpoint, ServerConfig};
 use rand::RngCore;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::gateway::Gateway;
 use crate::identity::refusal::PeerRefusal;
@@ -16,7 +16,7 @@ use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
 use crate::node_state::NodeState;
 use crate::relay::{Tunnel, Tunnels, serve_connection};
 use crate::task;
-use crate::tunnel::{self, Backlog, Congestion, Dial, TunnelPurpose};
+use crate::tunnel::{self, Backlog, Congestion, Dial, Renewal, Session, TunnelPurpose};
 use crate::world::World;
 
 /// The endpoint of the worker with this `index`.
@@ -75,22 +75,50 @@ impl WorkerEndpoint {
     }
 
     /// Dials the peer once. Returns how long the connection has lasted, or `None` if there was none.
-    async fn connect_until_closed(&self, tunnel: &Tunnel) -> Option<Duration> {
+    async fn connect_until_closed(self: &Rc<Self>, tunnel: &Tunnel) -> Option<Duration> {
         let (node, worker) = (&tunnel.target.node, self.index);
         let admit = |peer: &_| self.admit(peer);
         let dial = || tunnel::dial(&self.endpoint, &self.identity, self.target(tunnel), admit);
+        let mut renewal = Renewal::new(&self.identity, &*self.world.clock);
         let dialled =
             tunnel::dial_with_restart(dial, || tunnel.reachable_again(), tunnel.target.expected_rtt).await;
-        let (connection, peer) = dialled
+        let (mut connection, mut peer) = dialled
             .inspect_err(|error| tracing::debug!(%node, worker, %error, "cannot dial a worker"))
             .ok()?;
         let begun = self.world.clock.now();
-        let _path = self.shared.paths.add(node, &connection);
-        tunnel.set_connection(Some(connection.clone()));
-        let reason = tunnel::until_closed(&connection, &peer, admit).await;
+        let reason = loop {
+            let _path = self.shared.paths.add(node, &connection);
+            tunnel.set_connection(Some(connection.clone()));
+            let successor = tokio::select! {
+                biased;
+                reason = tunnel::until_closed(&connection, &peer, admit) => break reason,
+                successor = renewal.successor(&peer, dial) => successor,
+            };
+            if let Some(session) = tunnel.session() {
+                task::spawn_detached("replaced tunnel", Rc::clone(self).close_when_unused(session, peer));
+            }
+            (connection, peer) = successor;
+        };
         tunnel.set_connection(None);
         tracing::debug!(%node, worker, reason, "worker tunnel closed");
         Some(self.world.clock.now().since(begun))
+    }
+
+    /// Lets the requests in a replaced tunnel finish, for as long as its peer is admitted.
+    async fn close_when_unused(self: Rc<Self>, session: Rc<Session>, peer: PeerIdentity) {
+        let closing = async {
+            while Rc::strong_count(&session) > 1 {
+                sleep(USE_CHECK_INTERVAL).await;
+            }
+            // The end of an upload may still be on its way.
+            sleep(USE_CHECK_INTERVAL).await;
+            tunnel::close_superseded(session.connection());
+        };
+        tokio::select! {
+            biased;
+            _ = tunnel::until_closed(session.connection(), &peer, |peer| self.admit(peer)) => {}
+            () = closing => {}
+        }
     }
 
     fn admit(&self, peer: &PeerIdentity) -> Result<(), PeerRefusal> {
@@ -112,3 +140,5 @@ impl WorkerEndpoint {
         }
     }
 }
+
+const USE_CHECK_INTERVAL: Duration = Duration::from_secs(5);

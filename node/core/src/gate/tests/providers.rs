@@ -67,9 +67,10 @@ fn token_of_another_kind_is_refused_unless_the_consumer_allows_that_kind() {
 
 #[test]
 fn parts_of_a_token_may_be_padded() {
-    let gate = gate(&format!(
-        "access = 'consumers'\nconsumers.users = {{ issuer = '{ISSUER}', audience = ['api'] }}"
-    ));
+    let gate = gate_with_files(
+        &format!("access = 'consumers'\nconsumers.users = {{ issuer = '{ISSUER}', audience = ['api'] }}"),
+        &[],
+    );
     let padded = |bytes: &[u8]| base64::engine::general_purpose::URL_SAFE.encode(bytes);
     let result = |token: &str| outcome(&gate, "GET /", &[("authorization", &format!("Bearer {token}"))]);
     for subject in ["a", "ab", "abc"] {
@@ -84,11 +85,14 @@ fn parts_of_a_token_may_be_padded() {
 #[test]
 fn fault_is_that_of_the_consumer_that_came_closest() {
     for [own, other] in [["a", "b"], ["b", "a"]] {
-        let gate = gate(&format!(
-            "access = 'consumers'
+        let gate = gate_with_files(
+            &format!(
+                "access = 'consumers'
              consumers.{own} = {{ issuer = '{ISSUER}', audience = ['api'], claims.org = 'acme' }}
              consumers.{other} = {{ issuer = '{ISSUER}', audience = ['other'] }}"
-        ));
+            ),
+            &[],
+        );
         let token = format!("Bearer {}", Signer(1).token(&json!({})));
         assert_eq!(outcome(&gate, "GET /", &[("authorization", &token)]), "consumer-unknown: claims");
     }
