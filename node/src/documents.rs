@@ -9,9 +9,8 @@ use graticule_node_core::document::{
     self, AuthorityFile, Diagnostic, DocumentCache, FileReader, LoadedDocuments, ReloadedDocuments, Severity,
     Source,
 };
-
-use crate::identity::{inspection, read_roots};
-use crate::world::Disk;
+use graticule_node_runtime::world::Disk;
+use graticule_node_tls::identity::{inspection, read_roots};
 
 mod file_reader;
 

@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use graticule_gossip::{Codec, LoopbackCodec};
 use graticule_gossip_core::View;
+use graticule_node_control::telemetry::AccessLog;
+use graticule_node_control::usage::UsageLog;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Diagnostic;
+use graticule_node_link::node_state::{DrainControl, NodeState, Phase};
+use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
+use graticule_node_runtime::task::Task;
+pub use graticule_node_runtime::task::Threads;
+use graticule_node_runtime::world::{InheritedSockets, World};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
-
-use crate::node_state::{DrainControl, NodeState, Phase};
-use crate::task::Task;
-pub use crate::task::Threads;
-use crate::telemetry::AccessLog;
-use crate::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
-use crate::usage::UsageLog;
-use crate::world::{InheritedSockets, World};
 
 mod activate;
 mod announce;

@@ -3,6 +3,8 @@
 //! The crate performs no I/O: the client creates requests and parses responses, and its caller manages
 //! the connection.
 
+#![warn(missing_docs)]
+
 mod budgets;
 pub mod client;
 mod drain;

@@ -1,48 +1,23 @@
-//! The decisions and state machines of a Graticule node.
+//! The decisions and state machines of a Graticule node, collected from the crates in `node/core`.
 //!
-//! The crate has no side effects: it uses no runtime, sockets, clock, randomness or locks. Time and
-//! random numbers are arguments.
+//! They have no side effects: they use no runtime, sockets, clock, randomness or locks. Time and random numbers are
+//! arguments.
 
-pub mod access_log;
-pub mod backlog;
-pub mod budget;
-pub mod change_log;
-mod codec;
-pub mod compression;
-pub mod config;
-pub mod congestion;
-pub mod decide;
-pub mod destination;
-pub mod document;
-pub mod fair_queue;
-pub mod forecast;
-pub mod frame_meter;
-pub mod framing;
-pub mod gate;
-pub mod headers;
-pub mod history;
-pub mod http1;
-pub mod http2_windows;
-pub mod lease;
-pub mod mesh;
-pub mod metrics;
-pub mod otlp;
-pub mod outcome;
-pub mod path;
-pub mod policy;
-pub mod pool;
-pub mod proxy_protocol;
-mod refusal;
-mod region_set;
-pub mod retry;
-pub mod shared;
-pub mod shutdown;
-pub mod slots;
-mod text;
-pub mod usage;
+pub use graticule_node_base::{Moment, Reason, RegionIndex, RegionSet, outcome};
+pub use graticule_node_config::config;
+pub use graticule_node_consensus::{history, lease};
+pub use graticule_node_http::{frame_meter, headers, http1, http2_windows, path, proxy_protocol};
+pub use graticule_node_mesh::{backlog, congestion, fair_queue, framing, mesh, shutdown};
+pub use graticule_node_policy::policy::Policy;
+pub use graticule_node_policy::{compression, destination, document, gate, policy};
+pub use graticule_node_routing::decide::{Snapshot, decide};
+pub use graticule_node_routing::{budget, decide, forecast, pool, retry, slots};
+pub use graticule_node_telemetry::{access_log, change_log, metrics, otlp, usage};
 
-pub use decide::{Snapshot, decide};
-pub use graticule_node_time::Moment;
-pub use policy::Policy;
-pub use refusal::Reason;
-pub use region_set::{RegionIndex, RegionSet};
+/// Lock-free state that the workers of one node share.
+pub mod shared {
+    pub use graticule_node_base::shared::*;
+    pub use graticule_node_routing::request_counters::{
+        DURATION_BOUNDS_MS, RequestCounters, TenantCounters, Totals,
+    };
+}

@@ -7,7 +7,8 @@ use std::path::Path;
 
 use aws_lc_rs::signature::Ed25519KeyPair;
 use graticule_gossip_core::MeshName;
-use graticule_node_core::history::{Contents, DocumentPath, Signature, SignedDocument, SignerKey};
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_consensus::history::{Contents, DocumentPath, Signature, SignedDocument};
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey as _};
 
 /// A signer's private key (Ed25519).

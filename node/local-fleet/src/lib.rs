@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_api::client;
-use graticule_node_identity::ca;
 use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::ca;
 use tokio::time::{sleep, timeout};
 
 mod admin;

@@ -10,8 +10,8 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use graticule_node_api::Call;
-use graticule_node_identity::{IdentityFiles, ca};
 use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::{IdentityFiles, ca};
 use rustix::process::Signal;
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use graticule_geo::{Coordinates, STARTER_SETS};
-use graticule_node_core::mesh::rtt_by_distance;
+use graticule_node_mesh::mesh::rtt_by_distance;
 
 use super::Node;
 use super::wan::{LinkConditions, constant_delay};

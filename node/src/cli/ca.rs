@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use graticule_gossip_core::{MeshName, NodeName, RegionName};
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::ca;
 
 use super::output::print;
 use super::{Failure, shown};
-use crate::identity::ca;
-use crate::world::World;
 
 /// Create certificates for the mesh.
 #[derive(Debug, clap::Args)]

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::{Diagnostic, Source, check_fleet, check_tenant_with_files};
+use graticule_node_runtime::world::World;
 use serde::Serialize;
 
 use super::Failure;
 use super::output::{print, print_error, print_json};
 use crate::documents::Documents;
 use crate::node::Node;
-use crate::world::World;
 
 /// Check documents or a node's configuration.
 #[derive(Debug, clap::Args)]

@@ -6,7 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_api::{self as api, Call};
+use graticule_node_api as api;
+use graticule_node_api::Call;
+use graticule_node_base::BodyError;
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::Stream;
 use http::{HeaderName, Method, Request, Response, header, request};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
@@ -18,9 +22,6 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::Failure;
-use crate::message::BodyError;
-use crate::task;
-use crate::world::Stream;
 
 /// Runs a future on a runtime of its own.
 pub(crate) fn block_on<F: Future>(future: F) -> Result<F::Output, Failure> {

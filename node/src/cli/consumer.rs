@@ -43,9 +43,9 @@ const KEY_BYTES: usize = 24;
 #[cfg(test)]
 mod tests {
     use graticule_node_core::document::{Source, check_tenant};
+    use graticule_node_link::testing::tenant;
 
     use super::*;
-    use crate::testing::tenant;
 
     #[test]
     fn entry_can_be_appended_to_a_document_even_if_the_name_has_a_dot() {

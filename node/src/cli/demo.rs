@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_runtime::task;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::Failure;
+use crate::cli::client::block_on;
+use crate::cli::output::print;
 use crate::cli::run::input_closed;
-use crate::cli::{client::block_on, output::print};
-use crate::task;
 
 mod backend;
 mod files;

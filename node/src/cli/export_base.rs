@@ -8,12 +8,12 @@ use std::{fs, io};
 use graticule_node_api::history::History;
 use graticule_node_core::history::DocumentPath;
 use graticule_node_core::policy::Digest;
+use graticule_node_runtime::world::sha256;
 use serde::{Deserialize, Serialize};
 
 use super::output::print_error;
 use super::published::{Difference, PublishedDocuments, without_version};
 use super::{Failure, shown};
-use crate::world::sha256;
 
 /// The contents of `.graticule/base.json`.
 #[derive(Debug, Serialize, Deserialize)]

@@ -8,6 +8,7 @@ use graticule_node_api::client;
 use graticule_node_api::history::{Committed, HaltQuery, History, HistoryChange, NewHistory, NewRecovery};
 use graticule_node_core::history::{DocumentPath, RecoveryOrder};
 use graticule_node_core::policy::TenantId;
+use graticule_node_runtime::world::World;
 use rand::RngCore;
 
 use super::client::{block_on, call_as};
@@ -20,7 +21,6 @@ use super::publication::{self, Publication};
 use super::published::{PublishedDocuments, ROLLING, conflict_notes};
 use super::signing::{DocumentSigner, KeyOption, PublishOptions};
 use super::{AdminOptions, Failure};
-use crate::world::World;
 
 /// Begin, show and roll back the history of the fleet's documents.
 #[derive(Debug, clap::Args)]

@@ -118,9 +118,9 @@ pub(super) fn write_new(directory: &Path, files: &[(impl AsRef<Path>, String)]) 
 #[cfg(test)]
 mod tests {
     use graticule_node_core::config::NodeConfig;
+    use graticule_node_link::testing::FLEET;
 
     use super::*;
-    use crate::testing::FLEET;
 
     fn init(directory: &Path, node: &str, region: &str) -> Result<(), Failure> {
         init_node(directory, &node.parse().unwrap(), &region.parse().unwrap())

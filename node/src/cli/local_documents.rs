@@ -7,13 +7,13 @@ use std::path::Path;
 use graticule_node_api::history::SignedDocument;
 use graticule_node_core::document::{LoadedDocuments, Source};
 use graticule_node_core::history::{DocumentKind, DocumentPath};
+use graticule_node_identity::signing_key::SigningKey;
+use graticule_node_runtime::world::World;
 
 use super::output::print_error;
 use super::signing::DocumentSigner;
 use super::{Failure, shown};
 use crate::documents::Documents;
-use crate::history::signing_key::SigningKey;
-use crate::world::World;
 
 /// The valid documents of a directory, and the files that they refer to.
 #[derive(Debug)]

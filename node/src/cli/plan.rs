@@ -83,10 +83,10 @@ const FLEET: &str = "fleet";
 #[cfg(test)]
 mod tests {
     use graticule_node_core::document::{Source, load};
+    use graticule_node_link::testing::{FLEET, LOOPBACK, tenant};
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{FLEET, LOOPBACK, tenant};
 
     /// Returns documents with these tenants, each allowed in its countries.
     fn documents(tenants: &[(&str, &[&str])]) -> LoadedDocuments {

@@ -12,13 +12,13 @@ use graticule_node_core::document::{
 };
 use graticule_node_core::history::{DocumentKind, DocumentPath};
 use graticule_node_core::policy::TenantId;
+use graticule_node_identity::signing_key::SigningKey;
 
 use super::Failure;
 use super::client::{Caller, call_as};
 use super::local_documents::LocalDocuments;
 use super::output::print_error;
 use super::signing::DocumentSigner;
-use crate::history::signing_key::SigningKey;
 
 /// The documents that the fleet has published.
 #[derive(Debug, Clone)]

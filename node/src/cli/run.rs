@@ -3,17 +3,17 @@
 use std::io::Read;
 use std::path::PathBuf;
 
+use graticule_node_control::telemetry;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::shutdown::ShutdownInput;
+use graticule_node_link::tunnel::ShutdownReason;
+use graticule_node_runtime::world::{InheritedSockets, Supervisor, SupervisorNotification, World};
 use rustls::crypto::aws_lc_rs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::client::block_on;
 use super::{Failure, descriptors, environment, output};
 use crate::node::{Node, StartError};
-use crate::telemetry;
-use crate::tunnel::ShutdownReason;
-use crate::world::{InheritedSockets, Supervisor, SupervisorNotification, World};
 
 mod settings;
 mod supervise;

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use graticule_node_identity::signing_key::SigningKey;
 
 use super::output::{print, print_error};
 use super::{Failure, shown};
-use crate::history::signing_key::SigningKey;
 
 /// Create keys for signing documents.
 #[derive(Debug, clap::Args)]

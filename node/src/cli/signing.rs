@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use graticule_gossip_core::MeshName;
 use graticule_node_api::history::SignedDocument;
 use graticule_node_core::history::{Contents, DocumentPath};
+use graticule_node_identity::signing_key::SigningKey;
 
 use super::Failure;
-use crate::history::signing_key::SigningKey;
 
 /// The options of commands that publish documents.
 #[derive(Debug, clap::Args)]

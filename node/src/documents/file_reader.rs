@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use graticule_node_core::document::FileReader;
-
-use crate::identity::parse_listed;
-use crate::world::Disk;
+use graticule_node_runtime::world::Disk;
+use graticule_node_tls::identity::parse_listed;
 
 /// The files in a directory of documents.
 #[derive(Debug)]
@@ -42,8 +41,9 @@ const PRIVATE_KEY_LABEL: &str = "PRIVATE KEY-----";
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_runtime::world::World;
+
     use super::*;
-    use crate::world::World;
 
     fn read(contents: &[u8]) -> Result<Bytes, String> {
         let directory = tempfile::tempdir().unwrap();

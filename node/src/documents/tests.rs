@@ -1,8 +1,9 @@
 //! Tests of reading documents, and of keeping their last known good versions.
 
+use graticule_node_link::testing::{FLEET, tenant};
+use graticule_node_tls::identity::testing::Machine;
+
 use super::*;
-use crate::identity::testing::Machine;
-use crate::testing::{FLEET, tenant};
 
 fn documents(machine: &Machine) -> Documents {
     Documents::new("docs".into(), Arc::clone(&machine.world.disk))

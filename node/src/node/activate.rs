@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_control::peers::Tracking;
 use graticule_node_core::RegionIndex;
+use graticule_node_link::node_state::NodeState;
+use graticule_node_proxy::upstream::checks::CheckedPolicy;
+use graticule_node_runtime::task::Background;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::reload::DropQueue;
-use crate::node_state::NodeState;
-use crate::peers::Tracking;
-use crate::task::Background;
-use crate::upstream::checks::CheckedPolicy;
 
 /// The state needed to activate policies.
 pub(super) struct Activation {

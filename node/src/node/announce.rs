@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use graticule_gossip::Gossip;
 use graticule_gossip_core::{Announcement, Generation, MeshAddress};
+use graticule_node_control::peers::Tracking;
 use graticule_node_core::Snapshot;
 use graticule_node_core::document::DocumentFormat;
 use graticule_node_core::mesh::{Exceptions, Report};
-
-use crate::identity::PeerIdentity;
-use crate::node_state::NodeState;
-use crate::peers::Tracking;
+use graticule_node_link::node_state::NodeState;
+use graticule_node_tls::identity::PeerIdentity;
 
 /// Returns the first announcement for gossip.
 pub(super) fn announcement(

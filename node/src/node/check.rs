@@ -4,17 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use graticule_node_core::config::NodeConfig;
-use graticule_node_core::destination::DestinationRules;
 use graticule_node_core::document::{Diagnostic, LoadedDocuments};
+use graticule_node_proxy::upstream::ClientCertificateStore;
+use graticule_node_runtime::world::World;
+use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::identity::Identity;
 
 use super::guarded_net::GuardedNet;
 use super::resources::certificates::{load_identity, read_certificates, unlisted};
 use super::{StartError, reload, warnings};
-use crate::certificates::Certificates;
 use crate::documents::Documents;
-use crate::identity::Identity;
-use crate::upstream::ClientCertificateStore;
-use crate::world::World;
 
 /// Checks a configuration and the files that it names without writing files or listening. Returns
 /// errors that would prevent the start of the node or affect some of its clients, and warnings about
@@ -64,7 +63,7 @@ impl Check<'_> {
             let directory = self.config.backends.client_certificates.clone();
             let store = ClientCertificateStore { directory, region: identity.own().region };
             warnings.extend(store.faults(self.world, &loaded.documents));
-            let net = GuardedNet::new(Arc::clone(&self.world.net), DestinationRules::of(self.config));
+            let net = GuardedNet::new(Arc::clone(&self.world.net), self.config.destination_rules());
             let tenants = loaded.documents.tenants.iter();
             warnings.extend(tenants.flat_map(|tenant| tenant.refused_destinations(&store.region, &net)));
         }

@@ -5,26 +5,25 @@ use std::sync::Arc;
 
 use graticule_gossip::{Codec, Gossip};
 use graticule_gossip_core::{Announcement, View};
+use graticule_node_control::admin::{self, AdminState, RemoteCall};
+use graticule_node_control::history::{HistoryChannels, HistoryHandle};
+use graticule_node_control::peers::{self, Mesh, Tracking};
+use graticule_node_control::telemetry::LogCounts;
+use graticule_node_control::usage::UsageLog;
+use graticule_node_control::{issuers, replication};
 use graticule_node_core::Policy;
 use graticule_node_core::pool::MemberId;
 use graticule_node_core::shared::StreakEvent;
+use graticule_node_link::node_state::{DrainControl, Span, SpanCounts};
+use graticule_node_proxy::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
+use graticule_node_runtime::task::{self, Background, Task, Threads};
+use graticule_node_tls::certificates::Certificates;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::activate::{self, Activation};
 use super::reload::{self, Publisher, ReloadRequests};
 use super::resources::Resources;
 use super::{Addresses, StartError, announce, first_documents};
-use crate::admin::{self, AdminState, RemoteCall};
-use crate::certificates::Certificates;
-use crate::history::{HistoryChannels, HistoryHandle};
-use crate::issuers;
-use crate::node_state::{DrainControl, Span, SpanCounts};
-use crate::peers::{self, Mesh, Tracking};
-use crate::replication;
-use crate::task::{self, Background, Task, Threads};
-use crate::telemetry::LogCounts;
-use crate::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
-use crate::usage::UsageLog;
 
 mod mesh;
 mod observability;

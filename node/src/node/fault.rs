@@ -7,9 +7,8 @@ use std::{fmt, io};
 use graticule_gossip::GossipError;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Diagnostic;
-
-use crate::identity::IdentityError;
-use crate::tunnel::EndpointError;
+use graticule_node_link::tunnel::EndpointError;
+use graticule_node_tls::identity::IdentityError;
 
 /// An error that prevents the start of a node. The message contains advice for the operator.
 #[derive(Debug, thiserror::Error)]

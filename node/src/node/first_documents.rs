@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_core::Policy;
+use graticule_node_link::node_state::NodeState;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::shutdown::until;
-use crate::history::HistoryHandle;
-use crate::node_state::NodeState;
 
 /// Ends [`NodeState::outdated`]. `reload` requests that documents be read, whose policy is then in `policies`.
 pub(super) async fn wait(

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use graticule_gossip_core::Generation;
-
-use crate::world::World;
+use graticule_node_runtime::world::World;
 
 /// Returns the generation of this start: the Unix time in milliseconds, or the last generation plus one
 /// if that is higher because the clock was set back. The last generation is stored in the data

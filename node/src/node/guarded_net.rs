@@ -10,9 +10,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use graticule_node_core::destination::{DestinationCheck, DestinationRefusal, DestinationRules};
+use graticule_node_runtime::world::{Listener, Net, Stream};
 
 use super::Addresses;
-use crate::world::{Listener, Net, Stream};
 
 /// A network with [`DestinationRules`].
 #[derive(Debug)]
@@ -77,9 +77,9 @@ impl Net for GuardedNet {
 #[cfg(test)]
 mod tests {
     use graticule_node_core::policy::NetworkSet;
+    use graticule_node_link::testing::MemoryNet;
 
     use super::*;
-    use crate::upstream::testing::MemoryNet;
 
     fn guarded(net: &Arc<MemoryNet>, listener: &str) -> GuardedNet {
         let listeners = vec![listener.parse().unwrap()];

@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use graticule_geo::Locator;
 use graticule_node_core::{Policy, RegionIndex};
+use graticule_node_link::node_state::{NodeState, ReloadRefusal, Reloadable};
+use graticule_node_runtime::task::Background;
+use graticule_node_runtime::world::Clock;
+use graticule_node_tls::identity::PeerIdentity;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval};
-
-use crate::identity::PeerIdentity;
-use crate::node_state::{NodeState, ReloadRefusal, Reloadable};
-use crate::task::Background;
-use crate::world::Clock;
 
 mod certificates;
 mod documents;

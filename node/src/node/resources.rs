@@ -4,26 +4,25 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_gossip_core::Generation;
+use graticule_node_control::replication::{self, DriverParts};
 use graticule_node_core::Policy;
 use graticule_node_core::config::NodeConfig;
-use graticule_node_core::destination::DestinationRules;
 use graticule_node_core::mesh::PeerId;
 use graticule_node_core::policy::TenantId;
 use graticule_node_core::pool::MemberId;
 use graticule_node_core::shared::StreakEvent;
+use graticule_node_link::node_state::NodeState;
+use graticule_node_link::tunnel::{self, TunnelPurpose};
+use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, Trust};
+use graticule_node_runtime::world::{Listener, World};
+use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::identity::Identity;
 use quinn::Endpoint;
 use tokio::sync::mpsc;
 
 use super::guarded_net::GuardedNet;
 use super::reload::ReloadSetup;
 use super::{StartError, Threads, generation, worker};
-use crate::certificates::Certificates;
-use crate::identity::Identity;
-use crate::node_state::NodeState;
-use crate::replication::{self, DriverParts};
-use crate::tunnel::{self, TunnelPurpose};
-use crate::upstream::{ClientCertificateStore, PoolContext, Trust};
-use crate::world::{Listener, World};
 
 pub(super) mod certificates;
 mod files;
@@ -72,7 +71,7 @@ impl Resources {
     /// Reads all files, and binds the sockets of the control runtime.
     pub(super) async fn open(world: World, config: NodeConfig, threads: Threads) -> Result<Self, StartError> {
         let identity = load_identity(&world, &config)?;
-        let net = Arc::new(GuardedNet::new(world.net, DestinationRules::of(&config)));
+        let net = Arc::new(GuardedNet::new(world.net, config.destination_rules()));
         let world = World { net: net.clone(), ..world };
         let mut loader = Loader { world, net, config: Arc::new(config), identity, threads };
         let mut history = loader.open_history().await?;

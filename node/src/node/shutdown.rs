@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_core::Snapshot;
 use graticule_node_core::mesh::Condition;
 use graticule_node_core::shutdown::{Occupancy, ShutdownOutcome, ShutdownOutput};
+use graticule_node_link::node_state::{DrainControl, NodeState, Phase};
+use graticule_node_link::tunnel::ShutdownReason;
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use crate::history::HistoryHandle;
-use crate::node_state::{DrainControl, NodeState, Phase};
-use crate::tunnel::ShutdownReason;
 
 /// Carries out the steps of a drain, and sends the result to `ended` when the node has drained.
 pub(super) async fn run(

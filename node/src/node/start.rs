@@ -3,8 +3,16 @@
 
 use std::sync::Arc;
 
+use graticule_node_control::history::HistoryHandle;
+use graticule_node_control::telemetry::AccessLog;
+use graticule_node_control::usage::{Origin, UsageLog};
 use graticule_node_core::config::{NodeConfig, OtlpConfig};
 use graticule_node_core::metrics::ConsumerSeries;
+use graticule_node_link::node_state::{DrainControl, Phase, Span, SpanSender};
+use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason};
+use graticule_node_proxy::gateway::Recorders;
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::World;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::control::{self, Control, ControlSetup};
@@ -12,14 +20,6 @@ use super::reload::ReloadRequests;
 use super::resources::Resources;
 use super::worker::ClientAddresses;
 use super::{Addresses, GossipCodec, Node, StartError, Threads, shutdown};
-use crate::gateway::Recorders;
-use crate::history::HistoryHandle;
-use crate::node_state::{DrainControl, Phase, Span, SpanSender};
-use crate::task;
-use crate::telemetry::AccessLog;
-use crate::tunnel::{EndpointGuard, ShutdownReason};
-use crate::usage::{Origin, UsageLog};
-use crate::world::World;
 
 mod workers;
 

@@ -5,10 +5,9 @@ use std::path::Path;
 
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Diagnostic;
-
-use crate::certificates::Certificates;
-use crate::identity::inspection;
-use crate::world::World;
+use graticule_node_runtime::world::World;
+use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::identity::inspection;
 
 /// Returns the warnings about the mesh's authorities, and about the node's own certificate if
 /// `is_usable`: an unusable one is reported as an error.

@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::shared::{InFlight, InFlightGauges};
+use graticule_node_link::node_state::{NodeState, Phase};
+use graticule_node_link::tunnel::{self, Backlog, Congestion, EndpointGuard, ShutdownReason, TunnelPurpose};
+use graticule_node_proxy::gateway::{Gateway, GatewaySettings, Meter, Recorders};
+use graticule_node_proxy::ingress::{self, IngressLimits, ListenerConfig};
+use graticule_node_proxy::relay::Tunnels;
+use graticule_node_proxy::upstream::{Connections, PoolContext};
+use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::world::{Listener, World};
+use graticule_node_tls::certificates::ServerConfigs;
+use graticule_node_tls::identity::Identity;
 use ipnet::IpNet;
 use tokio::sync::{oneshot, watch};
 
 use super::StartError;
-use crate::certificates::ServerConfigs;
-use crate::gateway::{Gateway, GatewaySettings, Meter, Recorders};
-use crate::identity::Identity;
-use crate::ingress::{self, IngressLimits, ListenerConfig};
-use crate::node_state::{NodeState, Phase};
-use crate::relay::Tunnels;
-use crate::task::{self, Task};
-use crate::tunnel::{self, Backlog, Congestion, EndpointGuard, ShutdownReason, TunnelPurpose};
-use crate::upstream::{Connections, PoolContext};
-use crate::world::{Listener, World};
 
 mod endpoint;
 

@@ -8,12 +8,12 @@ use graticule_node_core::document::{
     Diagnostic, check_fleet, check_tenant, check_tenant_with_files, starter,
 };
 use graticule_node_core::history::{DocumentKind, DocumentPath};
+use graticule_node_runtime::world::World;
 
 use crate::cli::local_documents::{LocalDocuments, named_text, text_of};
 use crate::cli::output::print_error;
 use crate::cli::{Failure, shown, source};
 use crate::documents::Documents;
-use crate::world::World;
 
 /// Documents that are each valid by themselves.
 #[derive(Debug, Default)]

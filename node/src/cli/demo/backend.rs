@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_runtime::task;
 use http::{Request, Response, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -20,7 +21,6 @@ use tokio::process::ChildStdout;
 use tokio::time::timeout;
 
 use crate::local_fleet::Process;
-use crate::task;
 
 /// A running backend.
 #[derive(Debug)]

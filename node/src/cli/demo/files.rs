@@ -1,20 +1,19 @@
 //! The documents of the demo's fleet with their history, and its certificates for clients.
 
 use std::fmt::Write;
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use graticule_gossip_core::MeshName;
+use graticule_node_control::history::{PreparedNode, prepare};
 use graticule_node_core::history::{Contents, DocumentPath};
+use graticule_node_identity::signing_key::SigningKey;
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::ca::HostAuthority;
 
 use super::backend::Backend;
 use super::plan::{REGIONS, TENANTS, Tenant};
-use crate::history::signing_key::SigningKey;
-use crate::history::{PreparedNode, prepare};
-use crate::identity::ca::HostAuthority;
 use crate::local_fleet::{Node, fleet_document};
-use crate::world::World;
 
 /// Writes the fleet document and the tenant documents to `documents`.
 pub(super) fn write_documents(directory: &Path, backends: &[Backend]) -> io::Result<()> {

@@ -119,9 +119,10 @@ const SIGNATURE_BYTES_MAX: usize = 512;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_link::testing::FLEET;
+
     use super::*;
     use crate::cli::published::testing::{Directory, text};
-    use crate::testing::FLEET;
 
     /// Returns the paths in each batch that publishes the directory.
     fn divided(directory: &Directory, published: &PublishedDocuments) -> Vec<String> {

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use graticule_node_link::testing::{FLEET, tenant};
+
 use super::*;
-use crate::testing::{FLEET, tenant};
 
 pub(super) fn document(
     path: &str,

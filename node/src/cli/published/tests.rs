@@ -1,8 +1,9 @@
 //! Tests of the comparison with published documents, and of their revisions.
 
+use graticule_node_link::testing::FLEET;
+
 use super::testing::{ACME, Directory, document, text};
 use super::*;
-use crate::testing::FLEET;
 
 #[test]
 fn rollback_restores_the_previous_text_and_its_files() {

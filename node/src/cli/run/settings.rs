@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use graticule_node_control::telemetry::LogControl;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Diagnostic;
+use graticule_node_link::node_state::{ReloadRefusal, Reloadable, Reloads};
+use graticule_node_runtime::world::World;
 
 use crate::cli::{Failure, source};
-use crate::node_state::{ReloadRefusal, Reloadable, Reloads};
-use crate::telemetry::LogControl;
-use crate::world::World;
 
 /// The sources of a node's configuration.
 #[derive(Debug)]

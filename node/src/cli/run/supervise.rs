@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use graticule_node_runtime::world::{Supervisor, SupervisorNotification};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::node::Node;
-use crate::world::{Supervisor, SupervisorNotification};
 
 /// Notifies `supervisor` that the node is ready, alive, and stopping. Never returns.
 pub(super) async fn run(node: &Node, supervisor: &Supervisor) {

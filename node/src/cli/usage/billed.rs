@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use graticule_node_api::{Usage, UsageRecord};
 use graticule_node_core::policy::Digest;
-
-use crate::world::sha256;
+use graticule_node_runtime::world::sha256;
 
 /// What a file contains of some records and of their supplements, by id.
 pub(super) struct Billed(BTreeMap<String, Option<Amounts>>);

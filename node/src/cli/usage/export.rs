@@ -6,6 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use graticule_node_api::{UsageAcknowledgeQuery, UsagePage, UsagePageQuery, client};
+use graticule_node_control::usage::UsageStore;
+use graticule_node_runtime::world::{Disk, World};
 use serde::Serialize;
 
 use super::NodesOptions;
@@ -14,8 +16,6 @@ use super::export_file::ExportFile;
 use crate::cli::client::{Caller, call_as};
 use crate::cli::output::{print, print_error, print_json};
 use crate::cli::{Failure, shown};
-use crate::usage::UsageStore;
-use crate::world::{Disk, World};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ExportOptions {

@@ -4,10 +4,10 @@ use std::io;
 use std::path::Path;
 
 use graticule_node_api::UsageRecord;
+use graticule_node_runtime::world::{Disk, DiskFile};
 use serde::Deserialize;
 
 use crate::cli::{Failure, shown};
-use crate::world::{Disk, DiskFile};
 
 /// A file of records. It is locked, so that only one export appends to it.
 #[derive(Debug)]
@@ -142,9 +142,9 @@ mod tests {
     use std::fs;
 
     use graticule_node_api::Usage;
+    use graticule_node_runtime::world::World;
 
     use super::*;
-    use crate::world::World;
 
     fn record(number: usize) -> UsageRecord {
         let usage = Usage { tenant: "acme".into(), consumer: None, requests: 1, bytes_up: 2, bytes_down: 3 };

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use graticule_gossip::{Carrier, Codec, Gossip, GossipConfig, Inbound, Outbound, Timing};
 use graticule_gossip_core::{Announcement, MeshAddress};
+use graticule_node_control::admin::{self, AdminState, RemoteCall};
+use graticule_node_control::leases;
+use graticule_node_control::peers::{self, AdminHandler, Mesh, MeshParts, MeshSettings, Seed, Tracking};
 use graticule_node_core::config::NodeConfig;
+use graticule_node_runtime::task::{self, Task};
 use tokio::sync::mpsc;
 
 use super::FleetState;
-use crate::admin::{self, AdminState, RemoteCall};
-use crate::leases;
 use crate::node::announce::{self, announcement};
 use crate::node::resources::Resources;
 use crate::node::{StartError, generation, worker};
-use crate::peers::{self, AdminHandler, Mesh, MeshParts, MeshSettings, Seed, Tracking};
-use crate::task::{self, Task};
 
 /// Running gossip with its queues to and from the mesh, and the first announcement.
 pub(super) struct GossipHandles {

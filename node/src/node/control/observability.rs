@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use graticule_node_control::admin::{self, Access, AdminState, MetricsPage};
+use graticule_node_control::telemetry::{self, Export, Metrics, MetricsSources, Resource};
+use graticule_node_runtime::task::{self, Background, Polls, Task, Threads};
+use graticule_node_runtime::world::World;
+
 use super::{ControlSetup, FleetState};
-use crate::admin::{self, Access, AdminState, MetricsPage};
 use crate::node::resources::Resources;
-use crate::task::{self, Background, Polls, Task, Threads};
-use crate::telemetry::{self, Export, Metrics, MetricsSources, Resource};
-use crate::world::World;
 
 /// Starts to measure how long tasks block this thread, if only the control runtime runs on it.
 pub(super) fn measure_polls(resources: &Resources) -> Arc<Polls> {

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use graticule_node_link::node_state::{ReloadRefusal, Reloadable};
+use graticule_node_runtime::world::{Clock, World};
+use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::identity::{Identity, IdentityFiles, Reloaded};
+
 use super::{FileWatcher, LogDedup, Updates};
-use crate::certificates::Certificates;
-use crate::identity::{Identity, IdentityFiles, Reloaded};
-use crate::node_state::{ReloadRefusal, Reloadable};
-use crate::world::{Clock, World};
 
 /// Reloads the node's own certificate, and warns before it expires.
 pub(super) struct OwnCertificate {

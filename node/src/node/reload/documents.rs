@@ -6,13 +6,13 @@ use std::sync::Arc;
 use graticule_gossip_core::RefusedDocuments;
 use graticule_node_core::Policy;
 use graticule_node_core::document::{self, Diagnostic, DocumentCache, ReloadedDocuments, Severity};
+use graticule_node_link::node_state::{ReloadRefusal, Reloadable};
+use graticule_node_proxy::upstream::{Trust, authority_files};
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::Identity;
 
 use super::{DropQueue, FileWatcher, LogDedup, Updates, place, removed};
 use crate::documents::Documents;
-use crate::identity::Identity;
-use crate::node_state::{ReloadRefusal, Reloadable};
-use crate::upstream::{Trust, authority_files};
-use crate::world::World;
 
 /// Reloads the documents and the authority files that their pools name.
 pub(super) struct DocumentFiles {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::world::Disk;
+use graticule_node_runtime::world::Disk;
 
 /// Watches files that are read together. A poll is cheap, however many files there are.
 #[derive(Debug)]

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use graticule_geo::{Database, Location, Locator};
 use graticule_node_core::config::GeoConfig;
+use graticule_node_link::node_state::{ReloadRefusal, Reloadable};
+use graticule_node_runtime::world::World;
 
 use super::{DropQueue, FileWatcher, LogDedup, ReadReason, Updates};
-use crate::node_state::{ReloadRefusal, Reloadable};
-use crate::world::World;
 
 /// Reloads the geo databases.
 pub(in crate::node) struct DatabaseFiles {

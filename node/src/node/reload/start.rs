@@ -3,9 +3,15 @@
 use std::io;
 use std::sync::Arc;
 
+use graticule_node_control::history::documents_disk::DocumentsDisk;
 use graticule_node_core::Snapshot;
 use graticule_node_core::config::GeoConfig;
 use graticule_node_core::document::{DocumentCache, LoadedDocuments};
+use graticule_node_proxy::upstream::Trust;
+use graticule_node_runtime::task::{self, Background, Task, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::identity::Identity;
 use tokio::sync::{mpsc, oneshot};
 
 use super::geo::DatabaseFiles;
@@ -13,13 +19,7 @@ use super::{
     ClientCertificates, DocumentFiles, DropQueue, FileWatcher, LogDedup, OwnCertificate, Publisher, Updates,
     watch,
 };
-use crate::certificates::Certificates;
 use crate::documents::Documents;
-use crate::history::documents_disk::DocumentsDisk;
-use crate::identity::Identity;
-use crate::task::{self, Background, Task, Threads};
-use crate::upstream::Trust;
-use crate::world::World;
 
 /// The documents and geo databases that the node has read at its start.
 pub(in crate::node) struct LoadedFiles {

@@ -1,9 +1,10 @@
 //! Tests that files are read in the background and that their contents are published afterwards.
 
+use graticule_node_link::testing::{policy, run, snapshot};
+use graticule_node_runtime::task::{self, Threads};
+use graticule_node_runtime::world::World;
+
 use super::*;
-use crate::task::{self, Threads};
-use crate::testing::{policy, run, snapshot};
-use crate::world::World;
 
 #[test]
 fn reading_files_does_not_block_control_runtime() {

@@ -4,11 +4,11 @@ use std::path::Path;
 
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::{LoadedDocuments, Severity};
+use graticule_node_runtime::world::World;
+use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::identity::{Identity, IdentityFiles};
 
-use crate::certificates::Certificates;
-use crate::identity::{Identity, IdentityFiles};
 use crate::node::StartError;
-use crate::world::World;
 
 /// Loads the node's identity, whose certificate must name this node.
 pub(in crate::node) fn load_identity(world: &World, config: &NodeConfig) -> Result<Identity, StartError> {

@@ -12,14 +12,14 @@ use graticule_node_core::document::{DocumentCache, LoadedDocuments};
 use graticule_node_core::mesh::MeshState;
 use graticule_node_core::pool::Pools;
 use graticule_node_core::shared::RequestCounters;
+use graticule_node_proxy::upstream::checks::CheckedPolicy;
+use graticule_node_runtime::task::Background;
 
 use super::Loader;
 use crate::documents::Documents;
 use crate::node::reload::geo::{self, DatabaseFiles};
 use crate::node::reload::{self, LoadedFiles};
 use crate::node::{StartError, worker};
-use crate::task::Background;
-use crate::upstream::checks::CheckedPolicy;
 
 /// The result of reading the documents and geo databases.
 pub(super) struct ReadFiles {

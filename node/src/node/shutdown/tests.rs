@@ -3,11 +3,10 @@
 use std::pin::pin;
 
 use graticule_node_core::shutdown::{ShutdownInput, ShutdownSettings};
+use graticule_node_link::testing::{LOOPBACK, MemoryNet, policy, snapshot, target};
 use tokio::time::Instant;
 
 use super::*;
-use crate::testing::{LOOPBACK, policy, snapshot, target};
-use crate::upstream::testing::MemoryNet;
 
 /// Returns a snapshot of a node in `eu` with one peer for each region and condition.
 fn with_peers(peers: &[(&str, Condition)]) -> Snapshot {

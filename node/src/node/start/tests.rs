@@ -6,16 +6,15 @@ use std::time::Duration;
 use graticule_node_core::document::Source;
 use graticule_node_core::mesh::Condition;
 use graticule_node_core::shutdown::ShutdownInput;
+use graticule_node_link::testing::{Backend, FLEET, eventually, full, raw, run, target, tenant};
+use graticule_node_link::tunnel::ShutdownReason;
+use graticule_node_tls::identity::ca::{self, Issue};
 use tokio::sync::oneshot;
 
 use super::workers::{limits, settings};
 use super::*;
-use crate::identity::ca::{self, Issue};
 use crate::node::check::faults;
 use crate::node::worker::workers;
-use crate::testing::{FLEET, eventually, raw, run, target, tenant};
-use crate::tunnel::ShutdownReason;
-use crate::upstream::testing::{Backend, full};
 
 mod boot;
 mod redirect;
@@ -259,7 +258,7 @@ fn every_seed_address_is_dialed() {
         config.mesh.seeds = vec!["mesh.example:7400".parse().unwrap()];
         // The first address cannot be dialed, because the endpoint is bound to an IPv4 address.
         let addresses = vec!["[::1]:7400".parse().unwrap(), config.mesh.listen, node.addresses().mesh];
-        let names = std::sync::Arc::new(crate::testing::Addresses(addresses.into()));
+        let names = std::sync::Arc::new(graticule_node_link::testing::Addresses(addresses.into()));
         let world = World { names, ..World::system() };
         let edge = Node::start_in(world, config, Threads::This, GossipCodec::Bytes).await.unwrap();
         eventually("the edge is connected to the node", || sees(&edge) == Some(Condition::Usable)).await;

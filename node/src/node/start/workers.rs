@@ -4,18 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_node_core::config::NodeConfig;
+use graticule_node_link::node_state::Phase;
+use graticule_node_link::tunnel::Congestion;
+use graticule_node_proxy::gateway::{GatewaySettings, Recorders};
+use graticule_node_proxy::ingress::IngressLimits;
+use graticule_node_runtime::task;
+use graticule_node_tls::certificates::Certificates;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use crate::certificates::Certificates;
-use crate::gateway::{GatewaySettings, Recorders};
-use crate::ingress::IngressLimits;
 use crate::node::resources::Resources;
 use crate::node::worker::{self, ClientAddresses, ClientListeners, WorkerSetup, workers};
 use crate::node::{StartError, Threads, Worker};
-use crate::node_state::Phase;
-use crate::task;
-use crate::tunnel::Congestion;
 
 /// The running workers, and the addresses at which all of them accept clients.
 pub(super) struct StartedWorkers {

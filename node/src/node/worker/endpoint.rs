@@ -6,18 +6,17 @@ use std::time::Duration;
 
 use graticule_gossip_core::MeshAddress;
 use graticule_node_core::mesh::{Backoff, worker_address};
+use graticule_node_link::node_state::NodeState;
+use graticule_node_link::tunnel::{self, Backlog, Congestion, Dial, Renewal, Session, TunnelPurpose};
+use graticule_node_proxy::gateway::Gateway;
+use graticule_node_proxy::relay::{Tunnel, Tunnels, serve_connection};
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::refusal::PeerRefusal;
+use graticule_node_tls::identity::{ExpectedPeer, Identity, PeerIdentity};
 use quinn::{Endpoint, ServerConfig};
 use rand::RngCore;
 use tokio::time::{sleep, timeout};
-
-use crate::gateway::Gateway;
-use crate::identity::refusal::PeerRefusal;
-use crate::identity::{ExpectedPeer, Identity, PeerIdentity};
-use crate::node_state::NodeState;
-use crate::relay::{Tunnel, Tunnels, serve_connection};
-use crate::task;
-use crate::tunnel::{self, Backlog, Congestion, Dial, Renewal, Session, TunnelPurpose};
-use crate::world::World;
 
 /// The endpoint of the worker with this `index`.
 #[derive(Debug)]

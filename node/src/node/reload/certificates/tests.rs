@@ -3,8 +3,9 @@
 use std::fs;
 use std::time::UNIX_EPOCH;
 
+use graticule_node_tls::identity::testing::{authority, issued, node_of};
+
 use super::*;
-use crate::identity::testing::{authority, issued, node_of};
 
 /// Returns the errors of the next poll that reads files, empty if there are none; `None` if three polls
 /// read nothing.

@@ -4,11 +4,11 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
+use graticule_node_link::testing::{FLEET, tenant};
+use graticule_node_tls::identity::testing::{authority, identity};
 use tempfile::TempDir;
 
 use super::*;
-use crate::identity::testing::{authority, identity};
-use crate::testing::{FLEET, tenant};
 
 /// The documents of a node in region `eu` of mesh `atlas` with one tenant.
 struct Reloading {

@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::{Duration, SystemTime};
 
+use graticule_node_runtime::world::World;
 use tempfile::TempDir;
 
 use super::*;
-use crate::world::World;
 
 /// A watched directory `files` and a watched file `named` beside it, which have been read once.
 struct Watched {

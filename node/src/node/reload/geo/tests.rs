@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use graticule_node_tls::identity::testing::Machine;
 use mmdb_writer::{Value, Writer};
 
 use super::*;
-use crate::identity::testing::Machine;
 
 /// Returns a machine with a geo database for the country `DE`, which has been loaded, and its reloader.
 fn loaded() -> (Machine, DatabaseFiles) {

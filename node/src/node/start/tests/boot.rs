@@ -5,9 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use graticule_node_runtime::world::Disk;
+use graticule_node_tls::identity::testing::Machine;
+
 use super::*;
-use crate::identity::testing::Machine;
-use crate::world::Disk;
 
 /// A disk on which every write fails, because it is full or mounted read-only.
 #[derive(Debug)]

@@ -1,0 +1,181 @@
+//! The admin API: serves the node's state as JSON to operators and other nodes.
+
+use std::error::Error;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::rejection::QueryRejection;
+use axum::routing::{MethodRouter, get, post};
+use graticule_gossip_core::{NodeName, RegionName, View};
+use graticule_node_api::{Problem, Route};
+use graticule_node_link::node_state::{DrainControl, NodeState};
+use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_mesh::mesh::TunnelStatus;
+use graticule_node_runtime::task::Background;
+use graticule_node_runtime::world::{Clock, Listener};
+use rustls::ServerConfig;
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+
+use crate::history::HistoryHandle;
+use crate::usage::UsageLog;
+
+mod access;
+mod budget_states;
+mod budgets;
+mod connection_slots;
+mod drain;
+mod event_stream;
+mod events;
+mod forecast;
+mod handlers;
+mod history;
+mod host;
+mod lists;
+mod metrics_page;
+mod paced;
+mod peer_calls;
+mod problems;
+mod remote;
+mod responses;
+mod server;
+mod tls;
+mod usage;
+mod why;
+mod why_gate;
+
+pub use access::Access;
+pub use events::Subscribers;
+pub use lists::{FleetLists, OwnLists};
+pub use metrics_page::MetricsPage;
+use server::{LIMITS, Server};
+
+/// The state that the admin server serves.
+#[derive(Debug)]
+pub struct AdminState {
+    /// Snapshot, load and drain state.
+    pub shared: Arc<NodeState>,
+    /// Receives drain and undrain commands.
+    pub drain_control: Arc<DrainControl>,
+    /// The members of the mesh that gossip knows.
+    pub view: watch::Receiver<Arc<View>>,
+    /// The peers that control tunnels are kept to.
+    pub tunnels: watch::Receiver<Arc<Vec<TunnelStatus>>>,
+    /// Carries calls to other nodes.
+    pub remote: mpsc::Sender<RemoteCall>,
+    /// The name of this node.
+    pub node: NodeName,
+    /// The region in this node's certificate.
+    pub region: RegionName,
+    /// The node's clock.
+    pub clock: Arc<dyn Clock>,
+    /// The address of the HTTP listener.
+    pub http: SocketAddr,
+    /// The address of the HTTPS listener, if there is one.
+    pub https: Option<SocketAddr>,
+    /// Renders the metrics for Prometheus.
+    pub metrics: MetricsPage,
+    /// Authorizes callers and limits their rate.
+    pub access: Arc<Access>,
+    /// The subscribers to events.
+    pub subscribers: Arc<Subscribers>,
+    /// Lists of this node's own state.
+    pub own_lists: Arc<OwnLists>,
+    /// Lists that are collected from the whole fleet.
+    pub fleet_lists: Arc<FleetLists>,
+    /// Limits the number of clients that watch lists.
+    pub watchers: Arc<Semaphore>,
+    /// The background thread that computes large responses.
+    pub background: Arc<Background>,
+    /// The history of the fleet's documents, if this node takes part in it.
+    pub history: Option<HistoryHandle>,
+    /// The usage records, if they are enabled.
+    pub usage: Option<UsageLog>,
+}
+
+/// An admin call that is sent to another node.
+#[derive(Debug)]
+pub struct RemoteCall {
+    /// The node that the call is for.
+    pub node: NodeName,
+    /// The call.
+    pub call: AdminCall,
+    /// Whether another node of its region may forward the call, if there is no tunnel to it.
+    pub may_pass_on: bool,
+    /// Receives the response, or the reason why there is none.
+    pub answer: oneshot::Sender<Result<AdminAnswer, String>>,
+}
+
+/// Returns the semaphore that limits the number of clients that watch lists.
+pub fn watchers() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(lists::WATCHERS_MAX))
+}
+
+/// Serves the admin API until the future is dropped, with TLS if `tls` is set.
+pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, state: Arc<AdminState>) {
+    Server::new(router(state), tls, LIMITS).serve(listener).await;
+}
+
+/// Serves only the metrics, to every caller, until the future is dropped.
+pub async fn serve_metrics(listener: Box<dyn Listener>, state: Arc<AdminState>) {
+    let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard_metrics);
+    let router = Router::new().route(Route::Metrics.path(), handler(Route::Metrics)).layer(guard);
+    Server::new(router.with_state(state), None, LIMITS).serve(listener).await;
+}
+
+/// Responds to a call from another node. A call for a third node is forwarded to it once.
+pub async fn answer_remote(state: Arc<AdminState>, call: AdminCall) -> AdminAnswer {
+    peer_calls::answer(&state, call).await
+}
+
+fn router(state: Arc<AdminState>) -> Router {
+    let add = |router: Router<Arc<AdminState>>, route: Route| router.route(route.path(), handler(route));
+    let router = Route::ALL.into_iter().fold(Router::new(), add);
+    let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard);
+    router.fallback(handlers::unknown).layer(guard).with_state(state)
+}
+
+/// Returns the handler of a route.
+fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
+    match route {
+        Route::Health => get(handlers::health),
+        Route::Ready => get(handlers::ready),
+        Route::Nodes => get(handlers::nodes),
+        Route::Regions => get(handlers::regions),
+        Route::Tenants => get(handlers::tenants),
+        Route::Pools => get(handlers::pools),
+        Route::Tunnels => get(handlers::tunnels),
+        Route::Reloads => get(handlers::reloads),
+        Route::Why => get(handlers::why),
+        Route::Events => get(handlers::events),
+        Route::Watch => get(handlers::watch),
+        Route::Forecast => get(handlers::forecast),
+        Route::Budgets => get(handlers::budgets),
+        Route::Usage => get(usage::totals),
+        Route::UsageRecords => get(usage::records),
+        Route::UsageAcknowledge => post(usage::acknowledge),
+        Route::Session => get(handlers::session),
+        Route::Drain | Route::Undrain => post(handlers::drain),
+        Route::History => get(history::overview),
+        Route::HistoryDocuments => get(history::documents),
+        Route::HistoryFound => post(history::found).layer(history::body_limit()),
+        Route::HistoryRecover => post(history::recover),
+        Route::HistoryChanges => post(history::change).layer(history::body_limit()),
+        Route::HistoryVoters => post(history::voters),
+        Route::HistoryHalt => post(history::halt),
+        Route::Metrics => get(handlers::metrics),
+        Route::OpenApi => get(handlers::openapi),
+    }
+}
+
+/// Returns why a query was rejected, without the prefix of axum's own message.
+fn rejection_reason(query: &QueryRejection) -> String {
+    query.source().map_or_else(|| "the query cannot be read".to_owned(), ToString::to_string)
+}
+
+fn problem(status: u16, kind: &str, title: &str, detail: String) -> Problem {
+    Problem { r#type: format!("urn:graticule:admin:{kind}"), title: title.to_owned(), status, detail }
+}
+
+#[cfg(test)]
+mod tests;

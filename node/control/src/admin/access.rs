@@ -1,0 +1,286 @@
+//! Authorizes callers of the admin API by token and role, and limits the rate of all calls together.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, Method, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::{Problem, Route, Session};
+use graticule_node_base::Moment;
+use graticule_node_config::config::{AdminRole, AdminToken};
+use graticule_node_http::headers::gateway_mark;
+
+use super::{AdminState, host, problem, problems};
+
+/// The access rules and rate limit of the admin API.
+#[derive(Debug)]
+pub struct Access {
+    tokens: Vec<AdminToken>,
+    /// Whether the API listens on a loopback address.
+    is_loopback: bool,
+    /// Whether the warning about calls to an untrusted host has been logged.
+    has_warned: AtomicBool,
+    /// Whether the warning about calls through a gateway node has been logged.
+    has_warned_of_gateway: AtomicBool,
+    /// The number of calls that are currently permitted, and the time of the last call. Only callers of
+    /// this API contend for the lock.
+    calls: Mutex<(f64, Moment)>,
+}
+
+impl Access {
+    /// Requires callers to have one of `tokens`; without tokens, every caller that can reach the address
+    /// `listen` is accepted.
+    pub fn new(tokens: Vec<AdminToken>, listen: IpAddr) -> Self {
+        Self {
+            tokens,
+            is_loopback: listen.to_canonical().is_loopback(),
+            has_warned: AtomicBool::new(false),
+            has_warned_of_gateway: AtomicBool::new(false),
+            calls: Mutex::new((CALLS_BURST, Moment::default())),
+        }
+    }
+
+    /// Refuses a call that a gateway node has sent or forwarded, because tenants decide where those go. Logs
+    /// only the first one, because any client can repeat it.
+    fn check_not_through_gateway(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        if !gateway_mark::is_in(headers) {
+            return Ok(());
+        }
+        if !self.has_warned_of_gateway.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                host = headers.get(header::HOST).and_then(|host| host.to_str().ok()),
+                "refused an admin call that came through a gateway node; remove this address from the tenant's \
+                 document that names it"
+            );
+        }
+        let detail = "the admin API accepts no requests that came through a gateway node; call it directly";
+        Err(problem(403, "through-gateway", "Request through a gateway", detail.to_owned()))
+    }
+
+    /// Checks the untrusted host that a call names, if there is one. Without tokens, an API on a
+    /// loopback address refuses the call, and an API on any other address logs a warning once. With
+    /// tokens, every host is accepted, because a web page has no token.
+    fn check_host(&self, untrusted: Option<&str>) -> Result<(), Problem> {
+        let Some(untrusted) = untrusted.filter(|_| self.tokens.is_empty()) else { return Ok(()) };
+        if self.is_loopback {
+            let detail = format!(
+                "the host `{untrusted}` may belong to a web page that is open in a browser; call 127.0.0.1 or \
+                 localhost, or add `[[admin.tokens]]` to node.toml (graticule token writes one)"
+            );
+            return Err(problem(421, "unknown-host", "Unknown host", detail));
+        }
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                host = untrusted,
+                "the admin API was called by host name and requires no token, so any web page that an operator opens \
+                 can call it too; add [[admin.tokens]] to node.toml (graticule token writes one)"
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that `token` has the permissions of `role`.
+    pub(super) fn check(&self, token: Option<&str>, role: AdminRole) -> Result<(), Problem> {
+        if self.tokens.is_empty() {
+            return Ok(());
+        }
+        let known = self.authenticate(token)?;
+        if known.role < role {
+            let detail = format!(
+                "the token of `{}` is a {}'s, and this needs an {}'s",
+                known.name,
+                known.role.label(),
+                role.label()
+            );
+            return Err(problem(403, "role", "Insufficient role", detail));
+        }
+        Ok(())
+    }
+
+    fn authenticate(&self, token: Option<&str>) -> Result<&AdminToken, Problem> {
+        let Some(token) = token else {
+            let detail = "send `Authorization: Bearer TOKEN`; commands take --token or GRATICULE_TOKEN";
+            return Err(problem(401, "no-token", "Token required", detail.to_owned()));
+        };
+        let detail =
+            "this node does not know the token; `[[admin.tokens]]` in its node.toml lists the valid ones";
+        self.known(token).ok_or_else(|| problem(401, "unknown-token", "Unknown token", detail.to_owned()))
+    }
+
+    /// Returns the name and role of a token. If the API has no tokens, every caller is an operator.
+    pub(super) fn session(&self, token: Option<&str>) -> Session {
+        let known = token.and_then(|token| self.known(token));
+        let role = known.map_or(AdminRole::Operator, |known| known.role);
+        Session { name: known.map(|known| known.name.clone()), role: role.label().to_owned() }
+    }
+
+    fn known(&self, token: &str) -> Option<&AdminToken> {
+        // Compares hashes, so that the duration reveals nothing about any token.
+        let hash = digest(&SHA256, token.as_bytes());
+        self.tokens.iter().find(|known| known.sha256 == hash.as_ref())
+    }
+
+    /// Counts one call. Fails if the rate limit is exceeded.
+    fn admit(&self, now: Moment) -> Result<(), Problem> {
+        // The lock guards two numbers, which are valid even if its holder has panicked.
+        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let (left, since) = *calls;
+        let left = (left + now.since(since).as_secs_f64() * CALLS_PER_SECOND_MAX).min(CALLS_BURST);
+        *calls = ((left - 1.0).max(0.0), now);
+        if left < 1.0 {
+            let detail = format!("this node accepts {CALLS_PER_SECOND_MAX} calls per second; send fewer");
+            return Err(problem(429, "too-many-calls", "Too many calls", detail));
+        }
+        Ok(())
+    }
+}
+
+/// Middleware for all routes. No route is served through a gateway node. Open routes such as health probes need
+/// nothing else; the others require a sufficient role and are rate-limited.
+pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
+    if let Err(problem) = state.access.check_not_through_gateway(request.headers()) {
+        return refusal(problem);
+    }
+    let route = Route::of(request.uri().path());
+    if route.is_some_and(Route::is_open) {
+        return next.run(request).await;
+    }
+    let role = if request.method() == Method::POST { AdminRole::Operator } else { AdminRole::Viewer };
+    let access = &state.access;
+    let untrusted = host::untrusted(request.uri(), request.headers());
+    let admitted = access
+        .check_host(untrusted)
+        .and_then(|()| access.check(bearer(request.headers()), role))
+        .and_then(|()| access.admit(state.clock.now()));
+    match admitted {
+        Ok(()) => next.run(request).await,
+        Err(problem) => refusal(problem),
+    }
+}
+
+/// Keeps tenants from publishing the listener for metrics. Its calls do not count for the rate limit of operators.
+pub(super) async fn guard_metrics(
+    State(state): State<Arc<AdminState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match state.access.check_not_through_gateway(request.headers()) {
+        Ok(()) => next.run(request).await,
+        Err(problem) => refusal(problem),
+    }
+}
+
+/// Returns the response to a refused call, with the header that tells clients how to proceed.
+fn refusal(problem: Problem) -> Response {
+    let hint = match problem.status {
+        401 => Some([(header::WWW_AUTHENTICATE, "Bearer")]),
+        429 => Some([(header::RETRY_AFTER, "1")]),
+        _ => None,
+    };
+    (hint, problems::problem(problem)).into_response()
+}
+
+/// Returns the bearer token of a call.
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = value.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// The sustained rate limit, in calls per second.
+const CALLS_PER_SECOND_MAX: f64 = 1_000.0;
+/// The maximum number of calls in a burst.
+const CALLS_BURST: f64 = 2_000.0;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn access() -> Access {
+        let token = |name: &str, role, token: &str| {
+            let sha256 = digest(&SHA256, token.as_bytes()).as_ref().try_into().unwrap();
+            AdminToken { name: name.to_owned(), role, sha256 }
+        };
+        Access::new(
+            vec![token("eve", AdminRole::Viewer, "see"), token("olga", AdminRole::Operator, "do")],
+            IpAddr::V4(std::net::Ipv4Addr::LOCALHOST),
+        )
+    }
+
+    fn status(access: &Access, token: Option<&str>, role: AdminRole) -> u16 {
+        access.check(token, role).map_or_else(|problem| problem.status, |()| 200)
+    }
+
+    #[test]
+    fn viewer_can_read_and_operator_can_also_change() {
+        let access = access();
+        for (token, view, operate) in
+            [(Some("see"), 200, 403), (Some("do"), 200, 200), (Some("other"), 401, 401), (None, 401, 401)]
+        {
+            assert_eq!(status(&access, token, AdminRole::Viewer), view, "{token:?}");
+            assert_eq!(status(&access, token, AdminRole::Operator), operate, "{token:?}");
+        }
+    }
+
+    #[test]
+    fn every_caller_is_authorized_without_tokens() {
+        assert_eq!(status(&access_without_tokens("127.0.0.1"), None, AdminRole::Operator), 200);
+    }
+
+    fn access_without_tokens(listen: &str) -> Access {
+        Access::new(Vec::new(), listen.parse().unwrap())
+    }
+
+    #[test]
+    fn loopback_api_without_tokens_refuses_untrusted_hosts() {
+        for listen in ["127.0.0.1", "::1", "::ffff:127.0.0.1"] {
+            assert_eq!(
+                access_without_tokens(listen).check_host(Some("evil.example")).unwrap_err().status,
+                421,
+                "{listen}"
+            );
+            assert!(access_without_tokens(listen).check_host(None).is_ok(), "{listen}");
+        }
+        for listen in ["0.0.0.0", "::", "10.0.0.7"] {
+            let access = access_without_tokens(listen);
+            assert!(access.check_host(Some("node-1.internal")).is_ok(), "{listen}");
+            assert!(access.has_warned.load(Ordering::Relaxed), "{listen}");
+        }
+        assert!(access().check_host(Some("console.example")).is_ok(), "a web page has no token");
+    }
+
+    #[test]
+    fn call_limit_recovers_over_time() {
+        let access = access();
+        let now = Moment::from_millis(1_000_000);
+        let admitted = (0..5_000).filter(|_| access.admit(now).is_ok()).count();
+        assert_eq!(admitted, 2_000);
+        let later = now + Duration::from_millis(100);
+        let admitted = (0..5_000).filter(|_| access.admit(later).is_ok()).count();
+        assert!((99..=101).contains(&admitted), "{admitted}");
+    }
+
+    #[test]
+    fn refusal_tells_clients_how_to_proceed() {
+        let hints = |status| {
+            let response = refusal(problem(status, "kind", "Title", String::new()));
+            assert_eq!(response.status().as_u16(), status);
+            [header::WWW_AUTHENTICATE, header::RETRY_AFTER].map(|name| response.headers().contains_key(name))
+        };
+        assert_eq!([401, 429, 403].map(hints), [[true, false], [false, true], [false, false]]);
+    }
+
+    #[test]
+    fn session_has_the_name_and_role_of_the_token() {
+        let Session { name, role } = access().session(Some("see"));
+        assert_eq!((name.as_deref(), role.as_str()), (Some("eve"), "viewer"));
+        let Session { name, role } = access_without_tokens("127.0.0.1").session(Some("see"));
+        assert_eq!((name, role.as_str()), (None, "operator"));
+    }
+}

@@ -1,0 +1,122 @@
+//! Drains and undrains this node, another node, or all nodes of a region.
+
+use axum::extract::Query;
+use axum::http::Uri;
+use graticule_gossip_core::{Member, NodeName};
+use graticule_node_api::{DrainQuery, Drained, Problem};
+use graticule_node_mesh::framing::AdminCall;
+use graticule_node_mesh::shutdown::ShutdownInput;
+
+use super::{AdminState, remote};
+
+/// Returns the command that a request path stands for.
+pub(super) fn input(path: &str) -> Option<ShutdownInput> {
+    match path {
+        DRAIN => Some(ShutdownInput::Drain),
+        UNDRAIN => Some(ShutdownInput::Undrain),
+        _ => None,
+    }
+}
+
+/// Drains or undrains the selected nodes one after another, so that the results are in the order of
+/// their names.
+pub(super) async fn answer(
+    state: &AdminState,
+    uri: &Uri,
+    token: Option<&str>,
+) -> Result<Vec<Drained>, Problem> {
+    let input = input(uri.path()).ok_or_else(|| bad_query("no such call"))?;
+    let query = Query::<DrainQuery>::try_from_uri(uri);
+    let Query(query) = query.map_err(|rejection| bad_query(&super::rejection_reason(&rejection)))?;
+    let (mut results, leaving) = (Vec::new(), meant(state, query)?);
+    for node in &leaving {
+        results.push(if *node == state.node {
+            here(state, input)
+        } else {
+            let call = AdminCall { path: uri.path().to_owned(), token: token.map(str::to_owned) };
+            there(state, node.clone(), call).await
+        });
+    }
+    let answered = results.iter_mut().rev().find(|result| result.error.is_none());
+    if let Some(answered) = answered.filter(|_| input == ShutdownInput::Drain) {
+        answered.warning = empty_region_warning(state, &leaving);
+    }
+    Ok(results)
+}
+
+/// Applies a command to this node, also for calls that another node has forwarded.
+pub(super) fn here(state: &AdminState, input: ShutdownInput) -> Drained {
+    let error = state.drain_control.tell(input).err().map(|error| error.to_string());
+    let label = state.drain_control.stage().label().to_owned();
+    Drained { node: state.node.clone(), stage: Some(label), error, warning: None }
+}
+
+async fn there(state: &AdminState, node: NodeName, call: AdminCall) -> Drained {
+    let reply = remote::ask(state, &node, call).await;
+    let drained = reply.and_then(|answer| match answer.status {
+        200 => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
+        status => Err(serde_json::from_slice::<Problem>(&answer.body).map_or_else(
+            |_| format!("`{node}` answered with status {status}"),
+            |problem| format!("`{node}`: {}", problem.detail),
+        )),
+    });
+    drained.unwrap_or_else(|error| Drained { node, stage: None, error: Some(error), warning: None })
+}
+
+/// Returns the nodes that a query selects. Of a region, these are the nodes that gossip considers alive.
+fn meant(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>, Problem> {
+    let region = match (query.node, query.region) {
+        (None, None) => return Ok(vec![state.node.clone()]),
+        (Some(node), None) => return known(state, node).map(|node| vec![node]),
+        (None, Some(region)) => region,
+        (Some(_), Some(_)) => return Err(bad_query("`node` and `region` are both given")),
+    };
+    let view = state.view.borrow();
+    let members = view.members.values().filter(|member| member.alive && member.announcement.region == region);
+    let nodes: Vec<_> = members.map(|member| member.announcement.node.clone()).collect();
+    if nodes.is_empty() {
+        let detail = format!(
+            "this node knows no live node of region `{region}`; run `graticule status` to list the known ones"
+        );
+        return Err(super::problem(404, "unknown-region", "Unknown region", detail));
+    }
+    Ok(nodes)
+}
+
+/// Returns a warning if the region of `leaving` has no other node that is alive and not draining. All
+/// nodes of `leaving` belong to one region.
+fn empty_region_warning(state: &AdminState, leaving: &[NodeName]) -> Option<String> {
+    let view = state.view.borrow();
+    let region = &view.member(leaving.first()?)?.announcement.region;
+    let stays = |member: &Member| {
+        let announcement = &member.announcement;
+        member.alive
+            && !announcement.draining
+            && announcement.region == *region
+            && !leaving.contains(&announcement.node)
+    };
+    (!view.members.values().any(stays)).then(|| {
+        format!("no other node of region `{region}` is left: its backends get no requests until one is back")
+    })
+}
+
+/// Returns `node` if gossip knows it, alive or not.
+fn known(state: &AdminState, node: NodeName) -> Result<NodeName, Problem> {
+    if node == state.node || state.view.borrow().member(&node).is_some() {
+        return Ok(node);
+    }
+    let detail = format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
+    Err(super::problem(404, "unknown-node", "Unknown node", detail))
+}
+
+fn bad_query(what: &str) -> Problem {
+    let detail =
+        format!("{what}; expected node=NODE, or region=REGION, or no parameter for the node that responds");
+    super::problem(400, "bad-query", "Bad query", detail)
+}
+
+const DRAIN: &str = "/v1/drain";
+const UNDRAIN: &str = "/v1/undrain";
+
+#[cfg(test)]
+mod tests;

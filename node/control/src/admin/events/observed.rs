@@ -1,0 +1,188 @@
+//! The node state that events report, and the differences between two samples of it.
+//!
+//! Backends make up most of the state. They are compared only for tenants whose pools have changed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use graticule_node_api::Change;
+use graticule_node_policy::policy::{Policy, PoolName, TenantIndex};
+use graticule_node_routing::pool::PoolStates;
+
+use super::super::{AdminState, responses};
+
+/// The node state that events report, at one moment.
+#[derive(Debug)]
+pub(in crate::admin) struct ObservedState {
+    /// Everything except the backends.
+    state: State,
+    policy: Arc<Policy>,
+    /// Contains the conditions of the backends.
+    pools: Arc<PoolStates>,
+}
+
+/// Describes each subject in a word or two. The key is the topic and the subject.
+type State = BTreeMap<(&'static str, String), String>;
+
+impl ObservedState {
+    /// Captures the current state.
+    pub(in crate::admin) fn now(state: &AdminState) -> Self {
+        let snapshot = state.shared.snapshot();
+        let mut conditions = State::new();
+        let ready = responses::ready(state);
+        let ready = if ready.ready { "ready".to_owned() } else { ready.reasons.join(",") };
+        conditions.insert(("ready", state.node.to_string()), ready);
+        conditions.insert(("documents", state.node.to_string()), snapshot.policy.digest.to_string());
+        for (name, member) in &state.view.borrow().members {
+            conditions.insert(("node", name.to_string()), member.state().label().to_owned());
+        }
+        for tunnel in responses::tunnels(state) {
+            conditions.insert(("peer", tunnel.node.to_string()), tunnel.condition);
+        }
+        Self { state: conditions, policy: Arc::clone(&snapshot.policy), pools: Arc::clone(&snapshot.pools) }
+    }
+
+    /// Returns whether nothing can have changed since `before`.
+    pub(in crate::admin) fn is_same(&self, before: &Self) -> bool {
+        self.state == before.state
+            && Arc::ptr_eq(&self.policy, &before.policy)
+            && Arc::ptr_eq(&self.pools, &before.pools)
+    }
+
+    /// Returns what has changed since `before`, as server-sent events.
+    pub(super) fn events_since(&self, before: &Self) -> Bytes {
+        self.changes_since(before).iter().map(event).collect::<String>().into()
+    }
+
+    /// Returns what has changed since `before`.
+    pub(in crate::admin) fn changes_since(&self, before: &Self) -> Vec<Change> {
+        let (was, is) = if Arc::ptr_eq(&self.policy, &before.policy) {
+            let changed: Vec<_> = self.pools.changed_since(&before.pools).collect();
+            (before.with_backends(changed.iter().copied()), self.with_backends(changed.iter().copied()))
+        } else {
+            (before.with_backends(before.tenants()), self.with_backends(self.tenants()))
+        };
+        changes(&was, &is)
+    }
+
+    fn tenants(&self) -> impl Iterator<Item = TenantIndex> {
+        (0..self.policy.tenants.len()).map(|at| TenantIndex(at as u32))
+    }
+
+    /// Returns the state with the conditions of the backends of `tenants`.
+    fn with_backends(&self, tenants: impl Iterator<Item = TenantIndex>) -> State {
+        let mut state = self.state.clone();
+        for (at, tenant) in tenants.filter_map(|at| Some((at, self.policy.tenant(at)?))) {
+            let pools = tenant.pool_indexes().filter_map(|index| Some((index, self.pools.pool(at, index)?)));
+            for (index, pool) in pools {
+                let name = tenant.pool_name(index).map_or("default", PoolName::as_str);
+                for member in pool.members() {
+                    let subject = format!("{}/{name}/{}", tenant.id, member.address);
+                    state.insert(("backend", subject), responses::backend_condition(member).to_owned());
+                }
+            }
+        }
+        state
+    }
+}
+
+fn changes(before: &State, after: &State) -> Vec<Change> {
+    let change = |(topic, subject): &(&'static str, String), was: Option<&String>, is: Option<&String>| {
+        Change { topic: (*topic).to_owned(), subject: subject.clone(), was: was.cloned(), is: is.cloned() }
+    };
+    let removed = before.iter().filter(|(key, _)| !after.contains_key(*key));
+    let removed = removed.map(|(key, was)| change(key, Some(was), None));
+    let changed = after.iter().filter(|(key, is)| before.get(*key) != Some(*is));
+    removed.chain(changed.map(|(key, is)| change(key, before.get(key), Some(is)))).collect()
+}
+
+fn event(change: &Change) -> String {
+    let data = serde_json::to_string(change).unwrap_or_default();
+    format!("event: {}\ndata: {data}\n\n", change.topic)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use graticule_node_base::Moment;
+    use graticule_node_base::shared::StreakEvent;
+    use graticule_node_link::testing::{policy, tenant};
+    use graticule_node_policy::policy::PoolIndex;
+    use graticule_node_routing::pool::{Names, Pools};
+
+    use super::*;
+
+    fn state(of: &[(&'static str, &str, &str)]) -> State {
+        of.iter().map(|(topic, subject, is)| ((*topic, (*subject).to_owned()), (*is).to_owned())).collect()
+    }
+
+    #[test]
+    fn added_removed_and_changed_subjects_are_reported() {
+        let before = state(&[("peer", "a", "usable"), ("peer", "b", "usable"), ("node", "a", "alive")]);
+        let after = state(&[("peer", "a", "suspect"), ("peer", "c", "usable"), ("node", "a", "alive")]);
+        let reported: Vec<_> = changes(&before, &after)
+            .into_iter()
+            .map(|change| (change.subject, change.was, change.is))
+            .collect();
+        let text = |text: &str| Some(text.to_owned());
+        assert_eq!(
+            reported,
+            [
+                ("b".to_owned(), text("usable"), None),
+                ("a".to_owned(), text("usable"), text("suspect")),
+                ("c".to_owned(), None, text("usable")),
+            ]
+        );
+        assert!(changes(&after, &after).is_empty());
+    }
+
+    fn lines(now: &ObservedState, before: &ObservedState) -> Vec<String> {
+        let events = String::from_utf8(now.events_since(before).to_vec()).unwrap();
+        events.lines().filter_map(|line| line.strip_prefix("data: ")).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn backend_changes_are_reported_within_and_across_policies() {
+        let address = SocketAddr::from(([10, 0, 0, 1], 80));
+        let documents = |ids: &[&str]| {
+            // Each pool has two backends.
+            let two = "\"10.0.0.1:80\", \"10.0.0.2:80\"";
+            let document =
+                |id: &&str| tenant(id, &["DE"], &[("eu", address)]).replace("\"10.0.0.1:80\"", two);
+            Arc::new(policy(&ids.iter().map(document).collect::<Vec<_>>()))
+        };
+        let (one, other) = (documents(&["acme", "beta"]), documents(&["beta", "gamma"]));
+        let region = one.fleet.region_by_name(&"eu".parse().unwrap());
+        let mut pools = Pools::default();
+        let observe = |pools: &Pools, policy: &Arc<Policy>| ObservedState {
+            state: State::new(),
+            policy: Arc::clone(policy),
+            pools: Arc::new(pools.states()),
+        };
+        pools.adopt(&one, region, &Names::default(), Moment::default());
+        let first = observe(&pools, &one);
+        let failing = first.pools.pool(TenantIndex(1), PoolIndex::UNNAMED).unwrap().members()[0].id;
+        pools.handle_failures(failing, StreakEvent::Full, Moment::default()).unwrap();
+        let second = observe(&pools, &one);
+        let reported = lines(&second, &first);
+        assert_eq!(reported.len(), 1, "{reported:?}");
+        assert!(
+            reported[0].contains(r#""subject":"beta/default/10.0.0.1:80","was":"usable","is":"ejected""#),
+            "{reported:?}"
+        );
+        pools.adopt(&other, region, &Names::default(), Moment::default());
+        let reported = lines(&observe(&pools, &other), &second);
+        assert_eq!(reported.len(), 4, "two backends of acme are gone, two of gamma are new: {reported:?}");
+        assert!(reported.iter().all(|line| !line.contains("beta/")), "{reported:?}");
+    }
+
+    #[test]
+    fn event_has_topic_as_name_and_one_line_of_data() {
+        let change = Change { topic: "peer".into(), subject: "a\nb".into(), was: None, is: Some("x".into()) };
+        let event = event(&change);
+        assert_eq!(event.lines().count(), 3, "{event}");
+        assert!(event.starts_with("event: peer\ndata: {"), "{event}");
+    }
+}

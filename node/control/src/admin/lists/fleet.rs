@@ -1,0 +1,90 @@
+//! A list of the whole fleet, which is collected as long as it is watched.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::UNIX_EPOCH;
+
+use graticule_node_api::Reported;
+use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+use super::super::AdminState;
+use super::ListKey;
+
+/// Identifies a list. The token is part of it, because other nodes check it themselves, so that their
+/// reports are only for clients that have it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FleetKey {
+    pub(super) list: ListKey,
+    pub(super) token: Option<Token>,
+}
+
+/// A token, which debug output does not contain.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Token(pub(super) Arc<str>);
+
+impl std::fmt::Debug for Token {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Token")
+    }
+}
+
+/// One list. It is collected as long as there are references to it.
+#[derive(Debug)]
+pub(in crate::admin) struct FleetList {
+    /// Only the background thread takes the lock.
+    log: Mutex<ChangeLog>,
+    /// Changes when there may be new data; `false` until there is any data.
+    published: watch::Sender<bool>,
+    /// The number of times that all nodes have been queried.
+    rounds: watch::Sender<u64>,
+}
+
+impl FleetList {
+    pub(super) fn new(state: &AdminState) -> Self {
+        let id = state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
+        Self {
+            log: Mutex::new(ChangeLog::new(id)),
+            published: watch::Sender::new(false),
+            rounds: watch::Sender::new(0),
+        }
+    }
+
+    /// Changes the list. Call this on the background thread.
+    pub(in crate::admin) fn update<T>(&self, change: impl FnOnce(&mut ChangeLog) -> T) -> T {
+        // A panic leaves entries that the next round corrects.
+        change(&mut self.log.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns all items. Call this on the background thread.
+    pub(in crate::admin) fn items<T: DeserializeOwned>(&self) -> Vec<Reported<T>> {
+        self.update(|log| log.entries().filter_map(|(_, item)| serde_json::from_str(item).ok()).collect())
+    }
+
+    /// Returns what has changed since `after`. Call this on the background thread.
+    pub(super) fn since(&self, after: Option<LogPosition>, bytes_max: usize) -> Delta {
+        self.update(|log| log.since(after, bytes_max))
+    }
+
+    /// Notifies readers that there may be new data.
+    pub(super) fn publish(&self) {
+        self.published.send_replace(true);
+    }
+
+    /// Returns a receiver that changes when there may be new data. Its value is `false` until there is
+    /// any data.
+    pub(super) fn published(&self) -> watch::Receiver<bool> {
+        self.published.subscribe()
+    }
+
+    /// Records that all nodes have been queried once more.
+    pub(super) fn finish_round(&self) {
+        self.publish();
+        self.rounds.send_modify(|rounds| *rounds += 1);
+    }
+
+    /// Returns a receiver that changes when all nodes have been queried once more.
+    pub(in crate::admin) fn rounds(&self) -> watch::Receiver<u64> {
+        self.rounds.subscribe()
+    }
+}

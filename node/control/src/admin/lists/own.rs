@@ -1,0 +1,259 @@
+//! Lists of this node's own state, which are sampled on request.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
+
+use graticule_gossip_core::MemberState;
+use graticule_node_api as api;
+use graticule_node_api::List;
+use graticule_node_base::Moment;
+use graticule_node_link::node_state::TailReader;
+use graticule_node_telemetry::access_log::EntryFilter;
+use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
+use serde::Serialize;
+
+use super::super::events::ObservedState;
+use super::super::{AdminState, budget_states, history, responses};
+use super::rates::{NodeRates, RateSampler};
+
+/// All lists that were requested recently. Only the background thread takes the lock.
+#[derive(Debug, Default)]
+pub struct OwnLists(Mutex<Lists>);
+
+#[derive(Debug, Default)]
+struct Lists {
+    lists: BTreeMap<ListKey, OwnList>,
+    rates: RateSampler,
+}
+
+/// Identifies a list.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::admin) struct ListKey {
+    pub(in crate::admin) list: List,
+    /// Selects requests, or budgets by their tenant; unused for other lists.
+    pub(in crate::admin) filter: EntryFilter,
+    pub(in crate::admin) audience: Audience,
+}
+
+/// The readers of a list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::admin) enum Audience {
+    /// Clients that are connected to this node.
+    Own,
+    /// Other nodes. Their regions may not be permitted to know the client and the content of a request.
+    /// They also have gossip of their own.
+    Mesh,
+}
+
+#[derive(Debug)]
+struct OwnList {
+    log: ChangeLog,
+    source: Source,
+    asked: Moment,
+    /// The time of the last sample, and the earliest time of the next one.
+    sampled: Option<Moment>,
+    due: Moment,
+}
+
+/// The source of new items. Numbers of events and requests begin with the time of the start, so that a
+/// restarted node does not reuse a number.
+#[derive(Debug)]
+enum Source {
+    /// Each sample replaces the whole list.
+    Whole,
+    /// Differences from the last state are added.
+    Events(Box<ObservedState>, u64),
+    /// Completed requests are added.
+    Requests(TailReader, u64),
+}
+
+impl OwnLists {
+    /// Returns the changes in a list since `after`. Long lists take a while: call this on the background
+    /// thread.
+    pub(super) fn read(
+        &self,
+        state: &AdminState,
+        key: &ListKey,
+        after: Option<LogPosition>,
+        bytes_max: usize,
+    ) -> Delta {
+        // A panic leaves lists that the next sample corrects.
+        let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = state.clock.now();
+        lists.make_room(key, now);
+        let Lists { lists, rates } = &mut *lists;
+        let list = lists.entry(key.clone()).or_insert_with(|| OwnList::new(state, key, now));
+        list.asked = now;
+        if list.sampled.is_none() || now >= list.due {
+            list.sample(state, key, rates);
+            list.schedule(now, state.clock.now().since(now));
+        }
+        list.log.since(after, bytes_max)
+    }
+}
+
+impl Lists {
+    /// Drops expired lists, and the least recently requested one if there is no room for `key`.
+    fn make_room(&mut self, key: &ListKey, now: Moment) {
+        self.lists.retain(|_, list| now.since(list.asked) < LIST_AGE_MAX);
+        if self.lists.contains_key(key) || self.lists.len() < LISTS_MAX {
+            return;
+        }
+        let oldest = self.lists.iter().min_by_key(|(_, list)| list.asked).map(|(key, _)| key.clone());
+        if let Some(oldest) = oldest {
+            self.lists.remove(&oldest);
+        }
+    }
+}
+
+impl OwnList {
+    fn new(state: &AdminState, key: &ListKey, now: Moment) -> Self {
+        let id = state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
+        let source = match key.list {
+            List::Events => Source::Events(Box::new(ObservedState::now(state)), id),
+            List::Requests => Source::Requests(state.shared.request_tails.open(key.filter.clone()), id),
+            _ => Source::Whole,
+        };
+        Self { log: ChangeLog::new(id), source, asked: now, sampled: None, due: now }
+    }
+
+    fn sample(&mut self, state: &AdminState, key: &ListKey, rates: &mut RateSampler) {
+        let (records, number) = match &mut self.source {
+            Source::Whole => return self.log.replace("", &items(state, key, rates)),
+            Source::Events(before, number) => (new_events(state, before, key.audience), number),
+            Source::Requests(reader, number) => (new_requests(state, reader, key.audience), number),
+        };
+        for record in records {
+            *number += 1;
+            self.log.set(&number.to_string(), &record);
+        }
+        self.log.trim(RECORDS_MAX);
+    }
+
+    /// Sets the time of the next sample, after one that began at `now` and took `cost`.
+    fn schedule(&mut self, now: Moment, cost: Duration) {
+        self.sampled = Some(now);
+        self.due = now + PAUSE_MIN.max(cost * PAUSE_BY_COST);
+    }
+}
+
+/// Returns the changes since `before` as JSON, and replaces it with the current state.
+fn new_events(state: &AdminState, before: &mut ObservedState, audience: Audience) -> Vec<String> {
+    let observed = ObservedState::now(state);
+    if observed.is_same(before) {
+        return Vec::new();
+    }
+    let time_ms = state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let changes = observed.changes_since(before).into_iter();
+    *before = observed;
+    // Other nodes detect by themselves which nodes are alive.
+    let changes = changes.filter(|change| audience == Audience::Own || change.topic != "node");
+    changes.map(|change| json(&api::Event { time_ms, change })).collect()
+}
+
+/// Returns the requests that have finished since the last call, as JSON.
+fn new_requests(state: &AdminState, reader: &mut TailReader, audience: Audience) -> Vec<String> {
+    let records = reader.keep(&state.shared.request_tails, state.clock.now()).into_iter();
+    records
+        .map(|record| match audience {
+            Audience::Own => record.own,
+            Audience::Mesh => record.shared,
+        })
+        .collect()
+}
+
+/// Returns all items of a list, by key.
+fn items(state: &AdminState, key: &ListKey, rates: &mut RateSampler) -> BTreeMap<String, String> {
+    let now = state.clock.now();
+    match key.list {
+        List::Nodes => by_key(responses::nodes(state), |node| node.name.to_string()),
+        List::Regions => by_key(responses::regions(state), |region| region.name.to_string()),
+        List::Tenants => by_key(responses::tenants(state), |tenant| tenant.id.clone()),
+        List::Rollouts => {
+            let changes = state.history.as_ref().map(|known| history::changes(&known.state()));
+            by_key(changes.unwrap_or_default(), |change| change.index.to_string())
+        }
+        List::Status => {
+            let status = status(state, rates.sample(&state.shared.snapshot(), now));
+            by_key([status], |_| STATUS_KEY.to_owned())
+        }
+        List::Tunnels => by_key(responses::tunnels(state), |tunnel| tunnel.node.to_string()),
+        List::Pools => by_key(responses::pools(&state.shared.snapshot(), now), |pool| {
+            format!("{}/{}", pool.tenant, pool.name.as_deref().unwrap_or_default())
+        }),
+        List::Reloads => by_key(responses::reloads(state), |reload| reload.what.clone()),
+        List::Traffic => {
+            let rates = rates.sample(&state.shared.snapshot(), now);
+            by_key(&rates.tenants, |traffic| traffic.tenant.clone())
+        }
+        List::Budgets => by_key(budgets(state, key), api::Budget::key),
+        List::Events | List::Requests => BTreeMap::new(),
+    }
+}
+
+/// Returns the budgets of one tenant, or of all. Other nodes know all budgets, so they get only those in use.
+fn budgets(state: &AdminState, key: &ListKey) -> Vec<api::Budget> {
+    let (snapshot, leases) = (state.shared.snapshot(), state.shared.leases.status());
+    let listed = snapshot.budgets.all().iter().filter(|limiter| match &key.filter.tenant {
+        Some(tenant) => limiter.key.tenant() == tenant,
+        None => key.audience == Audience::Own || budget_states::is_notable(limiter),
+    });
+    listed.map(|limiter| budget_states::describe(limiter, &leases)).collect()
+}
+
+fn by_key<T: Serialize>(
+    items: impl IntoIterator<Item = T>,
+    key: impl Fn(&T) -> String,
+) -> BTreeMap<String, String> {
+    items.into_iter().map(|item| (key(&item), json(&item))).collect()
+}
+
+fn json(item: &impl Serialize) -> String {
+    // Serialization of the API's types cannot fail.
+    serde_json::to_string(item).unwrap_or_default()
+}
+
+fn status(state: &AdminState, rates: &NodeRates) -> api::Status {
+    let shared = &state.shared;
+    let view = state.view.borrow();
+    let others = view.members.iter().filter(|(_, member)| member.state() != MemberState::Alive);
+    let total = rates.total;
+    api::Status {
+        error: None,
+        stage: state.drain_control.stage().label().to_owned(),
+        unready: shared.unready_reasons().map(str::to_owned).collect(),
+        // More digits would change with every sample.
+        load: (shared.load() * 100.0).round() / 100.0,
+        in_flight: shared.in_flight.total(),
+        connections: shared.connections.total(),
+        received_per_s: total.map(|total| total.received.requests),
+        served_per_s: total.map(|total| total.served),
+        errors_per_s: total.map(|total| total.received.errors),
+        p50_ms: total.and_then(|total| total.p50_ms),
+        p99_ms: total.and_then(|total| total.p99_ms),
+        alive: view.members.values().filter(|member| member.alive).count(),
+        others: others
+            .take(OTHERS_MAX)
+            .map(|(name, member)| (name.clone(), member.state().label().to_owned()))
+            .collect(),
+    }
+}
+
+/// The key of the only item of [`List::Status`].
+pub(super) const STATUS_KEY: &str = "status";
+/// The maximum number of lists. Each combination of filters is one.
+const LISTS_MAX: usize = 64;
+/// A list is dropped if it was not requested for this time.
+const LIST_AGE_MAX: Duration = Duration::from_mins(1);
+/// The maximum number of events, and of requests, in a list.
+pub(super) const RECORDS_MAX: usize = 500;
+/// The minimum time between two samples of a list.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+/// Sampling a list takes at most 1 % of a core.
+const PAUSE_BY_COST: u32 = 100;
+/// The maximum length of [`api::Status::others`].
+const OTHERS_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,151 @@
+//! Merges what one node reports into a list of the whole fleet.
+
+use std::collections::BTreeSet;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_api::{List, Problem, Status, Update};
+use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_telemetry::change_log::{ChangeLog, Delta};
+
+use super::own::{RECORDS_MAX, STATUS_KEY};
+use super::report::Report;
+
+/// A node that reports its part of a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Reporter {
+    pub(super) node: NodeName,
+    pub(super) region: RegionName,
+}
+
+/// One node's part of a list.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) list: List,
+    pub(super) reporter: Reporter,
+}
+
+/// How far another node's part has been read.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Progress {
+    pub(super) position: String,
+    /// Whether more can be read immediately.
+    pub(super) has_more: bool,
+}
+
+impl Part {
+    /// Merges changes of this node's own list.
+    pub(super) fn merge_delta(&self, log: &mut ChangeLog, delta: &Delta) {
+        let items = delta.entries.iter().map(|(name, item)| (name.to_string(), item.to_string()));
+        self.merge_items(log, items, delta.is_complete);
+        if !delta.is_complete {
+            self.remove(log, &delta.removed);
+        }
+    }
+
+    /// Merges another node's response, or records why it has no usable report and returns `None`.
+    pub(super) fn merge_answer(
+        &self,
+        log: &mut ChangeLog,
+        answer: Result<AdminAnswer, String>,
+    ) -> Option<Progress> {
+        let report = answer.and_then(|answer| read_report(&answer));
+        let Report { position, more, update } = report.map_err(|error| self.note_error(log, error)).ok()?;
+        let Update { complete, items, removed } = update;
+        let items = items.into_iter().filter(|(name, _)| name.len() <= KEY_BYTES_MAX);
+        let checked = items.filter_map(|(name, item)| Some((name, self.list.checked(item.get())?)));
+        self.merge_items(log, checked, complete);
+        if !complete {
+            self.remove(log, &removed);
+        }
+        Some(Progress { position, has_more: more })
+    }
+
+    /// Sets items by their names. If they are complete, they replace the earlier ones, unless those are records.
+    fn merge_items(
+        &self,
+        log: &mut ChangeLog,
+        items: impl Iterator<Item = (String, String)>,
+        is_complete: bool,
+    ) {
+        let items = items.map(|(name, item)| (self.key(&name), self.attributed(item)));
+        if is_complete && !is_record(self.list) {
+            log.replace(&self.key(""), &items.collect());
+            return;
+        }
+        items.for_each(|(key, item)| log.set(&key, &item));
+        if is_record(self.list) {
+            log.trim(RECORDS_MAX);
+        }
+    }
+
+    fn remove(&self, log: &mut ChangeLog, names: &[impl AsRef<str>]) {
+        if is_record(self.list) {
+            return;
+        }
+        for name in names {
+            log.remove(&self.key(name.as_ref()));
+        }
+    }
+
+    /// Records in the list of states that the node does not respond, and why.
+    fn note_error(&self, log: &mut ChangeLog, error: String) {
+        if self.list != List::Status {
+            return;
+        }
+        let status = match error.as_str() {
+            OLD_RELEASE => Status { stage: "unknown".to_owned(), ..Status::default() },
+            _ => Status { error: Some(error), ..Status::default() },
+        };
+        log.set(&self.key(STATUS_KEY), &self.attributed(serde_json::to_string(&status).unwrap_or_default()));
+    }
+
+    /// Returns the key of an item in the list of the fleet.
+    fn key(&self, name: &str) -> String {
+        if is_own(self.list) { name.to_owned() } else { format!("{}/{name}", self.reporter.node) }
+    }
+
+    /// Adds the reporting node and its region to an item, if several nodes report the list.
+    fn attributed(&self, item: String) -> String {
+        if is_own(self.list) {
+            return item;
+        }
+        let Reporter { node, region } = &self.reporter;
+        format!(r#"{{"reporter":"{node}","reporter_region":"{region}","item":{item}}}"#)
+    }
+}
+
+fn read_report(AdminAnswer { status, body }: &AdminAnswer) -> Result<Report, String> {
+    match status {
+        200 => serde_json::from_slice(body).map_err(|error| format!("its report cannot be read: {error}")),
+        400 => Err(OLD_RELEASE.to_owned()),
+        _ => Err(serde_json::from_slice::<Problem>(body)
+            .map_or_else(|_| format!("it answered with status {status}"), |problem| problem.detail)),
+    }
+}
+
+/// Removes the parts of all nodes except `nodes`.
+pub(super) fn retain_nodes(log: &mut ChangeLog, nodes: &BTreeSet<String>) {
+    let is_gone = |key: &&str| !nodes.contains(key.split('/').next().unwrap_or_default());
+    let gone: Vec<_> = log.entries().map(|(key, _)| key).filter(is_gone).map(str::to_owned).collect();
+    for key in gone {
+        log.remove(&key);
+    }
+}
+
+/// Returns whether the list is read only from this node.
+pub(super) fn is_own(list: List) -> bool {
+    matches!(list, List::Nodes | List::Regions | List::Tenants | List::Rollouts)
+}
+
+/// Returns whether items are records of past events, which stay valid.
+pub(super) fn is_record(list: List) -> bool {
+    matches!(list, List::Events | List::Requests)
+}
+
+/// The error of a node whose release does not have the list. Such a node is healthy.
+const OLD_RELEASE: &str = "its release does not report this";
+/// Longer keys are ignored. A tenant, a pool and an address have fewer bytes.
+const KEY_BYTES_MAX: usize = 512;
+
+#[cfg(test)]
+mod tests;

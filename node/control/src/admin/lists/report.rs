@@ -1,0 +1,166 @@
+//! Encodes lists for other nodes, and for clients that watch them.
+
+use std::sync::Arc;
+
+use axum::extract::Query;
+use bytes::Bytes;
+use graticule_node_api::{List, Problem, Update, WatchQuery, client};
+use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_telemetry::access_log::EntryFilter;
+use graticule_node_telemetry::change_log::{Delta, LogPosition};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::super::problems::{bad_query, for_peer, parameters};
+use super::super::{AdminState, problem};
+use super::{Audience, ListKey};
+
+/// Another node's part of a list.
+#[derive(Debug, Deserialize)]
+pub(super) struct Report {
+    /// The position after this report.
+    pub(super) position: String,
+    /// Whether more can be read immediately.
+    pub(super) more: bool,
+    pub(super) update: Update<Box<RawValue>>,
+}
+
+/// Returns the lists and the filter that a query selects.
+pub(super) fn read_query(query: &WatchQuery) -> Result<(Vec<List>, EntryFilter), Problem> {
+    let mut lists = Vec::new();
+    for name in query.lists.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        let list = List::find(name).ok_or_else(|| {
+            let names: Vec<_> = List::ALL.iter().map(|list| list.name()).collect();
+            bad_query(format!("there is no list `{name}`; there are {}", names.join(", ")))
+        })?;
+        if !lists.contains(&list) {
+            lists.push(list);
+        }
+    }
+    if lists.is_empty() {
+        return Err(bad_query("`lists` names no list"));
+    }
+    let WatchQuery { tenant, region, outcome, .. } = query.clone();
+    if let Some(outcome) = outcome.as_deref().filter(|outcome| !EntryFilter::is_outcome(outcome)) {
+        return Err(bad_query(format!(
+            "no request has the outcome `{outcome}`; expected 2xx, 3xx, 4xx, 5xx, gone, local, relay, serve, refused or a refusal reason"
+        )));
+    }
+    Ok((lists, EntryFilter { tenant, region, outcome }))
+}
+
+/// Returns the call that reads another node's part of a list.
+pub(super) fn call(key: &ListKey, after: Option<&str>, token: Option<&str>) -> AdminCall {
+    let EntryFilter { tenant, region, outcome } = key.filter.clone();
+    let lists = key.list.name().to_owned();
+    let query = WatchQuery { lists, after: after.map(str::to_owned), tenant, region, outcome };
+    let path = client::watch_path(&query).replacen("/v1/watch", REPORT_PATH, 1);
+    AdminCall { path, token: token.map(str::to_owned) }
+}
+
+/// Responds to a call from another node. Returns `None` if the call is not for a list.
+pub(in crate::admin) async fn answer_remote(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
+    let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == REPORT_PATH)?;
+    Some(match read_own(state, &uri).await {
+        Ok(report) => AdminAnswer { status: 200, body: Bytes::from(report) },
+        Err(problem) => for_peer(&problem),
+    })
+}
+
+/// Returns the [`Report`] of this node that `uri` asks for, as JSON.
+async fn read_own(state: &Arc<AdminState>, uri: &http::Uri) -> Result<String, Problem> {
+    let query = parameters(Query::<WatchQuery>::try_from_uri(uri))?;
+    let (lists, filter) = read_query(&query)?;
+    let key = ListKey { list: lists[0], filter, audience: Audience::Mesh };
+    // Without a position in this log, the whole list is returned.
+    let after = query.after.and_then(|after| after.parse::<LogPosition>().ok());
+    let reading = Arc::clone(state);
+    let report = state.background.run(move || {
+        let delta = reading.own_lists.read(&reading, &key, after, REPORT_BYTES_MAX);
+        format!(
+            r#"{{"position":"{}","more":{},"update":{}}}"#,
+            delta.position,
+            delta.has_more,
+            written(&delta)
+        )
+    });
+    report
+        .await
+        .ok_or_else(|| problem(500, "panicked", "Internal error", "the list could not be read".to_owned()))
+}
+
+/// Serializes a delta as an [`Update`]. Its values are JSON already.
+pub(super) fn written(delta: &Delta) -> String {
+    let bytes: usize = delta.entries.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
+    let mut text = String::with_capacity(bytes + 64);
+    text.push_str(if delta.is_complete {
+        r#"{"complete":true,"items":{"#
+    } else {
+        r#"{"complete":false,"items":{"#
+    });
+    for (at, (key, value)) in delta.entries.iter().enumerate() {
+        if at > 0 {
+            text.push(',');
+        }
+        text.push_str(&quoted(key));
+        text.push(':');
+        text.push_str(value);
+    }
+    text.push_str(r#"},"removed":["#);
+    let removed: Vec<_> = delta.removed.iter().map(|key| quoted(key)).collect();
+    text.push_str(&removed.join(","));
+    text.push_str("]}");
+    text
+}
+
+fn quoted(text: &str) -> String {
+    serde_json::to_string(text).unwrap_or_default()
+}
+
+/// The path of calls between nodes. It is not for other clients.
+const REPORT_PATH: &str = "/v1/report";
+/// The maximum size of a report. The rest is read with further calls.
+const REPORT_BYTES_MAX: usize = 512 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_telemetry::change_log::ChangeLog;
+
+    use super::*;
+
+    fn query(lists: &str, outcome: Option<&str>) -> WatchQuery {
+        WatchQuery { lists: lists.into(), outcome: outcome.map(str::to_owned), ..WatchQuery::default() }
+    }
+
+    #[test]
+    fn query_names_lists_that_exist() {
+        let (lists, _) = read_query(&query("nodes, pools,nodes", Some("5xx"))).unwrap();
+        assert_eq!(lists, [List::Nodes, List::Pools]);
+        let detail = |query| read_query(&query).unwrap_err().detail;
+        assert!(
+            detail(query("nodes,nodse", None)).starts_with("there is no list `nodse`; there are nodes, ")
+        );
+        assert_eq!(detail(query(" ,", None)), "`lists` names no list");
+        assert!(detail(query("requests", Some("500"))).contains("outcome `500`"));
+    }
+
+    #[test]
+    fn serialized_delta_can_be_parsed() {
+        let mut log = ChangeLog::new(1);
+        log.set("a \"quoted\"\nkey", r#"{"x":1}"#);
+        log.set("gone", "1");
+        let after = log.since(None, 1_000).position;
+        log.remove("gone");
+        log.set("b", "[]");
+        let read =
+            |delta: &Delta| serde_json::from_str::<Update<serde_json::Value>>(&written(delta)).unwrap();
+        let all = read(&log.since(None, 1_000));
+        assert!(all.complete && all.removed.is_empty());
+        assert_eq!(all.items["a \"quoted\"\nkey"]["x"], 1);
+        let changed = read(&log.since(Some(after), 1_000));
+        assert_eq!(
+            (changed.complete, changed.items.len(), changed.removed),
+            (false, 1, vec!["gone".to_owned()])
+        );
+    }
+}

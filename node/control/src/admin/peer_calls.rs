@@ -1,0 +1,47 @@
+//! Responds to admin calls that come from other nodes.
+
+use std::sync::Arc;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_config::config::AdminRole;
+use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use serde::Serialize;
+
+use super::problems::for_peer;
+use super::remote::send;
+use super::{AdminState, drain, lists, problem, why};
+
+/// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
+pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAnswer {
+    let (target, call) = match call.forward_target() {
+        Some((node, call)) => (Some(node), call),
+        None => (None, call),
+    };
+    let input = drain::input(call.path.split('?').next().unwrap_or_default());
+    let role = if input.is_some() { AdminRole::Operator } else { AdminRole::Viewer };
+    // Membership in the mesh does not give a node the permissions of an operator.
+    if let Err(problem) = state.access.check(call.token.as_deref(), role) {
+        return for_peer(&problem);
+    }
+    if let Some(node) = target.filter(|node| *node != state.node) {
+        return forward(state, &node, call).await;
+    }
+    if let Some(report) = lists::answer_remote(state, &call.path).await {
+        return report;
+    }
+    match input {
+        Some(input) => success(&drain::here(state, input)),
+        None => why::answer_remote(state, &call.path)
+            .map_or_else(|problem| for_peer(&problem), |why| success(&why)),
+    }
+}
+
+async fn forward(state: &AdminState, node: &NodeName, call: AdminCall) -> AdminAnswer {
+    let answered = send(state, node, call, false).await;
+    answered
+        .unwrap_or_else(|error| for_peer(&problem(502, "edge-unreachable", "The node is unreachable", error)))
+}
+
+fn success(body: &impl Serialize) -> AdminAnswer {
+    AdminAnswer { status: 200, body: serde_json::to_vec(body).unwrap_or_default().into() }
+}

@@ -1,0 +1,268 @@
+//! Builds the responses of the admin API from the node's state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use graticule_node_api as api;
+use graticule_node_base::Moment;
+use graticule_node_link::node_state::Reloadable;
+use graticule_node_mesh::mesh::{self, Cost, PeerId};
+use graticule_node_policy::policy::{PoolIndex, Receive, Tenant, TenantId, TenantIndex};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::pool::{Condition, Fault, Member, PoolState};
+
+use super::AdminState;
+
+pub(super) fn health(state: &AdminState) -> api::Health {
+    api::Health {
+        node: state.node.clone(),
+        region: state.region.clone(),
+        software: env!("CARGO_PKG_VERSION").to_owned(),
+    }
+}
+
+/// Returns the tenant that a query names.
+pub(super) fn find_tenant(snapshot: &Snapshot, id: &str) -> Result<TenantIndex, api::Problem> {
+    let unknown = |detail: String| super::problem(404, "unknown-tenant", "Unknown tenant", detail);
+    let id = id.parse::<TenantId>().map_err(|error| unknown(error.to_string()))?;
+    snapshot.policy.tenant_by_id(&id).ok_or_else(|| unknown(format!("no document has id `{id}`")))
+}
+
+pub(super) fn ready(state: &AdminState) -> api::Ready {
+    let reasons: Vec<_> = state.shared.unready_reasons().map(str::to_owned).collect();
+    api::Ready { ready: reasons.is_empty(), reasons }
+}
+
+pub(super) fn nodes(state: &AdminState) -> Vec<api::Node> {
+    let view = Arc::clone(&state.view.borrow());
+    view.members.values().map(|member| node(state, member)).collect()
+}
+
+fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node {
+    let said = &member.announcement;
+    let this = said.node == state.node;
+    api::Node {
+        name: said.node.clone(),
+        region: said.region.clone(),
+        state: member.state().label().to_owned(),
+        alive: member.alive,
+        this,
+        draining: said.draining,
+        generation: said.generation.0,
+        http: this.then_some(state.http),
+        https: state.https.filter(|_| this),
+        mesh: said.mesh.base,
+        workers: said.mesh.workers,
+        software: said.software.clone(),
+        fleet_version: said.fleet_version,
+        policy_digest: said.policy_digest.clone(),
+        documents_refused: said.refused.count(),
+        refused: said.refused.named().to_vec(),
+    }
+}
+
+pub(super) fn regions(state: &AdminState) -> Vec<api::Region> {
+    let snapshot = state.shared.snapshot();
+    let Some(here) = snapshot.policy.fleet.region(snapshot.here.region) else { return Vec::new() };
+    let known = snapshot.policy.fleet.regions.iter().zip(&snapshot.mesh.regions).enumerate();
+    known
+        .map(|(at, (region, seen))| api::Region {
+            name: region.name.clone(),
+            country: region.country.to_string(),
+            labels: region.labels.iter().map(|label| label.as_str().to_owned()).collect(),
+            latitude: region.coordinates.latitude(),
+            longitude: region.coordinates.longitude(),
+            distance_km: here.coordinates.distance(region.coordinates).0,
+            cost_ms: cost_ms(seen.cost),
+            load: seen.load,
+            this: at == snapshot.here.region.position(),
+            peers_usable: seen.peers.iter().filter(|peer| peer.condition == mesh::Condition::Usable).count(),
+            peers: seen.peers.len(),
+            tenants_down: if at == snapshot.here.region.position() {
+                snapshot.pools.exhausted().count()
+            } else {
+                tenants_down(&seen.peers)
+            },
+        })
+        .collect()
+}
+
+/// Returns the number of tenants for which every usable peer of a region reports that it has no backend.
+/// Returns 0 if no peer is usable.
+fn tenants_down(peers: &[mesh::PeerState]) -> usize {
+    let mut usable = peers.iter().filter(|peer| peer.condition == mesh::Condition::Usable);
+    let Some(first) = usable.next() else { return 0 };
+    let others: Vec<_> = usable.map(|peer| peer.exceptions.listed()).collect();
+    let is_down =
+        |tenant: &&TenantId| others.iter().all(|listed| listed.tenants.binary_search(tenant).is_ok());
+    first.exceptions.listed().tenants.iter().filter(is_down).count()
+}
+
+pub(super) fn reloads(state: &AdminState) -> Vec<api::Reload> {
+    let (now, mut refused) = (state.clock.now(), state.shared.reloads.refused());
+    let ids = |ids: Vec<TenantId>| ids.iter().map(ToString::to_string).collect();
+    let reload = |what: Reloadable| {
+        let (since, refusal) = refused.remove(&what).unzip();
+        let refusal = refusal.unwrap_or_default();
+        api::Reload {
+            what: what.label().to_owned(),
+            successful: since.is_none(),
+            refused_for_ms: since.map(|since| now.since(since).as_millis() as u64),
+            errors: refusal.errors,
+            kept: ids(refusal.kept),
+            absent: ids(refusal.absent),
+        }
+    };
+    Reloadable::ALL.map(reload).into()
+}
+
+pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
+    let (snapshot, refused) = (state.shared.snapshot(), state.shared.reloads.refused());
+    let kept = refused.get(&Reloadable::Documents).map_or(&[][..], |(_, refusal)| &refusal.kept);
+    let kept: BTreeSet<_> = kept.iter().collect();
+    let fleet = &snapshot.policy.fleet;
+    let names = |regions: graticule_node_base::RegionSet| {
+        regions.iter().filter_map(|region| Some(fleet.region(region)?.name.clone())).collect::<Vec<_>>()
+    };
+    let tenant = |tenant: &Arc<Tenant>| api::Tenant {
+        id: tenant.id.to_string(),
+        version: tenant.version.0,
+        kept: kept.contains(&tenant.id),
+        claims: tenant.claims.iter().map(ToString::to_string).collect(),
+        tiers: tenant.residency.permission.tiers.iter().map(|tier| names(*tier)).collect(),
+        receive: match tenant.residency.receive {
+            Receive::Any => "any".to_owned(),
+            Receive::Allowed => "allowed".to_owned(),
+        },
+        pools: names(tenant.pool_regions),
+    };
+    snapshot.policy.tenants.iter().map(tenant).collect()
+}
+
+pub(super) fn pools(snapshot: &Snapshot, now: Moment) -> Vec<api::Pool> {
+    let tenants = (0..).map(TenantIndex).zip(&snapshot.policy.tenants);
+    let pools = tenants.flat_map(|(at, tenant)| {
+        tenant.pool_indexes().filter_map(move |index| pool(snapshot, at, index, now))
+    });
+    pools.collect()
+}
+
+/// Describes a pool of a tenant, if this node's region has it.
+fn pool(snapshot: &Snapshot, tenant: TenantIndex, index: PoolIndex, now: Moment) -> Option<api::Pool> {
+    let (state, tenant) = (snapshot.pools.pool(tenant, index)?, snapshot.policy.tenant(tenant)?);
+    let document = tenant.pool_at(snapshot.here.region, index)?;
+    Some(api::Pool {
+        tenant: tenant.id.to_string(),
+        name: tenant.pool_name(index).map(ToString::to_string),
+        panic: state.is_panic(),
+        requests: state.counts().requests.in_flight(),
+        requests_max: document.limits.requests_max,
+        connecting: state.counts().connecting.in_flight(),
+        connecting_max: document.limits.connecting_max,
+        backends: backends(state, now),
+    })
+}
+
+fn backends(pool: &PoolState, now: Moment) -> Vec<api::PoolBackend> {
+    let backend = |(at, member): (usize, &Member)| api::PoolBackend {
+        address: member.address,
+        weight: member.weight,
+        healthy: pool.is_usable(at),
+        condition: backend_condition(member).to_owned(),
+        ejected_for_ms: match member.condition {
+            Condition::Ejected(until) => Some(until.since(now).as_millis() as u64),
+            Condition::Usable | Condition::Failed | Condition::Unchecked | Condition::Refused(_) => None,
+        },
+        failures: member.streak.failures(),
+        last_failure: match member.refusal() {
+            Some(refusal) => Some(format!("refused: {refusal}")),
+            None => Fault::from_number(member.streak.last()).map(|fault| fault.to_string()),
+        },
+    };
+    pool.members().iter().enumerate().map(backend).collect()
+}
+
+/// Returns the condition of a backend in one word.
+pub(super) fn backend_condition(member: &Member) -> &'static str {
+    match member.condition {
+        Condition::Usable => "usable",
+        Condition::Failed => "failed",
+        Condition::Unchecked => "unchecked",
+        Condition::Ejected(_) => "ejected",
+        Condition::Refused(_) => "refused",
+    }
+}
+
+pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
+    let snapshot = state.shared.snapshot();
+    let known = Arc::clone(&state.tunnels.borrow());
+    known
+        .iter()
+        .map(|tunnel| api::Tunnel {
+            node: tunnel.node.clone(),
+            region: tunnel.region.clone(),
+            address: tunnel.address,
+            condition: condition(&snapshot, tunnel.id).to_owned(),
+            reason: tunnel.reason.clone(),
+            rtt_ms: tunnel.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
+            load: tunnel.load,
+            loss: tunnel.loss.map(f64::from),
+            traffic: tunnel.traffic.map(|traffic| api::TunnelTraffic {
+                bytes_per_second: traffic.bytes_per_second,
+                loss: traffic.loss,
+                limit: traffic.limit.label().to_owned(),
+            }),
+        })
+        .collect()
+}
+
+/// Returns a routing cost in milliseconds.
+pub(super) fn cost_ms(cost: Cost) -> f64 {
+    f64::from(cost.0) / 1_000.0
+}
+
+fn condition(snapshot: &Snapshot, peer: PeerId) -> &'static str {
+    let peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
+    let found = peers.into_iter().find(|known| known.id == peer).map(|known| known.condition);
+    match found {
+        Some(mesh::Condition::Usable) => "usable",
+        Some(mesh::Condition::Suspect) => "suspect",
+        Some(mesh::Condition::Draining) => "draining",
+        Some(mesh::Condition::Unreachable) | None => "unreachable",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::tests::state;
+
+    fn peer(condition: mesh::Condition, down: &[&str]) -> mesh::PeerState {
+        let exceptions = mesh::Exceptions::new(down.iter().map(|id| id.parse().unwrap()));
+        mesh::PeerState {
+            id: PeerId(0),
+            node: "us-1".parse().unwrap(),
+            condition,
+            exceptions: Arc::new(exceptions.into()),
+            load: None,
+            rtt: None,
+            acceptance_timeout: std::time::Duration::ZERO,
+            awaited_until: None,
+        }
+    }
+
+    #[test]
+    fn tenant_is_down_in_a_region_if_every_usable_peer_says_so() {
+        use mesh::Condition::{Suspect, Usable};
+        assert_eq!(tenants_down(&[peer(Usable, &["a", "b"]), peer(Usable, &["b", "c"])]), 1);
+        assert_eq!(tenants_down(&[peer(Suspect, &[]), peer(Usable, &["a", "b"])]), 2);
+        assert_eq!(tenants_down(&[peer(Suspect, &["a"])]), 0);
+    }
+
+    #[test]
+    fn addresses_for_clients_are_known_only_of_this_node() {
+        for node in nodes(&state().0) {
+            assert_eq!((node.http.is_some(), node.https.is_some()), (node.this, node.this), "{}", node.name);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Explains how this node, or another one, would route a request, without sending one.
+
+use axum::extract::Query;
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_api::{Candidate, Problem, Why, WhyQuery};
+use graticule_node_base::RegionIndex;
+use graticule_node_mesh::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
+use graticule_node_policy::policy::{ClientCountry, TenantIndex};
+use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain};
+
+use super::why_gate::{self, Request};
+use super::{AdminState, budget_states, problem, problems, remote, responses};
+
+/// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
+/// client has sent it.
+pub(super) async fn answer(
+    state: &AdminState,
+    query: &WhyQuery,
+    raw: &str,
+    token: Option<&str>,
+) -> Result<Why, Problem> {
+    let Some(edge) = query.edge.as_ref().filter(|edge| **edge != state.node) else {
+        return here(state, query);
+    };
+    ask(state, edge, AdminCall { path: format!("{PATH}?{raw}"), token: token.map(str::to_owned) }).await
+}
+
+/// Responds to a call from another node. Never forwards it to a third one.
+pub(super) fn answer_remote(state: &AdminState, path: &str) -> Result<Why, Problem> {
+    let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == PATH);
+    let query = uri.and_then(|uri| Query::<WhyQuery>::try_from_uri(&uri).ok());
+    let Query(query) = query.ok_or_else(|| bad_query("not a call that nodes forward"))?;
+    here(state, &query)
+}
+
+/// Returns the error for an invalid query.
+pub(super) fn bad_query(what: &str) -> Problem {
+    let detail = format!("{what}; expected tenant=ID and optionally ip=ADDRESS, edge=NODE, path=/PATH");
+    problem(400, "bad-query", "Bad query", detail)
+}
+
+async fn ask(state: &AdminState, edge: &NodeName, call: AdminCall) -> Result<Why, Problem> {
+    let unreachable = |detail: String| problem(502, "edge-unreachable", "The edge is unreachable", detail);
+    let bytes = call.path.len() + call.token.as_ref().map_or(0, |token| token.len() + 1);
+    if bytes > ADMIN_PATH_BYTES_MAX {
+        return Err(bad_query(&format!(
+            "the query is too long to be passed on to `{edge}`: {bytes} bytes with the token, of {ADMIN_PATH_BYTES_MAX}; \
+             shorten `path`, or call the admin API of that node"
+        )));
+    }
+    let answered = remote::ask(state, edge, call).await.map_err(unreachable)?;
+    if answered.status == 200 {
+        return serde_json::from_slice(&answered.body).map_err(|error| unreachable(error.to_string()));
+    }
+    Err(serde_json::from_slice(&answered.body)
+        .unwrap_or_else(|_| unreachable(format!("`{edge}` answered with status {}", answered.status))))
+}
+
+fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
+    let snapshot = state.shared.snapshot();
+    let tenant = responses::find_tenant(&snapshot, &query.tenant)?;
+    let request = Request::read(query).map_err(bad_query)?;
+    let mut decided =
+        explain(&snapshot, tenant, &request.method, &request.path, request.query_string(), query.ip);
+    let gate = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref());
+    let gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
+    if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal, decided.decision)
+    {
+        decided.decision = Decision::Refuse(reason);
+    }
+    let (limiters, leases) = (snapshot.budgets.of(tenant).iter(), state.shared.leases.status());
+    let limiters =
+        limiters.filter(|limiter| limiter.budget.covers_path(&request.path.path, &request.path.alternatives));
+    let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).collect();
+    let names = RegionNames { snapshot: &snapshot, own: &state.region };
+    let refused_backends = refused_backends(&snapshot, tenant);
+    Ok(Why { budgets, stages: gate.stages, refused_backends, ..describe(&names, &decided, &request) })
+}
+
+fn refused_backends(snapshot: &Snapshot, tenant: TenantIndex) -> Vec<String> {
+    let pools = snapshot.pools.of(tenant).into_iter().flat_map(|known| known.pools.iter().flatten());
+    let members = pools.flat_map(|pool| pool.members());
+    let refused = members.filter_map(|member| Some(format!("{}: {}", member.address, member.refusal()?)));
+    refused.take(REFUSED_BACKENDS_MAX).collect()
+}
+
+/// Finds the names of regions. An index that is not in the fleet stands for the node's own region.
+struct RegionNames<'a> {
+    snapshot: &'a Snapshot,
+    own: &'a RegionName,
+}
+
+impl RegionNames<'_> {
+    fn name(&self, region: RegionIndex) -> RegionName {
+        self.snapshot.policy.fleet.region(region).map_or(self.own, |region| &region.name).clone()
+    }
+
+    fn here(&self) -> RegionName {
+        self.name(self.snapshot.here.region)
+    }
+
+    /// Returns the region that serves the request, if one does.
+    fn serving(&self, decision: Decision) -> Option<RegionName> {
+        match decision {
+            Decision::Local { .. } => Some(self.here()),
+            Decision::Relay { region, .. } => Some(self.name(region)),
+            // The query assumes a request over TLS, which is not redirected.
+            Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => None,
+        }
+    }
+
+    fn candidate(&self, candidate: decide::Candidate) -> Candidate {
+        Candidate {
+            region: self.name(candidate.region),
+            tier: candidate.tier,
+            cost_ms: responses::cost_ms(candidate.cost),
+            verdict: candidate.verdict.label().to_owned(),
+        }
+    }
+}
+
+fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Request<'_>) -> Why {
+    let ExplainedDecision { decision, rationale, .. } = decided;
+    let refusal = if let Decision::Refuse(reason) = decision { Some(reason.row()) } else { None };
+    Why {
+        edge: names.snapshot.here.node.clone(),
+        edge_region: names.here(),
+        tenant: request.query.tenant.clone(),
+        path: request.target.to_owned(),
+        client_country: country_label(rationale.client),
+        decision: decision.label().to_owned(),
+        region: names.serving(*decision),
+        reason: refusal.map(|row| row.label.to_owned()),
+        status: refusal.map(|row| row.status),
+        record_here: rationale.record_here,
+        candidates: rationale.candidates.iter().map(|candidate| names.candidate(*candidate)).collect(),
+        budgets: Vec::new(),
+        stages: Vec::new(),
+        refused_backends: Vec::new(),
+    }
+}
+
+fn country_label(country: ClientCountry) -> String {
+    match country {
+        ClientCountry::NotAsked => "not-asked".to_owned(),
+        ClientCountry::Unknown => "unknown".to_owned(),
+        ClientCountry::Known(country) => country.to_string(),
+    }
+}
+
+const REFUSED_BACKENDS_MAX: usize = 8;
+const PATH: &str = "/v1/why";
+
+#[cfg(test)]
+mod tests;

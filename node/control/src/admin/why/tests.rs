@@ -1,0 +1,124 @@
+//! Tests of explanations for tenants with request policies and budgets.
+
+use std::sync::Arc;
+
+use graticule_node_link::node_state::NodeState;
+use graticule_node_link::testing::{policy, snapshot};
+use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_routing::budget::Budgets;
+
+use super::*;
+use crate::admin::tests::state;
+
+const DOCUMENT: &str = r#"
+version = 1
+id = "shop"
+match = [{ host = "shop.example" }]
+residency = { allow = ["country:US"] }
+access = "consumers"
+[consumers.reports]
+keys = ["ec4408df15da46b328f6f3246fa723d0aa6cb0f0a0dd9c4626080ab1b02aa3b2"]
+scopes = ["orders:read"]
+[consumers.staff]
+issuer = "https://login.shop.example"
+audience = ["orders"]
+[[route]]
+path_prefix = "/orders"
+access = { GET = { scopes = ["orders:read"] }, "*" = { scopes = ["orders:write"] } }
+[budgets.all]
+rate = "1000/s"
+[budgets.exports]
+path_prefix = "/export"
+in_flight_max = 4
+[pools.us]
+backends = ["127.0.0.1:1"]
+"#;
+
+/// Explains a request for the tenant `shop`, which another region serves.
+fn why(query: &str) -> Result<Why, Problem> {
+    let peer =
+        graticule_node_link::testing::target(0, "edge-1", "us", graticule_node_link::testing::LOOPBACK);
+    let mut snapshot = snapshot(policy(&[DOCUMENT.to_owned()]), ("node-1", "eu"), &[peer]);
+    snapshot.budgets = Arc::new(Budgets::new(&snapshot.policy, 1));
+    let state = AdminState { shared: Arc::new(NodeState::new(snapshot, 1).0), ..state().0 };
+    answer_remote(&state, &format!("/v1/why?tenant=shop&{query}"))
+}
+
+/// Returns the problem if another edge responds with this status and body.
+async fn problem_of_edge(status: u16, body: &'static str) -> Problem {
+    let (state, mut calls) = state();
+    let query = WhyQuery { edge: "edge-1".parse().ok(), ..WhyQuery::default() };
+    let answering =
+        async { calls.recv().await.unwrap().answer.send(Ok(AdminAnswer { status, body: body.into() })) };
+    tokio::join!(answer(&state, &query, "", None), answering).0.unwrap_err()
+}
+
+#[test]
+fn access_rules_refuse_a_request_that_could_be_routed() {
+    let anonymous = why("").unwrap();
+    assert_eq!(
+        (anonymous.decision.as_str(), anonymous.status, anonymous.region),
+        ("refuse", Some(401), None)
+    );
+    assert!(anonymous.stages.iter().any(|stage| stage.result == "refuses"));
+    assert_eq!(why("consumer=reports").unwrap().decision, "relay");
+}
+
+#[test]
+fn method_is_get_by_default_and_may_be_in_lower_case() {
+    let status = |method: &str| why(&format!("consumer=reports&path=/orders&{method}")).unwrap().status;
+    assert_eq!(["", "method=get", "method=post"].map(status), [None, None, Some(403)]);
+    assert_eq!(why("method=a%20b").unwrap_err().status, 400);
+}
+
+#[test]
+fn routes_match_the_normalized_path_without_its_query() {
+    let why = why("consumer=reports&method=PUT&path=//%256frders%3Fnext=/../x").unwrap();
+    assert_eq!((why.status, why.path.as_str()), (Some(403), "//%6frders?next=/../x"));
+}
+
+#[test]
+fn token_is_refused_while_this_edge_has_no_keys_of_its_issuer() {
+    let why = why("consumer=staff&scope=orders:read").unwrap();
+    assert_eq!((why.reason.as_deref(), why.status), (Some("issuer-unavailable"), Some(503)));
+    assert!(why.stages[0].detail.contains("https://login.shop.example"), "{:?}", why.stages);
+}
+
+#[test]
+fn invalid_credentials_are_a_bad_query_that_says_why() {
+    for (query, said) in [
+        ("consumer=other", "staff"),
+        ("scope=a", "need a consumer with an issuer"),
+        ("consumer=reports&claims=%7B%22a%22:1%7D", "need a consumer with an issuer"),
+        ("consumer=staff&claims=%5B%5D", "must be a JSON object"),
+    ] {
+        let problem = why(query).unwrap_err();
+        assert!(problem.status == 400 && problem.detail.contains(said), "{query}: {problem:?}");
+    }
+}
+
+#[test]
+fn consumer_of_a_tenant_without_consumers_points_to_refused_documents() {
+    let problem = answer_remote(&state().0, "/v1/why?tenant=acme&consumer=app").unwrap_err();
+    assert!(problem.detail.contains("refused documents"), "{problem:?}");
+}
+
+#[test]
+fn only_budgets_that_cover_the_path_are_listed() {
+    let budgets = |path: &str| {
+        let budgets = why(&format!("path={path}")).unwrap().budgets.into_iter();
+        let mut budgets: Vec<_> = budgets.map(|budget| (budget.name, budget.in_flight)).collect();
+        budgets.sort();
+        budgets
+    };
+    assert_eq!(budgets("/"), [("all".to_owned(), None)]);
+    assert_eq!(budgets("/export/1"), [("all".to_owned(), None), ("exports".to_owned(), Some(0))]);
+}
+
+#[tokio::test]
+async fn problem_of_another_edge_is_passed_on_and_other_responses_are_a_bad_gateway() {
+    let unknown = r#"{"type":"urn:graticule:admin:unknown-tenant","title":"","status":404,"detail":""}"#;
+    assert_eq!(problem_of_edge(404, unknown).await.status, 404);
+    assert_eq!(problem_of_edge(404, "not found").await.status, 502);
+    assert_eq!(problem_of_edge(200, "{}").await.status, 502);
+}

@@ -1,0 +1,127 @@
+//! Explains what a tenant's request policies would do with a request.
+
+use graticule_node_api::{WhyQuery, WhyStage};
+use graticule_node_base::Reason;
+use graticule_node_http::path::{self, NormalizedPath};
+use graticule_node_link::node_state::IssuerKeys;
+use graticule_node_policy::document::reading::listed;
+use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
+use graticule_node_policy::policy::{ClaimName, Consumer, Gate, TokenKeys};
+use http::Method;
+use http::uri::PathAndQuery;
+use serde_json::{Map, Value};
+
+/// The hypothetical request that a query describes.
+#[derive(Debug)]
+pub(super) struct Request<'q> {
+    pub(super) query: &'q WhyQuery,
+    pub(super) method: Method,
+    /// The path with its query string, as it was given.
+    pub(super) target: &'q str,
+    pub(super) path: NormalizedPath<'q>,
+}
+
+impl<'q> Request<'q> {
+    /// Reads the path and the method of `query`. The error says which of them is invalid.
+    pub(super) fn read(query: &'q WhyQuery) -> Result<Self, &'static str> {
+        let target = query.path.as_deref().unwrap_or("/");
+        let path = path::read(target.split('?').next().unwrap_or_default()).map_err(
+            |_| "a path must begin with `/` and must not climb above the root or have malformed escapes",
+        )?;
+        let method =
+            query.method.as_deref().map_or(Ok(Method::GET), |method| method.to_ascii_uppercase().parse());
+        let method = method.map_err(|_| "`method` is not the name of a method")?;
+        Ok(Self { query, method, target, path })
+    }
+
+    /// Returns the part of the target after the first `?`.
+    pub(super) fn query_string(&self) -> &str {
+        self.target.split_once('?').map_or("", |(_, query)| query)
+    }
+}
+
+/// The valid credentials that a hypothetical request has.
+#[derive(Debug)]
+struct Credentials<'g> {
+    consumer: Option<&'g Consumer>,
+    scopes: Vec<Box<str>>,
+    claims: Map<String, Value>,
+}
+
+impl<'g> Credentials<'g> {
+    fn read(gate: Option<&'g Gate>, query: &WhyQuery) -> Result<Self, String> {
+        let consumer = query.consumer.as_deref().map(|name| consumer(gate, name)).transpose()?;
+        let scopes: Vec<_> =
+            query.scope.iter().flat_map(|all| all.split_whitespace()).map(Into::into).collect();
+        let claims = query.claims.as_deref().map_or(Ok(Map::new()), claims)?;
+        let has_token = consumer.is_some_and(|consumer| consumer.credential.token().is_some());
+        if has_token || (scopes.is_empty() && claims.is_empty()) {
+            return Ok(Self { consumer, scopes, claims });
+        }
+        Err("scopes and claims belong to tokens, so they need a consumer with an issuer".to_owned())
+    }
+}
+
+/// The stages of a gate for a hypothetical request.
+#[derive(Debug, Default)]
+pub(super) struct GateExplanation {
+    pub(super) stages: Vec<WhyStage>,
+    /// The reason for which the access rules refuse the request.
+    pub(super) refusal: Option<Reason>,
+}
+
+/// Explains what `gate` does with a request. The error says what is wrong with the request's credentials.
+pub(super) fn explain(
+    gate: Option<&Gate>,
+    issuers: &IssuerKeys,
+    request: &Request<'_>,
+) -> Result<GateExplanation, String> {
+    let Credentials { consumer, scopes, claims } = Credentials::read(gate, request.query)?;
+    let Some(gate) = gate else { return Ok(GateExplanation::default()) };
+    let routes = gate.match_routes(&request.path.path);
+    let target = request.target.parse().unwrap_or(PathAndQuery::from_static("/"));
+    let found = |name: &ClaimName| Some((name.clone(), name.find(&claims)?.clone()));
+    let claims: Vec<_> = gate.rule_claims.iter().filter_map(found).collect();
+    let (method, client) = (&request.method, request.query.ip);
+    let request = Hypothesis { method, target: &target, client, consumer, scopes: &scopes, claims: &claims };
+    let stages = explain_stages(gate, &routes, &request).into_iter().map(describe);
+    let unavailable = consumer.and_then(|consumer| lack_of_keys(consumer, issuers));
+    let needs_keys = unavailable.is_some()
+        && explain_access(gate, &routes, &Hypothesis { consumer: None, ..request }).is_some();
+    let refusal =
+        if needs_keys { Some(Reason::IssuerUnavailable) } else { explain_access(gate, &routes, &request) };
+    Ok(GateExplanation { stages: unavailable.into_iter().chain(stages).collect(), refusal })
+}
+
+fn describe(Stage { name, route, result, detail }: Stage) -> WhyStage {
+    WhyStage { stage: name.to_owned(), route, result: result.to_owned(), detail }
+}
+
+/// Returns a stage that says so if this node has no keys to verify the tokens of a consumer with.
+fn lack_of_keys(consumer: &Consumer, issuers: &IssuerKeys) -> Option<WhyStage> {
+    let TokenKeys::Fetched(source) = &consumer.credential.token()?.keys else { return None };
+    issuers.get(source).is_none_or(|issuer| issuer.state().keys().is_none()).then(|| WhyStage {
+        stage: "consumers".to_owned(),
+        route: None,
+        result: "refuses".to_owned(),
+        detail: format!("this edge has no keys of {}; its log says why", source.location.url()),
+    })
+}
+
+fn consumer<'g>(gate: Option<&'g Gate>, name: &str) -> Result<&'g Consumer, String> {
+    gate.and_then(|gate| gate.consumers.named(name)).ok_or_else(|| {
+        let known =
+            gate.into_iter().flat_map(|gate| gate.consumers.all()).map(|consumer| consumer.name.as_str());
+        match known.clone().next() {
+            None => {
+                "the tenant's active document has no consumers; `graticule status` shows refused documents"
+                    .to_owned()
+            }
+            Some(_) => format!("the tenant has no such consumer, only {}", listed(known)),
+        }
+    })
+}
+
+fn claims(json: &str) -> Result<Map<String, Value>, String> {
+    serde_json::from_str(json).map_err(|_| "`claims` must be a JSON object".to_owned())
+}

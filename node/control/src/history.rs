@@ -1,0 +1,306 @@
+//! The history of the fleet's documents on this node: its storage, its replication, and the documents that
+//! are in force here.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use graticule_gossip_core::{MeshName, NodeName};
+use graticule_node_api::history::HistoryConflict;
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_consensus::history::{
+    Catalogue, ChangeReport, DocumentsInForce, Entry, Notice, Progress, RecoveryProof, RejectedDocument,
+    Relation, Request, Response, RootSigners, SignedDocument, SignerRights, SubmitError,
+};
+use graticule_node_consensus::lease::{Answer, Ask};
+use graticule_node_runtime::task::Background;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) mod conflicts;
+pub mod documents_disk;
+pub mod file;
+mod prepared;
+pub(crate) mod saved;
+
+pub use graticule_node_identity::signing_key;
+pub use graticule_node_storage::history as store;
+pub use prepared::{PreparedNode, prepare};
+
+/// What the rest of the node knows about the history, and sends to it. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct HistoryHandle {
+    calls: mpsc::Sender<HistoryCall>,
+    consensus_calls: mpsc::Sender<ConsensusCall>,
+    state: watch::Receiver<Arc<HistoryState>>,
+    background: Arc<Background>,
+}
+
+/// The other ends of the channels of a [`HistoryHandle`].
+pub struct HistoryChannels {
+    /// For messages that the task of the history sends to itself.
+    pub(crate) sender: mpsc::WeakSender<HistoryCall>,
+    pub(crate) calls: mpsc::Receiver<HistoryCall>,
+    pub(crate) consensus_calls: mpsc::Receiver<ConsensusCall>,
+    pub(crate) state: watch::Sender<Arc<HistoryState>>,
+}
+
+/// The state of the history on this node.
+#[derive(Debug, Default)]
+pub struct HistoryState {
+    /// All documents, changes and voters.
+    pub catalogue: Arc<Catalogue>,
+    /// The state of the voters and of other nodes.
+    pub status: HistoryStatus,
+    /// The documents that are not in force because of their signatures.
+    pub rejected: Vec<RejectedDocument>,
+    /// What this node tells others about it.
+    pub progress: Progress,
+    /// The signers and their rights; `None` before there is a history.
+    pub rights: Option<Arc<SignerRights>>,
+}
+
+/// The state of the history in the fleet, as far as this node and those connected to it can tell.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct HistoryStatus {
+    /// The node that decides about changes, if it is known.
+    pub leader: Option<NodeName>,
+    /// The voters that do not respond to the leader.
+    pub silent_voters: Vec<String>,
+    /// The conflicts between nodes.
+    pub conflicts: Vec<HistoryConflict>,
+    /// The nodes that cannot save the history.
+    pub failing_disks: Vec<String>,
+    /// The nodes that have given up changes for a recovery, until the next change.
+    pub discarded_on: Vec<String>,
+    /// The nodes that have announced other documents or changes than this node has.
+    pub differing_nodes: Vec<String>,
+    /// Whether this node has asked the reachable nodes for newer documents since its start.
+    pub has_started: bool,
+    /// Whether one of them has announced entries that this node lacks.
+    pub is_behind: bool,
+}
+
+/// A message that must not wait for computations about documents.
+#[derive(Debug)]
+pub(crate) enum ConsensusCall {
+    /// A message of `voter` on the node `from`, for the voter `to`.
+    Vote { from: NodeName, voter: u64, to: u64, message: Bytes },
+    /// An ask for leases of budgets.
+    Ask { from: NodeName, ask: Ask, reply: oneshot::Sender<Answer> },
+}
+
+/// A message about documents or voters.
+#[derive(Debug)]
+pub(crate) enum HistoryCall {
+    /// What another node has announced.
+    Progress { from: NodeName, progress: Box<Progress> },
+    /// A request. One that only the leader can fulfil is forwarded to it, unless another node has already
+    /// forwarded it.
+    Request { request: Request, is_forwarded: bool, answer: oneshot::Sender<Response> },
+    /// Begins a history with these documents.
+    Found { documents: Vec<SignedDocument>, answer: oneshot::Sender<Response> },
+    /// Continues the history with this node as the only voter, after the others were lost.
+    Recover { proof: Box<RecoveryProof>, answer: oneshot::Sender<Response> },
+    /// What another node has responded to a request for missing records.
+    Fetched(Box<Fetched>),
+    /// What `node` reports about the rollout of a change.
+    Reported { change: u64, node: NodeName, report: ChangeReport },
+    /// The number by which `node` can become a voter.
+    Identified { node: NodeName, identity: Result<u64, SubmitError>, answer: oneshot::Sender<Response> },
+}
+
+/// The response to a request for records.
+#[derive(Debug)]
+pub struct Fetched {
+    pub from: NodeName,
+    /// What that node had announced.
+    pub(crate) progress: Progress,
+    /// The index after which records were requested.
+    pub(crate) since: u64,
+    pub(crate) response: Result<Bytes, String>,
+}
+
+/// The identity of this node and the keys that it trusts.
+#[derive(Debug)]
+pub(crate) struct TrustedKeys {
+    /// The mesh that documents are signed for.
+    pub mesh: MeshName,
+    /// The name of this node.
+    pub node: NodeName,
+    /// The keys of the root signers.
+    pub(crate) root: Vec<SignerKey>,
+}
+
+impl HistoryState {
+    /// Returns the names of the voters.
+    pub(crate) fn voters(&self) -> Vec<NodeName> {
+        self.catalogue.voters().filter(|voter| voter.is_voter).map(|voter| voter.node.clone()).collect()
+    }
+}
+
+impl TrustedKeys {
+    /// Returns the documents of `catalogue` that are in force on this node.
+    pub(crate) fn in_force(&self, catalogue: &Catalogue, previous: &DocumentsInForce) -> DocumentsInForce {
+        DocumentsInForce::of(catalogue, &self.node, (&self.mesh, &self.root), previous)
+    }
+
+    pub(crate) fn root_signers(&self) -> RootSigners<'_> {
+        RootSigners { mesh: &self.mesh, keys: &self.root }
+    }
+
+    pub(crate) fn rights(&self, documents: &DocumentsInForce) -> SignerRights {
+        SignerRights::new(self.mesh.clone(), &self.root, documents.fleet().as_ref())
+    }
+}
+
+impl HistoryHandle {
+    /// Creates a handle whose long computations run on `background`.
+    pub fn new(background: Arc<Background>) -> (Self, HistoryChannels) {
+        let (sender, calls) = mpsc::channel(CALLS_MAX);
+        let (consensus_sender, consensus_calls) = mpsc::channel(CALLS_MAX);
+        let (state, seen) = watch::channel(Arc::default());
+        let channels = HistoryChannels { sender: sender.downgrade(), calls, consensus_calls, state };
+        (Self { calls: sender, consensus_calls: consensus_sender, state: seen, background }, channels)
+    }
+
+    /// Waits until this node has asked the reachable nodes for newer documents, and has copied those.
+    pub async fn started(&self) {
+        self.until(|state| state.status.has_started).await;
+    }
+
+    /// Waits until this node has everything that other nodes have announced.
+    pub async fn caught_up(&self) {
+        self.until(|state| !state.status.is_behind).await;
+    }
+
+    /// Waits until the voters are not `voters`.
+    pub(crate) async fn other_voters(&self, voters: &[NodeName]) {
+        self.until(|state| state.voters() != voters).await;
+    }
+
+    /// Waits until the state satisfies a condition; for ever if the node stops before.
+    async fn until(&self, holds: impl Fn(&HistoryState) -> bool) {
+        if self.state.clone().wait_for(|state| holds(state)).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Returns this node's answer to an ask for leases, unless the ask is dropped.
+    pub(crate) async fn ask_for_leases(&self, from: NodeName, ask: Ask) -> Option<Answer> {
+        let (reply, answer) = oneshot::channel();
+        self.consensus_calls.try_send(ConsensusCall::Ask { from, ask, reply }).ok()?;
+        answer.await.ok()
+    }
+
+    /// Returns the encoded response to a request of another node.
+    pub(crate) async fn respond(&self, request: Request) -> Bytes {
+        let response = self.call(|answer| HistoryCall::Request { request, is_forwarded: true, answer }).await;
+        // All documents of a fleet take long to encode.
+        let encoded = self.background.run(move || Bytes::from(response.encode())).await;
+        encoded.unwrap_or_default()
+    }
+
+    /// Returns the current state.
+    pub fn state(&self) -> Arc<HistoryState> {
+        Arc::clone(&self.state.borrow())
+    }
+
+    /// Passes on a message from another node. Drops it if too many are waiting, because nodes repeat what
+    /// matters.
+    pub(crate) fn notice(&self, from: NodeName, notice: Notice) {
+        match notice {
+            Notice::Vote { from: voter, to, message } => {
+                let _ = self.consensus_calls.try_send(ConsensusCall::Vote { from, voter, to, message });
+            }
+            Notice::Progress(progress) => {
+                let _ = self.calls.try_send(HistoryCall::Progress { from, progress: Box::new(progress) });
+            }
+        }
+    }
+
+    /// Returns the leader's response to a request. If there is no leader, it waits for an election.
+    pub(crate) async fn request(&self, request: Request) -> Response {
+        let asking = async {
+            let mut begun = Instant::now();
+            loop {
+                match self.ask_leader(&request).await {
+                    None => begun = Instant::now(),
+                    Some(Response::Refused(SubmitError::NotLeader { .. }))
+                        if begun.elapsed() < ELECTION_TIME_MAX =>
+                    {
+                        sleep(ELECTION_POLL_INTERVAL).await;
+                    }
+                    Some(Response::Refused(SubmitError::NotLeader { .. })) => return None,
+                    response => return response,
+                }
+            }
+        };
+        timeout(REQUEST_TIME_MAX, asking).await.ok().flatten().unwrap_or_else(|| {
+            let doubt = "; if a leader has received the change, it may still take effect, see `graticule history show`";
+            let doubt = if request == Request::Confirm { "" } else { doubt };
+            Response::Refused(SubmitError::Unavailable(format!("no voter can be reached, or they have no leader{doubt}")))
+        })
+    }
+
+    /// Makes one attempt. Returns `None` if another node has become the leader, and the request can be repeated.
+    async fn ask_leader(&self, request: &Request) -> Option<Response> {
+        let is_repeatable = matches!(request, Request::Submit(Entry::Change(_)) | Request::Confirm);
+        let leader = self.state().status.leader.clone();
+        let has_other_leader =
+            |state: &HistoryState| state.status.leader.is_some() && state.status.leader != leader;
+        let request = request.clone();
+        tokio::select! {
+            biased;
+            response = self.call(|answer| HistoryCall::Request { request, is_forwarded: false, answer }) => Some(response),
+            () = self.until(has_other_leader), if is_repeatable => None,
+        }
+    }
+
+    /// Returns the state once it includes every change that the leader has received before this call.
+    pub(crate) async fn confirmed_state(&self) -> Result<Arc<HistoryState>, SubmitError> {
+        let leader = match self.request(Request::Confirm).await {
+            Response::Confirmed(progress) => progress,
+            Response::Refused(error) => return Err(error),
+            _ => return Err(SubmitError::Unavailable("unexpected response".to_owned())),
+        };
+        let has_all = |state: &HistoryState| {
+            state.catalogue.index() >= leader.index && state.catalogue.relation(&leader) == Relation::Same
+        };
+        let lagging =
+            "this node lacks changes that the leader has; see `graticule status`, or use another node";
+        timeout(CATCH_UP_TIME_MAX, self.until(has_all))
+            .await
+            .map_err(|_| SubmitError::Unavailable(lagging.to_owned()))?;
+        Ok(self.state())
+    }
+
+    /// Begins a history with `documents`.
+    pub async fn found(&self, documents: Vec<SignedDocument>) -> Response {
+        self.call(|answer| HistoryCall::Found { documents, answer }).await
+    }
+
+    /// Continues the history with this node as the only voter. `proof` is the operator's signature.
+    pub(crate) async fn recover(&self, proof: RecoveryProof) -> Response {
+        // Voters that are alive make a recovery needless, and other nodes may have later changes.
+        self.started().await;
+        self.call(|answer| HistoryCall::Recover { proof: Box::new(proof), answer }).await
+    }
+
+    async fn call(&self, call: impl FnOnce(oneshot::Sender<Response>) -> HistoryCall) -> Response {
+        let (answer, answered) = oneshot::channel();
+        let sent = self.calls.send(call(answer)).await.is_ok();
+        let stopped = || Response::Refused(SubmitError::Unavailable("this node is stopping".to_owned()));
+        if sent { answered.await.unwrap_or_else(|_| stopped()) } else { stopped() }
+    }
+}
+
+/// How long a request waits for a leader.
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long a request may take altogether. Commands wait a little longer.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(24);
+/// How long this node may take to get what the leader has confirmed.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
+/// The maximum number of queued messages of each kind.
+const CALLS_MAX: usize = 256;
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,0 +1,142 @@
+//! `history.redb` of one node. The file can be damaged, deleted or copied from another node, also while this
+//! one runs; it never ends up with half a history.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_consensus::history::DocumentPath;
+use graticule_node_consensus::history::replica::SavedLog;
+use graticule_node_runtime::world::Disk;
+
+use super::saved::{self, SavedHistory};
+use super::store::{Contents, Store, StoreError, StoreProblem, Transaction};
+
+/// The file of the history. Its calls block until the disk responds.
+#[derive(Debug)]
+pub(crate) struct HistoryFile {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    /// `None` after an error, until everything is written again.
+    store: Option<Store>,
+}
+
+impl HistoryFile {
+    /// Opens the file in the directory `data`, and returns what `node` may use of it.
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        data: &Path,
+        node: &NodeName,
+    ) -> Result<(Self, SavedHistory), String> {
+        disk.create_directory(data).map_err(|error| format!("cannot create {}: {error}", data.display()))?;
+        let mut file = Self { disk, path: data.join(saved::FILE), store: None };
+        let is_missing = file
+            .disk
+            .read(&file.path, 0)
+            .map_or_else(|error| error.kind() == std::io::ErrorKind::NotFound, |_| true);
+        let saved = match file.read() {
+            Ok(saved) => saved,
+            // On a full disk, the history is kept in memory.
+            Err(StoreError { problem: StoreProblem::Io(error), .. })
+                if is_missing && error.kind() == std::io::ErrorKind::StorageFull =>
+            {
+                SavedHistory::default()
+            }
+            Err(StoreError { problem: StoreProblem::Damaged(problem), .. }) => {
+                file.put_aside(&problem).map_err(|error| error.to_string())?;
+                SavedHistory::default()
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        Ok((file, owned_by(saved, node)))
+    }
+
+    fn read(&mut self) -> Result<SavedHistory, StoreError> {
+        let (store, contents) = Store::open(&*self.disk, &self.path)?;
+        let saved = SavedHistory::read(&contents).and_then(check_whole);
+        let saved = saved.map_err(|problem| self.error(StoreProblem::Damaged(problem)))?;
+        self.store = Some(store);
+        Ok(saved)
+    }
+
+    /// Returns the path of a damaged file that was put aside, if there is one.
+    pub(crate) fn damaged(&self) -> Option<PathBuf> {
+        Some(self.aside()).filter(|aside| self.disk.stamp(aside).is_ok())
+    }
+
+    /// Writes changes. After an error, only [`rewrite`](Self::rewrite) succeeds.
+    pub(crate) fn write(&mut self, transactions: Vec<Transaction>) -> Result<(), StoreError> {
+        let closed = || StoreProblem::Io(std::io::Error::other("an earlier write has failed"));
+        let mut store = self.store.take().ok_or_else(|| self.error(closed()))?;
+        store.write_all(transactions)?;
+        // Writing to a deleted file succeeds.
+        self.disk.stamp(&self.path).map_err(|error| self.error(StoreProblem::Io(error)))?;
+        self.store = Some(store);
+        Ok(())
+    }
+
+    /// Makes the file contain exactly `whole`, whatever it contains now.
+    pub(crate) fn rewrite(&mut self, whole: Transaction) -> Result<(), StoreError> {
+        self.store = None;
+        let (store, contents) = self.reopen()?;
+        self.store = Some(store);
+        self.write(vec![contents.changes_to(whole)])
+    }
+
+    fn reopen(&self) -> Result<(Store, Contents), StoreError> {
+        let data = self.path.parent().unwrap_or(&self.path);
+        self.disk.create_directory(data).map_err(|error| self.error(StoreProblem::Io(error)))?;
+        match Store::open(&*self.disk, &self.path) {
+            Err(StoreError { problem: StoreProblem::Damaged(problem), .. }) => {
+                self.put_aside(&problem)?;
+                Store::open(&*self.disk, &self.path)
+            }
+            opened => opened,
+        }
+    }
+
+    fn put_aside(&self, problem: &str) -> Result<(), StoreError> {
+        let aside = self.aside();
+        self.disk.rename(&self.path, &aside).map_err(|error| self.error(StoreProblem::Io(error)))?;
+        tracing::error!(path = %aside.display(), problem, "put a damaged history aside; beginning a new copy");
+        Ok(())
+    }
+
+    fn aside(&self) -> PathBuf {
+        self.path.with_added_extension("damaged")
+    }
+
+    fn error(&self, problem: StoreProblem) -> StoreError {
+        StoreError { path: self.path.clone(), problem }
+    }
+}
+
+/// Refuses what release 0.2.0 has left behind if the file was deleted while it ran: only the later changes.
+fn check_whole(saved: SavedHistory) -> Result<SavedHistory, String> {
+    let is_whole = saved.id.is_some() && saved.catalogue.latest_version(&DocumentPath::fleet()) > 0;
+    if saved.catalogue.index() > 0 && !is_whole {
+        return Err("it contains only a part of the history".to_owned());
+    }
+    Ok(saved)
+}
+
+/// Drops the vote and the log if they are those of another node. The documents are the same on all nodes.
+fn owned_by(saved: SavedHistory, node: &NodeName) -> SavedHistory {
+    // Files of release 0.2.0 name their node only if it is or was a voter.
+    let voter = saved.catalogue.voters().find(|voter| saved.id.is_some_and(|id| id.0 == voter.id));
+    let owner = saved.node.clone().or_else(|| voter.map(|voter| voter.node.to_string()));
+    match owner {
+        Some(owner) if owner == node.as_str() => return saved,
+        Some(owner) => tracing::warn!(
+            owner,
+            "the history in the data directory is that of another node; continuing with its documents, but not as a voter"
+        ),
+        // It is becoming a voter.
+        None if saved.log != SavedLog::default() => return saved,
+        None => {}
+    }
+    SavedHistory { catalogue: saved.catalogue, ..SavedHistory::default() }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,107 @@
+//! Tests of the file of the history after it was copied, damaged or deleted.
+
+use std::fs;
+
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_consensus::history::replica::{Ballot, LogEntry, VoterId};
+use graticule_node_consensus::history::{
+    Catalogue, Contents as Text, Entry, Signature, SignedDocument, VoterChange,
+};
+use graticule_node_runtime::world::World;
+use tempfile::TempDir;
+
+use super::*;
+
+fn catalogue(paths: &[&str]) -> Catalogue {
+    let document = |path: &&str| SignedDocument {
+        path: path.parse().unwrap(),
+        version: 1,
+        contents: Some(Text("text".into())),
+        key: SignerKey::new([1; 32]),
+        signature: Signature::new([2; 64]),
+    };
+    let mut catalogue = Catalogue::found(7, paths.iter().map(document).collect(), 1, 0);
+    catalogue
+        .apply(1, &Entry::Voter(VoterChange { id: 5, node: "eu-1".parse().unwrap(), is_voter: true }))
+        .unwrap();
+    catalogue
+}
+
+fn log(terms: &[u64]) -> SavedLog {
+    let entries = terms.iter().copied().map(LogEntry::Term).collect();
+    SavedLog { ballot: Ballot { term: 9, vote: None }, entries, ..SavedLog::default() }
+}
+
+/// Returns the history of the voter eu-1.
+fn whole(paths: &[&str], terms: &[u64]) -> Transaction {
+    saved::save_whole(&"eu-1".parse().unwrap(), VoterId(5), log(terms), &catalogue(paths))
+}
+
+fn open(data: &TempDir, node: &str) -> (HistoryFile, SavedHistory) {
+    HistoryFile::open(World::system().disk, data.path(), &node.parse().unwrap()).unwrap()
+}
+
+fn written(transaction: Transaction) -> TempDir {
+    let data = tempfile::tempdir().unwrap();
+    open(&data, "eu-1").0.rewrite(transaction).unwrap();
+    data
+}
+
+fn without(key: &str) -> Transaction {
+    let mut transaction = whole(BOTH, &[1]);
+    transaction.meta.retain(|(name, _)| *name != key);
+    transaction
+}
+
+const BOTH: &[&str] = &["fleet.toml", "tenants/acme.toml"];
+
+#[test]
+fn clone_keeps_the_documents_but_not_the_vote() {
+    // The second is a file of release 0.2.0.
+    for data in [whole(BOTH, &[1]), without("node")].map(written) {
+        let (_, own) = open(&data, "eu-1");
+        assert_eq!((own.id, own.log), (Some(VoterId(5)), log(&[1])));
+        let (_, clone) = open(&data, "eu-2");
+        assert_eq!((clone.id, clone.log), (None, SavedLog::default()));
+        assert_eq!(clone.catalogue.all_active().count(), 2);
+    }
+}
+
+#[test]
+fn damaged_and_partial_files_are_put_aside() {
+    let garbage = tempfile::tempdir().unwrap();
+    fs::write(garbage.path().join(saved::FILE), "garbage").unwrap();
+    for data in [garbage, written(without("id")), written(whole(&BOTH[1..], &[1]))] {
+        let (mut file, saved) = open(&data, "eu-1");
+        assert_eq!((saved.id, saved.catalogue.index()), (None, 0));
+        assert_eq!(file.damaged(), Some(data.path().join("history.redb.damaged")));
+        file.rewrite(whole(BOTH, &[1])).unwrap();
+    }
+}
+
+#[test]
+fn deleted_file_is_noticed_and_written_again_as_a_whole() {
+    let data = written(whole(BOTH, &[1]));
+    let (mut file, _) = open(&data, "eu-1");
+    fs::remove_dir_all(data.path()).unwrap();
+    for _ in 0..2 {
+        assert!(file.write(vec![without("id")]).is_err());
+    }
+    file.rewrite(whole(BOTH, &[1, 2])).unwrap();
+    drop(file);
+    let (_, saved) = open(&data, "eu-1");
+    assert_eq!(
+        (saved.id, saved.log, saved.catalogue.all_active().count()),
+        (Some(VoterId(5)), log(&[1, 2]), 2)
+    );
+}
+
+#[test]
+fn rewritten_file_has_nothing_of_what_it_contained() {
+    for terms in [&[][..], &[1], &[1, 4], &[1, 2, 3, 4]] {
+        let data = written(whole(BOTH, &[1, 2, 3]));
+        open(&data, "eu-1").0.rewrite(whole(&BOTH[..1], terms)).unwrap();
+        let (_, saved) = open(&data, "eu-1");
+        assert_eq!((saved.log, saved.catalogue.all_active().count()), (log(terms), 1));
+    }
+}

@@ -1,0 +1,158 @@
+//! Keeps the keys of all token issuers that the tenants name up to date.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use graticule_node_link::node_state::{Issuer, IssuerTable, NodeState};
+use graticule_node_policy::gate::issuer::IssuerState;
+use graticule_node_policy::policy::{KeyId, KeySet, KeySource, Policy, SkippedKey};
+use graticule_node_runtime::task::{self, Task};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+mod dial;
+mod fetch;
+
+pub use dial::Dialer;
+
+/// What the tasks of all issuers share.
+struct Fetcher {
+    shared: Arc<NodeState>,
+    dialer: Dialer,
+    /// Limits the number of fetches at a time.
+    permits: Semaphore,
+}
+
+/// Runs one task for each source of keys in the active policy.
+pub async fn run(shared: Arc<NodeState>, dialer: Dialer) {
+    let mut published = shared.published();
+    let fetcher = Rc::new(Fetcher { shared, dialer, permits: Semaphore::new(FETCHES_MAX) });
+    let (mut followed, mut tasks) = (Weak::new(), BTreeMap::new());
+    loop {
+        let policy = Arc::clone(&fetcher.shared.snapshot().policy);
+        if !Weak::ptr_eq(&followed, &Arc::downgrade(&policy)) {
+            followed = Arc::downgrade(&policy);
+            tasks = fetcher.follow(&policy, tasks).await;
+        }
+        drop(policy);
+        if published.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+type Tasks = BTreeMap<Arc<KeySource>, Task>;
+
+impl Fetcher {
+    /// Starts tasks for the new sources of a policy, and ends those of sources that it lacks.
+    async fn follow(self: &Rc<Self>, policy: &Policy, mut before: Tasks) -> Tasks {
+        let known = self.shared.issuers.table();
+        let (mut table, mut tasks, mut has_new) = (IssuerTable::new(), Tasks::new(), false);
+        let gates = policy.tenants.iter().filter_map(|tenant| tenant.gate.as_ref());
+        for (at, source) in gates.flat_map(|gate| gate.consumers.key_sources()).enumerate() {
+            if at % SOURCES_PER_POLL == SOURCES_PER_POLL - 1 {
+                tokio::task::yield_now().await;
+            }
+            if table.contains_key(source) {
+                continue;
+            }
+            let (issuer, task) = known.get(source).cloned().zip(before.remove(source)).unwrap_or_else(|| {
+                has_new = true;
+                let issuer = Arc::new(Issuer::new(self.dialer.world().clock.now()));
+                let refresh = Rc::clone(self).refresh(Arc::clone(source), Arc::clone(&issuer));
+                (issuer, task::spawn("issuer keys", refresh))
+            });
+            table.insert(Arc::clone(source), issuer);
+            tasks.insert(Arc::clone(source), task);
+        }
+        if has_new || !before.is_empty() {
+            self.shared.issuers.set_table(table);
+        }
+        tasks
+    }
+
+    /// Fetches the keys of one source whenever that is due.
+    async fn refresh(self: Rc<Self>, source: Arc<KeySource>, issuer: Arc<Issuer>) {
+        let (clock, issuers) = (&self.dialer.world().clock, &self.shared.issuers);
+        let (mut state, mut wanted) = (IssuerState::clone(&issuer.state()), Vec::new());
+        let mut last_error = None;
+        loop {
+            collect_wanted(&issuer, &state, &mut wanted);
+            if issuer.take_replacement_wanted() {
+                state.want_replacement(clock.now());
+            }
+            let pause = state.next_fetch(&wanted).since(clock.now());
+            if !pause.is_zero() {
+                if timeout(pause, issuer.key_wanted.notified()).await.is_ok() {
+                    sleep(WANTED_PAUSE).await;
+                }
+                continue;
+            }
+            state.begin_fetch(&wanted, clock.now());
+            issuers.publish(&issuer, &state);
+            let keys = self.fetch(&source, &mut last_error).await;
+            if let Some(keys) = &keys {
+                log_unusable_keys(&source, state.keys().map(|before| &**before), keys);
+            }
+            let has_failed = keys.is_none();
+            state.end_fetch(&wanted, keys, clock.now());
+            if !has_failed {
+                // Requests have gone on naming the keys that this fetch was about.
+                let answered = std::mem::take(&mut wanted);
+                wanted.extend(issuer.take_wanted().filter(|id| !answered.contains(id)));
+            }
+            issuers.publish(&issuer, &state);
+        }
+    }
+
+    /// Fetches keys, and logs each change of the result.
+    async fn fetch(&self, source: &KeySource, last_error: &mut Option<String>) -> Option<KeySet> {
+        let _permit = self.permits.acquire().await;
+        let fetched = Box::pin(fetch::keys(&self.dialer, source)).await;
+        let (issuers, issuer) = (&self.shared.issuers, source.location.url());
+        if fetched.is_ok() { &issuers.successes } else { &issuers.failures }.fetch_add(1, Ordering::Relaxed);
+        match (&fetched, &*last_error) {
+            (Err(error), last) if last.as_ref() != Some(error) => {
+                tracing::warn!(issuer, error, "cannot fetch the keys of an issuer; retrying");
+            }
+            (Ok(_), Some(_)) => tracing::info!(issuer, "fetched the keys of an issuer again"),
+            _ => {}
+        }
+        *last_error = fetched.as_ref().err().cloned();
+        fetched.ok()
+    }
+}
+
+/// Logs the keys that are skipped for the first time, and that a set has become empty.
+fn log_unusable_keys(source: &KeySource, before: Option<&KeySet>, keys: &KeySet) {
+    let issuer = source.location.url();
+    let known = before.map(KeySet::skipped).unwrap_or_default();
+    let is_new = |key: &&SkippedKey| !known.iter().any(|old| old.id == key.id && old.fault == key.fault);
+    for key in keys.skipped().iter().filter(is_new) {
+        tracing::warn!(issuer, problem = %key, "an issuer publishes a key that cannot verify tokens");
+    }
+    if keys.is_empty() && !before.is_some_and(KeySet::is_empty) {
+        tracing::warn!(issuer, "an issuer publishes no usable key; all its tokens are refused");
+    }
+}
+
+/// Adds the keys that workers have asked for to `wanted`, and removes those that are known by now.
+fn collect_wanted(issuer: &Issuer, state: &IssuerState, wanted: &mut Vec<KeyId>) {
+    for id in issuer.take_wanted() {
+        if !wanted.contains(&id) {
+            wanted.push(id);
+        }
+    }
+    wanted.retain(|id| !state.has_key(*id));
+    wanted.drain(..wanted.len().saturating_sub(WANTED_KEYS_MAX));
+}
+
+const FETCHES_MAX: usize = 64;
+const SOURCES_PER_POLL: usize = 256;
+/// The maximum number of missing keys that one fetch answers for.
+const WANTED_KEYS_MAX: usize = 64;
+/// Keeps a flood of tokens with unknown keys from occupying the control runtime.
+const WANTED_PAUSE: Duration = Duration::from_millis(10);

@@ -1,0 +1,10 @@
+//! What the control runtime of a node runs: peers, the history, leases, issuers, the admin API and exports.
+
+pub mod admin;
+pub mod history;
+pub mod issuers;
+pub mod leases;
+pub mod peers;
+pub mod replication;
+pub mod telemetry;
+pub mod usage;

@@ -1,0 +1,173 @@
+//! The mesh on the control runtime: tunnels to other nodes, with probes, gossip and admin calls.
+//!
+//! Two nodes have one control connection for each direction of dialling, and send probes over one of
+//! them. [`Mesh::run`] maintains and serves tunnels, [`track`] derives the mesh state for routing, and
+//! [`send_gossip`] sends gossip.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv6Addr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use graticule_gossip::Inbound;
+use graticule_gossip_core::{NodeName, View};
+use graticule_node_link::node_state::NodeState;
+use graticule_node_link::tunnel;
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::refusal::PeerRefusal;
+use graticule_node_tls::identity::{Identity, PeerIdentity};
+use quinn::Endpoint;
+use tokio::sync::{mpsc, watch};
+
+use crate::history::HistoryHandle;
+
+mod gossip;
+mod history;
+mod leases;
+mod link;
+mod links;
+mod load;
+mod loss;
+mod probes;
+mod seed;
+mod streams;
+mod targets;
+mod tracking;
+mod traffic;
+
+pub use gossip::send_gossip;
+pub(crate) use history::call_history;
+pub use links::{Link, Links, Role};
+pub use load::measure;
+pub use streams::{AdminHandler, REMOTE_ADMIN_BYTES_MAX};
+pub use tracking::{Tracking, run as track};
+
+/// The settings of the mesh from the node's configuration.
+#[derive(Debug)]
+pub struct MeshSettings {
+    /// The nodes through which this node joins the mesh.
+    pub seeds: Vec<Seed>,
+    /// Addresses at which to dial peers instead of those that they announce.
+    pub dial: BTreeMap<NodeName, SocketAddr>,
+    /// Maximum number of peers in one region that this node keeps tunnels to.
+    pub tunnels_per_region_max: usize,
+}
+
+/// A node through which this node joins the mesh, of which only the address is known.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Seed {
+    /// `host:port` of its control endpoint.
+    pub host_and_port: String,
+    /// The address that represents it in gossip until its own is known. It is never sent.
+    pub alias: SocketAddr,
+}
+
+impl Seed {
+    /// Creates the seed with the index `at`, which determines its alias.
+    pub fn new(at: u16, host_and_port: String) -> Self {
+        // The discard prefix of RFC 6666, so that no node can have this address.
+        let alias = Ipv6Addr::new(0x0100, 0, 0, 0, 0, 0, 0, at);
+        Self { host_and_port, alias: SocketAddr::from((alias, 1)) }
+    }
+}
+
+/// The mesh of one node. It belongs to the control runtime.
+#[derive(Debug)]
+pub struct Mesh {
+    world: World,
+    shared: Arc<NodeState>,
+    identity: Identity,
+    endpoint: Endpoint,
+    settings: MeshSettings,
+    links: Links,
+    tracking: Rc<Tracking>,
+    view: watch::Receiver<Arc<View>>,
+    gossip_in: mpsc::Sender<Inbound>,
+    admin: AdminHandler,
+    history: Option<HistoryHandle>,
+}
+
+/// The arguments of [`Mesh::new`] other than its settings.
+#[derive(Debug)]
+pub struct MeshParts {
+    /// Access to the network, the clock and files.
+    pub world: World,
+    /// The state that all runtimes of the node share.
+    pub shared: Arc<NodeState>,
+    /// The node's certificate.
+    pub identity: Identity,
+    /// The control endpoint.
+    pub endpoint: Endpoint,
+    /// The observed state of peers.
+    pub tracking: Rc<Tracking>,
+    /// The members of the mesh according to gossip.
+    pub view: watch::Receiver<Arc<View>>,
+    /// The queue for received gossip messages.
+    pub gossip_in: mpsc::Sender<Inbound>,
+    /// The handler for admin calls of other nodes.
+    pub admin: AdminHandler,
+    /// The history of the fleet's documents, if this node takes part in it.
+    pub history: Option<HistoryHandle>,
+}
+
+impl Mesh {
+    /// Creates the mesh without connecting to other nodes.
+    pub fn new(parts: MeshParts, settings: MeshSettings) -> Rc<Self> {
+        let MeshParts { world, shared, identity, endpoint, tracking, view, gossip_in, admin, history } =
+            parts;
+        let links = Links::new(shared.snapshot().here.node.clone());
+        Rc::new(Self {
+            world,
+            shared,
+            identity,
+            endpoint,
+            settings,
+            links,
+            tracking,
+            view,
+            gossip_in,
+            admin,
+            history,
+        })
+    }
+
+    /// Returns the state that all runtimes of the node share.
+    pub fn shared(&self) -> &NodeState {
+        &self.shared
+    }
+
+    /// Returns whether this node takes part in a history.
+    pub fn has_history(&self) -> bool {
+        self.history.is_some()
+    }
+
+    /// Returns the voters of the history.
+    pub(crate) fn voters(&self) -> Vec<NodeName> {
+        self.history.as_ref().map(|history| history.state().voters()).unwrap_or_default()
+    }
+
+    /// Returns the control tunnels.
+    pub fn links(&self) -> &Links {
+        &self.links
+    }
+
+    /// Accepts control tunnels, and maintains those to seeds and targets, until the future is dropped.
+    pub async fn run(self: Rc<Self>) {
+        let accepting = {
+            let (admitting, serving) = (Rc::clone(&self), Rc::clone(&self));
+            tunnel::accept(
+                self.endpoint.clone(),
+                None,
+                move |peer| admitting.admit(peer),
+                move |connection, peer| Rc::clone(&serving).serve_link(connection, peer, Role::Accepted),
+            )
+        };
+        tokio::join!(accepting, Rc::clone(&self).keep_seeds(), Rc::clone(&self).keep_targets());
+    }
+
+    /// Returns an error with the reason if there must be no tunnel with `peer`.
+    fn admit(&self, peer: &PeerIdentity) -> Result<(), PeerRefusal> {
+        let snapshot = self.shared.snapshot();
+        tunnel::admit(&snapshot.policy.fleet, &snapshot.here.node, peer, self.world.clock.wall())
+    }
+}

@@ -1,0 +1,178 @@
+//! Sends and receives probes on a control tunnel, and fetches the exceptions of a peer when they have
+//! changed.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use graticule_gossip_core::NodeName;
+use graticule_node_base::{BodyError, Moment};
+use graticule_node_mesh::framing::{ExceptionsDecoder, Probe, StreamKind};
+use graticule_node_mesh::mesh::{Exceptions, PROBE_INTERVAL_MAX, PeerId, ProbedTunnel, Probing};
+use graticule_node_runtime::task;
+use quinn::Connection;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use super::streams::{exchange, only};
+use super::{Link, Mesh, Role};
+
+/// The probing state that all tunnels between this node and one peer share.
+#[derive(Debug)]
+pub(super) struct PeerProbing {
+    pub(super) probing: RefCell<Probing>,
+    /// The id of the peer in the tracker, if it is tracked.
+    pub(super) peer: Cell<Option<PeerId>>,
+    /// The number of the link that has set `peer`. It may have replaced one that is still open.
+    kept: Cell<u64>,
+    /// Whether a request for the peer's exceptions is in progress.
+    asking: Cell<bool>,
+    /// Notified when a tunnel is closed, because probes may have to move to another one.
+    turned: Notify,
+}
+
+impl PeerProbing {
+    /// Creates the state between the nodes `own` and `peer` before the first probe.
+    pub(super) fn new(own: &NodeName, peer: &NodeName) -> Self {
+        let probing = RefCell::new(Probing::new(own, peer));
+        Self {
+            probing,
+            peer: Cell::new(None),
+            kept: Cell::new(0),
+            asking: Cell::new(false),
+            turned: Notify::new(),
+        }
+    }
+
+    /// Returns the state of a new tunnel. A tunnel with [`Role::Kept`] sets the id of the peer.
+    pub(super) fn tunnel(&self, role: Role, number: u64) -> ProbedTunnel {
+        let Role::Kept(peer) = role else { return self.probing.borrow_mut().tunnel(false) };
+        self.peer.set(Some(peer));
+        self.kept.set(number);
+        self.probing.borrow_mut().tunnel(true)
+    }
+
+    /// Removes a closed tunnel.
+    pub(super) fn ended(&self, link: &Link) {
+        self.probing.borrow_mut().ended(&link.probed.borrow());
+        if link.number == self.kept.get() {
+            self.peer.set(None);
+        }
+        self.turned.notify_waiters();
+    }
+}
+
+impl Mesh {
+    /// Sends, receives and answers probes on a tunnel until it is closed.
+    pub(super) async fn serve_probes(self: &Rc<Self>, link: &Rc<Link>) {
+        let mut news = self.tracking.news();
+        loop {
+            let turned = link.pair.turned.notified();
+            let (due, now) = (self.due(link), self.world.clock.now());
+            tokio::select! {
+                biased;
+                () = until(due, now) => {
+                    // A probe received on another tunnel in the meantime can have postponed this one.
+                    if self.due(link) == due {
+                        self.send_probe(link, false);
+                    }
+                }
+                datagram = link.connection.read_datagram() => match datagram {
+                    Ok(datagram) => self.hear(link, datagram),
+                    Err(_) => return,
+                },
+                Ok(()) = news.changed() => {
+                    let (interval, now) = (self.interval(link), self.world.clock.now());
+                    link.pair.probing.borrow().news(&mut link.probed.borrow_mut(), interval, now);
+                }
+                () = turned => {}
+            }
+        }
+    }
+
+    fn due(&self, link: &Link) -> Option<Moment> {
+        link.pair.probing.borrow().due(&link.probed.borrow(), self.interval(link))
+    }
+
+    fn interval(&self, link: &Link) -> Duration {
+        let followed = link.pair.peer.get().and_then(|peer| self.tracking.probe_interval(peer));
+        followed.unwrap_or(PROBE_INTERVAL_MAX)
+    }
+
+    fn send_probe(&self, link: &Link, at_once: bool) {
+        let (peer, now, report) = (link.pair.peer.get(), self.world.clock.now(), self.tracking.report());
+        let (mut probing, mut tunnel) = (link.pair.probing.borrow_mut(), link.probed.borrow_mut());
+        let probe = probing.next(&mut tunnel, (at_once, peer.is_some()), report, now);
+        let probe = Probe { deaf: peer.is_some_and(|peer| self.tracking.is_silent(peer)), ..probe };
+        if let Some(peer) = peer {
+            self.tracking.probe_sent(peer, probe.seq);
+        }
+        // If sending fails, the tunnel is closed or its peer soon becomes suspect, so there is nothing
+        // to do here.
+        if let Ok(datagram) = probe.encode() {
+            let _ = link.connection.send_datagram(datagram);
+        }
+        if let Some((peer, loss)) = peer.zip(link.loss.measure(&link.connection, now)) {
+            self.tracking.set_loss(peer, loss);
+        }
+    }
+
+    fn hear(self: &Rc<Self>, link: &Rc<Link>, datagram: Bytes) {
+        let probe = match Probe::decode(datagram) {
+            Ok(probe) => probe,
+            Err(error) => return tracing::debug!(node = %link.peer.node, %error, "received an invalid probe"),
+        };
+        let now = self.world.clock.now();
+        let answers = {
+            let (mut probing, mut tunnel) = (link.pair.probing.borrow_mut(), link.probed.borrow_mut());
+            if !probing.admits(&mut tunnel, &probe, now) {
+                return;
+            }
+            probing.heard(&mut tunnel, &probe, now)
+        };
+        // Before the answer is sent, so that it does not report this peer as silent.
+        if let Some(peer) = link.pair.peer.get() {
+            self.tracking.heard(peer, &probe);
+        }
+        if answers {
+            self.send_probe(link, true);
+        }
+        let Some(peer) = link.pair.peer.get() else { return };
+        if self.tracking.wants_exceptions(peer) && !link.pair.asking.replace(true) {
+            task::spawn_detached("exceptions", Rc::clone(self).ask_for_exceptions(peer, Rc::clone(link)));
+        }
+    }
+
+    async fn ask_for_exceptions(self: Rc<Self>, peer: PeerId, link: Rc<Link>) {
+        match exceptions(&link.connection).await {
+            Ok(exceptions) => self.tracking.set_exceptions(peer, exceptions),
+            Err(error) => {
+                tracing::debug!(node = %link.peer.node, %error, "cannot fetch the exceptions of a peer");
+            }
+        }
+        if self.tracking.wants_exceptions(peer) {
+            // A later probe triggers the next request, but not before this delay.
+            sleep(ASK_INTERVAL).await;
+        }
+        link.pair.asking.set(false);
+    }
+}
+
+async fn exceptions(connection: &Connection) -> Result<Exceptions, BodyError> {
+    let bytes = exchange(connection, StreamKind::Exceptions, &[], EXCEPTIONS_BYTES_MAX).await?;
+    only(ExceptionsDecoder::new(), bytes)
+}
+
+/// Waits until `due`, or forever if it is `None`.
+async fn until(due: Option<Moment>, now: Moment) {
+    match due {
+        Some(due) => sleep(due.since(now)).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// The delay after a request that did not return the current exceptions.
+const ASK_INTERVAL: Duration = Duration::from_millis(250);
+/// The maximum size of all exceptions of a peer.
+const EXCEPTIONS_BYTES_MAX: usize = 64 * 1024;

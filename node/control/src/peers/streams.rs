@@ -1,0 +1,248 @@
+//! The streams of control tunnels: gossip, requests for exceptions, and admin calls.
+
+use std::fmt;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use graticule_gossip::Inbound;
+use graticule_gossip_core::NodeName;
+use graticule_node_base::BodyError;
+use graticule_node_link::tunnel;
+use graticule_node_mesh::framing::{
+    self, AdminAnswer, AdminAnswerDecoder, AdminCall, AdminCallDecoder, Decoder, FramingError, Protocol,
+    StreamKind,
+};
+use graticule_node_runtime::task;
+use graticule_node_tls::identity::PeerIdentity;
+use quinn::{Connection, RecvStream, SendStream};
+use tokio::time::timeout;
+
+use super::{Link, Mesh, Role};
+
+/// Handles admin calls of other nodes.
+#[derive(Clone)]
+pub struct AdminHandler(Rc<dyn Fn(AdminCall) -> Answering>);
+
+type Answering = Pin<Box<dyn Future<Output = AdminAnswer>>>;
+
+impl AdminHandler {
+    /// Creates a handler that calls `answer`.
+    pub fn new<F: Future<Output = AdminAnswer> + 'static>(answer: impl Fn(AdminCall) -> F + 'static) -> Self {
+        Self(Rc::new(move |call| Box::pin(answer(call))))
+    }
+}
+
+impl fmt::Debug for AdminHandler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AdminHandler")
+    }
+}
+
+impl Mesh {
+    /// Adds a tunnel to the table and serves it until it is closed.
+    pub(super) async fn serve_link(self: Rc<Self>, connection: Connection, peer: PeerIdentity, role: Role) {
+        let node = peer.node.clone();
+        let entered = match self.links.enter(connection.clone(), peer, role) {
+            Ok(entered) => entered,
+            Err(refusal) => {
+                tracing::warn!(%node, reason = refusal.text(), "refused a peer");
+                return refusal.close(&connection);
+            }
+        };
+        let link = entered.link();
+        self.announce_history(link);
+        self.links.learn_address(link.connection.remote_address(), &link.peer.node);
+        let probes = task::spawn("probes", {
+            let (mesh, link) = (Rc::clone(&self), Rc::clone(link));
+            async move { mesh.serve_probes(&link).await }
+        });
+        tokio::join!(self.serve_uni(link), self.serve_bi(link));
+        drop(probes);
+    }
+
+    async fn serve_uni(self: &Rc<Self>, link: &Rc<Link>) {
+        while let Ok(stream) = link.connection.accept_uni().await {
+            let (mesh, link) = (Rc::clone(self), Rc::clone(link));
+            task::spawn_detached("gossip stream", async move {
+                if let Err(error) = mesh.take_message(&link, stream).await {
+                    tracing::debug!(node = %link.peer.node, %error, "cannot receive a message");
+                }
+            });
+        }
+    }
+
+    async fn take_message(&self, link: &Link, mut stream: RecvStream) -> Result<(), BodyError> {
+        match timeout(READ_TIMEOUT, tunnel::kind(&mut stream)).await?? {
+            StreamKind::Gossip => self.take_gossip(link, stream).await,
+            StreamKind::History => self.take_notice(link, stream).await,
+            kind => Err(format!("unexpected kind {kind:?} of a unidirectional stream").into()),
+        }
+    }
+
+    async fn take_gossip(&self, link: &Link, mut stream: RecvStream) -> Result<(), BodyError> {
+        let bytes = timeout(READ_TIMEOUT, read_all(&mut stream, framing::GOSSIP_BYTES_MAX)).await??;
+        let message = framing::decode_gossip(bytes)?;
+        let node = link.peer.node.clone();
+        let announced = self.view.borrow().members.get(&node).map(|member| member.announcement.mesh.base);
+        let from = announced.unwrap_or_else(|| link.connection.remote_address());
+        // If the queue is full, the message is dropped. Gossip repeats it.
+        let _ = self.gossip_in.try_send(Inbound { from, node, message });
+        Ok(())
+    }
+
+    async fn serve_bi(self: &Rc<Self>, link: &Rc<Link>) {
+        while let Ok((sender, receiver)) = link.connection.accept_bi().await {
+            let (mesh, link) = (Rc::clone(self), Rc::clone(link));
+            task::spawn_detached("control stream", async move {
+                let answered = timeout(HISTORY_TIMEOUT, mesh.answer(&link, sender, receiver)).await;
+                if let Err(error) = answered.unwrap_or_else(|_| Err("timed out".into())) {
+                    tracing::debug!(node = %link.peer.node, %error, "cannot answer a request on a control tunnel");
+                }
+            });
+        }
+    }
+
+    async fn answer(
+        &self,
+        link: &Link,
+        sender: SendStream,
+        mut receiver: RecvStream,
+    ) -> Result<(), BodyError> {
+        let kind = timeout(READ_TIMEOUT, tunnel::kind(&mut receiver)).await??;
+        match kind {
+            StreamKind::History => self.answer_history(sender, receiver).await,
+            StreamKind::Lease => {
+                timeout(CALL_TIMEOUT, self.answer_ask(&link.peer.node, sender, receiver)).await?
+            }
+            _ => timeout(CALL_TIMEOUT, self.answer_call(kind, sender, receiver)).await?,
+        }
+    }
+
+    async fn answer_call(
+        &self,
+        kind: StreamKind,
+        mut sender: SendStream,
+        mut receiver: RecvStream,
+    ) -> Result<(), BodyError> {
+        let bytes = timeout(READ_TIMEOUT, read_all(&mut receiver, CALL_BYTES_MAX)).await??;
+        let mut answer = BytesMut::new();
+        match kind {
+            StreamKind::Exceptions => {
+                framing::encode_exceptions(&self.tracking.exceptions(), &mut answer)?;
+            }
+            StreamKind::Admin => {
+                let call = only(AdminCallDecoder::new(), bytes)?;
+                (self.admin.0)(call).await.encode(&mut answer)?;
+            }
+            kind => return Err(format!("unexpected kind {kind:?} of a stream on a control tunnel").into()),
+        }
+        let answer = answer.freeze();
+        sender.write_chunk(answer).await?;
+        sender.finish()?;
+        Ok(())
+    }
+
+    /// Sends an admin call to a node and returns its answer. If there is no tunnel to it and
+    /// `may_pass_on` is set, the call is forwarded by another node of its region.
+    pub async fn call_admin(
+        &self,
+        node: &NodeName,
+        call: AdminCall,
+        may_pass_on: bool,
+    ) -> Result<AdminAnswer, String> {
+        let first = self.call_peer(node, &call).await;
+        if !may_pass_on || self.links.to(node).is_some() {
+            return first;
+        }
+        for neighbour in self.neighbours(node) {
+            match self.call_peer(&neighbour, &call.forwarded_to(node)).await {
+                // This neighbour has no tunnel to the node either, or its release does not support
+                // forwarding.
+                Ok(AdminAnswer { status: 400 | 502, .. }) | Err(_) => {}
+                answered => return answered,
+            }
+        }
+        first
+    }
+
+    /// Returns other nodes of the region of `node` to which there are tunnels.
+    fn neighbours(&self, node: &NodeName) -> Vec<NodeName> {
+        let view = self.view.borrow();
+        let Some(member) = view.member(node) else { return Vec::new() };
+        let others = view.live_in(&member.announcement.region).map(|other| &other.node);
+        let others = others.filter(|other| *other != node && self.links.to(other).is_some());
+        others.take(NEIGHBOURS_MAX).cloned().collect()
+    }
+
+    async fn call_peer(&self, node: &NodeName, call: &AdminCall) -> Result<AdminAnswer, String> {
+        let link = self.links.to(node).ok_or_else(|| format!("there is no tunnel to `{node}`"))?;
+        let failed = |error: BodyError| format!("the call to `{node}` failed: {error}");
+        let mut message = BytesMut::new();
+        call.encode(&mut message).map_err(|error| failed(error.into()))?;
+        let exchange = exchange(&link.connection, StreamKind::Admin, &message, REMOTE_ADMIN_BYTES_MAX);
+        let bytes = timeout(REMOTE_ADMIN_TIMEOUT, exchange)
+            .await
+            .map_err(|_| format!("`{node}` did not answer within {} s", REMOTE_ADMIN_TIMEOUT.as_secs()))?
+            .map_err(failed)?;
+        only(AdminAnswerDecoder::new(), bytes).map_err(failed)
+    }
+}
+
+/// Sends a message on a new stream and returns the whole answer.
+pub(super) async fn exchange(
+    connection: &Connection,
+    kind: StreamKind,
+    message: &[u8],
+    answer_bytes_max: usize,
+) -> Result<Bytes, BodyError> {
+    let exchanged = async {
+        let (mut sender, mut receiver) = connection.open_bi().await?;
+        let mut whole = BytesMut::from(&kind.preface()[..]);
+        whole.extend_from_slice(message);
+        sender.write_chunk(whole.freeze()).await?;
+        sender.finish()?;
+        read_all(&mut receiver, answer_bytes_max).await
+    };
+    // The timeout includes opening and writing the stream, which the peer can block by flow control.
+    timeout(READ_TIMEOUT, exchanged).await?
+}
+
+/// Decodes `bytes`, which must be exactly one frame.
+pub(super) fn only<P: Protocol>(mut decoder: Decoder<P>, bytes: Bytes) -> Result<P::Frame, BodyError> {
+    decoder.push(bytes);
+    let frame = decoder.next()?.ok_or(FramingError::Truncated)?;
+    decoder.finish()?;
+    Ok(frame)
+}
+
+/// Reads the rest of a stream in order, as its kind was read. `read_to_end` must not be used after
+/// ordered reads: it reads unordered, counts retransmitted bytes twice, and then never detects the end.
+///
+/// The caller limits the time, according to the size that it permits.
+pub(super) async fn read_all(stream: &mut RecvStream, bytes_max: usize) -> Result<Bytes, BodyError> {
+    let mut whole = BytesMut::new();
+    while let Some(chunk) = stream.read_chunk(READ_BYTES_MAX, true).await? {
+        if whole.len() + chunk.bytes.len() > bytes_max {
+            return Err(BodyError::from(format!("more than {bytes_max} bytes")));
+        }
+        whole.extend_from_slice(&chunk.bytes);
+    }
+    Ok(whole.freeze())
+}
+
+/// Maximum number of nodes that are tried to forward a call.
+const NEIGHBOURS_MAX: usize = 4;
+/// Maximum size of the answer to an admin call between nodes.
+pub const REMOTE_ADMIN_BYTES_MAX: usize = framing::ADMIN_BODY_BYTES_MAX + 64;
+const REMOTE_ADMIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum size of a request on a control tunnel.
+const CALL_BYTES_MAX: usize = 4 * 1024;
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of a chunk that is read from a stream at once.
+const READ_BYTES_MAX: usize = 64 * 1024;
+/// The time for a call about the history. All documents of a large fleet take seconds on a slow link.
+pub(super) const HISTORY_TIMEOUT: Duration = Duration::from_mins(1);
+/// The time from the first byte of a peer's request to the last byte of the answer.
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,0 +1,139 @@
+//! Selects the peers that this node keeps tunnels to: a limited number in each region.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_gossip_core::{Announcement, NodeName, View};
+use graticule_node_base::RegionIndex;
+use graticule_node_link::node_state::{NodeState, PeerTarget};
+use graticule_node_mesh::mesh::{self, PeerId};
+use graticule_node_policy::policy::{Fleet, Policy};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::task::{self, Task};
+use tokio::sync::watch;
+
+use super::Mesh;
+
+/// The tasks that maintain tunnels, with their targets.
+type Kept = BTreeMap<PeerId, (PeerTarget, Task)>;
+
+impl Mesh {
+    /// Maintains tunnels to the peers that result from the view and the documents, and publishes them to
+    /// the workers.
+    pub(super) async fn keep_targets(self: Rc<Self>) {
+        let mut view = self.view.clone();
+        let mut published = self.shared.published();
+        let mut kept = Kept::new();
+        loop {
+            let seen = Arc::clone(&view.borrow_and_update());
+            self.links.learn_view(&seen);
+            let snapshot = self.shared.snapshot();
+            let voters = self.voters();
+            let wanted = self.wanted(&snapshot, &seen, &voters);
+            self.retarget(&mut kept, &wanted);
+            let here = snapshot.policy.fleet.region(snapshot.here.region).map(|region| &region.name);
+            let elsewhere = wanted.into_iter().filter(|target| Some(&target.region) != here).collect();
+            self.shared.retarget(elsewhere);
+            tokio::select! {
+                biased;
+                changed = view.changed() => if changed.is_err() { return },
+                () = another_policy(&self.shared, &snapshot.policy, &mut published) => {}
+                () = self.other_voters(&voters) => {}
+            }
+        }
+    }
+
+    async fn other_voters(&self, voters: &[NodeName]) {
+        match &self.history {
+            Some(history) => history.other_voters(voters).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn retarget(self: &Rc<Self>, kept: &mut Kept, wanted: &[PeerTarget]) {
+        kept.retain(|id, (target, _)| {
+            let stays = wanted.contains(target);
+            if wanted.iter().all(|target| target.id != *id) {
+                self.tracking.remove(*id);
+            } else if !stays {
+                self.tracking.disconnected(*id, "its announcement has changed".to_owned());
+            }
+            stays
+        });
+        for target in wanted {
+            kept.entry(target.id).or_insert_with(|| {
+                self.tracking.keep(target);
+                let keeping = Rc::clone(self).keep_link(target.clone());
+                (target.clone(), task::spawn("control tunnel", keeping))
+            });
+        }
+    }
+
+    /// Returns a limited number of live nodes in each region, and as many that gossip considers dead.
+    /// Dead nodes are dialled until gossip forgets them, so that the parts of a partitioned mesh
+    /// reconnect. They have a separate limit, so that they do not displace live ones. A connected node
+    /// counts as live regardless of gossip. Voters are always included: each may become leader and steward.
+    fn wanted(&self, snapshot: &Snapshot, view: &View, voters: &[NodeName]) -> Vec<PeerTarget> {
+        let fleet = &snapshot.policy.fleet;
+        let own = &snapshot.here.node;
+        let mut by_region: BTreeMap<_, Vec<&Announcement>> = BTreeMap::new();
+        for (node, member) in &view.members {
+            let announcement = &member.announcement;
+            if node != own && !fleet.revoked.contains(node) {
+                let alive = member.alive || self.links.to(node).is_some();
+                by_region.entry((&announcement.region, alive)).or_default().push(announcement);
+            }
+        }
+        let mut targets = Vec::new();
+        for ((region, _), members) in by_region {
+            let Some(index) = fleet.region_by_name(region) else { continue };
+            let expected_rtt = expected_rtt(fleet, snapshot.here.region, index);
+            let names = members.iter().map(|member| &member.node);
+            let chosen = mesh::select(own, names, self.settings.tunnels_per_region_max);
+            let chosen = members
+                .iter()
+                .filter(|member| chosen.contains(&&member.node) || voters.contains(&member.node));
+            targets.extend(chosen.filter_map(|member| self.target(member, expected_rtt)));
+        }
+        targets
+    }
+
+    /// Returns the target for a node, or `None` if the tracker is full.
+    fn target(&self, announcement: &Announcement, expected_rtt: Duration) -> Option<PeerTarget> {
+        Some(PeerTarget {
+            id: self.tracking.add(&announcement.node, &announcement.region)?,
+            node: announcement.node.clone(),
+            region: announcement.region.clone(),
+            base: self.dial_address(announcement),
+            workers: announcement.mesh.workers,
+            expected_rtt,
+        })
+    }
+
+    fn dial_address(&self, announcement: &Announcement) -> SocketAddr {
+        self.settings.dial.get(&announcement.node).copied().unwrap_or(announcement.mesh.base)
+    }
+}
+
+/// Waits until the active policy is not `policy`. Other changes of the snapshot, such as load and
+/// health, are ignored.
+async fn another_policy(shared: &NodeState, policy: &Arc<Policy>, published: &mut watch::Receiver<u64>) {
+    while Arc::ptr_eq(&shared.snapshot().policy, policy) {
+        if published.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+fn expected_rtt(fleet: &Fleet, here: RegionIndex, there: RegionIndex) -> Duration {
+    match (fleet.region(here), fleet.region(there)) {
+        (Some(here), Some(there)) => mesh::rtt_by_distance(here.coordinates, there.coordinates),
+        _ => Duration::ZERO,
+    }
+}
+
+#[cfg(test)]
+mod tests;

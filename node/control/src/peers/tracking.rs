@@ -1,0 +1,318 @@
+//! Drives the tracker of peers: feeds it with time, probes and reports, and publishes the resulting mesh
+//! state.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_base::Moment;
+use graticule_node_link::node_state::{NodeState, PeerTarget};
+use graticule_node_link::tunnel::Paths;
+use graticule_node_mesh::framing::Probe;
+use graticule_node_mesh::mesh::{
+    Exceptions, MeshEvent, MeshState, Peer, PeerId, Report, Tracker, TunnelStatus,
+};
+use graticule_node_policy::policy::{Fleet, TenantId};
+use graticule_node_runtime::world::World;
+use tokio::sync::{Notify, mpsc, watch};
+
+use super::traffic::TrafficMeter;
+
+/// The tracker with its clock. It belongs to the control runtime.
+#[derive(Debug)]
+pub struct Tracking {
+    world: World,
+    tracker: RefCell<Tracker>,
+    paths: Arc<Paths>,
+    traffic: RefCell<TrafficMeter>,
+    touched: Notify,
+    report: Cell<Report>,
+    exceptions: RefCell<Exceptions>,
+    /// Changed when a probe should be sent to peers immediately.
+    news: watch::Sender<()>,
+    load: Cell<f32>,
+    kept: RefCell<BTreeMap<PeerId, (PeerTarget, Option<String>)>>,
+    /// The share of packets that were lost on the way to each kept peer.
+    losses: RefCell<BTreeMap<PeerId, f32>>,
+    tunnels: watch::Sender<Arc<Vec<TunnelStatus>>>,
+    /// Whether `tunnels` lacks changes of `kept` or `losses`.
+    unpublished: Cell<bool>,
+}
+
+impl Tracking {
+    /// Creates a tracker without peers. `report` and `exceptions` are the state that this node reports
+    /// to peers.
+    pub fn new(
+        world: World,
+        paths: Arc<Paths>,
+        here: &RegionName,
+        fleet: &Fleet,
+        (report, exceptions): (Report, Exceptions),
+    ) -> Self {
+        let tracker = RefCell::new(Tracker::new(here, fleet, world.clock.now()));
+        Self {
+            world,
+            tracker,
+            paths,
+            traffic: RefCell::default(),
+            touched: Notify::new(),
+            report: Cell::new(report),
+            exceptions: RefCell::new(exceptions),
+            news: watch::Sender::default(),
+            load: Cell::new(0.0),
+            kept: RefCell::default(),
+            losses: RefCell::default(),
+            tunnels: watch::Sender::new(Arc::default()),
+            unpublished: Cell::new(false),
+        }
+    }
+
+    /// Returns the status of the tunnels that this node maintains.
+    pub fn tunnels(&self) -> watch::Receiver<Arc<Vec<TunnelStatus>>> {
+        self.tunnels.subscribe()
+    }
+
+    /// Returns the report that this node sends to peers, with the current load.
+    pub fn report(&self) -> Report {
+        Report { load: self.load.get(), ..self.report.get() }
+    }
+
+    /// Returns the tenants that this node has no healthy backend for.
+    pub fn exceptions(&self) -> Exceptions {
+        self.exceptions.borrow().clone()
+    }
+
+    /// Returns a receiver that changes when a probe should be sent to peers immediately.
+    pub fn news(&self) -> watch::Receiver<()> {
+        self.news.subscribe()
+    }
+
+    /// Sets the state that this node reports to peers, and sends it immediately if it has changed.
+    pub fn set_report(&self, report: Report, exceptions: Exceptions) {
+        self.exceptions.replace(exceptions);
+        if self.report.replace(report) != report {
+            self.news.send_replace(());
+        }
+    }
+
+    /// Sets this node's own load.
+    pub(crate) fn set_load(&self, load: f32) {
+        self.load.set(load);
+        self.tracker.borrow_mut().set_own_load(load);
+    }
+
+    /// Updates the regions, whose indices can change. Returns the mesh state with the new indices.
+    pub fn set_fleet(&self, fleet: &Fleet) -> Arc<MeshState> {
+        let mut tracker = self.tracker.borrow_mut();
+        tracker.set_fleet(fleet, self.world.clock.now());
+        tracker.poll_state().unwrap_or_else(|| Arc::clone(tracker.state()))
+    }
+
+    /// Adds a peer if it is new, and returns its id, or `None` if too many are tracked.
+    pub fn add(&self, node: &NodeName, region: &RegionName) -> Option<PeerId> {
+        self.tracker.borrow_mut().add(node, region)
+    }
+
+    /// Lists a peer to which a tunnel is maintained.
+    pub fn keep(&self, target: &PeerTarget) {
+        let reason = Some("not dialled yet".to_owned());
+        self.kept.borrow_mut().insert(target.id, (target.clone(), reason));
+        self.unpublished.set(true);
+        self.touched.notify_one();
+    }
+
+    /// Removes a peer.
+    pub fn remove(&self, peer: PeerId) {
+        self.kept.borrow_mut().remove(&peer);
+        self.losses.borrow_mut().remove(&peer);
+        self.unpublished.set(true);
+        self.touch(|tracker, _| tracker.remove(peer));
+    }
+
+    /// Records that the tunnel to a peer is established.
+    pub fn connected(&self, peer: PeerId) {
+        self.set_reason(peer, None);
+        self.touch(|tracker, now| tracker.connected(peer, now));
+    }
+
+    /// Records why there is no tunnel to a peer.
+    pub fn disconnected(&self, peer: PeerId, reason: String) {
+        self.set_reason(peer, Some(reason));
+        self.touch(|tracker, now| tracker.disconnected(peer, now));
+    }
+
+    /// Records that a probe was sent.
+    pub fn probe_sent(&self, peer: PeerId, seq: u64) {
+        self.listen(|tracker, now| tracker.probe_sent(peer, seq, now));
+    }
+
+    /// Records a received probe.
+    pub fn heard(&self, peer: PeerId, probe: &Probe) {
+        self.read_acknowledgements(peer);
+        self.listen(|tracker, now| tracker.heard(peer, probe, now));
+    }
+
+    /// Sets the share of packets that were lost on the way to a peer.
+    pub(crate) fn set_loss(&self, peer: PeerId, loss: f32) {
+        let before = self.losses.borrow_mut().insert(peer, loss);
+        if before != Some(loss) {
+            self.unpublished.set(true);
+            self.touched.notify_one();
+        }
+    }
+
+    /// Returns whether the exceptions of a peer have changed and must be fetched.
+    pub fn wants_exceptions(&self, peer: PeerId) -> bool {
+        self.tracker.borrow().peer(peer).is_some_and(Peer::wants_exceptions)
+    }
+
+    /// Sets the exceptions of a peer.
+    pub fn set_exceptions(&self, peer: PeerId, exceptions: Exceptions) {
+        self.listen(|tracker, now| tracker.set_exceptions(peer, exceptions, now));
+    }
+
+    /// Returns whether a peer has been silent for too long.
+    pub fn is_silent(&self, peer: PeerId) -> bool {
+        let now = self.world.clock.now();
+        self.tracker.borrow().peer(peer).is_some_and(|peer| peer.is_silent(now))
+    }
+
+    /// Returns the interval between probes to a peer, or `None` if it is not tracked.
+    pub fn probe_interval(&self, peer: PeerId) -> Option<Duration> {
+        self.tracker.borrow().peer(peer).map(Peer::probe_interval)
+    }
+
+    /// Updates the tracker, and wakes its task only if the state has changed. Hundreds of probes arrive
+    /// each second, and nearly all of them only postpone deadlines, which are later than the tracker's
+    /// next update.
+    fn listen(&self, input: impl FnOnce(&mut Tracker, Moment)) {
+        let mut tracker = self.tracker.borrow_mut();
+        input(&mut tracker, self.world.clock.now());
+        if tracker.has_updates() {
+            self.touched.notify_one();
+        }
+    }
+
+    fn touch(&self, input: impl FnOnce(&mut Tracker, Moment)) {
+        input(&mut self.tracker.borrow_mut(), self.world.clock.now());
+        self.touched.notify_one();
+    }
+
+    /// Tells the tracker when the workers last received an acknowledgement from `peer`.
+    fn read_acknowledgements(&self, peer: PeerId) {
+        let latest = |node: &NodeName| Some(self.world.clock.now() - self.paths.since_acknowledgement(node)?);
+        self.tracker.borrow_mut().acknowledged(peer, latest);
+    }
+
+    fn set_reason(&self, peer: PeerId, reason: Option<String>) {
+        if let Some((_, known)) = self.kept.borrow_mut().get_mut(&peer) {
+            *known = reason;
+            self.unpublished.set(true);
+        }
+    }
+
+    /// Waits for the tracker's next timeout and handles it.
+    async fn timeout(&self) {
+        let (deadline, now) = (self.tracker.borrow().poll_timeout(), self.world.clock.now());
+        let Some(deadline) = deadline else { return std::future::pending().await };
+        tokio::time::sleep(deadline.since(now)).await;
+        let now = self.world.clock.now();
+        let overdue = self.tracker.borrow().overdue(now);
+        for peer in overdue {
+            self.read_acknowledgements(peer);
+        }
+        self.tracker.borrow_mut().handle_timeout(now, now.since(deadline));
+        self.traffic.borrow_mut().update(&self.paths, now);
+    }
+
+    /// Publishes changes and logs events.
+    fn flush(&self, shared: &NodeState) {
+        let mut tracker = self.tracker.borrow_mut();
+        let state = tracker.poll_state();
+        while let Some(event) = tracker.poll_event() {
+            log(&event);
+            if let MeshEvent::PeerSuspected { .. } = event {
+                // The peer may still receive from this node, and learns from the probe that it is not
+                // heard.
+                self.news.send_replace(());
+            }
+        }
+        let news = self.unpublished.take() || state.is_some();
+        if let Some(state) = state {
+            shared.update(|snapshot| snapshot.mesh = state);
+        }
+        if news {
+            self.tunnels.send_replace(Arc::new(self.statuses(&tracker)));
+        }
+    }
+
+    fn statuses(&self, tracker: &Tracker) -> Vec<TunnelStatus> {
+        let losses = self.losses.borrow();
+        let status = |(id, (target, reason)): (&PeerId, &(PeerTarget, Option<String>))| {
+            let peer = tracker.peer(*id);
+            TunnelStatus {
+                id: *id,
+                node: target.node.clone(),
+                region: target.region.clone(),
+                address: target.base,
+                reason: reason.clone(),
+                rtt: peer.and_then(Peer::rtt),
+                loss: losses.get(id).copied(),
+                traffic: self.traffic.borrow().of(&target.node),
+                load: peer.and_then(Peer::load).unwrap_or_default(),
+            }
+        };
+        self.kept.borrow().iter().map(status).collect()
+    }
+}
+
+/// Drives `tracking` until the future is dropped. `refusals` are the refusals of peers that workers
+/// receive.
+pub async fn run(
+    tracking: Rc<Tracking>,
+    shared: Arc<NodeState>,
+    mut refusals: mpsc::Receiver<(PeerId, TenantId)>,
+) {
+    loop {
+        tokio::select! {
+            biased;
+            () = tracking.timeout() => {}
+            () = tracking.touched.notified() => {}
+            () = shared.suspected() => {
+                for (peer, sent) in shared.take_suspects() {
+                    tracking.read_acknowledgements(peer);
+                    tracking.touch(|tracker, now| tracker.request_timed_out(peer, sent, now));
+                }
+            }
+            Some((peer, tenant)) = refusals.recv() => {
+                tracking.touch(|tracker, now| tracker.refused(peer, &tenant, now));
+            }
+        }
+        tracking.flush(&shared);
+    }
+}
+
+fn log(event: &MeshEvent) {
+    match event {
+        MeshEvent::PeerConnected { node } => tracing::info!(%node, "peer connected"),
+        MeshEvent::PeerDisconnected { node } => tracing::warn!(%node, "peer disconnected"),
+        MeshEvent::PeerLeft { node } => tracing::info!(%node, "peer has left"),
+        MeshEvent::PeerSuspected { node, after } => {
+            tracing::warn!(%node, after_ms = after.as_millis() as u64, "peer suspected: it leaves something unanswered");
+        }
+        MeshEvent::PeerTrusted { node } => tracing::info!(%node, "peer trusted again"),
+        MeshEvent::PeerDraining { node } => tracing::info!(%node, "peer is draining"),
+        MeshEvent::PeerUndrained { node } => tracing::info!(%node, "peer is no longer draining"),
+        MeshEvent::RegionReached { region } => tracing::info!(%region, "region reached"),
+        MeshEvent::RegionLost { region } => {
+            tracing::warn!(%region, "region lost: none of its nodes is reachable");
+        }
+        MeshEvent::EventsLost { count } => tracing::warn!(count, "mesh events were dropped"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,182 @@
+//! Conducts rollouts while this node leads the history: collects reports, and writes the next stages.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_base::Reason;
+use graticule_node_base::outcome::{Class, Role};
+use graticule_node_consensus::history::{
+    ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument, Request, Response,
+    RolloutStep, TenantReport, rollback_permits_more, serving_regions,
+};
+use graticule_node_link::node_state::Reloadable;
+use graticule_node_policy::policy::{TenantId, TenantIndex};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::pool::TenantPools;
+use graticule_node_runtime::task;
+
+use super::Driver;
+use crate::history::HistoryCall;
+
+impl Driver {
+    /// Collects reports about changes that are being rolled out, and continues or halts them.
+    pub(super) async fn conduct_rollouts(&mut self) {
+        let rolling = self.catalogue.changes().filter(|change| change.state.is_rolling());
+        let rolling: Vec<_> = rolling.map(|change| change.index).collect();
+        if rolling.is_empty() || !self.is_leader() {
+            return;
+        }
+        for change in &rolling {
+            self.begin_if_new(*change).await;
+        }
+        let (now, live) = (self.now(), self.mesh.reachable_nodes());
+        let steps = self.rollouts.next(&self.catalogue, &live, now);
+        for change in rolling {
+            self.collect_reports(change, &live);
+        }
+        for step in steps {
+            let entry = self.entry_for(step).await;
+            // If this node has just lost the leadership, the next leader continues.
+            let _ = self.consensus.change(|consensus| consensus.replica.propose(entry.encode().into(), now));
+        }
+    }
+
+    async fn begin_if_new(&mut self, change: u64) {
+        if self.rollouts.is_known(change) {
+            return;
+        }
+        let catalogue = Arc::clone(&self.catalogue);
+        let regions = self.background.run(move || serving_regions(&catalogue, change)).await;
+        self.rollouts.begin(change, regions.unwrap_or_default(), self.world.clock.now());
+    }
+
+    /// Adds this node's report about a change, and asks the others for theirs.
+    fn collect_reports(&mut self, change: u64, live: &[(NodeName, RegionName)]) {
+        let (own, now) = (&self.keys.node, self.now());
+        self.rollouts.report(change, own.clone(), self.report(change), now);
+        for (node, _) in live.iter().filter(|(node, _)| node != own).take(REPORTS_MAX) {
+            self.request_report(change, node.clone());
+        }
+    }
+
+    async fn entry_for(&self, step: RolloutStep) -> Entry {
+        match step {
+            RolloutStep::Stage(stage) => Entry::Stage(stage),
+            RolloutStep::Halt { change, reason } => {
+                let halt = self.halt(change, reason).await;
+                let Halt { reason, is_kept, .. } = &halt;
+                tracing::error!(change, reason, is_kept, "halted the rollout of changed documents");
+                Entry::Halt(halt)
+            }
+        }
+    }
+
+    /// Returns the entry that ends a rollout. The nodes that use the change keep it if the previous documents
+    /// permit more.
+    pub(super) async fn halt(&self, change: u64, reason: String) -> Halt {
+        let catalogue = Arc::clone(&self.catalogue);
+        let comparing = self.background.run(move || rollback_permits_more(&catalogue, change));
+        Halt { change, reason, is_kept: comparing.await.unwrap_or(true) }
+    }
+
+    fn request_report(&self, change: u64, node: NodeName) {
+        let (mesh, calls) = (self.mesh.clone(), self.calls.clone());
+        task::spawn_detached("rollout report", async move {
+            let response = mesh.call_history(&node, &Request::Report(change)).await;
+            if let (Ok(Response::Report(report)), Some(calls)) = (response, calls.upgrade()) {
+                let _ = calls.send(HistoryCall::Reported { change, node, report }).await;
+            }
+        });
+    }
+
+    /// Returns what this node can say about a change.
+    pub(super) fn report(&self, change: u64) -> ChangeReport {
+        let snapshot = self.mesh.shared().snapshot();
+        let known = self.catalogue.changes().find(|known| known.index == change);
+        let Some(change) = known else { return ChangeReport::default() };
+        let tenants = tenants(change, &snapshot);
+        let each = tenants.into_iter().map(|tenant| {
+            tenant.map_or_else(TenantReport::default, |tenant| tenant_report(tenant, &snapshot))
+        });
+        let each: Vec<_> = each.collect();
+        let tenants = if each.len() > ChangeReport::TENANTS_MAX { vec![together(&each)] } else { each };
+        ChangeReport { is_active: is_active(change, &snapshot), refusal: self.refusal(change), tenants }
+    }
+
+    /// Returns why this node does not accept a document of the change, if that is so.
+    fn refusal(&self, change: &ChangeRecord) -> Option<String> {
+        let is_changed = |rejected: &&RejectedDocument| {
+            let mut documents = change.documents.iter();
+            documents.any(|new| new.path == rejected.path && new.version == rejected.version)
+        };
+        let mut rejected = self.in_force.rejected.iter().chain(&self.fetching.rejected);
+        if let Some(rejected) = rejected.find(is_changed) {
+            return Some(format!("{}: {}", rejected.path, rejected.problem));
+        }
+        let refused = self.mesh.shared().reloads.refused();
+        let (_, refusal) = refused.get(&Reloadable::Documents)?;
+        // Errors of the fleet document can concern any document, such as that of a region without nodes.
+        let is_fleet = change.documents.iter().any(|document| document.path == DocumentPath::fleet());
+        let is_about =
+            |error: &&String| change.documents.iter().any(|document| error.contains(document.path.as_str()));
+        refusal.errors.iter().find(|error| is_fleet || is_about(error)).cloned()
+    }
+}
+
+/// Returns whether the documents of a change are in use.
+fn is_active(change: &ChangeRecord, snapshot: &Snapshot) -> bool {
+    change.documents.iter().all(|document| {
+        let version = match document.path.kind() {
+            DocumentKind::Fleet => Some(snapshot.policy.fleet.version),
+            DocumentKind::Tenant(id) => version(&id, snapshot),
+            DocumentKind::File => return true,
+        };
+        version.map(|version| version.0) == (!document.is_removed).then_some(document.version)
+    })
+}
+
+fn version(id: &TenantId, snapshot: &Snapshot) -> Option<graticule_node_policy::policy::DocumentVersion> {
+    let tenant = snapshot.policy.tenant(snapshot.policy.tenant_by_id(id)?)?;
+    Some(tenant.version)
+}
+
+/// Returns the tenants that a change affects; `None` for those that this node does not know.
+fn tenants(change: &ChangeRecord, snapshot: &Snapshot) -> Vec<Option<TenantIndex>> {
+    let kinds = || change.documents.iter().map(|document| document.path.kind());
+    if kinds().any(|kind| !matches!(kind, DocumentKind::Tenant(_))) {
+        return (0..snapshot.policy.tenants.len()).map(|at| Some(TenantIndex(at as u32))).collect();
+    }
+    let tenant =
+        |kind| if let DocumentKind::Tenant(id) = kind { snapshot.policy.tenant_by_id(&id) } else { None };
+    kinds().map(tenant).collect()
+}
+
+fn tenant_report(tenant: TenantIndex, snapshot: &Snapshot) -> TenantReport {
+    let lacks_backends = snapshot.pools.of(tenant).is_some_and(TenantPools::is_exhausted);
+    let mut report = TenantReport { lacks_backends, ..TenantReport::default() };
+    for role in Role::ALL {
+        let totals = snapshot.request_counters.totals(Some(tenant), role);
+        let excused: u64 = EXCUSED.iter().map(|reason| totals.reasons[*reason as usize]).sum();
+        report.requests += totals.classes.iter().sum::<u64>();
+        report.failures += totals.classes[Class::ServerError as usize].saturating_sub(excused);
+    }
+    report
+}
+
+/// Returns one report about many tenants.
+fn together(each: &[TenantReport]) -> TenantReport {
+    TenantReport {
+        requests: each.iter().map(|tenant| tenant.requests).sum(),
+        failures: each.iter().map(|tenant| tenant.failures).sum(),
+        lacks_backends: each.iter().any(|tenant| tenant.lacks_backends),
+    }
+}
+
+/// Causes of 5xx responses that no document is to blame for. While a change is in force on some nodes only,
+/// others may refuse what it permits.
+const EXCUSED: [Reason; 3] = [Reason::PolicySkew, Reason::Draining, Reason::Overloaded];
+/// The interval at which the leader collects reports.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// The maximum number of nodes that are asked for reports.
+const REPORTS_MAX: usize = 64;

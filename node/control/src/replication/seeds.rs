@@ -1,0 +1,143 @@
+//! Copies the history from seeds, or from nodes that dial this one, before it has joined the mesh.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::select_ok;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_consensus::history::{CatalogueUpdate, Request, Response};
+use graticule_node_link::tunnel::{self, Dial, TunnelPurpose};
+use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::{ExpectedPeer, Identity};
+use quinn::{Connection, Endpoint};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::peers;
+
+/// The seeds of this node, and a temporary endpoint to dial them.
+pub(super) struct Seeds<'a> {
+    world: World,
+    identity: &'a Identity,
+    endpoint: Endpoint,
+    names: Vec<String>,
+    /// The address at which other nodes dial this one.
+    listen: SocketAddr,
+    /// When to begin to accept them, if no seed has had a history until then.
+    listen_from: Instant,
+    listener: Option<Listener>,
+}
+
+/// Asks each node that dials this one for its records. The first node of a fleet often has no seeds.
+struct Listener {
+    endpoint: Endpoint,
+    updates: mpsc::Receiver<CatalogueUpdate>,
+    _accepting: Task,
+}
+
+impl<'a> Seeds<'a> {
+    pub(super) fn new(world: &World, config: &NodeConfig, identity: &'a Identity) -> Result<Self, String> {
+        let listen = config.mesh.listen;
+        Ok(Self {
+            world: world.clone(),
+            identity,
+            endpoint: bind(world, identity, SocketAddr::new(listen.ip(), 0))?,
+            names: config.mesh.seeds.iter().map(ToString::to_string).collect(),
+            listen,
+            listen_from: Instant::now() + LISTEN_DELAY,
+            listener: None,
+        })
+    }
+
+    /// Returns all records of the fastest seed that has any.
+    pub(super) async fn all_records(&self) -> Result<CatalogueUpdate, String> {
+        if self.names.is_empty() {
+            return Err("there is no seed".to_owned());
+        }
+        let copying = self.names.iter().map(|seed| Box::pin(self.records_of(seed)));
+        select_ok(copying).await.map(|(update, _)| update)
+    }
+
+    async fn records_of(&self, seed: &str) -> Result<CatalogueUpdate, String> {
+        let connected = timeout(CONNECT_TIMEOUT, self.connect(seed)).await;
+        let connection = connected.map_err(|_| format!("{seed} has not responded in time"))??;
+        records(&connection).await.map_err(|error| format!("{seed}: {error}"))
+    }
+
+    /// Returns the records of a node that has dialled this one, or `None` after `time`.
+    pub(super) async fn offered_records(&mut self, time: Duration) -> Option<CatalogueUpdate> {
+        if self.listener.is_none() && Instant::now() >= self.listen_from {
+            // If the address cannot be bound, the start of the node reports it.
+            self.listener = bind(&self.world, self.identity, self.listen).ok().map(Listener::start);
+        }
+        let Some(listener) = &mut self.listener else {
+            sleep(time).await;
+            return None;
+        };
+        timeout(time, listener.updates.recv()).await.ok()?
+    }
+
+    /// Stops listening, and waits until the node can bind the address.
+    pub(super) async fn release_port(mut self) {
+        let Some(listener) = self.listener.take() else { return };
+        listener.endpoint.close(0u32.into(), CLOSE_REASON);
+        drop(listener);
+        let deadline = Instant::now() + RELEASE_TIME_MAX;
+        while self.world.net.bind_udp(self.listen).is_err() && Instant::now() < deadline {
+            sleep(RELEASE_POLL_INTERVAL).await;
+        }
+    }
+
+    async fn connect(&self, seed: &str) -> Result<Connection, String> {
+        let addresses = self.world.names.resolve(seed).await.map_err(|error| format!("{seed}: {error}"))?;
+        let address = addresses.first().copied().ok_or_else(|| format!("{seed} has no address"))?;
+        let (expect, carries) = (ExpectedPeer::ANY, TunnelPurpose::Control);
+        let dial = Dial { address, expect, expected_rtt: Duration::from_millis(100), carries };
+        let dialled = tunnel::dial(&self.endpoint, self.identity, dial, |_| Ok(())).await;
+        dialled.map(|(connection, _)| connection).map_err(|error| format!("{seed}: {error}"))
+    }
+}
+
+impl Listener {
+    fn start(endpoint: Endpoint) -> Self {
+        let (sender, updates) = mpsc::channel(1);
+        let serve = move |connection: Connection, _| {
+            let sender = sender.clone();
+            async move {
+                // The other node may be waiting for documents too, and must not wait for an answer.
+                let refusing = async { while connection.accept_bi().await.is_ok() {} };
+                tokio::select! {
+                    biased;
+                    update = records(&connection) => drop(update.map(|update| sender.try_send(update))),
+                    () = refusing => {}
+                }
+                connection.close(0u32.into(), CLOSE_REASON);
+            }
+        };
+        let accepting =
+            task::spawn("history listener", tunnel::accept(endpoint.clone(), None, |_| Ok(()), serve));
+        Self { endpoint, updates, _accepting: accepting }
+    }
+}
+
+fn bind(world: &World, identity: &Identity, address: SocketAddr) -> Result<Endpoint, String> {
+    let server = (identity.server_config().map_err(|error| error.to_string())?, &identity.tunnel_secret());
+    tunnel::bind(world, address, server, TunnelPurpose::Control).map_err(|error| error.to_string())
+}
+
+async fn records(connection: &Connection) -> Result<CatalogueUpdate, String> {
+    let response =
+        peers::call_history(connection, &Request::Since(0)).await.map_err(|error| error.to_string())?;
+    match Response::decode(&response) {
+        Ok(Response::Update { update, .. }) if update.index > 0 => Ok(update),
+        _ => Err("it has no history".to_owned()),
+    }
+}
+
+const CLOSE_REASON: &[u8] = b"waiting for documents";
+const LISTEN_DELAY: Duration = Duration::from_secs(1);
+/// Closed connections keep their socket for three round trips.
+const RELEASE_TIME_MAX: Duration = Duration::from_secs(10);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

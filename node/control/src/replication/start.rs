@@ -1,0 +1,247 @@
+//! Opens the history when the node starts. A node without documents gets them from its seeds first.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_config::config::{HistoryConfig, NodeConfig};
+use graticule_node_consensus::history::replica::{Replica, SavedLog, VoterId};
+use graticule_node_consensus::history::{
+    Adoption, Catalogue, CatalogueUpdate, DocumentKind, DocumentPath, DocumentsInForce, Reconciled,
+    RejectedDocument,
+};
+use graticule_node_reader::diagnostics::{Diagnostic, Severity};
+use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::Identity;
+use rand::RngCore;
+use tokio::time::timeout;
+
+use super::DriverParts;
+use super::consensus::saving::SaveQueue;
+use super::fetching::log_discarded;
+use super::seeds::Seeds;
+use crate::history::TrustedKeys;
+use crate::history::documents_disk::DocumentsDisk;
+use crate::history::file::HistoryFile;
+
+/// The history of a node that is about to start, and the world in which its documents are files.
+#[derive(Debug)]
+pub struct HistoryStart {
+    pub world: World,
+    pub parts: Box<DriverParts>,
+}
+
+/// Opens the history in the data directory. If neither it nor the directory of documents contains any, waits
+/// until a seed has them.
+pub async fn open(
+    world: &World,
+    (config, history): (&NodeConfig, &HistoryConfig),
+    identity: &Identity,
+    threads: Threads,
+) -> Result<HistoryStart, String> {
+    let mut parts = Box::new(DriverParts::read(world, config, history, identity, threads).await?);
+    let has_files = world.disk.stamp(&config.documents.join("fleet.toml")).is_ok();
+    let damaged = parts.file.damaged();
+    if parts.catalogue.index() > 0 {
+        if let Err(problem) = parts.activate().await {
+            // The root keys may have been replaced while this node was down.
+            return if parts.copy_once(config, identity, true).await {
+                parts.start().await
+            } else {
+                Err(problem)
+            };
+        }
+        return Ok(HistoryStart { world: parts.world.clone(), parts });
+    }
+    if has_files && damaged.is_none() {
+        // The fleet may not have a history yet. The node can serve, and copies a large one while it runs.
+        parts.copy_once(config, identity, false).await;
+    } else {
+        parts.wait_for_copy(config, identity, damaged.as_deref()).await?;
+    }
+    parts.start().await
+}
+
+impl DriverParts {
+    async fn read(
+        world: &World,
+        config: &NodeConfig,
+        history: &HistoryConfig,
+        identity: &Identity,
+        threads: Threads,
+    ) -> Result<Self, String> {
+        let background = Background::start("history", threads).map_err(|error| error.to_string())?;
+        let disk_thread =
+            Background::start_urgent("history-disk", threads).map_err(|error| error.to_string())?;
+        let own = identity.own();
+        let keys =
+            Arc::new(TrustedKeys { mesh: own.mesh, node: own.node.clone(), root: history.root.clone() });
+        let disk = Arc::clone(&world.disk);
+        let data = config.data.clone();
+        let opened = disk_thread.run(move || HistoryFile::open(disk, &data, &own.node)).await;
+        let (file, saved) = opened.ok_or("the thread of the history panicked")??;
+        let mut queue = SaveQueue::default();
+        if saved.node.is_none() {
+            queue.rewrite();
+        }
+        let random = world.chance.generator().next_u64();
+        let replica =
+            Replica::new(saved.id.unwrap_or(VoterId(random)), &saved.log, random, world.clock.now());
+        let disk = Arc::new(DocumentsDisk::new(Arc::clone(&world.disk), config.documents.clone()));
+        Ok(Self {
+            world: World { disk: Arc::clone(&disk) as Arc<_>, ..world.clone() },
+            background: Arc::new(background),
+            disk_thread,
+            file,
+            saves: queue,
+            replica: replica.map_err(|error| error.to_string())?,
+            catalogue: Arc::new(saved.catalogue),
+            keys,
+            in_force: Arc::default(),
+            disk,
+            has_seeds: !config.mesh.seeds.is_empty(),
+        })
+    }
+
+    async fn start(mut self: Box<Self>) -> Result<HistoryStart, String> {
+        self.activate().await?;
+        Ok(HistoryStart { world: self.world.clone(), parts: self })
+    }
+
+    /// Makes one attempt to copy the catalogue from a seed, and returns whether it has replaced this node's. One that
+    /// `is_unusable` gives way to any other.
+    async fn copy_once(&mut self, config: &NodeConfig, identity: &Identity, is_unusable: bool) -> bool {
+        let Ok(seeds) = Seeds::new(&self.world, config, identity) else { return false };
+        let Ok(Ok(update)) = timeout(SEED_TIMEOUT, seeds.all_records()).await else { return false };
+        if self.adopt(update.clone()).is_ok() {
+            return true;
+        }
+        let mut other = Catalogue::default();
+        let is_replaced = is_unusable && other.reconcile(update, self.keys.root_signers()).is_ok();
+        is_replaced && self.replace(other, &Adoption { is_other_branch: true, ..Adoption::default() }).is_ok()
+    }
+
+    /// Waits until a seed, or a node that dials this one, has a history. Files in the directory of documents are no
+    /// substitute for a `damaged` one, because they may be from before it began.
+    async fn wait_for_copy(
+        &mut self,
+        config: &NodeConfig,
+        identity: &Identity,
+        damaged: Option<&Path>,
+    ) -> Result<(), String> {
+        let mut seeds = Seeds::new(&self.world, config, identity)?;
+        let mut is_logged = false;
+        while let Err(reason) = seeds.all_records().await.and_then(|update| self.adopt(update)) {
+            if !std::mem::replace(&mut is_logged, true) {
+                let advice = damaged.map(|path| {
+                    format!("to start with the directory of documents, delete {}", path.display())
+                });
+                tracing::warn!(
+                    reason,
+                    advice,
+                    "waiting for documents: this node has none, and gets them from other nodes once the fleet has a history"
+                );
+            }
+            if seeds.offered_records(SEED_PAUSE).await.is_some_and(|update| self.adopt(update).is_ok()) {
+                break;
+            }
+        }
+        seeds.release_port().await;
+        Ok(())
+    }
+
+    fn adopt(&mut self, update: CatalogueUpdate) -> Result<(), String> {
+        let mut catalogue = Catalogue::clone(&self.catalogue);
+        match catalogue.reconcile(update, self.keys.root_signers())? {
+            Reconciled::Adopted(adoption) => self.replace(catalogue, &adoption),
+            Reconciled::Unchanged | Reconciled::Conflict(_) => {
+                Err("it does not continue this node's history".to_owned())
+            }
+        }
+    }
+
+    fn replace(&mut self, mut catalogue: Catalogue, adoption: &Adoption) -> Result<(), String> {
+        for RejectedDocument { path, version, problem } in &adoption.rejected {
+            tracing::error!(%path, version, problem, "rejected a document of a seed");
+        }
+        log_discarded(&adoption.discarded);
+        if adoption.is_other_branch {
+            let random = self.world.chance.generator().next_u64();
+            let replica = Replica::new(VoterId(random), &SavedLog::default(), random, self.world.clock.now());
+            self.replica = replica.map_err(|error| error.to_string())?;
+        }
+        catalogue.forget_unsaved();
+        self.catalogue = Arc::new(catalogue);
+        self.saves.rewrite();
+        Ok(())
+    }
+
+    /// Prepares another attempt to load documents with errors: with newer ones if a seed has any, otherwise with
+    /// the versions before them. Returns `false` if there is nothing else to try.
+    pub async fn replace_failed(
+        &mut self,
+        config: &NodeConfig,
+        identity: &Identity,
+        found: &[Diagnostic],
+    ) -> bool {
+        let before = self.catalogue.index();
+        // If no seed responds, the documents on the disk have to suffice.
+        if before > 0 && self.copy_once(config, identity, false).await && self.catalogue.index() != before {
+            return self.activate().await.is_ok();
+        }
+        self.replace_unreadable(&config.documents, found)
+    }
+
+    /// Replaces tenants' documents with errors by the versions before them, or leaves them out, so that all
+    /// other tenants are served. Returns whether there are any.
+    fn replace_unreadable(&mut self, directory: &Path, found: &[Diagnostic]) -> bool {
+        let errors = found.iter().filter(|diagnostic| diagnostic.severity == Severity::Error);
+        let path = |error: &Diagnostic| -> Option<DocumentPath> {
+            Path::new(&error.file).strip_prefix(directory).ok()?.to_str()?.parse().ok()
+        };
+        let is_tenant = |path: &DocumentPath| matches!(path.kind(), DocumentKind::Tenant(_));
+        let unreadable: BTreeSet<_> = errors.filter_map(path).filter(is_tenant).collect();
+        let rights = self.keys.rights(&self.in_force);
+        let in_force = Arc::make_mut(&mut self.in_force);
+        for path in &unreadable {
+            tracing::error!(%path, "cannot load this document; using the version before it, if there is one");
+            in_force.step_back(path, &self.catalogue);
+            // The signer of that version may have lost its rights since.
+            if self.catalogue.previous(path).is_some_and(|previous| rights.check(previous).is_err())
+                && in_force.contents(path).is_some()
+            {
+                in_force.step_back(path, &self.catalogue);
+            }
+        }
+        self.disk.present(in_force);
+        !unreadable.is_empty()
+    }
+
+    /// Puts the documents of the catalogue into force, if there are any.
+    async fn activate(&mut self) -> Result<(), String> {
+        if self.catalogue.index() == 0 {
+            return Ok(());
+        }
+        let (keys, catalogue) = (Arc::clone(&self.keys), Arc::clone(&self.catalogue));
+        let selecting = self.background.run(move || keys.in_force(&catalogue, &DocumentsInForce::default()));
+        let in_force = selecting.await.ok_or("the check of the documents has panicked")?;
+        for rejected in &in_force.rejected {
+            let (path, version, reason) = (&rejected.path, rejected.version, &rejected.problem);
+            if *path == DocumentPath::fleet() && in_force.fleet().is_none() {
+                return Err(format!(
+                    "{path}: {reason}; correct `root` in `[history]` of this node's configuration"
+                ));
+            }
+            tracing::error!(%path, version, reason, "rejected a document because of its signature");
+        }
+        self.disk.present(&in_force);
+        self.in_force = Arc::new(in_force);
+        Ok(())
+    }
+}
+
+/// How long a node that has documents waits for newer ones before it starts.
+const SEED_TIMEOUT: Duration = Duration::from_secs(3);
+const SEED_PAUSE: Duration = Duration::from_secs(1);

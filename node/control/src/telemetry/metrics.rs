@@ -1,0 +1,207 @@
+//! Collects the metrics of a node: its counters, and gauges of its current state.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use graticule_gossip_core::View;
+use graticule_node_base::outcome::Role;
+use graticule_node_link::node_state::{NodeState, SpanCounts};
+use graticule_node_mesh::mesh::TunnelStatus;
+use graticule_node_policy::policy::TenantIndex;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::task::{self, Polls};
+use graticule_node_runtime::world::Clock;
+use graticule_node_telemetry::metrics::{
+    Exposition, Kind, PoolCounters, TenantSeries, write_mesh, write_pools, write_requests,
+};
+use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::identity::Identity;
+use tokio::sync::watch;
+
+use super::LogCounts;
+use crate::history::HistoryHandle;
+
+mod accounting;
+mod budgets;
+mod certificates;
+mod control;
+mod events;
+mod history;
+mod issuers;
+mod reloads;
+mod tunnels;
+
+/// The sources of the metrics.
+#[derive(Debug)]
+pub struct MetricsSources {
+    /// Snapshot, gauges and counters.
+    pub shared: Arc<NodeState>,
+    /// The members of the mesh that gossip knows.
+    pub view: watch::Receiver<Arc<View>>,
+    /// The peers that control tunnels are kept to.
+    pub tunnels: watch::Receiver<Arc<Vec<TunnelStatus>>>,
+    /// The node's certificate.
+    pub identity: Identity,
+    /// The certificates for clients, if there is an HTTPS listener.
+    pub certificates: Option<Certificates>,
+    /// The history of documents, if the node takes part in it.
+    pub history: Option<HistoryHandle>,
+    /// The counters of the access log, if there is one.
+    pub access_log: Option<Arc<LogCounts>>,
+    /// The counters of spans by result, if traces are exported.
+    pub spans: Option<Arc<SpanCounts>>,
+    /// How long tasks block the control runtime.
+    pub polls: Arc<Polls>,
+    /// The node's clock.
+    pub clock: Arc<dyn Clock>,
+    /// The maximum number of tenants with series of their own.
+    pub tenants_max: usize,
+}
+
+/// The metrics of one node.
+#[derive(Debug)]
+pub struct Metrics {
+    sources: MetricsSources,
+    /// Only the collection of metrics takes the lock, and no request.
+    series: Mutex<Series>,
+}
+
+/// The state of the metrics that are labelled by tenant.
+#[derive(Debug)]
+struct Series {
+    tenants: TenantSeries,
+    pools: PoolCounters,
+}
+
+impl Metrics {
+    /// Creates the metrics of a node.
+    pub fn new(sources: MetricsSources) -> Self {
+        let tenants = TenantSeries::new(sources.tenants_max);
+        Self { sources, series: Mutex::new(Series { tenants, pools: PoolCounters::default() }) }
+    }
+
+    /// Returns the current values of all metrics. The time this takes grows with the number of tenants,
+    /// so it must not run on the control runtime.
+    pub fn now(&self) -> Exposition {
+        let snapshot = self.sources.shared.snapshot();
+        let mut page = Exposition::default();
+        self.node(&snapshot, &mut page);
+        self.process(&mut page);
+        self.records(&mut page);
+        self.tenants(&snapshot, &mut page);
+        events::write(&self.sources.shared, &mut page);
+        self.mesh(&snapshot, &mut page);
+        self.components(&mut page);
+        page
+    }
+
+    /// Adds the metrics that are labelled by tenant.
+    fn tenants(&self, snapshot: &Snapshot, page: &mut Exposition) {
+        // Counters only increase, so the state is usable even if a holder of the lock has panicked.
+        let mut series = self.series.lock().unwrap_or_else(PoisonError::into_inner);
+        let Series { tenants, pools } = &mut *series;
+        let by_role =
+            |at| Role::ALL.map(|role| snapshot.request_counters.totals(Some(TenantIndex(at)), role));
+        let totals = snapshot.policy.tenants.iter().zip(0..);
+        let totals = totals.map(|(tenant, at)| (tenant.id.clone(), by_role(at)));
+        tenants.collect(totals, self.sources.clock.now());
+        let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
+        write_requests(tenants, &unknown_tenant, page);
+        write_pools(snapshot, tenants, pools, page);
+        budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
+    }
+
+    fn mesh(&self, snapshot: &Snapshot, page: &mut Exposition) {
+        let view = Arc::clone(&self.sources.view.borrow());
+        let tunnels = Arc::clone(&self.sources.tunnels.borrow());
+        write_mesh(snapshot, &view, &tunnels, page);
+        tunnels::write(&self.sources.shared.paths.summaries(), page);
+    }
+
+    /// Adds the metrics of the components beside the path of requests.
+    fn components(&self, page: &mut Exposition) {
+        let MetricsSources { shared, clock, .. } = &self.sources;
+        certificates::write(self.sources.certificates.as_ref(), page);
+        reloads::write(&shared.reloads, page);
+        issuers::write(&shared.issuers, clock.now(), page);
+        accounting::write(&shared.accounting, clock.now(), page);
+        control::write(&self.sources.polls, page);
+        if let Some(history) = &self.sources.history {
+            history::write(&history.state(), shared, page);
+        }
+    }
+
+    /// Adds the metrics of the node as a whole.
+    fn node(&self, snapshot: &Snapshot, page: &mut Exposition) {
+        page.family("graticule_build_info", Kind::Gauge, "1; the label has the version of the node.");
+        page.sample(&[("version", env!("CARGO_PKG_VERSION"))], 1.0);
+        self.activity(page);
+        let help = "Tenants in the documents in force.";
+        page.single("graticule_tenants", Kind::Gauge, help, snapshot.policy.tenants.len() as f64);
+        let help = "Version of the fleet document in force.";
+        page.single(
+            "graticule_fleet_document_version",
+            Kind::Gauge,
+            help,
+            snapshot.policy.fleet.version.0 as f64,
+        );
+        let help = "When the node's certificate expires, in seconds since 1970.";
+        let expiry =
+            self.sources.identity.not_after().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        page.single(
+            "graticule_certificate_expiry_timestamp_seconds",
+            Kind::Gauge,
+            help,
+            expiry.as_secs_f64(),
+        );
+    }
+
+    /// Adds whether the node accepts requests, and how many it has.
+    fn activity(&self, page: &mut Exposition) {
+        let shared = &self.sources.shared;
+        let help = "Whether the node is ready for requests: 1 or 0.";
+        page.single("graticule_ready", Kind::Gauge, help, shared.is_ready().into());
+        let help = "Whether the node is draining: 1 or 0.";
+        page.single("graticule_draining", Kind::Gauge, help, shared.drain.is_draining().into());
+        let help = "Requests in flight, including relayed ones.";
+        page.single("graticule_requests_in_flight", Kind::Gauge, help, shared.in_flight.total() as f64);
+        let help = "Client connections, and one for each listener that accepts.";
+        page.single("graticule_client_connections", Kind::Gauge, help, shared.connections.total() as f64);
+    }
+
+    /// Adds the metrics of the process.
+    fn process(&self, page: &mut Exposition) {
+        page.single(
+            "graticule_task_panics_total",
+            Kind::Counter,
+            "Tasks that have panicked.",
+            task::panics() as f64,
+        );
+        page.single(
+            "graticule_log_lines_lost_total",
+            Kind::Counter,
+            "Log lines that were lost because the queue was full or standard error could not be written.",
+            super::log_lines_lost() as f64,
+        );
+        let cpu = self.sources.clock.cpu_time().as_secs_f64();
+        page.single("process_cpu_seconds_total", Kind::Counter, "Processor time, user and system.", cpu);
+    }
+
+    /// Adds the counters of exported spans and of the access log.
+    fn records(&self, page: &mut Exposition) {
+        if let Some(spans) = &self.sources.spans {
+            page.family("graticule_spans_total", Kind::Counter, "Spans of traces, by result.");
+            page.samples("result", spans.results());
+        }
+        if let Some(log) = &self.sources.access_log {
+            page.family(
+                "graticule_access_log_lines_total",
+                Kind::Counter,
+                "Lines of the access log, by result.",
+            );
+            page.samples("result", log.results());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

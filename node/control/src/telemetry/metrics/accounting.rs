@@ -1,0 +1,71 @@
+//! Metrics of consumers and of usage records.
+
+use std::sync::atomic::Ordering;
+
+use graticule_node_base::Moment;
+use graticule_node_link::node_state::{Accounting, UsageQueue};
+use graticule_node_telemetry::metrics::{Exposition, Kind};
+
+/// Adds the metric families of consumers if there are any, and those of usage records if they are enabled.
+pub(super) fn write(accounting: &Accounting, now: Moment, page: &mut Exposition) {
+    // A copy is written, so that no worker waits for the lock meanwhile.
+    let consumers = {
+        let mut consumers = accounting.consumers();
+        consumers.expire(now);
+        consumers.clone()
+    };
+    consumers.write(page);
+    if let Some(queue) = accounting.usage.get() {
+        write_usage(queue, page);
+    }
+}
+
+fn write_usage(queue: &UsageQueue, page: &mut Exposition) {
+    let help = "Usage records that wait for their export.";
+    let unexported = queue.unexported.load(Ordering::Relaxed);
+    page.single("graticule_usage_records_unexported", Kind::Gauge, help, unexported as f64);
+    let help = "Whether the last write of usage to the disk has succeeded: 1 or 0.";
+    page.single("graticule_usage_writable", Kind::Gauge, help, queue.is_writable().into());
+    let lost = queue.lost();
+    let help = "Requests that no usage record contains, because a table was full.";
+    page.single("graticule_usage_lost_requests_total", Kind::Counter, help, lost.requests as f64);
+    let help = "Bytes that no usage record contains, because a table was full.";
+    let bytes = lost.bytes_up.saturating_add(lost.bytes_down);
+    page.single("graticule_usage_lost_bytes_total", Kind::Counter, help, bytes as f64);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use graticule_node_runtime::world::World;
+    use graticule_node_telemetry::usage::Amounts;
+
+    use super::*;
+
+    fn samples(accounting: &Accounting) -> Vec<String> {
+        let mut page = Exposition::default();
+        write(accounting, Moment::default(), &mut page);
+        page.text().lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn usage_has_metrics_only_if_it_is_recorded() {
+        let accounting = Accounting::default();
+        assert!(samples(&accounting).is_empty());
+        let queue = accounting
+            .usage
+            .get_or_init(|| Arc::new(UsageQueue::new(World::system().clock, Duration::from_hours(1))));
+        queue.unexported.store(7, Ordering::Relaxed);
+        queue.is_failing.store(true, Ordering::Relaxed);
+        queue.lose(Amounts { requests: 1, bytes_up: 20, bytes_down: 300 });
+        let expected = [
+            "graticule_usage_records_unexported 7",
+            "graticule_usage_writable 0",
+            "graticule_usage_lost_requests_total 1",
+            "graticule_usage_lost_bytes_total 320",
+        ];
+        assert_eq!(samples(&accounting), expected);
+    }
+}

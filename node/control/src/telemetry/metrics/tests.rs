@@ -1,0 +1,224 @@
+//! Tests of the metrics, as Prometheus reads them.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
+
+use graticule_node_base::outcome::Outcome;
+use graticule_node_base::shared::Breaker;
+use graticule_node_base::{Moment, Reason};
+use graticule_node_link::testing::{pair, policy, run, snapshot, tenant};
+use graticule_node_policy::policy::Pool;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::pool::{Condition, Member, PoolState, PoolStates, TenantPools};
+use graticule_node_routing::request_counters::RequestCounters;
+use graticule_node_runtime::world::{Clock, World};
+
+use super::*;
+
+async fn metrics(tenants_max: usize) -> Metrics {
+    metrics_at(tenants_max, World::system().clock).await
+}
+
+async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Metrics {
+    let address = "127.0.0.1:9".parse().unwrap();
+    let policy = policy(&["acme", "beta"].map(|id| tenant(id, &["DE"], &[("eu", address)])));
+    let mut snapshot = snapshot(policy, ("node-1", "eu"), &[]);
+    snapshot.request_counters = Arc::new(RequestCounters::new(&snapshot.policy, 1));
+    let (shared, _) = NodeState::new(snapshot, 1);
+    Metrics::new(MetricsSources {
+        shared: Arc::new(shared),
+        view: watch::channel(Arc::default()).1,
+        tunnels: watch::channel(Arc::default()).1,
+        identity: pair().await.node.identity.clone(),
+        certificates: None,
+        history: None,
+        access_log: Some(Arc::default()),
+        spans: Some(Arc::default()),
+        polls: Arc::new(Polls::new(Arc::clone(&clock))),
+        clock,
+        tenants_max,
+    })
+}
+
+/// Returns every sample by its name with labels. Panics if a name occurs twice.
+fn samples(page: &str) -> BTreeMap<String, f64> {
+    let mut samples = BTreeMap::new();
+    for line in page.lines().filter(|line| !line.starts_with('#')) {
+        let (name, value) = line.rsplit_once(' ').unwrap();
+        let twice = samples.insert(name.to_owned(), value.parse().unwrap());
+        assert_eq!(twice, None, "twice: {name}");
+    }
+    samples
+}
+
+fn count(metrics: &Metrics, tenant: Option<u32>, outcome: &Outcome) {
+    metrics.sources.shared.snapshot().request_counters.count(tenant.map(TenantIndex), 0, outcome);
+}
+
+#[test]
+fn requests_are_counted_by_tenant_role_and_class_and_refusals_by_reason() {
+    run(async {
+        let metrics = metrics(10).await;
+        let refused = Outcome::refused(Role::Edge, Reason::NoCompliantRegion);
+        let answered =
+            Outcome { status: Some(200), reason: None, total: Duration::from_millis(30), ..refused };
+        count(&metrics, Some(0), &answered);
+        count(&metrics, Some(0), &refused);
+        count(&metrics, Some(1), &Outcome { role: Role::Serving, ..answered });
+        count(&metrics, None, &Outcome::refused(Role::Edge, Reason::UnknownTenant));
+        let page = samples(&metrics.now().text());
+        for (name, value) in [
+            (r#"graticule_requests_total{tenant="acme",role="edge",class="2xx"}"#, 1.0),
+            (r#"graticule_requests_total{tenant="acme",role="edge",class="5xx"}"#, 1.0),
+            (r#"graticule_requests_total{tenant="beta",role="serving",class="2xx"}"#, 1.0),
+            (r#"graticule_refusals_total{tenant="acme",role="edge",reason="no-compliant-region"}"#, 1.0),
+            (r#"graticule_refusals_total{tenant="(none)",role="edge",reason="unknown-tenant"}"#, 1.0),
+            (r#"graticule_request_duration_seconds_bucket{tenant="acme",role="edge",le="0.025"}"#, 1.0),
+            (r#"graticule_request_duration_seconds_bucket{tenant="acme",role="edge",le="0.05"}"#, 2.0),
+            (r#"graticule_pool_backends{tenant="acme",pool="default",condition="usable"}"#, 1.0),
+            ("graticule_tenants", 2.0),
+        ] {
+            assert_eq!(page.get(name), Some(&value), "{name} in {page:#?}");
+        }
+    });
+}
+
+#[test]
+fn tenants_over_the_limit_share_labels_in_every_family() {
+    run(async {
+        let metrics = metrics(1).await;
+        let outcome = Outcome::refused(Role::Edge, Reason::Overloaded);
+        (0..3).for_each(|_| count(&metrics, Some(1), &outcome));
+        count(&metrics, Some(0), &outcome);
+        let page = metrics.now().text();
+        assert!(!page.contains("acme"), "{page}");
+        let page = samples(&page);
+        for (name, value) in [
+            (r#"graticule_requests_total{tenant="(other)",role="edge",class="5xx"}"#, 1.0),
+            (r#"graticule_pool_backends{tenant="(other)",pool="(other)",condition="usable"}"#, 1.0),
+            (r#"graticule_requests_total{tenant="beta",role="edge",class="5xx"}"#, 3.0),
+        ] {
+            assert_eq!(page.get(name), Some(&value), "{name}");
+        }
+    });
+}
+
+#[test]
+fn idle_pool_has_its_own_series_if_down_or_below_label_limit() {
+    run(async {
+        let usable = |tenant: &str| {
+            let pool = if tenant == "(other)" { tenant } else { "default" };
+            format!(r#"graticule_pool_backends{{tenant="{tenant}",pool="{pool}",condition="usable"}}"#)
+        };
+        let page = samples(&metrics(10).await.now().text());
+        assert_eq!((page.get(&usable("acme")), page.get(&usable("beta"))), (Some(&1.0), Some(&1.0)));
+        assert_eq!(page.get(&usable("(other)")), None);
+
+        let metrics = metrics(1).await;
+        count(&metrics, Some(1), &Outcome::refused(Role::Edge, Reason::Overloaded));
+        let page = samples(&metrics.now().text());
+        assert_eq!((page.get(&usable("acme")), page.get(&usable("(other)"))), (None, Some(&1.0)));
+        metrics.sources.shared.update(|snapshot| snapshot.pools = Arc::new(all_down(snapshot)));
+        let page = samples(&metrics.now().text());
+        assert_eq!(
+            (page.get(&usable("acme")), page.get(&usable("(other)"))),
+            (Some(&0.0), None),
+            "{page:#?}"
+        );
+    });
+}
+
+/// Returns the pools of all tenants with every backend failed.
+fn all_down(snapshot: &Snapshot) -> PoolStates {
+    let failed = |pool: &Arc<PoolState>| {
+        let members = pool.members().iter();
+        let members =
+            members.map(|member| Member { condition: Condition::Failed, ..member.clone() }).collect();
+        Arc::new(PoolState::new(&Pool::of([]), members, false, Arc::default(), Moment::default()))
+    };
+    let tenant = |known: &TenantPools| TenantPools {
+        pools: known.pools.iter().map(|pool| pool.as_ref().map(failed)).collect(),
+        budget: Arc::clone(&known.budget),
+    };
+    let tenants = (0..).map_while(|at| snapshot.pools.of(TenantIndex(at)));
+    PoolStates::new(tenants.map(tenant).collect())
+}
+
+/// A clock that is set by the test.
+#[derive(Debug, Default)]
+struct ManualClock(AtomicU64);
+
+impl Clock for ManualClock {
+    fn now(&self) -> Moment {
+        Moment::from_millis(self.0.load(Ordering::Relaxed))
+    }
+
+    fn wall(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH
+    }
+
+    fn cpu_time(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+#[test]
+fn no_counter_falls_when_a_tenant_loses_its_label() {
+    run(async {
+        let hands = Arc::new(ManualClock::default());
+        let metrics = metrics_at(1, Arc::clone(&hands) as Arc<dyn Clock>).await;
+        let outcome = Outcome::refused(Role::Edge, Reason::Overloaded);
+        let snapshot = metrics.sources.shared.snapshot();
+        let retry = |tenant: u32, retries: usize| {
+            let budget = &snapshot.pools.of(TenantIndex(tenant)).unwrap().budget;
+            (0..retries).for_each(|_| assert!(budget.take() || budget.saved() == 0));
+        };
+        let refuse = |tenant: u32, refusals: usize| {
+            let pool = snapshot.pools.of(TenantIndex(tenant)).unwrap().pools[0].as_ref().unwrap();
+            (0..refusals).for_each(|_| assert!(Breaker::enter(&pool.counts().requests, 0).is_none()));
+        };
+        let names = [
+            r#"graticule_retries_total{tenant="(other)"}"#,
+            r#"graticule_retries_denied_total{tenant="(other)"}"#,
+            r#"graticule_pool_limit_refusals_total{tenant="(other)",pool="(other)"}"#,
+        ];
+        let rest = || {
+            let page = samples(&metrics.now().text());
+            names.map(|name| page.get(name).unwrap_or_else(|| panic!("{name} in {page:#?}")).to_string())
+        };
+        // The budget of each tenant permits ten of 13 retries. `acme` is the busiest at first, and
+        // `beta` an hour later.
+        count(&metrics, Some(0), &outcome);
+        retry(1, 13);
+        refuse(1, 2);
+        assert_eq!(rest(), ["10", "3", "2"]);
+        hands.0.store(3_600_000, Ordering::Relaxed);
+        (0..5).for_each(|_| count(&metrics, Some(1), &outcome));
+        retry(0, 13);
+        refuse(0, 1);
+        assert_eq!(rest(), ["20", "6", "3"], "counts stay with the shared label");
+    });
+}
+
+#[test]
+fn tunnel_metrics_count_what_a_peer_has_acknowledged_until_its_last_tunnel_closes() {
+    run(async {
+        let metrics = metrics(10).await;
+        let pair = pair().await;
+        let path = metrics.sources.shared.paths.add(&"edge-1".parse().unwrap(), &pair.node.connection);
+        let delivered = || {
+            let text = metrics.now().text();
+            let samples = text
+                .lines()
+                .filter(|line| line.starts_with("graticule_tunnel_delivered_bytes_total{peer=\"edge-1\""));
+            samples.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>()
+        };
+        let mut stream = pair.node.connection.open_uni().await.unwrap();
+        stream.write_all(&vec![0; 1_000_000]).await.unwrap();
+        graticule_node_link::testing::eventually("all is acknowledged", || delivered() >= 1_000_000).await;
+        assert!(delivered() < 1_100_000, "{}", delivered());
+        drop(path);
+        assert_eq!(delivered(), 0);
+    });
+}

@@ -1,0 +1,91 @@
+//! The tables of `usage.redb`, and the encoding of their keys and values.
+
+use graticule_node_api::{Usage, UsageRecord};
+use graticule_node_policy::policy::ConsumerName;
+use graticule_node_telemetry::access_log::rfc_3339;
+use graticule_node_telemetry::usage::{Amounts, Period, UsageKey, month_of};
+use redb::{TableDefinition, WriteTransaction};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::UsageError;
+
+/// Values of the store itself, by the names that end in `_KEY`.
+pub(super) const STORE: TableDefinition<&str, u64> = TableDefinition::new("store");
+/// The name of the node that the file belongs to, under [`NODE_KEY`]. Files of release 0.2.0 lack this table.
+pub(super) const OWNER: TableDefinition<&str, &str> = TableDefinition::new("owner");
+/// Records that can still get more usage, by [`open_key`].
+pub(super) const OPEN: TableDefinition<&str, &[u8]> = TableDefinition::new("open");
+/// Records that wait for their export, by sequence number.
+pub(super) const COMPLETE: TableDefinition<u64, &[u8]> = TableDefinition::new("complete");
+/// [`Amounts`] by [`total_key`].
+pub(super) const TOTALS: TableDefinition<&str, &[u8]> = TableDefinition::new("totals");
+
+pub(super) const FORMAT_KEY: &str = "format";
+pub(super) const NODE_KEY: &str = "node";
+/// The id of the last batch that was added.
+pub(super) const BATCH_KEY: &str = "batch";
+/// The sequence number of the last record that was completed.
+pub(super) const SEQUENCE_KEY: &str = "sequence";
+/// The newest format that this version reads, and the one that it writes.
+pub(super) const FORMAT: u64 = 1;
+
+/// A record on disk.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct StoredRecord {
+    pub(super) id: String,
+    pub(super) node: String,
+    pub(super) region: String,
+    pub(super) tenant: String,
+    pub(super) consumer: Option<String>,
+    pub(super) period: Period,
+    pub(super) amounts: Amounts,
+}
+
+impl StoredRecord {
+    /// Converts the record to the type of the admin API.
+    pub(super) fn exported(self) -> UsageRecord {
+        let Self { id, node, region, tenant, consumer, period, amounts } = self;
+        let (start, end) = (rfc_3339(period.start_s), rfc_3339(period.end_s));
+        UsageRecord { id, start, end, node, region, usage: usage(tenant, consumer, amounts) }
+    }
+}
+
+/// Creates the tables of an empty store.
+pub(super) fn create(writing: &WriteTransaction) -> Result<(), redb::Error> {
+    writing.open_table(STORE)?.insert(FORMAT_KEY, FORMAT)?;
+    writing.open_table(OPEN)?;
+    writing.open_table(COMPLETE)?;
+    writing.open_table(TOTALS)?;
+    Ok(())
+}
+
+/// Returns `TENANT/CONSUMER`, with an empty consumer for anonymous requests.
+pub(super) fn open_key(key: &UsageKey) -> String {
+    format!("{}/{}", key.tenant, key.consumer.as_ref().map_or("", ConsumerName::as_str))
+}
+
+/// Returns `MONTH/TENANT/CONSUMER`.
+pub(super) fn total_key(period: Period, key: &UsageKey) -> String {
+    format!("{}/{}", month_of(period.start_s), open_key(key))
+}
+
+/// Returns the total that has this key.
+pub(super) fn total(key: &str, amounts: Amounts) -> Usage {
+    let mut names = key.split('/').skip(1).map(str::to_owned);
+    usage(names.next().unwrap_or_default(), names.next().filter(|name| !name.is_empty()), amounts)
+}
+
+fn usage(tenant: String, consumer: Option<String>, amounts: Amounts) -> Usage {
+    let Amounts { requests, bytes_up, bytes_down } = amounts;
+    Usage { tenant, consumer, requests, bytes_up, bytes_down }
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    // The values contain only texts and integers, which JSON can represent.
+    serde_json::to_vec(value).unwrap_or_default()
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, UsageError> {
+    serde_json::from_slice(bytes).map_err(|error| UsageError::Damaged(error.to_string()))
+}

@@ -1,0 +1,145 @@
+//! Tests of the usage store in files of this machine.
+
+use std::fs;
+use std::time::Duration;
+
+use graticule_node_runtime::world::World;
+use graticule_node_telemetry::usage::{Period, UsageKey};
+use rand::RngCore;
+use tempfile::TempDir;
+
+use super::*;
+
+/// 2026-12-31T22:00:00Z.
+const START_S: u64 = 1_798_754_400;
+const HOUR: Duration = Duration::from_hours(1);
+const HOUR_S: u64 = HOUR.as_secs();
+const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100 };
+
+fn origin() -> Origin {
+    Origin { node: "eu-1".to_owned(), region: "eu".to_owned() }
+}
+
+/// Parses `TENANT` or `TENANT/CONSUMER`.
+fn key(name: &str) -> UsageKey {
+    let mut names = name.split('/');
+    UsageKey {
+        tenant: names.next().unwrap().parse().unwrap(),
+        consumer: names.next().map(|name| name.parse().unwrap()),
+    }
+}
+
+fn store(records_max: u64) -> (UsageStore, TempDir) {
+    let data = tempfile::tempdir().unwrap();
+    (UsageStore::open(&*World::system().disk, data.path(), records_max).unwrap(), data)
+}
+
+/// Writes one request for each name.
+fn write(store: &mut UsageStore, now_s: u64, names: &[&str]) {
+    let (mut usage, mut chance) = (UnsavedUsage::default(), World::system().chance.generator());
+    assert!(names.iter().all(|name| usage.add(Period::containing(now_s, HOUR), key(name), ONE)));
+    let batch = Batch { id: chance.next_u64(), usage, now_s };
+    assert_eq!(store.write(&batch, &origin(), &mut chance).unwrap(), Amounts::default());
+}
+
+fn cursor(page: &UsagePage) -> Cursor {
+    page.cursor.as_ref().unwrap().parse().unwrap()
+}
+
+#[test]
+fn record_is_offered_from_the_end_of_its_period_until_it_is_acknowledged() {
+    let (mut store, _data) = store(100);
+    write(&mut store, START_S, &["acme", "acme/app"]);
+    write(&mut store, START_S + HOUR_S - 1, &["acme/app"]);
+    assert_eq!(store.page(None).unwrap(), UsagePage::default());
+    write(&mut store, START_S + HOUR_S, &[]);
+    let page = store.page(None).unwrap();
+    let line =
+        |at: usize| serde_json::to_string(&page.records[at]).unwrap().replace(&page.records[at].id, "ID");
+    let common = r#"{"id":"ID","start":"2026-12-31T22:00:00Z","end":"2026-12-31T23:00:00Z","node":"eu-1","region":"eu","tenant":"acme","#;
+    assert_eq!(line(0), format!(r#"{common}"requests":1,"bytes_up":10,"bytes_down":100}}"#));
+    assert_eq!(line(1), format!(r#"{common}"consumer":"app","requests":2,"bytes_up":20,"bytes_down":200}}"#));
+    assert_eq!(store.page(None).unwrap(), page);
+    assert_eq!([(); 2].map(|()| store.acknowledge(&cursor(&page)).unwrap()), [2, 0]);
+    assert_eq!((store.page(None).unwrap(), store.unexported()), (UsagePage::default(), 0));
+}
+
+#[test]
+fn pages_follow_each_other_by_cursor() {
+    let (mut store, _data) = store(u64::MAX);
+    let names: Vec<_> = (0..=PAGE_RECORDS_MAX).map(|number| format!("acme/{number}")).collect();
+    write(&mut store, START_S, &names.iter().map(String::as_str).collect::<Vec<_>>());
+    store.complete_all().unwrap();
+    let first = store.page(None).unwrap();
+    let second = store.page(Some(&cursor(&first))).unwrap();
+    assert_eq!(
+        [&first, &second].map(|page| (page.records.len(), page.more)),
+        [(PAGE_RECORDS_MAX, true), (1, false)]
+    );
+    store.acknowledge(&cursor(&first)).unwrap();
+    assert_eq!(store.page(None).unwrap(), second);
+    assert_eq!(store.page(Some(&cursor(&first))).unwrap(), second);
+}
+
+#[test]
+fn cursor_of_a_lost_disk_removes_nothing_from_the_new_one() {
+    let ((mut lost, _one), (mut new, _other)) = (store(100), store(100));
+    write(&mut lost, START_S, &["acme"]);
+    lost.complete_all().unwrap();
+    let old = lost.page(None).unwrap();
+    assert!(matches!(new.acknowledge(&cursor(&old)), Err(UsageError::UnknownCursor)));
+    write(&mut new, START_S, &["acme"]);
+    new.complete_all().unwrap();
+    assert!(matches!(new.acknowledge(&cursor(&old)), Err(UsageError::UnknownCursor)));
+    assert_ne!(new.page(None).unwrap().records[0].id, old.records[0].id);
+}
+
+#[test]
+fn full_store_joins_periods_and_loses_nothing() {
+    let (mut store, _data) = store(1);
+    for hour in 0..4 {
+        write(&mut store, START_S + hour * HOUR_S, &["acme"]);
+    }
+    write(&mut store, START_S + 4 * HOUR_S, &[]);
+    assert_eq!(store.acknowledge(&cursor(&store.page(None).unwrap())).unwrap(), 1);
+    write(&mut store, START_S + 4 * HOUR_S, &[]);
+    let joined = store.page(None).unwrap().records.remove(0);
+    assert_eq!((&*joined.start, &*joined.end), ("2026-12-31T23:00:00Z", "2027-01-01T02:00:00Z"));
+    assert_eq!(joined.usage.requests, 3);
+}
+
+#[test]
+fn totals_are_by_month_and_outlive_the_export_for_400_days() {
+    let (mut store, _data) = store(100);
+    for hour in 0..3 {
+        write(&mut store, START_S + hour * HOUR_S, &["acme", "acme/app", "acme-2"]);
+    }
+    store.acknowledge(&cursor(&store.page(None).unwrap())).unwrap();
+    let acme = |store: &UsageStore, month| {
+        let totals = store.totals(month, Some(&key("acme").tenant)).unwrap().totals;
+        totals.into_iter().map(|total| (total.consumer, total.requests)).collect::<Vec<_>>()
+    };
+    assert_eq!(acme(&store, "2026-12"), [(None, 2), (Some("app".to_owned()), 2)]);
+    assert_eq!(store.totals("2026-12", None).unwrap().totals.len(), 3);
+    write(&mut store, START_S + 401 * 24 * HOUR_S, &[]);
+    assert_eq!(acme(&store, "2026-12"), []);
+    assert_eq!(acme(&store, "2027-01"), [(None, 1), (Some("app".to_owned()), 1)]);
+}
+
+#[test]
+fn unusable_files_are_refused_and_not_changed() {
+    let (mut store, data) = store(100);
+    let open = || UsageStore::open(&*World::system().disk, data.path(), 100);
+    assert!(matches!(open(), Err(UsageError::InUse)));
+    store.complete_all().unwrap();
+    let writing = store.database.begin_write().unwrap();
+    writing.open_table(STORE).unwrap().insert(FORMAT_KEY, FORMAT + 1).unwrap();
+    writing.commit().unwrap();
+    drop(store);
+    let path = data.path().join(UsageStore::FILE);
+    let newer = fs::read(&path).unwrap();
+    assert!(matches!(open(), Err(UsageError::Newer(2))));
+    assert!(fs::read(&path).unwrap() == newer);
+    fs::write(&path, [7; 5_000]).unwrap();
+    assert!(matches!(open(), Err(UsageError::Damaged(_))));
+}

@@ -1,0 +1,20 @@
+//! What all crates of a node share: time, regions, refusal reasons and small types of the network.
+
+pub mod client_key;
+pub mod network_set;
+pub mod outcome;
+pub mod refusal;
+mod region_set;
+pub mod resolved;
+pub mod signer_key;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod text;
+
+pub use graticule_node_shared as shared;
+pub use graticule_node_time::Moment;
+pub use refusal::Reason;
+pub use region_set::{RegionIndex, RegionSet};
+
+/// Why a body ended early.
+pub type BodyError = Box<dyn std::error::Error + Send + Sync>;

@@ -1,0 +1,128 @@
+//! One interface to the compression libraries, with settings that bound their memory and CPU time.
+
+use std::io::{self, Write};
+
+use brotli::CompressorWriter;
+use bytes::Bytes;
+use flate2::write::GzEncoder;
+use graticule_node_policy::policy::Encoding;
+
+/// Compresses one body into a buffer.
+pub struct Encoder(Library);
+
+enum Library {
+    Zstd(zstd::Encoder<'static, Vec<u8>>),
+    Brotli(Box<CompressorWriter<Vec<u8>>>),
+    Gzip(GzEncoder<Vec<u8>>),
+}
+
+impl Encoder {
+    /// Creates an encoder. It needs less memory for a short body whose length is known.
+    pub fn new(encoding: Encoding, body_bytes: Option<u64>) -> io::Result<Self> {
+        Ok(Self(match encoding {
+            Encoding::Zstd => {
+                let mut encoder = zstd::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
+                encoder.window_log(WINDOW_BITS)?;
+                encoder.set_pledged_src_size(body_bytes)?;
+                Library::Zstd(encoder)
+            }
+            Encoding::Brotli => {
+                let encoder =
+                    CompressorWriter::new(Vec::new(), BROTLI_BUFFER_BYTES, BROTLI_QUALITY, WINDOW_BITS);
+                Library::Brotli(Box::new(encoder))
+            }
+            Encoding::Gzip => Library::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::new(GZIP_LEVEL))),
+        }))
+    }
+
+    /// Compresses `data`. Some of the output may be held back.
+    pub fn write(&mut self, data: &[u8]) -> io::Result<()> {
+        match &mut self.0 {
+            Library::Zstd(encoder) => encoder.write_all(data),
+            Library::Brotli(encoder) => encoder.write_all(data),
+            Library::Gzip(encoder) => encoder.write_all(data),
+        }
+    }
+
+    /// Produces the output that a decoder needs for all data so far.
+    pub fn flush(&mut self) -> io::Result<()> {
+        match &mut self.0 {
+            Library::Zstd(encoder) => encoder.flush(),
+            Library::Brotli(encoder) => encoder.flush(),
+            Library::Gzip(encoder) => encoder.flush(),
+        }
+    }
+
+    /// Takes the output that has been produced.
+    pub fn take_output(&mut self) -> Bytes {
+        Bytes::from(std::mem::take(match &mut self.0 {
+            Library::Zstd(encoder) => encoder.get_mut(),
+            Library::Brotli(encoder) => encoder.get_mut(),
+            Library::Gzip(encoder) => encoder.get_mut(),
+        }))
+    }
+
+    /// Ends the stream, and returns the rest of the output.
+    pub fn finish(self) -> io::Result<Bytes> {
+        let output = match self.0 {
+            Library::Zstd(encoder) => encoder.finish(),
+            Library::Brotli(encoder) => encoder.finish(),
+            Library::Gzip(encoder) => encoder.finish(),
+        };
+        output.map(Bytes::from)
+    }
+}
+
+/// Matches are searched within the last 128 KiB.
+const WINDOW_BITS: u32 = 17;
+const ZSTD_LEVEL: i32 = 3;
+const BROTLI_QUALITY: u32 = 4;
+const BROTLI_BUFFER_BYTES: usize = 4_096;
+const GZIP_LEVEL: u32 = 5;
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+
+    const ENCODINGS: [Encoding; 3] = [Encoding::Zstd, Encoding::Brotli, Encoding::Gzip];
+
+    fn decoder(encoding: Encoding, data: &[u8]) -> Box<dyn Read + '_> {
+        match encoding {
+            Encoding::Zstd => Box::new(zstd::Decoder::new(data).unwrap()),
+            Encoding::Brotli => Box::new(brotli::Decompressor::new(data, 4_096)),
+            Encoding::Gzip => Box::new(flate2::read::GzDecoder::new(data)),
+        }
+    }
+
+    #[test]
+    fn empty_body_is_a_valid_stream() {
+        for encoding in ENCODINGS {
+            let output = Encoder::new(encoding, None).unwrap().finish().unwrap();
+            assert_eq!(decoder(encoding, &output).read_to_end(&mut Vec::new()).unwrap(), 0, "{encoding:?}");
+        }
+    }
+
+    #[test]
+    fn output_is_taken_only_once() {
+        for encoding in ENCODINGS {
+            let mut encoder = Encoder::new(encoding, None).unwrap();
+            encoder.write(b"first, ").unwrap();
+            encoder.flush().unwrap();
+            let first = encoder.take_output();
+            assert!(!first.is_empty() && encoder.take_output().is_empty(), "{encoding:?}");
+            encoder.write(b"second").unwrap();
+            let (whole, mut text) = ([first, encoder.finish().unwrap()].concat(), String::new());
+            decoder(encoding, &whole).read_to_string(&mut text).unwrap();
+            assert_eq!(text, "first, second", "{encoding:?}");
+        }
+    }
+
+    #[test]
+    fn zstd_does_not_complete_a_body_that_is_shorter_than_declared() {
+        let mut encoder = Encoder::new(Encoding::Zstd, Some(10)).unwrap();
+        encoder.write(b"short").unwrap();
+        assert!(encoder.finish().is_err());
+    }
+}

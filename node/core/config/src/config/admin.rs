@@ -1,0 +1,127 @@
+//! `[admin]`: the address and the access tokens of the admin API.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::settings::{default, optional, required, settings};
+use graticule_node_reader::table_reader::tables;
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{one_of, text};
+
+use super::{address, path};
+
+settings! {
+    /// The configuration of the admin API.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct AdminConfig {
+        /// The address to listen on.
+        listen: SocketAddr = default(([127, 0, 0, 1], 9901).into(), address);
+        /// The directory of the certificates for clients of the admin API; `None` to serve it without
+        /// TLS.
+        certificates: Option<PathBuf> = optional(path);
+        /// The accepted tokens. If there are none, every client has full access.
+        tokens: Vec<AdminToken> = default(Vec::new(), tokens);
+    }
+}
+
+settings! {
+    /// A token for the admin API. Only its hash is stored, so that the configuration does not reveal the
+    /// token.
+    #[derive(Clone, PartialEq, Eq)]
+    pub struct AdminToken {
+        /// The name of the token's owner, for the log.
+        name: String = required("\"console\"", text);
+        /// The access that it grants.
+        role: AdminRole = required("\"viewer\"", one_of(ROLES));
+        /// SHA-256 of the token. A slower hash is not needed, because tokens are generated randomly.
+        sha256: [u8; 32] = required("\"..\"", digest);
+    }
+}
+
+impl fmt::Debug for AdminToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AdminToken")
+            .field("name", &self.name)
+            .field("role", &self.role)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A role in the admin API. Higher roles include the permissions of lower ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AdminRole {
+    /// Read access.
+    Viewer,
+    /// Can also drain nodes, and cancel a drain.
+    Operator,
+}
+
+impl AdminRole {
+    /// Returns the role as written in the configuration.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Operator => "operator",
+        }
+    }
+}
+
+/// Reads the table, and warns about an address that others can reach without a token or TLS.
+pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig> {
+    let config = AdminConfig::read(diagnostics, node)?;
+    let AdminConfig { listen, certificates, tokens } = &config;
+    let (problem, help) = if tokens.is_empty() {
+        (
+            format!("`{listen}`, which others can reach, and asks for no token"),
+            "add `[[admin.tokens]]` (graticule token writes one), or use 127.0.0.1:9901",
+        )
+    } else if certificates.is_none() {
+        (
+            format!("`{listen}` without TLS, so tokens can be read on their way"),
+            "add `certificates = \"tls\"`, a directory of certificates and their keys",
+        )
+    } else {
+        return Some(config);
+    };
+    // The default address is local, so another one has a location.
+    if let Some(written) = node.get("listen").filter(|_| !listen.ip().is_loopback()) {
+        diagnostics.warn(written.location, format!("the admin API listens on {problem}"), help);
+    }
+    Some(config)
+}
+
+fn tokens(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<AdminToken>> {
+    let written = tables(diagnostics, node, TOKENS_MAX)?;
+    Some(written.into_iter().filter_map(|node| AdminToken::read(diagnostics, node)).collect())
+}
+
+fn digest(diagnostics: &Diagnostics, node: &Node) -> Option<[u8; 32]> {
+    let written = text(diagnostics, node)?;
+    let digest = hex(written.trim());
+    if digest.is_none() {
+        diagnostics.error_with(
+            node.location,
+            "expected the SHA-256 of a token, 64 hexadecimal digits",
+            "run `graticule token` to generate a token and its table",
+        );
+    }
+    digest
+}
+
+fn hex(text: &str) -> Option<[u8; 32]> {
+    let digits = text.as_bytes();
+    if digits.len() != 64 {
+        return None;
+    }
+    let mut bytes = [0; 32];
+    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+        let value = |digit: u8| char::from(digit).to_digit(16);
+        *byte = (value(pair[0])? << 4 | value(pair[1])?) as u8;
+    }
+    Some(bytes)
+}
+
+const ROLES: &[(&str, AdminRole)] = &[("viewer", AdminRole::Viewer), ("operator", AdminRole::Operator)];
+const TOKENS_MAX: usize = 64;

@@ -1,0 +1,164 @@
+//! `[ingress]`: the listeners for clients, and the trusted sources of client addresses.
+
+use std::borrow::Cow;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use graticule_node_http::headers::{ClientAddressHeader, ClientAddressRule};
+use graticule_node_http::path as request_paths;
+use graticule_node_http::path::NormalizedPath;
+use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::network_readers::network;
+use graticule_node_reader::settings::{combined, default, optional, section, settings};
+use graticule_node_reader::table_reader::Table;
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{count, duration, list, text};
+use http::HeaderName;
+use http::uri::PathAndQuery;
+use ipnet::IpNet;
+
+use super::http2::Http2Limits;
+use super::{address, path};
+
+settings! {
+    /// The listeners for clients.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct IngressConfig {
+        /// The address of the HTTP listener.
+        http: SocketAddr = default(([0, 0, 0, 0], 8080).into(), address);
+        /// The address of the HTTPS listener, and the directory of its certificates.
+        https: Option<(SocketAddr, PathBuf)> = combined(https) => "https certificates";
+        /// The port in redirects from HTTP to HTTPS; `None` for the port of `https`, or 443 without it.
+        redirect_port: Option<u16> = optional(count(1..=u16::MAX));
+        /// The path of the readiness endpoint that the client listeners serve to load balancers; `None`
+        /// disables it.
+        ready_path: Option<String> = optional(ready_path);
+        /// Networks whose connections begin with a PROXY protocol header, which contains the client's
+        /// address.
+        proxy_protocol: Vec<IpNet> = default(Vec::new(), networks("lets every client choose its address"));
+        /// The trusted proxies, and the header in which they send the client's address.
+        client_address: ClientAddressRule = combined(client_address) => "trusted client_address";
+        /// Limits for clients.
+        limits: IngressLimits = section(IngressLimits::read);
+        /// Limits for HTTP/2 connections.
+        http2: Http2Limits = section(Http2Limits::read);
+    }
+}
+
+settings! {
+    /// Limits for clients.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct IngressLimits {
+        /// Maximum size of a request head, in bytes.
+        header_bytes_max: u32 = default(32 << 10, count(1..=1 << 20));
+        /// Maximum number of headers in a request.
+        headers_max: u32 = default(100, count(1..=1_000));
+        /// Timeout for the first bytes of a connection, which identify the version of HTTP.
+        sniff_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
+        /// Timeout for a PROXY protocol header.
+        proxy_timeout: Duration = default(Duration::from_secs(5), duration(TIMEOUTS));
+        /// Timeout for a TLS handshake.
+        handshake_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
+        /// Timeout for a request head.
+        header_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
+        /// Timeout for a connection without a request.
+        idle_timeout: Duration = default(Duration::from_mins(1), duration(TIMEOUTS));
+        /// Timeout for a pause of the client while it sends a request body or reads a response. The
+        /// default is that of nginx (`client_body_timeout`, `send_timeout`).
+        body_timeout: Duration = default(Duration::from_mins(1), duration(TIMEOUTS));
+        /// Idle timeout of an upgraded connection. The default is that of Envoy (`stream_idle_timeout`).
+        upgrade_timeout: Duration = default(Duration::from_mins(5), duration(UPGRADE_TIMEOUTS));
+        /// Maximum number of concurrent connections.
+        connections_max: u32 = default(10_000, count(1..=1_000_000));
+    }
+}
+
+fn https(table: &Table<'_>) -> Option<(SocketAddr, PathBuf)> {
+    let listen = table.optional("https", address);
+    let certificates = table.optional("certificates", path);
+    match (table.entry("https"), table.entry("certificates")) {
+        (Some(entry), None) => {
+            let help = "add `certificates = \"tls\"`, a directory of certificates and their keys";
+            table.diagnostics().error_with(entry.location, "`https` without `certificates`", help);
+        }
+        (None, Some(entry)) => {
+            let help = "add `https = \"0.0.0.0:8443\"`";
+            table.diagnostics().error_with(entry.location, "`certificates` without `https`", help);
+        }
+        _ => {}
+    }
+    Some((listen?.value, certificates?.value))
+}
+
+fn ready_path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    let path = request_path(diagnostics, node)?;
+    if path == "/" {
+        let help = "choose a path that no tenant uses, such as `/.graticule/ready`";
+        diagnostics.warn(
+            node.location,
+            "the readiness endpoint replaces the start page of every tenant",
+            help,
+        );
+    }
+    Some(path)
+}
+
+/// Reads a request path: absolute, without a query, and already normalized as [`path`](graticule_node_http::path)
+/// defines it.
+fn request_path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    let written = text(diagnostics, node)?;
+    let is_whole = PathAndQuery::try_from(&written).is_ok_and(|target| target.path() == written);
+    let is_path = written.starts_with('/')
+        && matches!(request_paths::read(&written), Ok(NormalizedPath { path: Cow::Borrowed(_), .. }));
+    if is_whole && is_path && written.len() <= READY_PATH_BYTES_MAX {
+        return Some(written);
+    }
+    let expected = "expected a path such as `/.graticule/ready`, at most 512 bytes long and without a query, \
+                    empty segments, `.` or `..`";
+    diagnostics.error(node.location, format!("{expected}, found `{}`", shortened(&written)));
+    None
+}
+
+fn client_address(table: &Table<'_>) -> ClientAddressRule {
+    let trusted = networks("trusts everybody's word for the client's address");
+    ClientAddressRule {
+        trusted: table.or("trusted", Vec::new(), trusted),
+        header: table.or("client_address", ClientAddressHeader::XForwardedFor, address_header),
+    }
+}
+
+/// Reads a list of networks, and warns about one that contains every address. `effect` says what that
+/// does.
+fn networks(effect: &str) -> impl Fn(&Diagnostics, &Node) -> Option<Vec<IpNet>> {
+    move |diagnostics, node| {
+        let networks = list(NETWORKS_MAX, network)(diagnostics, node)?;
+        for Located { value, location } in networks.iter().filter(|at| at.value.prefix_len() == 0) {
+            let help = "name the networks of your own load balancers";
+            diagnostics.warn(*location, format!("`{value}` {effect}"), help);
+        }
+        Some(networks.into_iter().map(|at| at.value).collect())
+    }
+}
+
+fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddressHeader> {
+    let written = text(diagnostics, node)?;
+    let header = HeaderName::from_bytes(written.as_bytes());
+    match (written.to_ascii_lowercase().as_str(), header) {
+        ("x-forwarded-for", _) => Some(ClientAddressHeader::XForwardedFor),
+        ("forwarded", _) => Some(ClientAddressHeader::Forwarded),
+        ("none", _) => Some(ClientAddressHeader::None),
+        (_, Ok(header)) => Some(ClientAddressHeader::Single(header)),
+        (_, Err(_)) => {
+            let expected = "expected `x-forwarded-for`, `forwarded`, `none` or the name of a header";
+            diagnostics.error(node.location, format!("{expected}, found `{}`", shortened(&written)));
+            None
+        }
+    }
+}
+
+const NETWORKS_MAX: usize = 256;
+const READY_PATH_BYTES_MAX: usize = 512;
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(1);
+const UPGRADE_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(24);

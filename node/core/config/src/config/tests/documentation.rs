@@ -1,0 +1,76 @@
+//! Checks that docs/node-configuration.md has all settings, with their defaults.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use graticule_node_reader::table_reader::Key;
+
+use super::*;
+
+const PAGE: &str = include_str!("../../../../../../docs/node-configuration.md");
+
+/// Returns the table, the key and the default value of every documented setting.
+fn documented_settings() -> Vec<(&'static str, &'static str, &'static str)> {
+    let mut table = "";
+    let mut settings = Vec::new();
+    for line in PAGE.lines() {
+        if line.starts_with('#') {
+            table = line.split(['[', ']']).nth(1).unwrap_or_default();
+        }
+        let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
+        if let [keys, _, defaults, _] = cells[..]
+            && keys.starts_with('`')
+        {
+            let keys = keys.split(", ").map(|key| key.trim_matches('`'));
+            settings.extend(keys.zip(defaults.split(", ")).map(|(key, default)| (table, key, default)));
+        }
+    }
+    settings
+}
+
+/// Returns the keys that a table may have.
+fn known_keys(table: &str) -> BTreeSet<String> {
+    let names = |keys: &[Key]| keys.iter().flat_map(Key::names).map(str::to_owned).collect();
+    match table {
+        "" => names(NodeConfig::KEYS),
+        "ingress.http2" => names(Http2Limits::KEYS),
+        // The error for an unknown key lists the others, unless there are too many.
+        _ => {
+            let (_, found) = parse_with(MINIMAL, &[(&format!("{table}.?"), "")]);
+            let (_, list) = found.split_once("there is ").unwrap();
+            list.lines().next().unwrap().split('`').skip(1).step_by(2).map(str::to_owned).collect()
+        }
+    }
+}
+
+#[test]
+fn every_setting_is_documented() {
+    let mut documented = BTreeMap::<&str, BTreeSet<String>>::new();
+    for (table, key, _) in documented_settings() {
+        documented.entry(table).or_default().insert(key.to_owned());
+        let (parent, name) = table.rsplit_once('.').unwrap_or(("", table));
+        if !name.is_empty() {
+            documented.entry(parent).or_default().insert(name.to_owned());
+        }
+    }
+    assert!(documented.len() > 10, "{documented:?}");
+    for (table, keys) in documented {
+        assert_eq!(keys, known_keys(table), "[{table}]");
+    }
+}
+
+#[test]
+fn documented_defaults_are_those_of_missing_settings() {
+    let text = "name = \"n\"\ndata = \"d\"\ndocuments = \".\"\n[usage]\n[otlp]\nendpoint = \"http://127.0.0.1:4318\"\n[mesh]\n\
+         advertise = \"10.0.0.7:7400\"\ncertificate = \"c\"\nkey = \"k\"\nauthorities = \"a\"\n";
+    let defaults = read(text);
+    for (table, key, default) in documented_settings() {
+        // The default of `mesh.advertise` is another setting. Descriptions of defaults are not quoted.
+        if !default.starts_with('`') || key == "advertise" {
+            continue;
+        }
+        let name = if table.is_empty() { key.to_owned() } else { format!("{table}.{key}") };
+        let value = default.trim_matches(['`', '"', '[', ']']);
+        let (config, found) = parse_with(text, &[(&name, value)]);
+        assert_eq!(config.as_ref(), Some(&defaults), "{name}: {found}");
+    }
+}

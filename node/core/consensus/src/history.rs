@@ -1,0 +1,43 @@
+//! The history of a fleet's documents: a log that the voters replicate and all other nodes copy.
+//!
+//! Signers publish signed [`Change`]s. The [`Catalogue`] is the state that results from all entries of
+//! the log: which version of each document is in force on which node.
+
+mod acceptance;
+mod catalogue;
+mod document_path;
+mod entry;
+mod in_force;
+mod messages;
+mod peer_histories;
+mod permission;
+mod recovery_order;
+mod relation;
+mod rollout;
+mod signature;
+mod signer_networks;
+mod signer_rights;
+mod summary;
+#[cfg(test)]
+mod testing;
+
+pub use graticule_node_raft as replica;
+
+pub use acceptance::{ChangeRefusal, check_change, check_founding, check_readable};
+pub use catalogue::{
+    Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,
+    ConflictKind, DocumentVersions, Epoch, Lineage, PartialVersion, Reconciled, RecoveryId, RecoveryProof,
+    Rejection, Relation, VoterRecord,
+};
+pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
+pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
+pub use graticule_node_base::signer_key::{SignerKey, SignerKeyError};
+pub use in_force::DocumentsInForce;
+pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
+pub use peer_histories::{Offer, PeerHistories};
+pub use permission::{permits_more, rollback_permits_more};
+pub use recovery_order::RecoveryOrder;
+pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_regions};
+pub use signature::{Contents, Signature, SignedDocument};
+pub use signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
+pub use summary::summary;

@@ -1,0 +1,156 @@
+//! Copies the records that one node lacks from another, without trusting the sender.
+
+use std::cmp::Ordering;
+
+use graticule_gossip_core::MeshName;
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_policy::policy::Fleet;
+use minicbor::{Decode, Encode};
+
+use super::Catalogue;
+use super::lineage::{Epoch, RecoveryId};
+use super::record::{Record, RecordKey};
+use crate::history::document_path::DocumentPath;
+use crate::history::signer_rights::{RejectedDocument, RootSigners, SignerRights};
+
+/// The records that a node lacks, and the index of the last entry that they reflect.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct CatalogueUpdate {
+    /// Identifies the history.
+    #[n(0)]
+    pub(super) history: u64,
+    /// The index.
+    #[n(1)]
+    pub index: u64,
+    #[n(2)]
+    pub(super) records: Vec<Record>,
+    /// How often the history was recovered.
+    #[n(3)]
+    pub(super) recoveries: u64,
+    /// The checksum of the sender's catalogue, unless that is incomplete or of release 0.2.0.
+    #[n(4)]
+    pub(super) checksum: Option<u64>,
+    /// The last recovery, unless the sender is of release 0.2.0.
+    #[n(5)]
+    pub(super) recovery: Option<RecoveryId>,
+}
+
+/// The records of an update, after the signatures of its documents were checked.
+#[derive(Default)]
+struct VerifiedRecords {
+    accepted: Vec<Record>,
+    rejected: Vec<RejectedDocument>,
+}
+
+impl Catalogue {
+    /// Returns the records that were modified after the entry at `index`.
+    pub fn since(&self, index: u64) -> CatalogueUpdate {
+        let records = self.records.values().filter(|record| record.modified() > index);
+        let records = records.map(|record| Record::clone(record)).collect();
+        let Epoch { history, recoveries, recovery } = self.epoch();
+        let checksum = self.checksum();
+        CatalogueUpdate {
+            history,
+            index: self.index,
+            records,
+            recoveries,
+            checksum,
+            recovery: Some(recovery),
+        }
+    }
+
+    /// Applies an update of another node, after checking the signatures of all documents that are new here.
+    /// `fleet` is the fleet document that is in force. Returns the documents that are not accepted, which stay
+    /// as they are. An update that is invalid or does not continue this catalogue changes nothing; see
+    /// [`Catalogue::reconcile`] for those.
+    pub fn install(
+        &mut self,
+        update: CatalogueUpdate,
+        (mesh, keys): (&MeshName, &[SignerKey]),
+        fleet: Option<&Fleet>,
+    ) -> Result<Vec<RejectedDocument>, String> {
+        let rights = update.rights(RootSigners { mesh, keys }, fleet)?;
+        self.check_continuation(&update)?;
+        let VerifiedRecords { accepted, rejected } = self.verify(update.records, &rights);
+        let mut continued = self.clone();
+        continued.rejected_after = (!rejected.is_empty()).then_some(self.complete_until());
+        continued.history = update.history;
+        continued.index = update.index;
+        for record in accepted {
+            continued.put(record);
+        }
+        continued.forget_old_changes();
+        if continued.checksum().zip(update.checksum).is_some_and(|(own, theirs)| own != theirs) {
+            return Err("it does not continue the changes that this node has".to_owned());
+        }
+        *self = continued;
+        Ok(rejected)
+    }
+
+    fn check_continuation(&self, update: &CatalogueUpdate) -> Result<(), String> {
+        if !update.is_newer_than(self) {
+            return Err(format!("it ends at entry {}, and this node has {}", update.index, self.index));
+        }
+        match update.epoch().compare(&self.epoch()).filter(|_| self.index > 0) {
+            None if self.index > 0 => Err("it belongs to another history; a fleet has one".to_owned()),
+            Some(Ordering::Less | Ordering::Greater) => Err("it belongs to another recovery".to_owned()),
+            _ => update.check_end(),
+        }
+    }
+
+    fn verify(&self, records: Vec<Record>, rights: &SignerRights) -> VerifiedRecords {
+        let mut verified = VerifiedRecords::default();
+        // Only a comparison of all records verifies a recovery.
+        for mut record in records.into_iter().filter(|record| record.key() != RecordKey::Recovery) {
+            if let Record::Document(document) = &mut record
+                && let Err(problem) = document.verify(self.document(&document.path), rights)
+            {
+                verified.rejected.push(document.rejected(problem));
+            } else {
+                verified.accepted.push(record);
+            }
+        }
+        verified
+    }
+}
+
+impl CatalogueUpdate {
+    /// Returns the founding and the last recovery of the sender's history.
+    pub fn epoch(&self) -> Epoch {
+        Epoch {
+            history: self.history,
+            recoveries: self.recoveries,
+            recovery: self.recovery.unwrap_or_default(),
+        }
+    }
+
+    /// Returns whether the update ends after the last entry that `catalogue` has completely.
+    pub fn is_newer_than(&self, catalogue: &Catalogue) -> bool {
+        self.index > catalogue.complete_until() && self.index >= catalogue.index()
+    }
+
+    pub(super) fn check_end(&self) -> Result<(), String> {
+        if self.index == 0 || self.records.iter().any(|record| record.modified() > self.index) {
+            return Err("it is empty, or contains records from after its end".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the rights according to the fleet document of the update, or to `in_force` if it has none.
+    fn rights(&self, root: RootSigners<'_>, in_force: Option<&Fleet>) -> Result<SignerRights, String> {
+        let new = self.fleet(&root.rights(None))?;
+        Ok(root.rights(new.as_ref().or(in_force)))
+    }
+
+    /// Returns the fleet document, if the update contains one. `root` are the rights of the root signers.
+    pub(super) fn fleet(&self, root: &SignerRights) -> Result<Option<Fleet>, String> {
+        let is_fleet = |record: &&Record| record.key() == RecordKey::Document(DocumentPath::fleet());
+        let Some(Record::Document(fleet)) = self.records.iter().find(is_fleet) else { return Ok(None) };
+        let Some(signed) = &fleet.active else { return Ok(None) };
+        root.check(signed).map_err(|problem| format!("{}: {problem}", signed.path))?;
+        Ok(signed.fleet())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,142 @@
+//! The paths of documents and of the files that they refer to.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use graticule_node_policy::policy::TenantId;
+
+/// The path of a document, as in a directory of documents: `fleet.toml`, `tenants/ID.toml`, or another
+/// file that documents refer to.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DocumentPath(Arc<str>);
+
+/// What a path leads to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DocumentKind {
+    /// The fleet document.
+    Fleet,
+    /// The document of this tenant.
+    Tenant(TenantId),
+    /// A file that documents refer to, such as certificates.
+    File,
+}
+
+/// The error for a text that is not the path of a document.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("`{written}` is not the path of a document: {problem}")]
+pub struct DocumentPathError {
+    written: String,
+    problem: &'static str,
+}
+
+impl DocumentPath {
+    /// Returns the path of the fleet document.
+    pub fn fleet() -> Self {
+        Self(Arc::from(FLEET))
+    }
+
+    /// Returns the path that recoveries of the history are signed with. Signers for certain tenants may not
+    /// sign it, because it is in no directory.
+    pub fn recovery() -> Self {
+        Self(Arc::from("recovery"))
+    }
+
+    /// Returns the path of a tenant's document.
+    pub fn tenant(id: &TenantId) -> Self {
+        Self(format!("{TENANTS}{id}{EXTENSION}").into())
+    }
+
+    /// Returns the path as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns what the path leads to.
+    pub fn kind(&self) -> DocumentKind {
+        match tenant_of(&self.0) {
+            _ if &*self.0 == FLEET => DocumentKind::Fleet,
+            Some(Ok(id)) => DocumentKind::Tenant(id),
+            _ => DocumentKind::File,
+        }
+    }
+
+    /// Returns whether the path leads to the document of a tenant.
+    pub(super) fn is_tenant(&self) -> bool {
+        matches!(self.kind(), DocumentKind::Tenant(_))
+    }
+}
+
+/// Returns the tenant whose document has this path. Returns an error if no tenant can have the id, and
+/// `None` if the path is not in the directory of tenants.
+fn tenant_of(path: &str) -> Option<Result<TenantId, &'static str>> {
+    let file = path.strip_prefix(TENANTS)?;
+    let id = file.strip_suffix(EXTENSION).and_then(|id| id.parse().ok());
+    Some(id.ok_or("`tenants/` contains only documents named after their tenant"))
+}
+
+impl FromStr for DocumentPath {
+    type Err = DocumentPathError;
+
+    fn from_str(text: &str) -> Result<Self, DocumentPathError> {
+        let is_name = |name: &str| !matches!(name, "" | "." | "..");
+        let problem = if text.len() > PATH_BYTES_MAX {
+            Some("it has more than 255 bytes")
+        } else if text.contains(['\\', '\0']) || text.chars().any(char::is_control) {
+            Some("it contains a backslash or a control character")
+        } else if !text.split('/').all(is_name) {
+            Some("expected a relative path without `.` and `..`")
+        } else {
+            tenant_of(text).and_then(Result::err)
+        };
+        match problem {
+            None => Ok(Self(Arc::from(text))),
+            Some(problem) => Err(DocumentPathError { written: text.chars().take(80).collect(), problem }),
+        }
+    }
+}
+
+impl fmt::Display for DocumentPath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl fmt::Debug for DocumentPath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+const FLEET: &str = "fleet.toml";
+const TENANTS: &str = "tenants/";
+const EXTENSION: &str = ".toml";
+const PATH_BYTES_MAX: usize = 255;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kind_follows_from_the_path() {
+        let kind = |path: &str| path.parse::<DocumentPath>().unwrap().kind();
+        assert_eq!(kind("fleet.toml"), DocumentKind::Fleet);
+        assert_eq!(kind("tenants/a.b.toml"), DocumentKind::Tenant("a.b".parse().unwrap()));
+        assert_eq!(kind("ca/tenants/acme.toml"), DocumentKind::File);
+        let acme: TenantId = "acme".parse().unwrap();
+        assert_eq!(DocumentPath::tenant(&acme).kind(), DocumentKind::Tenant(acme));
+        assert_eq!(DocumentPath::fleet().kind(), DocumentKind::Fleet);
+    }
+
+    #[test]
+    fn paths_stay_within_the_directory_of_documents() {
+        let long = "a".repeat(256);
+        let odd =
+            ["", "/etc/passwd", "../ca.pem", "a/../b", "a//b", "./a", "a/", "a\\b", "a\nb", "tenants/ca.pem"];
+        for path in
+            odd.into_iter().chain([long.as_str(), "tenants/A.toml", "tenants/a/b.toml", "tenants/.toml"])
+        {
+            assert!(path.parse::<DocumentPath>().is_err(), "{path:?}");
+        }
+    }
+}

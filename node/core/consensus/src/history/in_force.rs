@@ -1,0 +1,262 @@
+//! Selects the documents that are in force on one node, and verifies them.
+
+use std::collections::BTreeMap;
+
+use graticule_gossip_core::{MeshName, NodeName};
+use graticule_node_base::signer_key::{SignedBy, SignerKey};
+use graticule_node_policy::policy::Fleet;
+
+use super::catalogue::{Catalogue, DocumentRecord};
+use super::document_path::DocumentPath;
+use super::signature::{Contents, SignedDocument};
+use super::signer_networks::SignerNetworks;
+use super::signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
+
+/// The documents that are in force on one node, all with valid signatures.
+#[derive(Debug, Clone, Default)]
+pub struct DocumentsInForce {
+    documents: BTreeMap<DocumentPath, SignedDocument>,
+    networks: SignerNetworks,
+    /// The versions that are not in force because of their signatures.
+    pub rejected: Vec<RejectedDocument>,
+}
+
+impl DocumentsInForce {
+    /// Selects the documents of `catalogue` for `node`. A document whose signature is not accepted keeps the
+    /// version in `previous`. Only signatures that are not in `previous` are computed.
+    pub fn of(
+        catalogue: &Catalogue,
+        node: &NodeName,
+        (mesh, keys): (&MeshName, &[SignerKey]),
+        previous: &Self,
+    ) -> Self {
+        let (root, fleet) = (RootSigners { mesh, keys }, DocumentPath::fleet());
+        let versions = |record| Versions::of(record, catalogue, node, previous);
+        let mut selection = Self::default();
+        if let Some(versions) = catalogue.document(&fleet).and_then(versions) {
+            selection.add(&versions, &root.rights(None));
+        }
+        let listed = selection.fleet();
+        let rights = root.rights(listed.as_ref());
+        for versions in catalogue.documents().filter(|record| record.path != fleet).filter_map(versions) {
+            selection.add(&versions, &rights);
+        }
+        selection.networks = previous.networks.follow(listed.as_ref(), keys, selection.documents());
+        selection
+    }
+
+    fn add(&mut self, versions: &Versions<'_>, rights: &SignerRights) {
+        let Err(problem) = versions.check(rights) else { return self.insert(versions.chosen) };
+        let substitute = versions.substitute(rights);
+        // A removal makes no difference if there is nothing to remove.
+        if substitute.is_some() || versions.chosen.contents.is_some() {
+            self.rejected.push(RejectedDocument::new(versions.chosen, &problem));
+        }
+        if let Some(substitute) = substitute {
+            self.insert(substitute);
+        }
+    }
+
+    /// Puts a document into force, unless it is a removal.
+    fn insert(&mut self, document: &SignedDocument) {
+        if document.contents.is_some() {
+            self.documents.insert(document.path.clone(), document.clone());
+        }
+    }
+
+    /// Replaces a document by the version before it, or removes it if it is in force already or there is none.
+    pub fn step_back(&mut self, path: &DocumentPath, catalogue: &Catalogue) {
+        let removed = self.documents.remove(path);
+        if let Some(previous) =
+            catalogue.previous(path).filter(|previous| Some(*previous) != removed.as_ref())
+        {
+            self.insert(previous);
+        }
+    }
+
+    /// Returns the fleet document, if it is valid.
+    pub fn fleet(&self) -> Option<Fleet> {
+        self.documents.get(&DocumentPath::fleet())?.fleet()
+    }
+
+    /// Returns the contents of a document.
+    pub fn contents(&self, path: &DocumentPath) -> Option<&Contents> {
+        self.documents.get(path)?.contents.as_ref()
+    }
+
+    /// Returns the signer of one of the documents; `None` for a root signer.
+    pub fn signed_by(&self, document: &SignedDocument) -> Option<SignedBy> {
+        self.networks.signed_by(document)
+    }
+
+    /// Returns all documents, ordered by path.
+    pub fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
+        self.documents.values()
+    }
+
+    /// Returns whether there is no document.
+    pub fn is_empty(&self) -> bool {
+        self.documents.is_empty()
+    }
+}
+
+/// The versions of one document that a node can use.
+struct Versions<'d> {
+    /// The version that the history puts into force on the node.
+    chosen: &'d SignedDocument,
+    /// The version that the node has used so far; `None` if it has just started.
+    last_good: Option<&'d SignedDocument>,
+    /// The version before the active one.
+    before: Option<&'d SignedDocument>,
+}
+
+impl<'d> Versions<'d> {
+    fn of(
+        record: &'d DocumentRecord,
+        catalogue: &Catalogue,
+        node: &NodeName,
+        used: &'d DocumentsInForce,
+    ) -> Option<Self> {
+        let chosen = version_on(node, record, catalogue)?;
+        Some(Self { chosen, last_good: used.documents.get(&chosen.path), before: record.previous.as_ref() })
+    }
+
+    /// Checks the chosen version. Its signature is not computed again if the node uses it already.
+    fn check(&self, rights: &SignerRights) -> Result<(), SignatureProblem> {
+        if self.last_good == Some(self.chosen) {
+            rights.check_permission(self.chosen)
+        } else {
+            rights.check(self.chosen)
+        }
+    }
+
+    /// Returns the version to use if the chosen one is not accepted.
+    fn substitute(&self, rights: &SignerRights) -> Option<&'d SignedDocument> {
+        self.last_good.or_else(|| self.before.filter(|before| rights.check(before).is_ok()))
+    }
+}
+
+/// Returns the version of a document that is in force on `node`.
+fn version_on<'d>(
+    node: &NodeName,
+    record: &'d DocumentRecord,
+    catalogue: &Catalogue,
+) -> Option<&'d SignedDocument> {
+    let candidate = record.candidate.as_ref().filter(|candidate| {
+        let change = catalogue.changes().find(|change| change.index == candidate.change);
+        change.is_some_and(|change| change.state.nodes().contains(node))
+    });
+    let candidate = candidate.map(|candidate| &candidate.revision.document);
+    candidate.or(record.kept_on(node)).or(record.active.as_ref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Entry;
+    use crate::history::testing::{
+        Author, BOTH, GERMANY, append, change, fleet, founded, immediate, mesh, node, path, published, stage,
+    };
+
+    #[test]
+    fn document_with_a_refused_signature_keeps_the_version_before() {
+        let (root, thief) = (Author::new(1), Author::new(9));
+        let mut catalogue = founded(&root);
+        let in_force = |catalogue: &Catalogue, previous: &DocumentsInForce| {
+            DocumentsInForce::of(catalogue, &"node".parse().unwrap(), (&mesh(), &[root.key()]), previous)
+        };
+        let versions = |documents: &DocumentsInForce| {
+            documents.documents().map(|document| document.version).collect::<Vec<_>>()
+        };
+        let nothing = DocumentsInForce::default();
+        let before = in_force(&catalogue, &nothing);
+        let forged = change(vec![thief.revise("acme", 2, [GERMANY, GERMANY])], true);
+        catalogue.apply(3, &Entry::Change(forged)).unwrap();
+        for previous in [before, nothing] {
+            let after = in_force(&catalogue, &previous);
+            assert_eq!(versions(&after), [1, 1]);
+            assert_eq!(after.rejected.iter().map(|rejected| rejected.version).collect::<Vec<_>>(), [2]);
+        }
+    }
+
+    /// Selects the documents of a node that has just started, and whose root signer is the first author.
+    fn at_start(catalogue: &Catalogue, name: &str) -> DocumentsInForce {
+        let root = [Author::new(1).key()];
+        DocumentsInForce::of(catalogue, &node(name), (&mesh(), &root), &DocumentsInForce::default())
+    }
+
+    fn version(documents: &DocumentsInForce, id: &str) -> Option<u64> {
+        documents.documents.get(&path(id)).map(|document| document.version)
+    }
+
+    #[test]
+    fn new_signer_has_rights_only_on_nodes_that_use_the_new_fleet_document() {
+        let (root, alice) = (Author::new(1), Author::new(2));
+        let mut catalogue = founded(&root);
+        let listing = root.rewrite("fleet.toml", 2, |version| fleet(version, &alice.listed("")));
+        let by_alice = immediate(alice.revise("beta", 1, [BOTH, ""]));
+        append(&mut catalogue, [published(vec![listing]), stage(3, &["first"]), by_alice]);
+        let [first, other] = ["first", "other"].map(|name| at_start(&catalogue, name));
+        assert_eq!((version(&first, "beta"), first.rejected.len()), (Some(1), 0));
+        assert_eq!((version(&other, "beta"), other.rejected.len()), (None, 1));
+    }
+
+    #[test]
+    fn removal_with_a_refused_signature_removes_nothing() {
+        let (root, unknown) = (Author::new(1), Author::new(9));
+        let mut catalogue = founded(&root);
+        let removals = [unknown.revise("acme", 2, ["", ""]), unknown.revise("beta", 1, ["", ""])];
+        append(&mut catalogue, removals.map(immediate));
+        let documents = at_start(&catalogue, "first");
+        assert_eq!(version(&documents, "acme"), Some(1));
+        let reported: Vec<_> = documents.rejected.iter().map(|rejected| rejected.path.as_str()).collect();
+        assert_eq!(reported, ["tenants/acme.toml"], "beta has never existed");
+    }
+
+    #[test]
+    fn version_before_a_refused_one_needs_a_valid_signature_too() {
+        let (root, unknown) = (Author::new(1), Author::new(9));
+        let mut catalogue = founded(&root);
+        let running = at_start(&catalogue, "first");
+        append(
+            &mut catalogue,
+            [2, 4].map(|version| immediate(unknown.revise("acme", version, [BOTH, BOTH]))),
+        );
+        assert_eq!(version(&at_start(&catalogue, "first"), "acme"), None);
+        let running = DocumentsInForce::of(&catalogue, &node("first"), (&mesh(), &[root.key()]), &running);
+        assert_eq!(version(&running, "acme"), Some(1), "a running node has its last good version");
+    }
+
+    #[test]
+    fn node_with_other_root_signers_uses_no_document() {
+        let documents = at_start(&founded(&Author::new(9)), "first");
+        assert!(documents.is_empty() && documents.fleet().is_none());
+        assert_eq!(documents.rejected.len(), 2);
+    }
+
+    #[test]
+    fn document_steps_back_to_the_version_before_and_then_out_of_force() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        append(&mut catalogue, [immediate(root.revise("acme", 2, [GERMANY, BOTH]))]);
+        let mut documents = at_start(&catalogue, "first");
+        for expected in [Some(1), None] {
+            documents.step_back(&path("acme"), &catalogue);
+            assert_eq!(version(&documents, "acme"), expected);
+        }
+        assert!(documents.fleet().is_some());
+    }
+
+    #[test]
+    fn document_that_was_added_again_steps_back_to_its_removal() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        append(
+            &mut catalogue,
+            [root.revise("acme", 2, ["", BOTH]), root.revise("acme", 4, [BOTH, ""])].map(immediate),
+        );
+        let mut documents = at_start(&catalogue, "first");
+        documents.step_back(&path("acme"), &catalogue);
+        assert_eq!(version(&documents, "acme"), None);
+    }
+}

@@ -1,0 +1,206 @@
+//! Decides how far a change is rolled out: to one node, then to one node of each region, then to all.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_base::{Moment, RegionSet};
+use graticule_node_policy::document::{LoadedDocuments, load};
+
+use super::catalogue::{Catalogue, ChangeRecord};
+use super::document_path::DocumentPath;
+use super::entry::{Scope, Stage};
+use super::signature::SignedDocument;
+
+mod observed;
+mod report;
+
+use observed::Observed;
+pub use report::{ChangeReport, TenantReport};
+
+/// The rollouts that the leader conducts.
+#[derive(Debug, Default)]
+pub struct Rollouts(BTreeMap<u64, Rollout>);
+
+/// What the leader does next about a change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RolloutStep {
+    /// Puts it into force on more nodes.
+    Stage(Stage),
+    /// Ends the rollout because of this complaint.
+    Halt {
+        /// The change.
+        change: u64,
+        /// The reason.
+        reason: String,
+    },
+}
+
+#[derive(Debug)]
+struct Rollout {
+    /// The regions that can serve its tenants.
+    regions: BTreeSet<RegionName>,
+    /// When the leader began to observe the current stage.
+    since: Moment,
+    /// The nodes of the current stage.
+    stage: Vec<NodeName>,
+    nodes: BTreeMap<NodeName, Observed>,
+}
+
+/// A node that can receive requests, with its region.
+type LiveNode = (NodeName, RegionName);
+
+/// Returns the regions that can serve the tenants of a change according to the new documents.
+pub fn serving_regions(catalogue: &Catalogue, change: u64) -> BTreeSet<RegionName> {
+    let new = catalogue.candidates(change);
+    let sources = || new.iter().map(|revision| &revision.document);
+    let fleet = sources().find(|new| new.path == DocumentPath::fleet());
+    let fleet = fleet.or_else(|| catalogue.active(&DocumentPath::fleet())).and_then(SignedDocument::source);
+    let tenants = sources().filter(|new| new.path.is_tenant());
+    let tenants: Vec<_> = tenants.filter_map(SignedDocument::source).collect();
+    let Some(Ok(LoadedDocuments { policy, .. })) = fleet.map(|fleet| load(&fleet, &tenants)) else {
+        return BTreeSet::new();
+    };
+    let served =
+        policy.tenants.iter().map(|tenant| tenant.served_in()).fold(RegionSet::EMPTY, RegionSet::union);
+    served.iter().filter_map(|region| Some(policy.fleet.region(region)?.name.clone())).collect()
+}
+
+impl Rollouts {
+    /// Returns whether [`Rollouts::begin`] was called for a change.
+    pub fn is_known(&self, change: u64) -> bool {
+        self.0.contains_key(&change)
+    }
+
+    /// Begins to conduct a change. `regions` are its [`serving_regions`].
+    pub fn begin(&mut self, change: u64, regions: BTreeSet<RegionName>, now: Moment) {
+        self.0.insert(change, Rollout { regions, since: now, stage: Vec::new(), nodes: BTreeMap::new() });
+    }
+
+    /// Adds a node's report about a change.
+    pub fn report(&mut self, change: u64, node: NodeName, report: ChangeReport, now: Moment) {
+        let Some(rollout) = self.0.get_mut(&change) else { return };
+        rollout.nodes.entry(node).or_default().add(report, now);
+    }
+
+    /// Returns the next step of each change that is being rolled out, if one is due. `live` are the nodes
+    /// that can receive requests, with their regions.
+    pub fn next(
+        &mut self,
+        catalogue: &Catalogue,
+        live: &[(NodeName, RegionName)],
+        now: Moment,
+    ) -> Vec<RolloutStep> {
+        let rolling: Vec<_> = catalogue.changes().filter(|change| change.state.is_rolling()).collect();
+        self.0.retain(|index, _| rolling.iter().any(|change| change.index == *index));
+        rolling
+            .into_iter()
+            .filter_map(|change| self.0.get_mut(&change.index)?.step(change, live, now))
+            .collect()
+    }
+}
+
+impl Rollout {
+    fn step(&mut self, change: &ChangeRecord, live: &[LiveNode], now: Moment) -> Option<RolloutStep> {
+        if self.stage != change.state.nodes() {
+            (self.since, self.stage) = (now, change.state.nodes().to_vec());
+        }
+        if let Some(reason) = self.halt_reason(now) {
+            return Some(RolloutStep::Halt { change: change.index, reason });
+        }
+        let scope = self.next_scope(live).filter(|_| self.has_passed(live, now))?;
+        Some(RolloutStep::Stage(Stage { change: change.index, scope, requests: self.requests() }))
+    }
+
+    /// Returns the first complaint about a node of the stage, with the name of the node.
+    fn halt_reason(&self, now: Moment) -> Option<String> {
+        self.stage.iter().find_map(|node| Some(format!("{node}: {}", self.complaint(node, now)?)))
+    }
+
+    /// Returns why the change is harmful at a node of the stage, or that the node does not use it.
+    fn complaint(&self, node: &NodeName, now: Moment) -> Option<String> {
+        let observed = self.nodes.get(node);
+        if let Some(complaint) = observed.and_then(Observed::complaint) {
+            return Some(complaint);
+        }
+        let is_late = now.since(self.since) >= SILENCE_MAX;
+        let seconds = SILENCE_MAX.as_secs();
+        match observed.filter(|observed| observed.active.is_some()) {
+            None if is_late => {
+                Some(format!("the node does not use the change after {seconds} s; see its log"))
+            }
+            Some(observed) if is_late && now.since(observed.heard) >= SILENCE_MAX => {
+                Some(format!("the node has not responded for {seconds} s"))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether all nodes of the stage have used the change for long enough.
+    fn has_passed(&self, live: &[LiveNode], now: Moment) -> bool {
+        if self.stage.is_empty() {
+            // Gives the nodes time to report how much traffic they have.
+            return now.since(self.since) >= SURVEY_TIME;
+        }
+        let has_passed = |node: &NodeName| {
+            let active = self.nodes.get(node).and_then(|observed| observed.active);
+            let is_live = live.iter().any(|(name, _)| name == node);
+            is_live && active.is_some_and(|active| now.since(active) >= STAGE_TIME)
+        };
+        now.since(self.since) >= STAGE_TIME && self.stage.iter().all(has_passed)
+    }
+
+    /// Returns the nodes of the next stage. Nodes that have not reported anything take no part in the history.
+    fn next_scope(&self, live: &[LiveNode]) -> Option<Scope> {
+        let live: Vec<_> = live.iter().filter(|(node, _)| self.nodes.contains_key(node)).collect();
+        if self.stage.is_empty() {
+            return Some(Scope::Nodes(vec![self.first_node(&live)?]));
+        }
+        let added = self.nodes_of_missing_regions(&live);
+        Some(if added.is_empty() {
+            Scope::All
+        } else {
+            Scope::Nodes([self.stage.as_slice(), &added].concat())
+        })
+    }
+
+    /// Prefers a region with a pool: others would relay the requests to nodes with the previous documents.
+    fn first_node(&self, live: &[&LiveNode]) -> Option<NodeName> {
+        let in_pool_regions = live.iter().copied().filter(|(_, region)| self.regions.contains(region));
+        self.busiest(in_pool_regions).or_else(|| self.busiest(live.iter().copied()))
+    }
+
+    /// Returns the busiest node of each region that has no live node in the stage.
+    fn nodes_of_missing_regions(&self, live: &[&LiveNode]) -> Vec<NodeName> {
+        let regions: BTreeSet<_> = live.iter().map(|(_, region)| region).collect();
+        let is_staged =
+            |region: &RegionName| live.iter().any(|(node, of)| of == region && self.stage.contains(node));
+        let missing = regions.into_iter().filter(|region| !is_staged(region));
+        missing
+            .filter_map(|region| self.busiest(live.iter().copied().filter(|(_, of)| of == region)))
+            .collect()
+    }
+
+    /// Returns the node with the most requests for the tenants; of two equally busy nodes, the first by name.
+    fn busiest<'n>(&self, among: impl Iterator<Item = &'n LiveNode>) -> Option<NodeName> {
+        let traffic = |node: &NodeName| self.nodes.get(node).map_or(0, Observed::all_requests);
+        among.map(|(node, _)| node).max_by_key(|node| (traffic(node), Reverse(*node))).cloned()
+    }
+
+    /// Returns the number of requests that have used the change.
+    fn requests(&self) -> u64 {
+        self.nodes.values().map(Observed::requests_with_change).sum()
+    }
+}
+
+/// How long a stage has to last without a complaint.
+const STAGE_TIME: Duration = Duration::from_secs(10);
+/// How long a node of the stage may be silent, or take to use the change. Some never do, for example because
+/// they refuse a signature.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How long the leader collects reports before it selects the first node.
+const SURVEY_TIME: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,235 @@
+//! Signed documents.
+
+use std::fmt;
+use std::ops::Deref;
+use std::str::FromStr;
+
+use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
+use bytes::Bytes;
+use graticule_gossip_core::MeshName;
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_base::text::{from_hex, write_hex};
+use graticule_node_policy::document::{Canonical, check_fleet};
+use graticule_node_policy::policy::{Digest, Fleet};
+use graticule_node_reader::source::Source;
+use minicbor::decode::{Decoder, Error as DecodeError};
+use minicbor::encode::{Encoder, Error as EncodeError, Write};
+use minicbor::{Decode, Encode};
+use sha2::{Digest as _, Sha256};
+
+use super::document_path::DocumentPath;
+use crate::codec;
+
+/// A signature (Ed25519).
+#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
+pub struct Signature(#[cbor(n(0), with = "minicbor::bytes")] [u8; SIGNATURE_BYTES]);
+
+/// One version of a document, with the signature of its author.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct SignedDocument {
+    /// The path.
+    #[cbor(n(0), with = "codec::text")]
+    pub path: DocumentPath,
+    /// The version, which is also in the text of TOML documents.
+    #[n(1)]
+    pub version: u64,
+    /// The contents; `None` if this version removes the document.
+    #[n(2)]
+    pub contents: Option<Contents>,
+    /// The public key of the signer.
+    #[n(3)]
+    pub key: SignerKey,
+    /// The signature of [`SignedDocument::signed_bytes`].
+    #[n(4)]
+    pub signature: Signature,
+}
+
+/// The contents of a document. Clones share them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Contents(pub Bytes);
+
+impl Deref for Contents {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl<C> Encode<C> for Contents {
+    fn encode<W: Write>(
+        &self,
+        encoder: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), EncodeError<W::Error>> {
+        codec::bytes::encode(&self.0, encoder, context)
+    }
+}
+
+impl<C> Decode<'_, C> for Contents {
+    fn decode(decoder: &mut Decoder<'_>, context: &mut C) -> Result<Self, DecodeError> {
+        codec::bytes::decode(decoder, context).map(Self)
+    }
+}
+
+impl SignedDocument {
+    /// Returns what a signer signs: a digest of the mesh, the path, the version and the contents.
+    pub fn signed_bytes(
+        mesh: &MeshName,
+        path: &DocumentPath,
+        version: u64,
+        contents: Option<&[u8]>,
+    ) -> [u8; 32] {
+        let contents = contents.map(|contents| Canonical::default().bytes(&Sha256::digest(contents)));
+        let whole = Canonical::of("graticule/document/1")
+            .text(mesh.as_str())
+            .text(path.as_str())
+            .number(version)
+            .maybe(contents);
+        whole.digest().0
+    }
+
+    /// Returns whether the holder of the key has signed this document for `mesh`.
+    pub fn is_authentic(&self, mesh: &MeshName) -> bool {
+        let signed = Self::signed_bytes(mesh, &self.path, self.version, self.contents.as_deref());
+        UnparsedPublicKey::new(&ED25519, self.key.as_bytes()).verify(&signed, &self.signature.0).is_ok()
+    }
+
+    /// Returns the document as a source for parsers, unless it is a removal.
+    pub(super) fn source(&self) -> Option<Source> {
+        Some(Source::new(self.path.as_str(), self.contents.as_ref()?.to_vec()))
+    }
+
+    /// Returns path and contents for documents that name this one as a file, unless it is a removal.
+    pub(super) fn file(&self) -> Option<(String, Bytes)> {
+        Some((self.path.to_string(), self.contents.clone()?.0))
+    }
+
+    /// Returns the fleet that the document describes, if it is a valid fleet document.
+    pub(super) fn fleet(&self) -> Option<Fleet> {
+        let (document, _) = check_fleet(&self.source()?);
+        document.map(|document| document.fleet().clone())
+    }
+
+    /// Returns the digest of the contents.
+    pub fn digest(&self) -> Option<Digest> {
+        self.contents.as_ref().map(|contents| Digest(Sha256::digest(&**contents).into()))
+    }
+}
+
+impl Signature {
+    /// Creates a signature from its bytes.
+    pub fn new(bytes: [u8; SIGNATURE_BYTES]) -> Self {
+        Self(bytes)
+    }
+
+    /// Returns its bytes.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl FromStr for Signature {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        from_hex(text).map(Self).ok_or("expected a signature of 128 hexadecimal digits")
+    }
+}
+
+impl fmt::Display for Signature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_hex(&self.0, f)
+    }
+}
+
+impl fmt::Debug for Signature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+const SIGNATURE_BYTES: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::history::testing::{Author, mesh};
+
+    fn signed() -> SignedDocument {
+        Author::new(1).sign("acme/ca.pem", 4, Some("PEM".to_owned()))
+    }
+
+    #[test]
+    fn signature_covers_mesh_path_version_contents_and_key() {
+        assert!(signed().is_authentic(&mesh()));
+        assert!(!signed().is_authentic(&"other".parse().unwrap()));
+        for changed in [
+            SignedDocument { path: "beta/ca.pem".parse().unwrap(), ..signed() },
+            SignedDocument { version: 5, ..signed() },
+            SignedDocument { contents: Some(Contents(Bytes::from_static(b"PEM\n"))), ..signed() },
+            SignedDocument { contents: None, ..signed() },
+            SignedDocument { key: Author::new(2).key(), ..signed() },
+        ] {
+            assert!(!changed.is_authentic(&mesh()), "{changed:?}");
+        }
+    }
+
+    #[test]
+    fn empty_file_cannot_be_turned_into_a_removal() {
+        let empty = Author::new(1).sign("list.txt", 1, Some(String::new()));
+        assert!(!SignedDocument { contents: None, ..empty }.is_authentic(&mesh()));
+    }
+
+    #[test]
+    fn characters_cannot_move_between_mesh_and_path() {
+        let bytes = |mesh: &str, path: &str| {
+            SignedDocument::signed_bytes(&mesh.parse().unwrap(), &path.parse().unwrap(), 1, None)
+        };
+        assert_ne!(bytes("ab", "c.pem"), bytes("a", "bc.pem"));
+    }
+
+    #[test]
+    fn digest_is_sha_256_of_the_contents() {
+        // The first example of FIPS 180-2.
+        let expected =
+            from_hex("ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad").map(Digest);
+        let digest =
+            |text: Option<&str>| Author::new(1).sign("list.txt", 1, text.map(str::to_owned)).digest();
+        assert_eq!((digest(Some("abc")), digest(None)), (expected, None));
+    }
+
+    #[test]
+    fn text_of_a_signature_has_exactly_128_hexadecimal_digits() {
+        assert_eq!("0f".repeat(64).parse(), Ok(Signature::new([15; 64])));
+        for text in [
+            String::new(),
+            "0".repeat(127),
+            "0".repeat(129),
+            "0".repeat(130),
+            "0g".repeat(64),
+            "ä".repeat(64),
+        ] {
+            assert!(text.parse::<Signature>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn signature_is_stored_as_a_byte_string_of_64_bytes() {
+        let stored = |length: u8| [vec![0x58, length], vec![7; length.into()]].concat();
+        assert_eq!(codec::encode(&Signature::new([7; 64])), stored(64));
+        assert!(codec::decode::<Signature>(&stored(63)).is_err());
+        assert!(codec::decode::<Signature>(&stored(65)).is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn signature_survives_its_text_form(bytes in prop::collection::vec(any::<u8>(), SIGNATURE_BYTES)) {
+            let signature = Signature::new(bytes.try_into().unwrap());
+            prop_assert_eq!(signature.to_string().parse(), Ok(signature));
+        }
+    }
+}

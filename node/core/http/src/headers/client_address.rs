@@ -1,0 +1,270 @@
+//! Determines the client's address from the headers of trusted proxies, and forwards it to backends.
+
+use std::net::IpAddr;
+
+use graticule_node_base::text::{Ipv4Text, parse_ipv4, split_ipv4};
+use http::header::HeaderName;
+use ipnet::IpNet;
+use smallvec::SmallVec;
+
+use super::address_list::{self, Addresses, Appended};
+use super::kind::Kind;
+use super::{ADDRESSES_MAX, Headers};
+
+/// Which proxies are trusted to report the client's address, and in which header.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientAddressRule {
+    /// The only header that is read and forwarded.
+    pub header: ClientAddressHeader,
+    /// The networks of trusted proxies. IPv4 networks must be given as IPv4: an IPv4-mapped IPv6 network
+    /// matches nothing.
+    pub trusted: Vec<IpNet>,
+}
+
+/// The header that contains the client's address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ClientAddressHeader {
+    /// `X-Forwarded-For`: a list to which every proxy appends its peer.
+    XForwardedFor,
+    /// `Forwarded` (RFC 7239): a similar list with named parameters and quoted values.
+    Forwarded,
+    /// A header that contains only the client's address and is set by the proxy in front of the node.
+    Single(HeaderName),
+    /// No header is trusted: the peer is the client. Backends get its address in `X-Forwarded-For`.
+    None,
+}
+
+/// Returns the client's address, or `None` if it cannot be determined.
+///
+/// A peer outside the trusted networks is the client, regardless of its headers. In the list of a
+/// trusted proxy, the client is the rightmost address that is not trusted, or the leftmost one if all
+/// are trusted. The client is unknown if an element that has to be evaluated is not an address. It is
+/// also unknown if a trusted proxy sends no list, because using the proxy's own address would locate
+/// every client of a misconfigured proxy in the proxy's country.
+pub fn client_address(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule) -> Option<IpAddr> {
+    let peer = peer.to_canonical();
+    if rule.header == ClientAddressHeader::None || !rule.trusts(peer) {
+        return Some(peer);
+    }
+    match &rule.header {
+        ClientAddressHeader::XForwardedFor | ClientAddressHeader::Forwarded => {
+            rule.listed_client(headers, Appended::None)
+        }
+        ClientAddressHeader::Single(name) => address_list::single_address(headers, name.as_str()),
+        ClientAddressHeader::None => Some(peer),
+    }
+}
+
+/// Rewrites `headers` so that backends get the client's address as this node knows it, in the rule's
+/// header only.
+///
+/// The list of a trusted peer is forwarded in one line, with the peer's address appended. If the list is
+/// missing, malformed or over a limit, `unknown` replaces it, so that the next recipient does not
+/// mistake the peer for the client. The list of an untrusted peer is replaced by the peer's address.
+/// [`ClientAddressHeader::Single`] is forwarded unchanged from a trusted peer, or removed if it is not
+/// an address. From an untrusted peer, headers that describe the original request (`X-Forwarded-Host`,
+/// `-Proto` and so on) are removed as well.
+pub fn forward_client_address(headers: &mut Headers, rule: &ClientAddressRule, peer: IpAddr) {
+    let peer = peer.to_canonical();
+    let trusted = rule.trusts(peer);
+    let change = rule.change(headers, trusted);
+    let carrier = rule.header.carrier();
+    remove_other_claims(headers, carrier, trusted);
+    let mut value = Line::new();
+    match change {
+        Change::Append => match (&rule.header, peer) {
+            (ClientAddressHeader::XForwardedFor, IpAddr::V4(peer)) => {
+                headers.append_element(X_FORWARDED_FOR, Ipv4Text::new(peer).as_bytes());
+            }
+            (header, _) => {
+                header.push_element(peer, &mut value);
+                headers.append_element(carrier, &value);
+            }
+        },
+        Change::Replace { is_unknown } => {
+            if is_unknown {
+                value.extend_from_slice(rule.header.unknown().as_bytes());
+            }
+            rule.header.push_element(peer, &mut value);
+            headers.insert(carrier, value);
+        }
+        Change::Keep => {}
+        Change::Remove => headers.remove(carrier),
+    }
+}
+
+/// Removes the headers with a client's address except `carrier`, and those that describe the original request unless
+/// the peer is trusted.
+#[inline]
+fn remove_other_claims(headers: &mut Headers, carrier: &str, trusted: bool) {
+    let is_known = |name: &[u8]| name == carrier.as_bytes();
+    let has_others = headers.may_have(Kind::Address) || headers.may_have(Kind::Origin);
+    if has_others || headers.may_have(Kind::ForwardedFor) && carrier != X_FORWARDED_FOR {
+        headers.retain_by_kind(|kind, name| match kind {
+            Kind::Address | Kind::ForwardedFor => is_known(name),
+            Kind::Origin => trusted || is_known(name),
+            _ => true,
+        });
+    }
+}
+
+/// What happens to the header that carries the client's address.
+enum Change {
+    /// The peer's address is appended to the received list.
+    Append,
+    /// The peer's address replaces what was received. If `is_unknown` is set, it follows `unknown`.
+    Replace { is_unknown: bool },
+    /// The received value is forwarded.
+    Keep,
+    /// The header is removed.
+    Remove,
+}
+
+/// Returns the client's address from headers that the edge node has rewritten with
+/// [`forward_client_address`].
+pub fn forwarded_client_address(headers: &Headers, rule: &ClientAddressRule) -> Option<IpAddr> {
+    match &rule.header {
+        ClientAddressHeader::Single(name) => address_list::single_address(headers, name.as_str()),
+        ClientAddressHeader::XForwardedFor | ClientAddressHeader::Forwarded => {
+            rule.listed_client(headers, Appended::One)
+        }
+        ClientAddressHeader::None => {
+            address_list::x_forwarded_for(headers, X_FORWARDED_FOR, Appended::One)?.next()?
+        }
+    }
+}
+
+/// Returns the address that was connected to the edge node, from the headers that the edge node
+/// forwarded.
+///
+/// This is the client, or the trusted proxy in front of the edge node. With
+/// [`ClientAddressHeader::Single`] it is always the client, because the header carries no other address.
+pub fn forwarded_peer_address(headers: &Headers, rule: &ClientAddressRule) -> Option<IpAddr> {
+    match &rule.header {
+        ClientAddressHeader::XForwardedFor => {
+            address_list::x_forwarded_for(headers, X_FORWARDED_FOR, Appended::One)?.next()?
+        }
+        ClientAddressHeader::Forwarded => *address_list::forwarded(headers, Appended::One)?.last()?,
+        ClientAddressHeader::Single(_) | ClientAddressHeader::None => forwarded_client_address(headers, rule),
+    }
+}
+
+impl ClientAddressRule {
+    /// Returns whether `address` belongs to a trusted proxy. An IPv4-mapped IPv6 address must be
+    /// converted to IPv4 first.
+    pub(super) fn trusts(&self, address: IpAddr) -> bool {
+        self.trusted.iter().any(|network| match (network, address) {
+            // Every request asks several times, and the library computes both ends of the network each time.
+            (IpNet::V4(network), IpAddr::V4(address)) => {
+                (network.addr().to_bits() ^ address.to_bits()).leading_zeros() >= network.prefix_len().into()
+            }
+            _ => network.contains(&address),
+        })
+    }
+
+    /// Returns the client in the list of the rule's header, if there is one within its limits.
+    fn listed_client(&self, headers: &Headers, appended: Appended) -> Option<IpAddr> {
+        if self.header == ClientAddressHeader::Forwarded {
+            return self.client_of(address_list::forwarded(headers, appended)?.into_iter().rev());
+        }
+        if let Some(client) =
+            headers.only(Kind::ForwardedFor).and_then(|list| self.client_of_short_list(list))
+        {
+            return Some(client);
+        }
+        self.client_of(address_list::x_forwarded_for(headers, X_FORWARDED_FOR, appended)?)
+    }
+
+    /// Returns the client in a list of one IPv4 address, as the first proxy writes it, or of two, as the
+    /// second one does. Returns `None` for any other list.
+    fn client_of_short_list(&self, list: &[u8]) -> Option<IpAddr> {
+        let (first, rest) = split_ipv4(list)?;
+        if rest.is_empty() {
+            return Some(first.into());
+        }
+        let second = parse_ipv4(rest.strip_prefix(b", ")?)?;
+        Some(if self.trusts(second.into()) { first } else { second }.into())
+    }
+
+    /// Like [`client_position`](Self::client_position), for addresses from right to left. Reads no more
+    /// of them than necessary.
+    fn client_of(&self, addresses: impl Iterator<Item = Option<IpAddr>>) -> Option<IpAddr> {
+        let mut client = None;
+        for address in addresses {
+            client = Some(address?);
+            if client.is_some_and(|address| !self.trusts(address)) {
+                break;
+            }
+        }
+        client
+    }
+
+    /// Returns the client's position in a list: the rightmost address that is not trusted, or the
+    /// leftmost if all are.
+    pub(super) fn client_position(&self, list: &Addresses) -> usize {
+        let is_untrusted = |address: &Option<IpAddr>| address.is_none_or(|address| !self.trusts(address));
+        list.iter().rposition(is_untrusted).unwrap_or(0)
+    }
+
+    /// Returns what happens to the rule's header in a request of a peer that is `trusted` or not.
+    fn change(&self, headers: &Headers, trusted: bool) -> Change {
+        let has_valid_list = match &self.header {
+            ClientAddressHeader::Single(name) if trusted => {
+                let is_address = address_list::single_address(headers, name.as_str()).is_some();
+                return if is_address { Change::Keep } else { Change::Remove };
+            }
+            ClientAddressHeader::Forwarded if trusted => {
+                address_list::forwarded(headers, Appended::None).is_some()
+            }
+            ClientAddressHeader::XForwardedFor if trusted => {
+                // A short list in one line cannot have too many elements.
+                headers.only(Kind::ForwardedFor).is_some_and(|list| list.len() < ADDRESSES_MAX)
+                    || address_list::is_within_limits(headers.get_all(X_FORWARDED_FOR), Appended::None)
+            }
+            _ => return Change::Replace { is_unknown: false },
+        };
+        if has_valid_list { Change::Append } else { Change::Replace { is_unknown: true } }
+    }
+}
+
+impl ClientAddressHeader {
+    /// Returns the name of the header that is forwarded.
+    fn carrier(&self) -> &str {
+        match self {
+            Self::XForwardedFor | Self::None => X_FORWARDED_FOR,
+            Self::Forwarded => "forwarded",
+            Self::Single(name) => name.as_str(),
+        }
+    }
+
+    /// Returns an element for an unknown address, and the separator after it.
+    fn unknown(&self) -> &'static str {
+        match self {
+            Self::Forwarded => "for=unknown, ",
+            _ => "unknown, ",
+        }
+    }
+
+    /// Appends an address in the syntax of the header.
+    fn push_element(&self, address: IpAddr, line: &mut Line) {
+        match (self, address) {
+            (Self::Forwarded, IpAddr::V4(address)) => {
+                line.extend_from_slice(b"for=");
+                line.extend_from_slice(Ipv4Text::new(address).as_bytes());
+            }
+            (Self::Forwarded, IpAddr::V6(address)) => {
+                line.extend_from_slice(format!("for=\"[{address}]\"").as_bytes());
+            }
+            (_, IpAddr::V4(address)) => line.extend_from_slice(Ipv4Text::new(address).as_bytes()),
+            (_, IpAddr::V6(address)) => line.extend_from_slice(address.to_string().as_bytes()),
+        }
+    }
+}
+
+/// The value of a header line under construction.
+type Line = SmallVec<[u8; 64]>;
+
+const X_FORWARDED_FOR: &str = "x-forwarded-for";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,95 @@
+//! Finds the values of a header, by its name or its kind.
+
+use super::{Headers, bit};
+use crate::headers::kind::{Kind, KindSet, hash};
+
+impl Headers {
+    /// Returns the first value of a header. `name` must be in lower case.
+    #[inline]
+    pub fn get(&self, name: &str) -> Option<&[u8]> {
+        let hash = hash(name.as_bytes());
+        if self.storage.names & bit(hash) == 0 { None } else { self.find(name, hash) }
+    }
+
+    /// Returns all values of a header. `name` must be in lower case.
+    #[inline]
+    pub fn get_all(&self, name: &str) -> impl DoubleEndedIterator<Item = &[u8]> + Clone {
+        let lines = if self.may_contain(name) { &self.storage.lines[..] } else { &[] };
+        lines
+            .iter()
+            .filter(move |line| line.is_named(name, &self.storage.text))
+            .map(|line| line.value(&self.storage.text))
+    }
+
+    /// Returns the non-empty elements of a comma-separated list over all its lines. `name` must be in lower case.
+    #[inline]
+    pub fn elements(&self, name: &str) -> impl Iterator<Item = &[u8]> {
+        let elements = self.get_all(name).flat_map(|line| line.split(|byte| *byte == b','));
+        elements.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty())
+    }
+
+    /// Returns whether such a list has an element, in any letter case.
+    pub fn has_element(&self, name: &str, wanted: &str) -> bool {
+        self.elements(name).any(|element| element.eq_ignore_ascii_case(wanted.as_bytes()))
+    }
+
+    /// Returns the value of a header that has exactly one line. `name` must be in lower case.
+    #[inline]
+    pub fn get_only(&self, name: &str) -> Option<&[u8]> {
+        let hash = hash(name.as_bytes());
+        if self.storage.names & bit(hash) == 0 {
+            None
+        } else if self.storage.may_repeat {
+            self.find_only(name)
+        } else {
+            self.find(name, hash)
+        }
+    }
+
+    /// Like [`get_only`](Self::get_only), for the only name of a kind.
+    pub fn only(&self, kind: Kind) -> Option<&[u8]> {
+        let storage = &*self.storage;
+        if !storage.kinds.contains(kind) {
+            return None;
+        }
+        let mut lines = storage.lines.iter().filter(|line| line.kind == kind && !line.is_alias);
+        let line = lines.next()?;
+        let is_only = !storage.may_repeat || lines.next().is_none();
+        is_only.then(|| line.value(&storage.text))
+    }
+
+    /// Returns the value of `host` if it has exactly one line.
+    pub fn host(&self) -> Option<&[u8]> {
+        self.only(Kind::Host)
+    }
+
+    /// Returns whether the message has a header. `name` must be in lower case.
+    #[inline]
+    pub fn contains(&self, name: &str) -> bool {
+        self.get(name).is_some()
+    }
+
+    /// Returns whether there may be a line of this kind.
+    #[inline]
+    pub(crate) fn may_have(&self, kind: Kind) -> bool {
+        self.storage.kinds.contains(kind)
+    }
+
+    /// Returns whether there may be a line of one of these kinds.
+    pub(in crate::headers) fn may_have_any(&self, kinds: KindSet) -> bool {
+        self.storage.kinds.intersects(kinds)
+    }
+
+    fn find_only(&self, name: &str) -> Option<&[u8]> {
+        let storage = &*self.storage;
+        let mut lines = storage.lines.iter().filter(|line| line.is_named(name, &storage.text));
+        lines.next().filter(|_| lines.next().is_none()).map(|line| line.value(&storage.text))
+    }
+
+    /// Returns the first value of a header whose name has this hash.
+    fn find(&self, name: &str, hash: u8) -> Option<&[u8]> {
+        let storage = &*self.storage;
+        let mut lines = storage.lines.iter().filter(|line| line.hash == hash);
+        lines.find(|line| line.is_named(name, &storage.text)).map(|line| line.value(&storage.text))
+    }
+}

@@ -1,0 +1,11 @@
+//! HTTP without I/O: headers, HTTP/1.1 messages, paths, limits of HTTP/2 and the PROXY protocol.
+
+pub mod forward_proxy;
+pub mod frame_meter;
+pub mod headers;
+pub mod http1;
+pub mod http2_windows;
+pub mod path;
+pub mod path_prefix;
+pub mod proxy_protocol;
+pub mod url;

@@ -1,0 +1,239 @@
+//! The protocol between nodes: kinds of streams and the frames on them, versioned and with size limits.
+//!
+//! Probes are sent as datagrams, see [`Probe`]. Everything else is sent on streams.
+//!
+//! Every stream begins with two bytes: its [`StreamKind`] and [`FRAMING_VERSION`]. Frames follow, each
+//! with its kind (one byte), the length of its payload (four bytes, big-endian like every number here)
+//! and the payload. Gossip streams have no frames: they carry one message, which ends with the stream.
+//!
+//! ```text
+//! request, edge -> serving     head  data*  end?
+//!          serving -> edge     refused
+//!                              accepted  informational*  head  data*  end?        (a head in either form)
+//! exceptions                   ->  exceptions
+//! admin                        call   ->  answer
+//! ```
+//!
+//! **Messages end explicitly.** If a QUIC library drops a stream in the middle of a message, it finishes the stream as
+//! if everything had been written, so the end of a stream does not prove that a message is complete. A
+//! body of known length is complete with its last byte; a body of unknown length, and each direction of
+//! an upgraded connection, only with an `end` frame, which may carry trailers. `Decoder::finish`
+//! distinguishes complete messages from truncated ones.
+//!
+//! Data is forwarded as it arrives: the payload of a data frame is never collected or copied.
+
+pub use crate::mesh::Probe;
+use bytes::{Bytes, BytesMut};
+use graticule_node_http::headers::Headers;
+
+mod admin;
+mod body;
+mod credit;
+mod decoder;
+mod error;
+mod exceptions;
+mod fields;
+mod frame;
+mod payload;
+mod probe;
+mod refusal;
+mod request;
+pub mod reset;
+mod response;
+#[cfg(test)]
+mod tests;
+
+pub use admin::{AdminAnswer, AdminAnswerDecoder, AdminCall, AdminCallDecoder};
+pub use body::{BodyLength, encode_data, encode_data_header, encode_end, encode_trailers};
+pub use credit::Credit;
+pub use decoder::{Decoder, Protocol};
+pub use error::FramingError;
+pub use exceptions::{ExceptionsDecoder, encode_exceptions};
+pub use probe::PROBE_BYTES;
+pub use refusal::encode_refused;
+pub use request::{RequestDecoder, RequestFrame, RequestHead, RequestHeadRef, RequestProtocol};
+pub use response::{
+    ACCEPTED, ResponseDecoder, ResponseFrame, ResponseHead, ResponseHeadRef, ResponseProtocol,
+    encode_accepted, encode_informational,
+};
+
+/// The purpose of a stream, encoded in its first byte.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[repr(u8)]
+pub enum StreamKind {
+    /// One request and its response; bidirectional, opened by the edge.
+    Request = 1,
+    /// One gossip message; unidirectional.
+    Gossip = 2,
+    /// The history of documents: one notice if the stream is unidirectional, else one request and its
+    /// response.
+    History = 3,
+    /// Leases of budgets; bidirectional.
+    Lease = 4,
+    /// The tenants for which the accepting node has no healthy backend; bidirectional. Opening the
+    /// stream is the request.
+    Exceptions = 5,
+    /// One admin call; bidirectional.
+    Admin = 6,
+    /// All [`Credit`] that one end of a request tunnel grants, without frames; unidirectional.
+    Credit = 7,
+}
+
+impl StreamKind {
+    /// All kinds of streams.
+    pub const ALL: [Self; 7] = [
+        Self::Request,
+        Self::Gossip,
+        Self::History,
+        Self::Lease,
+        Self::Exceptions,
+        Self::Admin,
+        Self::Credit,
+    ];
+
+    /// Returns the two bytes that the opener of a stream of this kind sends first.
+    pub const fn preface(self) -> [u8; PREFACE_BYTES] {
+        [self as u8, FRAMING_VERSION]
+    }
+
+    /// Returns the kind of a stream that begins with `preface`, or an error if the kind or the version
+    /// is unknown.
+    pub fn from_preface(preface: [u8; PREFACE_BYTES]) -> Result<Self, FramingError> {
+        let [kind, version] = preface;
+        let known = Self::ALL.into_iter().find(|known| *known as u8 == kind);
+        let known = known.ok_or(FramingError::UnknownStreamKind(kind))?;
+        if version == FRAMING_VERSION { Ok(known) } else { Err(FramingError::UnknownVersion(version)) }
+    }
+}
+
+/// The version of the protocol that both ends of a tunnel support, which they agree on by ALPN.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProtocolVersion {
+    /// The only version of release 0.1.0.
+    V1,
+    /// Adds [`HeadForm::Lines`].
+    V2,
+    /// Adds [`Credit`], [`HeadForm::Wide`], upgrades with a body, and `upgrade` in responses with status 426.
+    V3,
+}
+
+impl ProtocolVersion {
+    /// All versions, the preferred one first.
+    pub const ALL: [Self; 3] = [Self::V3, Self::V2, Self::V1];
+
+    /// Returns the name in ALPN.
+    pub fn alpn(self) -> &'static [u8] {
+        match self {
+            Self::V1 => b"graticule/1",
+            Self::V2 => b"graticule/2",
+            Self::V3 => b"graticule/3",
+        }
+    }
+
+    /// Calls `encode` with the fastest form that the version has, and that can carry a frame with these headers.
+    #[inline]
+    pub fn encode(
+        self,
+        headers: &Headers,
+        mut encode: impl FnMut(HeadForm) -> Result<(), FramingError>,
+    ) -> Result<(), FramingError> {
+        let mut form = match self {
+            Self::V1 => HeadForm::Texts,
+            Self::V3 if headers.has_spellings() => HeadForm::Wide,
+            Self::V2 | Self::V3 => HeadForm::Lines,
+        };
+        loop {
+            match encode(form) {
+                Err(FramingError::TooLarge(_)) if self >= Self::V3 && form != HeadForm::Wide => {
+                    form = HeadForm::Wide;
+                }
+                encoded => return encoded,
+            }
+        }
+    }
+
+    /// Returns whether an upgrade can have a body, and a response with status 426 can name the protocol.
+    pub fn has_all_upgrades(self) -> bool {
+        self >= Self::V3
+    }
+
+    /// Returns whether long bodies need [`Credit`].
+    pub fn has_credit(self) -> bool {
+        self >= Self::V3
+    }
+}
+
+/// The encoding of the headers in a head.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum HeadForm {
+    /// Each name and value is preceded by its length. This is the only form that release 0.1.0 supports.
+    #[default]
+    Texts,
+    /// The lengths of all names and values, followed by the headers as lines of HTTP/1.1, which can be
+    /// copied at once.
+    Lines,
+    /// Like [`Texts`](Self::Texts), with room for everything that a node accepts, and with the spellings of names.
+    Wide,
+}
+
+impl HeadForm {
+    /// Returns the form of informational heads and trailers, which are never sent as lines.
+    const fn without_lines(self) -> Self {
+        if matches!(self, Self::Lines) { Self::Texts } else { self }
+    }
+
+    /// Returns the maximum payload of a frame with headers in this form.
+    const fn bytes_max(self) -> usize {
+        if matches!(self, Self::Wide) { WIDE_HEAD_BYTES_MAX } else { HEAD_BYTES_MAX }
+    }
+}
+
+/// Appends a complete gossip stream: the preface and `message`, which has 1 to [`GOSSIP_BYTES_MAX`]
+/// bytes.
+pub fn encode_gossip(message: &[u8], out: &mut BytesMut) -> Result<(), FramingError> {
+    check_gossip(message.len())?;
+    out.extend_from_slice(&StreamKind::Gossip.preface());
+    out.extend_from_slice(message);
+    Ok(())
+}
+
+/// Returns the message of a gossip stream, given everything after the preface.
+pub fn decode_gossip(stream: Bytes) -> Result<Bytes, FramingError> {
+    check_gossip(stream.len()).map(|()| stream)
+}
+
+fn check_gossip(length: usize) -> Result<(), FramingError> {
+    match length {
+        0 => Err(FramingError::Truncated),
+        1..=GOSSIP_BYTES_MAX => Ok(()),
+        _ => Err(FramingError::TooLarge("gossip message")),
+    }
+}
+
+/// The version of the framing protocol, which is the second byte of every stream.
+pub const FRAMING_VERSION: u8 = 1;
+/// The length of a stream's preface.
+pub const PREFACE_BYTES: usize = 2;
+/// The length of a frame's header: kind and payload length.
+pub const FRAME_HEADER_BYTES: usize = 5;
+/// The maximum payload of a head, an informational head, or an end with trailers.
+pub(crate) const HEAD_BYTES_MAX: usize = 128 * 1024;
+/// The maximum number of header lines in a head or in trailers.
+pub(crate) const HEADERS_MAX: usize = 256;
+/// The same two limits in the form [`HeadForm::Wide`]. A client's head has at most 1 MiB and 1,000 lines.
+pub(crate) const WIDE_HEAD_BYTES_MAX: usize = 3 * 1024 * 1024;
+pub(crate) const WIDE_HEADERS_MAX: usize = 4_096;
+/// The maximum length of a header's name.
+pub const HEADER_NAME_BYTES_MAX: usize = 255;
+/// The maximum length of a header's value.
+pub const HEADER_VALUE_BYTES_MAX: usize = 65_535;
+/// The maximum payload of a data frame.
+pub const DATA_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The maximum number of informational heads before a response.
+pub const INFORMATIONAL_MAX: usize = 16;
+/// The maximum length of a gossip message.
+pub const GOSSIP_BYTES_MAX: usize = 65_507;
+/// The maximum length of the path of an admin call.
+pub const ADMIN_PATH_BYTES_MAX: usize = 2_048;
+/// The maximum length of the body of an admin response.
+pub const ADMIN_BODY_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -1,0 +1,8 @@
+//! The mesh without I/O: the state of peers, the frames of tunnels, and their flow and congestion control.
+
+pub mod backlog;
+pub mod congestion;
+pub mod fair_queue;
+pub mod framing;
+pub mod mesh;
+pub mod shutdown;

@@ -1,0 +1,31 @@
+//! Peers and regions for tests.
+
+#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "for the tests of other crates"))]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_policy::policy::testing::tenant_id;
+
+use super::{Condition, Cost, ExceptionSet, Exceptions, PeerId, PeerState, RegionState};
+
+pub fn exceptions(ids: &[&str]) -> Arc<ExceptionSet> {
+    Arc::new(Exceptions::new(ids.iter().map(|id| tenant_id(id))).into())
+}
+
+pub fn peer(id: u32, condition: Condition) -> PeerState {
+    PeerState {
+        id: PeerId(id),
+        node: format!("node-{id}").parse().unwrap(),
+        condition,
+        exceptions: Arc::default(),
+        load: None,
+        rtt: None,
+        acceptance_timeout: Duration::from_millis(150),
+        awaited_until: None,
+    }
+}
+
+pub fn region_state(cost_ms: u32, load: f32, peers: Vec<PeerState>) -> RegionState {
+    RegionState { cost: Cost(cost_ms * 1_000), load, peers }
+}

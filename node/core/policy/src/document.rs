@@ -1,0 +1,158 @@
+//! The documents that operators write: one for the fleet and one for each tenant.
+//!
+//! A document is processed in three steps: its text is parsed into a tree of values with locations; the
+//! tree becomes a document that is valid by itself; and the document is resolved in a fleet, which gives
+//! the form that decisions use. Each step checks as much as it can without the next one, and all errors
+//! are reported together.
+
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::Diagnostics;
+
+use crate::policy::Policy;
+
+mod canonical;
+mod certificates;
+pub mod changes;
+mod conflicts;
+mod file_names;
+mod files;
+mod fleet;
+mod formats;
+mod parsed_documents;
+mod reload;
+mod resolve;
+pub mod starter;
+mod tenant;
+mod version_text;
+
+pub use canonical::Canonical;
+pub use file_names::misnamed;
+pub use files::FileReader;
+pub use fleet::FleetDocument;
+pub use formats::DocumentFormat;
+pub use graticule_node_reader::diagnostics::{Diagnostic, Severity};
+pub use graticule_node_reader::source::Source;
+pub use parsed_documents::DocumentCache;
+pub use reload::{ReloadedDocuments, load_or_keep_previous};
+pub use tenant::{AuthorityFile, TenantDocument};
+pub use version_text::with_version;
+
+/// The parts that read a document: text, tree, tables, values and diagnostics with locations. Also used
+/// for other files of this form, such as scenarios, so that they report errors in the same way.
+pub mod reading {
+    pub use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, listed, shortened};
+    pub use graticule_node_reader::source_text::Text;
+    pub use graticule_node_reader::suggestions::nearest;
+    pub use graticule_node_reader::table_reader::{Key, Table, entries, key, name, tables};
+    pub use graticule_node_reader::toml_tree::{Entry, Node, Value, parse};
+    pub use graticule_node_reader::value_readers::{
+        assigned_country, boolean, country, distinct, duration, expecting, integer, intended_country, list,
+        mismatch, mismatch_with, number, one_of, parsed, text,
+    };
+}
+
+/// All documents, each valid by itself.
+#[derive(Debug, Clone)]
+pub struct Documents {
+    /// The fleet document.
+    pub fleet: Arc<FleetDocument>,
+    /// The tenants' documents, ordered by id.
+    pub tenants: Vec<Arc<TenantDocument>>,
+}
+
+/// Documents that are valid together.
+#[derive(Debug, Clone)]
+pub struct LoadedDocuments {
+    /// The policy that they define.
+    pub policy: Policy,
+    /// The documents.
+    pub documents: Documents,
+    /// Warnings about probable mistakes.
+    pub warnings: Vec<Diagnostic>,
+}
+
+/// Loads a fleet document and its tenants' documents. If any of them has errors, fails with all
+/// diagnostics.
+pub fn load(fleet: &Source, tenants: &[Source]) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+    load_cached(fleet, tenants, &mut DocumentCache::default())
+}
+
+/// Like [`load`], with the files that the documents name. Only documents with their files can serve requests.
+pub fn load_with_files(
+    fleet: &Source,
+    tenants: &[Source],
+    files: Arc<dyn FileReader>,
+) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+    let mut cache = DocumentCache::default();
+    cache.set_file_reader(files);
+    load_cached(fleet, tenants, &mut cache)
+}
+
+/// Like [`load`], and also stores the parsed documents in `cache`, so that [`load_or_keep_previous`] can
+/// reuse them.
+pub fn load_cached(
+    fleet: &Source,
+    tenants: &[Source],
+    cache: &mut DocumentCache,
+) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+    let reading = parsed_documents::ParsedDocuments::of(fleet, tenants, cache);
+    let conflicts = conflicts::conflicts(&reading.claimants());
+    let loaded = if conflicts.is_empty() { reading.build_policy() } else { None };
+    let conflicts = conflicts.into_iter().map(|conflict| conflict.diagnostic).collect();
+    let diagnostics = reading.into_diagnostics(conflicts);
+    match loaded {
+        Some((policy, documents)) if !diagnostics.iter().any(Diagnostic::is_error) => {
+            Ok(LoadedDocuments { policy, documents, warnings: diagnostics })
+        }
+        _ => Err(diagnostics),
+    }
+}
+
+/// Returns the first conflict between tenants, such as a host that two of them claim. Ignores all other
+/// errors.
+pub fn first_conflict(fleet: &Source, tenants: &[Source]) -> Option<Diagnostic> {
+    let reading = parsed_documents::ParsedDocuments::of(fleet, tenants, &mut DocumentCache::default());
+    conflicts::conflicts(&reading.claimants()).into_iter().map(|conflict| conflict.diagnostic).next()
+}
+
+/// Checks a fleet document by itself.
+pub fn check_fleet(source: &Source) -> (Option<Arc<FleetDocument>>, Vec<Diagnostic>) {
+    let diagnostics = Diagnostics::new(&source.name);
+    let document = fleet::read(source, &diagnostics).document;
+    (document, diagnostics.into_diagnostics())
+}
+
+/// Checks a tenant's document, either against a fleet document or only by itself.
+pub fn check_tenant(
+    source: &Source,
+    fleet: Option<&FleetDocument>,
+) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
+    check_tenant_with_files(source, fleet, None)
+}
+
+/// Like [`check_tenant`], and also checks the files that the document names, if there is a reader.
+pub fn check_tenant_with_files(
+    source: &Source,
+    fleet: Option<&FleetDocument>,
+    reader: Option<Arc<dyn FileReader>>,
+) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
+    let mut files = files::Files::default();
+    if let Some(reader) = reader {
+        files.set_reader(reader);
+    }
+    let names = fleet.map(FleetDocument::names);
+    let read = parsed_documents::ParsedTenant::of(source, fleet, names.as_ref(), &files);
+    let is_valid = !read.diagnostics.iter().any(Diagnostic::is_error);
+    (read.reading.document.filter(|_| is_valid), read.diagnostics)
+}
+
+impl Documents {
+    /// Maximum number of tenants in a fleet.
+    pub const TENANTS_MAX: usize = 100_000;
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,61 @@
+//! Reports hosts for which clients are served no suitable certificate. None of this prevents a node from
+//! starting.
+
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+
+use super::LoadedDocuments;
+use crate::policy::{CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults};
+
+impl LoadedDocuments {
+    /// Returns the hosts that `certificates` do not fit, located at their match. A shared one is an
+    /// error, because requests may be received where they must not; a missing one is a warning, because
+    /// clients merely cannot connect.
+    pub fn certificate_faults(&self, certificates: &[PresentedCertificate]) -> Vec<Diagnostic> {
+        let faults = certificate_faults(&self.policy, certificates);
+        faults.iter().flat_map(|fault| self.diagnostic(fault)).collect()
+    }
+
+    fn diagnostic(&self, fault: &CertificateFault) -> Vec<Diagnostic> {
+        let tenants = &self.documents.tenants;
+        let Ok(at) = tenants.binary_search_by(|document| document.id().cmp(&fault.tenant)) else {
+            return Vec::new();
+        };
+        let document = &tenants[at];
+        let claim = document.claims.iter().find(|claim| claim.value.host.as_ref() == Some(&fault.host));
+        let diagnostics = Diagnostics::new(&document.file);
+        let help = "put a certificate for it, and its key, into the directory of `ingress.certificates`";
+        let location = claim.map_or(Location::Document, |claim| claim.location);
+        match fault.problem {
+            CertificateProblem::Shared { .. } => diagnostics.error_with(location, fault.to_string(), help),
+            CertificateProblem::NoneAlone | CertificateProblem::NoneRedirected => {
+                diagnostics.warn(location, fault.to_string(), help);
+            }
+        }
+        diagnostics.into_diagnostics()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_reader::diagnostics::Severity;
+    use graticule_node_reader::source::Source;
+
+    use crate::document::load;
+
+    #[test]
+    fn missing_certificate_is_reported_where_the_host_is_matched() {
+        let fleet =
+            "version = 1\nmesh = \"m\"\n[regions.eu]\ncountry = \"DE\"\nlatitude = 50.0\nlongitude = 8.0\n";
+        let tenant = "version = 1\nid = \"acme\"\nredirect_http = true\n[[match]]\nhost = \"a.example\"\n[[match]]\n\
+             host = \"b.example\"\n[residency]\nallow = [\"any\"]\n[pools.eu]\nbackends = [\"127.0.0.1:1\"]\n";
+        let tenants = [Source::new("tenants/acme.toml", tenant)];
+        let loaded = load(&Source::new("fleet.toml", fleet), &tenants).unwrap();
+        let warnings = loaded.certificate_faults(&[]);
+        let places: Vec<_> =
+            warnings.iter().map(|one| (one.file.as_str(), one.line, one.column, one.severity)).collect();
+        let warning = |line| ("tenants/acme.toml", line, 8, Severity::Warning);
+        assert_eq!(places, [warning(5), warning(7)]);
+        assert!(warnings[0].message.contains("`a.example`"), "{warnings:?}");
+        assert!(warnings[0].help.as_ref().unwrap().contains("ingress.certificates"), "{warnings:?}");
+    }
+}

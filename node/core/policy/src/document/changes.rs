@@ -1,0 +1,154 @@
+//! Describes by meaning how two versions of the documents differ, and tells whether the later one
+//! permits more.
+//!
+//! Residency rules are compared as resolved: by the regions that each client's requests may be served
+//! in. Everything else is compared as written. Layout, order and `version` do not count.
+
+use std::fmt;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_base::RegionIndex;
+
+use super::{LoadedDocuments, TenantDocument};
+use crate::policy::{Fleet, Tenant, TenantId};
+
+mod budgets;
+mod differences;
+mod fleet;
+mod gate;
+mod part;
+mod pool;
+mod requests;
+mod residency;
+mod takeover;
+mod tenant;
+mod versions;
+
+use differences::Difference;
+use versions::{Versions, paired};
+
+/// One difference between two versions of the documents.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// The document that it is about.
+    pub subject: Changed,
+    /// The difference in words, without the subject: `us-east no longer allowed`.
+    pub text: String,
+    /// The effect on permissions.
+    pub effect: Effect,
+}
+
+/// The subject of a change. The fleet comes before the tenants.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Changed {
+    /// The fleet.
+    Fleet,
+    /// One tenant.
+    Tenant(TenantId),
+}
+
+/// The effect of a change on permissions: where requests may be served, recorded or received, how many
+/// are admitted, and how much of client addresses may be recorded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    /// It permits something that was not permitted before, or it is not certain that it does not.
+    Widens,
+    /// It only forbids something.
+    Narrows,
+    /// It does not affect permissions.
+    Neutral,
+}
+
+/// Returns all differences, those of the fleet first, then by tenant. There are none if both versions
+/// have the same meaning.
+pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change> {
+    if before.policy.is_same_as(&after.policy) {
+        return Vec::new();
+    }
+    let fleets = [before, after].map(|loaded| &*loaded.documents.fleet);
+    let regions: Vec<RegionVersions<'_>> =
+        paired(indexed(&before.policy.fleet), indexed(&after.policy.fleet)).collect();
+    let mut changes = changes_of(&Changed::Fleet, fleet::differences(fleets));
+    changes.extend(tenant_changes(before, after, &regions));
+    for (subject, difference) in takeover::differences(before, after, &regions) {
+        changes.extend(changes_of(&subject, [difference]));
+    }
+    changes.sort_by(|a, b| a.subject.cmp(&b.subject));
+    changes
+}
+
+/// Returns whether `after` permits something that `before` does not. If this is not certain, it returns
+/// `true`.
+pub fn widens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
+    changes(before, after).iter().any(|change| change.effect == Effect::Widens)
+}
+
+/// Returns the changes within each tenant.
+fn tenant_changes(
+    before: &LoadedDocuments,
+    after: &LoadedDocuments,
+    regions: &[RegionVersions<'_>],
+) -> Vec<Change> {
+    let is_same_fleet = before.documents.fleet.digest() == after.documents.fleet.digest();
+    let mut changes = Vec::new();
+    for (id, versions) in paired(tenants(before), tenants(after)) {
+        let differences = match versions {
+            Versions::Both(old, new) if is_same_fleet && old.document.is_same_as(new.document) => {
+                continue;
+            }
+            Versions::Both(old, new) => tenant::differences(old, new, regions),
+            Versions::Added(_) => vec![Difference::new(Effect::Widens, "added")],
+            Versions::Removed(_) => vec![Difference::new(Effect::Narrows, "removed")],
+        };
+        changes.extend(changes_of(&Changed::Tenant(id.clone()), differences));
+    }
+    changes
+}
+
+/// A tenant in one version of the documents.
+#[derive(Clone, Copy)]
+struct TenantVersion<'d> {
+    document: &'d TenantDocument,
+    resolved: &'d Tenant,
+}
+
+/// A region with its indexes in the fleets of both versions.
+type RegionVersions<'d> = (&'d RegionName, Versions<RegionIndex>);
+
+fn tenants(loaded: &LoadedDocuments) -> impl Iterator<Item = (&TenantId, TenantVersion<'_>)> {
+    let tenants = loaded.documents.tenants.iter().zip(&loaded.policy.tenants);
+    tenants.map(|(document, resolved)| (document.id(), TenantVersion { document, resolved }))
+}
+
+fn indexed(fleet: &Fleet) -> impl Iterator<Item = (&RegionName, RegionIndex)> {
+    let regions = fleet.regions.iter().enumerate();
+    regions.filter_map(|(at, region)| Some((&region.name, RegionIndex::new(at)?)))
+}
+
+fn changes_of(subject: &Changed, differences: impl IntoIterator<Item = Difference>) -> Vec<Change> {
+    let change = |Difference { effect, text }: Difference| Change {
+        subject: subject.clone(),
+        // A document must not send escape sequences to the operator's terminal.
+        text: text.replace(char::is_control, "\u{fffd}"),
+        effect,
+    };
+    differences.into_iter().map(change).collect()
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.subject, self.text)
+    }
+}
+
+impl fmt::Display for Changed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fleet => f.write_str("fleet"),
+            Self::Tenant(id) => write!(f, "tenant {id}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

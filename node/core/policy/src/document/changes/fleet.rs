@@ -1,0 +1,84 @@
+//! Compares fleet documents.
+
+use graticule_geo::CountrySet;
+use graticule_node_base::network_set::NetworkSet;
+
+use super::Effect;
+use super::differences::Difference;
+use super::part::{Part, value};
+use crate::document::FleetDocument;
+use crate::policy::{Fleet, Region, Signer};
+
+/// Returns the differences between two fleet documents.
+///
+/// Labels and sets of countries permit nothing by themselves: they count where a tenant's rules use them.
+/// A region does, because its nodes may receive requests, and its country decides whose law applies there.
+pub(super) fn differences([before, after]: [&FleetDocument; 2]) -> Vec<Difference> {
+    let mut found = description(before).differences(&description(after));
+    let [old, new] = [before, after].map(|document| &document.fleet().revoked);
+    for node in new.difference(old) {
+        found.add(Effect::Narrows, &format!("node {node}"), "revoked");
+    }
+    for node in old.difference(new) {
+        found.add(Effect::Widens, &format!("node {node}"), "no longer revoked");
+    }
+    for new in &after.fleet().signers {
+        let old = before.fleet().signers.iter().find(|old| old.name == new.name);
+        found.add_part(&format!("signer {}", new.name), old.and_then(|old| backend_networks(old, new)));
+    }
+    found.sentences().collect()
+}
+
+/// Returns how the networks of a signer differ. Further ones widen, because names in its documents may already
+/// resolve to them.
+fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
+    let [old, new] = [before, after].map(|signer| signer.backend_networks.as_ref());
+    if old == new {
+        return None;
+    }
+    let is_narrower = old.is_none_or(|old| new.is_some_and(|new| new.is_within(old)));
+    let effect = if is_narrower { Effect::Narrows } else { Effect::Widens };
+    let [old, new] =
+        [old, new].map(|networks| networks.map_or_else(|| "any".to_owned(), NetworkSet::to_string));
+    Some(Difference::new(effect, format!("backend_networks {new} instead of {old}")))
+}
+
+fn description(document: &FleetDocument) -> Part {
+    let Fleet { version: _, mesh, regions, revoked: _, signers } = document.fleet();
+    Part::default()
+        .with("mesh", value(mesh).permission())
+        .with_all(
+            document.removals_max().map(|removals_max| ("removals_max".to_owned(), value(&removals_max))),
+        )
+        .with_all(regions.iter().map(|at| (format!("region {}", at.name), region(at))))
+        .with_all(
+            document.sets().iter().map(|(name, set)| (format!("set {}", name.as_str()), countries(set))),
+        )
+        .with_all(signers.iter().map(|at| (format!("signer {}", at.name), signer(at))))
+}
+
+fn signer(signer: &Signer) -> Part {
+    let Signer { name: _, key, tenants, backend_networks: _, retired } = signer;
+    let tenants = tenants.as_ref().map_or_else(
+        || vec!["all tenants".to_owned()],
+        |tenants| tenants.iter().map(|tenant| format!("tenant {tenant}")).collect(),
+    );
+    Part::default()
+        .with("key", value(key))
+        .with("retired", value(retired))
+        .with_all(tenants.into_iter().map(|tenant| (tenant, Part::default())))
+}
+
+fn region(region: &Region) -> Part {
+    let Region { name: _, country, coordinates, labels } = region;
+    Part::default()
+        .permission()
+        .with("country", value(country).permission())
+        .with("latitude", value(&coordinates.latitude()))
+        .with("longitude", value(&coordinates.longitude()))
+        .with_all(labels.iter().map(|label| (format!("label {}", label.as_str()), Part::default())))
+}
+
+fn countries(set: &CountrySet) -> Part {
+    Part::default().with_all(set.iter().map(|country| (country.to_string(), Part::default())))
+}

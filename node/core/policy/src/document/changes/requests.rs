@@ -1,0 +1,100 @@
+//! Describes which requests belong to a tenant, and which of them go to which pool.
+
+use graticule_node_http::path_prefix::PathPrefix;
+
+use super::part::{Part, value};
+use crate::document::tenant::{RawContentRule, UNNAMED};
+use crate::policy::{Claim, ContentCondition, HeaderClaim, PoolName};
+
+/// Describes a claim: `host a.example/shop with x-tenant: acme`.
+pub(super) fn claim(claim: &Claim) -> String {
+    let path = claim.path_prefix.as_ref().map_or("", PathPrefix::as_str);
+    match (&claim.host, &claim.header) {
+        (Some(host), header) => format!("host {host}{path}{}", with_header(header.as_ref())),
+        (None, Some(header)) if path.is_empty() => format!("header {}", header_text(header)),
+        (None, header) => format!("path {}{}", path_text(path), with_header(header.as_ref())),
+    }
+}
+
+/// Describes the requests of a content rule: `rule for GET /api?version=2 with x-beta: 1`.
+pub(super) fn rule(rule: &RawContentRule) -> String {
+    let ContentCondition { path_prefix, methods, header, query, cookie } = &rule.condition;
+    let mut methods: Vec<&str> = methods.iter().map(http::Method::as_str).collect();
+    methods.sort_unstable();
+    let methods = if methods.is_empty() { String::new() } else { format!("{} ", methods.join(",")) };
+    let path = path_prefix.as_ref().map_or("any path", |prefix| path_text(prefix.as_str()));
+    let query = query.as_ref().map_or_else(String::new, |query| format!("?{}={}", query.name, query.value));
+    let cookie = cookie
+        .as_ref()
+        .map_or_else(String::new, |cookie| format!(" with cookie {}={}", cookie.name, cookie.value));
+    format!("rule for {methods}{path}{query}{}{cookie}", with_header(header.as_ref()))
+}
+
+/// Describes the pools of a content rule.
+pub(super) fn pools(rule: &RawContentRule) -> Part {
+    let name = |name: &Option<PoolName>| name.as_ref().map_or(UNNAMED, PoolName::as_str).to_owned();
+    let share = |(pool, weight): &(Option<PoolName>, u32)| format!("{} = {weight}", name(pool));
+    let pools = match &rule.shares[..] {
+        [(pool, 1)] => name(pool),
+        shares => shares.iter().map(share).collect::<Vec<_>>().join(", "),
+    };
+    Part::default().with("pool", value(&pools))
+}
+
+/// Returns whether the rules that both versions have are in another order.
+pub(super) fn is_reordered(before: &[RawContentRule], after: &[RawContentRule]) -> bool {
+    let [before, after] = [before, after].map(|rules| rules.iter().map(rule).collect::<Vec<String>>());
+    let kept_before = before.iter().filter(|rule| after.contains(rule));
+    kept_before.ne(after.iter().filter(|rule| before.contains(rule)))
+}
+
+fn with_header(header: Option<&HeaderClaim>) -> String {
+    header.map_or_else(String::new, |header| format!(" with {}", header_text(header)))
+}
+
+fn header_text(header: &HeaderClaim) -> String {
+    format!("{}: {}", header.name, header.value.to_str().unwrap_or_default())
+}
+
+fn path_text(prefix: &str) -> &str {
+    if prefix.is_empty() { "/" } else { prefix }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{HeaderName, HeaderValue, Method};
+
+    use super::*;
+
+    fn header() -> HeaderClaim {
+        HeaderClaim { name: HeaderName::from_static("x-tenant"), value: HeaderValue::from_static("acme") }
+    }
+
+    #[test]
+    fn claims_are_described_by_their_conditions() {
+        let described = |host: Option<&str>, path, header| {
+            let host = host.map(|host| host.parse().unwrap());
+            claim(&Claim { host, path_prefix: PathPrefix::new(path), header })
+        };
+        assert_eq!(described(Some("a.example"), "/shop", None), "host a.example/shop");
+        assert_eq!(
+            described(Some("*.example"), "/shop", Some(header())),
+            "host *.example/shop with x-tenant: acme"
+        );
+        assert_eq!(described(None, "/shop", Some(header())), "path /shop with x-tenant: acme");
+    }
+
+    #[test]
+    fn rules_are_reordered_only_if_both_versions_have_them() {
+        let rule = |path| {
+            let (path_prefix, methods) = (PathPrefix::new(path), vec![Method::POST, Method::GET]);
+            let condition = ContentCondition { path_prefix, methods, ..ContentCondition::default() };
+            RawContentRule { condition, shares: vec![(None, 1)] }
+        };
+        assert_eq!(super::rule(&rule("/api")), "rule for GET,POST /api");
+        let rules = |paths: &[&'static str]| paths.iter().copied().map(rule).collect::<Vec<_>>();
+        let before = rules(&["/a", "/b", "/c"]);
+        assert!(!is_reordered(&before, &rules(&["/new", "/a", "/c"])));
+        assert!(is_reordered(&before, &rules(&["/b", "/a"])));
+    }
+}

@@ -1,0 +1,212 @@
+//! Finds requests that belong to another tenant than before, because hosts, paths or headers changed.
+//! The rules of the new tenant apply to them, which may permit more.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use graticule_node_http::path_prefix::PathPrefix;
+
+use super::differences::{Difference, listed};
+use super::versions::{Versions, paired};
+use super::{Changed, Effect, RegionVersions, TenantVersion, residency, tenant, tenants};
+use crate::document::LoadedDocuments;
+use crate::policy::{Claim, HostPattern, TenantId};
+
+/// Returns a difference for every tenant that takes over requests of others.
+pub(super) fn differences(
+    before: &LoadedDocuments,
+    after: &LoadedDocuments,
+    regions: &[RegionVersions<'_>],
+) -> Vec<(Changed, Difference)> {
+    let Some(takeovers) = takeovers(before, after) else {
+        let text =
+            "too many hosts, paths and headers changed to tell which tenants take over requests of others";
+        return vec![(Changed::Fleet, Difference::new(Effect::Widens, text))];
+    };
+    let permits_more = |[old, new]: &[TenantVersion<'_>; 2]| {
+        tenant::records_more(old.document, new.document)
+            || residency::differences(*old, *new, regions).iter().any(|found| found.effect == Effect::Widens)
+    };
+    let difference = |(to, from): (&TenantId, BTreeMap<&TenantId, [TenantVersion<'_>; 2]>)| {
+        let effect = if from.values().any(permits_more) { Effect::Widens } else { Effect::Neutral };
+        let names: Vec<String> = from.keys().map(ToString::to_string).collect();
+        let text = format!("takes over requests of {}", listed("tenant", &names));
+        (Changed::Tenant(to.clone()), Difference::new(effect, text))
+    };
+    takeovers.into_iter().map(difference).collect()
+}
+
+/// The tenants that take over requests, each with the tenants to which these belonged. Each pair has the
+/// earlier version of the former owner, and the later one of the new owner.
+type Takeovers<'d> = BTreeMap<&'d TenantId, BTreeMap<&'d TenantId, [TenantVersion<'d>; 2]>>;
+
+/// Returns all takeovers; `None` if there are too many claims to compare.
+fn takeovers<'d>(before: &'d LoadedDocuments, after: &'d LoadedDocuments) -> Option<Takeovers<'d>> {
+    let all = paired(tenants(before), tenants(after)).map(|(_, versions)| versions);
+    let changed: Vec<Versions<TenantVersion<'d>>> = all.filter(has_other_claims).collect();
+    let hosts = claimed_hosts(&changed);
+    let [mut old_owners, mut new_owners] = [before, after].map(|loaded| Owners::new(loaded, &hosts));
+
+    let mut found = Takeovers::new();
+    let mut add = |from: TenantVersion<'d>, to: TenantVersion<'d>| {
+        if from.document.id() != to.document.id() {
+            found.entry(to.document.id()).or_default().insert(from.document.id(), [from, to]);
+        }
+    };
+    for to in changed.iter().copied().filter_map(Versions::after) {
+        for claim in claims(to) {
+            old_owners.of(claim)?.for_each(|from| add(from, to));
+        }
+    }
+    for from in changed.iter().copied().filter_map(Versions::before) {
+        for claim in claims(from) {
+            new_owners.of(claim)?.for_each(|to| add(from, to));
+        }
+    }
+    Some(found)
+}
+
+/// Returns the hosts that any version of these tenants claims, and the wildcards that include them.
+fn claimed_hosts<'d>(tenants: &[Versions<TenantVersion<'d>>]) -> HashSet<Host<'d>> {
+    let versions = tenants.iter().flat_map(|versions| versions.before().into_iter().chain(versions.after()));
+    versions.flat_map(claims).flat_map(|claim| Host::of(claim).and_wildcards()).collect()
+}
+
+/// Returns whether the versions of a tenant do not claim the same requests.
+fn has_other_claims(versions: &Versions<TenantVersion<'_>>) -> bool {
+    match versions {
+        Versions::Both(old, new) => {
+            old.document.digest() != new.document.digest() && claims(*old).ne(claims(*new))
+        }
+        Versions::Added(_) | Versions::Removed(_) => true,
+    }
+}
+
+fn claims(tenant: TenantVersion<'_>) -> impl Iterator<Item = &Claim> {
+    tenant.document.claims.iter().map(|claim| &claim.value)
+}
+
+/// The claims for some hosts with their tenants.
+struct Owners<'d> {
+    by_host: HashMap<Host<'d>, Vec<(TenantVersion<'d>, &'d Claim)>>,
+    /// How many more claims may be compared.
+    comparisons: usize,
+}
+
+/// The host of a claim. That of a claim for any host is a wildcard without a name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Host<'d> {
+    is_exact: bool,
+    name: &'d str,
+}
+
+impl<'d> Owners<'d> {
+    fn new(loaded: &'d LoadedDocuments, hosts: &HashSet<Host<'_>>) -> Self {
+        let mut by_host = HashMap::<_, Vec<_>>::new();
+        for (_, tenant) in tenants(loaded) {
+            for claim in claims(tenant).filter(|claim| hosts.contains(&Host::of(claim))) {
+                by_host.entry(Host::of(claim)).or_default().push((tenant, claim));
+            }
+        }
+        Self { by_host, comparisons: COMPARISONS_MAX }
+    }
+
+    /// Returns the tenants that get requests of `claim` if no more specific claim applies to them;
+    /// `None` if there are too many claims to compare.
+    fn of(&mut self, claim: &Claim) -> Option<impl Iterator<Item = TenantVersion<'d>> + use<'d>> {
+        let mut owners = Vec::new();
+        for host in Host::of(claim).and_wildcards() {
+            let claims = self.by_host.get(&host).map_or(&[][..], Vec::as_slice);
+            self.comparisons = self.comparisons.checked_sub(claims.len())?;
+            let is_owner = |other: &Claim| specificity(other) <= specificity(claim) && overlap(other, claim);
+            owners.extend(claims.iter().filter(|(_, other)| is_owner(other)));
+        }
+        owners.sort_by_key(|(_, claim)| Reverse(specificity(claim)));
+        // Less specific claims get nothing if one of these applies to all requests.
+        let covering = owners.iter().position(|(_, other)| covers(other, claim));
+        owners.truncate(covering.map_or(owners.len(), |at| at + 1));
+        Some(owners.into_iter().map(|(tenant, _)| tenant))
+    }
+}
+
+impl<'d> Host<'d> {
+    fn of(claim: &'d Claim) -> Self {
+        match &claim.host {
+            Some(HostPattern::Exact(name)) => Self { is_exact: true, name },
+            Some(HostPattern::Wildcard(name)) => Self { is_exact: false, name },
+            None => Self { is_exact: false, name: "" },
+        }
+    }
+
+    /// Returns the host itself, and all wildcards that include it.
+    fn and_wildcards(self) -> impl Iterator<Item = Self> {
+        let shorter = |name: &&'d str| {
+            (!name.is_empty()).then(|| name.split_once('.').map_or("", |(_, suffix)| suffix))
+        };
+        let wildcards = std::iter::successors(Some(self.name), shorter).skip(1);
+        std::iter::once(self).chain(wildcards.map(|name| Self { is_exact: false, name }))
+    }
+}
+
+/// Returns a claim's position in the order in which claims are matched, the most specific one last.
+fn specificity(claim: &Claim) -> (bool, usize, usize, bool) {
+    let Host { is_exact, name } = Host::of(claim);
+    (is_exact, name.len(), path(claim).len(), claim.header.is_some())
+}
+
+/// Returns whether some requests match both claims, whose hosts overlap.
+fn overlap(a: &Claim, b: &Claim) -> bool {
+    let is_same_header = match (&a.header, &b.header) {
+        // A header that is repeated matches no claim.
+        (Some(a), Some(b)) => a.name != b.name || a.value == b.value,
+        _ => true,
+    };
+    is_same_header && (includes_path(a, b) || includes_path(b, a))
+}
+
+/// Returns whether all requests of `inner` match `outer`, whose host includes that of `inner`.
+fn covers(outer: &Claim, inner: &Claim) -> bool {
+    includes_path(outer, inner) && (outer.header.is_none() || outer.header == inner.header)
+}
+
+fn includes_path(outer: &Claim, inner: &Claim) -> bool {
+    outer.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path(inner)))
+}
+
+fn path(claim: &Claim) -> &str {
+    claim.path_prefix.as_ref().map_or("", PathPrefix::as_str)
+}
+
+/// Maximum number of claims that are compared in each version, which takes a fraction of a second.
+const COMPARISONS_MAX: usize = 10_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::HeaderClaim;
+
+    #[test]
+    fn host_is_included_in_the_wildcards_above_it() {
+        let hosts = Host { is_exact: true, name: "a.b.example" }.and_wildcards();
+        let hosts: Vec<_> = hosts.map(|host| (host.is_exact, host.name)).collect();
+        assert_eq!(hosts, [(true, "a.b.example"), (false, "b.example"), (false, "example"), (false, "")]);
+        assert_eq!(Host { is_exact: false, name: "" }.and_wildcards().count(), 1, "any host");
+    }
+
+    #[test]
+    fn claim_covers_those_with_longer_paths_and_its_header() {
+        let claim = |path, header: Option<&'static str>| Claim {
+            host: None,
+            path_prefix: PathPrefix::new(path),
+            header: header.map(|value| HeaderClaim {
+                name: http::HeaderName::from_static("x-tenant"),
+                value: http::HeaderValue::from_static(value),
+            }),
+        };
+        let (api, version) = (claim("/api", None), claim("/api/v1", Some("acme")));
+        assert!(covers(&api, &version) && !covers(&version, &api) && overlap(&version, &api));
+        assert!(specificity(&version) > specificity(&api));
+        assert!(!overlap(&version, &claim("/api", Some("beta"))), "a header has one value");
+        assert!(!overlap(&api, &claim("/shop", None)));
+    }
+}

@@ -1,0 +1,226 @@
+//! The fleet document: the name of the mesh, regions, sets of countries, revoked nodes and signers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use graticule_geo::{Country, CountrySet, CountrySets, Label, Place, SetName};
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::source::Source;
+use graticule_node_reader::source_text::Text;
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::toml_tree::{Entry, parse};
+use graticule_node_reader::value_readers::{country, distinct, integer, list, parsed};
+
+use super::Documents;
+use super::canonical::Canonical;
+use crate::policy::{Digest, DocumentVersion, Fleet, Region};
+
+mod region;
+mod signers;
+
+/// A fleet document that is valid by itself.
+#[derive(Debug, Clone)]
+pub struct FleetDocument {
+    fleet: Fleet,
+    sets: CountrySets,
+    removals_max: Option<u32>,
+    digest: Digest,
+}
+
+/// The result of reading a fleet document.
+#[derive(Debug, Default)]
+pub(super) struct FleetParseResult {
+    /// The document, if it has no errors.
+    pub(super) document: Option<Arc<FleetDocument>>,
+    /// The location of its version.
+    pub(super) version: Option<Location>,
+    /// The names that tenants' documents can refer to; `None` if the text has syntax errors.
+    pub(super) names: Option<FleetNames>,
+}
+
+/// The names that tenants' documents can refer to. An invalid fleet document has them, too, to check the
+/// others.
+#[derive(Debug, Default)]
+pub(super) struct FleetNames {
+    /// The regions.
+    pub(super) regions: BTreeSet<RegionName>,
+    /// The sets of countries.
+    pub(super) sets: BTreeSet<SetName>,
+    /// The labels of the regions.
+    pub(super) labels: BTreeSet<Label>,
+}
+
+/// Reads a fleet document.
+pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
+    let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
+    let table = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS));
+    let parsed = table.map_or_else(FleetParseResult::default, |table| read_table(&table));
+    #[cfg(test)]
+    super::formats::assert_listed(tree.as_ref(), diagnostics);
+    parsed
+}
+
+fn read_table(table: &Table<'_>) -> FleetParseResult {
+    let diagnostics = table.diagnostics();
+    let version = table.required("version", integer(1..=i64::MAX));
+    let mesh = table.required("mesh", parsed);
+    let regions = region::read(table);
+    let sets = sets(table);
+    let revoked = table.or("revoked", Vec::new(), list(FleetDocument::REVOKED_MAX, parsed));
+    let revoked = distinct(diagnostics, revoked, NodeName::as_str);
+    let signers = signers::read(table);
+    let removals_max = table.optional("removals_max", integer(0..=(Documents::TENANTS_MAX as u32).into()));
+    let removals_max = removals_max.map(|removals_max| removals_max.value.unsigned_abs() as u32);
+
+    let written = regions.iter().map(|region| (&region.name, &region.labels));
+    let names = (!diagnostics.has_syntax_errors())
+        .then(|| FleetNames::of(written, sets.iter().map(|(name, _)| name)));
+    let complete = regions.into_iter().map(region::PartialRegion::complete).collect::<Option<Vec<Region>>>();
+    let version_location = version.as_ref().map(|version| version.location);
+    let document = version.zip(mesh).zip(complete).map(|((version, mesh), regions)| {
+        let version = DocumentVersion(version.value.unsigned_abs());
+        FleetDocument::new(Fleet { version, mesh: mesh.value, regions, revoked, signers }, sets, removals_max)
+    });
+    let document = document.filter(|_| !diagnostics.has_errors()).map(Arc::new);
+    FleetParseResult { document, version: version_location, names }
+}
+
+fn sets(table: &Table<'_>) -> CountrySets {
+    let diagnostics = table.diagnostics();
+    let written = table.or("sets", &[][..], entries);
+    let written = at_most(diagnostics, written, FleetDocument::SETS_MAX, "sets");
+    let set = |entry: &Entry| {
+        let name = name(diagnostics, entry);
+        let countries = list(COUNTRIES_MAX, country)(diagnostics, &entry.node)?;
+        if countries.is_empty() {
+            diagnostics.warn(
+                entry.location,
+                format!("`set:{}` has no country", entry.key),
+                "add countries, or remove it",
+            );
+        }
+        let countries: CountrySet = distinct(diagnostics, countries, Country::as_str).into_iter().collect();
+        Some((name?, countries))
+    };
+    written.iter().filter_map(set).collect()
+}
+
+impl FleetDocument {
+    /// Maximum number of sets of countries.
+    pub(crate) const SETS_MAX: usize = 256;
+
+    /// Maximum number of revoked nodes.
+    pub(crate) const REVOKED_MAX: usize = 10_000;
+
+    /// Maximum number of labels of a region.
+    pub const LABELS_MAX: usize = 32;
+
+    fn new(fleet: Fleet, sets: CountrySets, removals_max: Option<u32>) -> Self {
+        let mut canonical = canonical(&fleet, &sets);
+        if let Some(removals_max) = removals_max {
+            canonical = canonical.text("removals_max").number(removals_max.into());
+        }
+        Self { fleet, sets, removals_max, digest: canonical.digest() }
+    }
+
+    /// Returns how many tenants one command may remove without being told to, if there is a limit.
+    pub fn removals_max(&self) -> Option<u32> {
+        self.removals_max
+    }
+
+    /// Returns the part that decisions use.
+    pub fn fleet(&self) -> &Fleet {
+        &self.fleet
+    }
+
+    /// Returns the digest of its contents.
+    pub fn digest(&self) -> Digest {
+        self.digest
+    }
+
+    /// Returns the sets of countries.
+    pub(super) fn sets(&self) -> &CountrySets {
+        &self.sets
+    }
+
+    /// Returns the names that tenants' documents can refer to.
+    pub(super) fn names(&self) -> FleetNames {
+        let regions = self.fleet.regions.iter().map(|region| (&region.name, &region.labels));
+        FleetNames::of(regions, self.sets.iter().map(|(name, _)| name))
+    }
+
+    /// Returns the regions in `place`; `None` if the set is not defined or no region has the label.
+    pub(super) fn regions_in(&self, place: &Place) -> Option<RegionSet> {
+        if let Place::Set(name) = place {
+            self.sets.get(name).ok()?;
+        }
+        let includes =
+            |region: &Region| self.sets.includes(place, region.country, &region.labels) == Ok(true);
+        let regions = self.regions_where(includes);
+        let is_label = matches!(place, Place::Label(_));
+        (!(is_label && regions.is_empty())).then_some(regions)
+    }
+
+    /// Returns the countries in `place`; `None` if the set is not defined, or if `place` is a label (of
+    /// regions).
+    pub(super) fn countries_in(&self, place: &Place) -> Option<Vec<Country>> {
+        match place {
+            Place::Country(country) => Some(vec![*country]),
+            Place::Set(name) => self.sets.get(name).ok().map(|countries| countries.iter().collect()),
+            Place::Label(_) => None,
+        }
+    }
+
+    /// Returns the regions that satisfy a condition.
+    pub(super) fn regions_where(&self, holds: impl Fn(&Region) -> bool) -> RegionSet {
+        let regions = self.fleet.regions.iter().enumerate().filter(|(_, region)| holds(region));
+        regions.filter_map(|(at, _)| RegionIndex::new(at)).collect()
+    }
+}
+
+impl FleetNames {
+    fn of<'f>(
+        regions: impl Iterator<Item = (&'f RegionName, &'f BTreeSet<Label>)>,
+        sets: impl Iterator<Item = &'f SetName>,
+    ) -> Self {
+        let (regions, labels): (Vec<_>, Vec<_>) = regions.unzip();
+        Self {
+            regions: regions.into_iter().cloned().collect(),
+            sets: sets.cloned().collect(),
+            labels: labels.into_iter().flatten().cloned().collect(),
+        }
+    }
+}
+
+fn canonical(fleet: &Fleet, sets: &CountrySets) -> Canonical {
+    let text = |text: &str| Canonical::default().text(text);
+    let set = |(name, countries): (&SetName, &CountrySet)| {
+        text(name.as_str()).set(countries.iter().map(|country| text(country.as_str())))
+    };
+    let canonical = Canonical::of("fleet/1")
+        .number(fleet.version.0)
+        .text(fleet.mesh.as_str())
+        .set(fleet.regions.iter().map(region::canonical))
+        .set(sets.iter().map(set))
+        .set(fleet.revoked.iter().map(|node| text(node.as_str())));
+    // Nodes of earlier releases compute the same digest for documents without signers.
+    if fleet.signers.is_empty() {
+        return canonical;
+    }
+    canonical.set(fleet.signers.iter().map(signers::canonical))
+}
+
+const KEYS: &[Key] = &[
+    key("version", "1"),
+    key("mesh", "\"example\""),
+    key("regions", "{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }"),
+    keys("sets revoked signers removals_max"),
+];
+
+/// Number of possible codes.
+const COUNTRIES_MAX: usize = 676;
+
+#[cfg(test)]
+mod tests;

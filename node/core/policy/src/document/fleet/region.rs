@@ -1,0 +1,76 @@
+//! The regions of a fleet document: name, country, coordinates and labels.
+
+use std::collections::BTreeSet;
+
+use graticule_geo::{Coordinates, Country, Label};
+use graticule_gossip_core::RegionName;
+use graticule_node_base::RegionSet;
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::toml_tree::Entry;
+use graticule_node_reader::value_readers::{country, distinct, list, number, parsed};
+
+use super::FleetDocument;
+use crate::document::canonical::Canonical;
+use crate::policy::Region;
+
+/// A region whose invalid values are missing.
+#[derive(Debug)]
+pub(super) struct PartialRegion {
+    /// Its name.
+    pub(super) name: RegionName,
+    country: Option<Country>,
+    coordinates: Option<Coordinates>,
+    /// Its labels.
+    pub(super) labels: BTreeSet<Label>,
+}
+
+/// Reads the regions of a fleet document, ordered by name.
+pub(super) fn read(table: &Table<'_>) -> Vec<PartialRegion> {
+    let diagnostics = table.diagnostics();
+    let written = table.required("regions", entries).map_or(&[][..], |at| at.value);
+    if let (Some(entry), []) = (table.entry("regions"), written) {
+        diagnostics.error_with(
+            entry.location,
+            "a fleet has at least one region",
+            "add a table `[regions.eu-central]`",
+        );
+    }
+    let written = at_most(diagnostics, written, RegionSet::REGIONS_MAX, "regions");
+    written.iter().filter_map(|entry| region(diagnostics, entry)).collect()
+}
+
+fn region(diagnostics: &Diagnostics, entry: &Entry) -> Option<PartialRegion> {
+    let name = name(diagnostics, entry);
+    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let country = table.required("country", country).map(|at| at.value);
+    let latitude = table.required("latitude", number(-90.0..=90.0));
+    let longitude = table.required("longitude", number(-180.0..=180.0));
+    let coordinates = latitude
+        .zip(longitude)
+        .and_then(|(latitude, longitude)| Coordinates::new(latitude.value, longitude.value).ok());
+    let labels = table.or("labels", Vec::new(), list(FleetDocument::LABELS_MAX, parsed));
+    let labels = distinct(diagnostics, labels, Label::as_str);
+    Some(PartialRegion { name: name?, country, coordinates, labels })
+}
+
+impl PartialRegion {
+    /// Returns the region, if all of its values are valid.
+    pub(super) fn complete(self) -> Option<Region> {
+        let Self { name, country, coordinates, labels } = self;
+        Some(Region { name, country: country?, coordinates: coordinates?, labels })
+    }
+}
+
+/// Returns the canonical encoding of a region.
+pub(super) fn canonical(region: &Region) -> Canonical {
+    Canonical::default()
+        .text(region.name.as_str())
+        .text(region.country.as_str())
+        .number(region.coordinates.latitude().to_bits())
+        .number(region.coordinates.longitude().to_bits())
+        .set(region.labels.iter().map(|label| Canonical::default().text(label.as_str())))
+}
+
+const KEYS: &[Key] =
+    &[key("country", "\"DE\""), key("latitude", "50.1"), key("longitude", "8.7"), keys("labels")];

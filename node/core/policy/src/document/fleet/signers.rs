@@ -1,0 +1,115 @@
+//! The signers in a fleet document.
+
+use std::collections::BTreeSet;
+
+use graticule_node_reader::network_readers::network_set;
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::toml_tree::Entry;
+use graticule_node_reader::value_readers::{boolean, distinct, list, parsed};
+
+use crate::document::canonical::Canonical;
+use crate::policy::{Signer, TenantId};
+
+/// Reads the table of signers, ordered by name.
+pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
+    let diagnostics = table.diagnostics();
+    let written = table.or("signers", &[][..], entries);
+    let written = at_most(diagnostics, written, SIGNERS_MAX, "signers");
+    let mut keys = BTreeSet::new();
+    let mut signer = |entry: &Entry| {
+        let name = name(diagnostics, entry);
+        let table = Table::open(diagnostics, &entry.node, KEYS)?;
+        let key = table.required("key", parsed)?;
+        let tenants = table.optional("tenants", list(TENANTS_MAX, parsed));
+        let tenants = tenants.map(|tenants| distinct(diagnostics, tenants.value, TenantId::as_str));
+        let backend_networks = table.optional("backend_networks", network_set).map(|networks| networks.value);
+        let retired = table.or("retired", false, boolean);
+        if !keys.insert(key.value) {
+            diagnostics.error(key.location, "another signer has the same key");
+        }
+        Some(Signer { name: name?, key: key.value, tenants, backend_networks, retired })
+    };
+    written.iter().filter_map(&mut signer).collect()
+}
+
+/// Returns the canonical form of a signer.
+pub(super) fn canonical(signer: &Signer) -> Canonical {
+    let tenant = |tenant: &TenantId| Canonical::default().text(tenant.as_str());
+    let tenants = signer.tenants.as_ref().map(|tenants| Canonical::default().set(tenants.iter().map(tenant)));
+    let canonical = Canonical::default()
+        .text(signer.name.as_str())
+        .text(&signer.key.to_string())
+        .maybe(tenants)
+        .number(u64::from(signer.retired));
+    // Signers without networks have the same digest as in releases without them.
+    match &signer.backend_networks {
+        Some(networks) => canonical.text("backend_networks").text(&networks.to_string()),
+        None => canonical,
+    }
+}
+
+const KEYS: &[Key] = &[key("key", "\"ed25519:..\""), keys("tenants backend_networks retired")];
+const SIGNERS_MAX: usize = 1_000;
+const TENANTS_MAX: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use graticule_node_reader::source::Source;
+
+    use crate::document::testing::{FLEET, shown};
+    use crate::document::{FleetDocument, check_fleet};
+
+    /// Reads a fleet document with these signers. `$1` and `$2` stand for two public keys.
+    fn fleet(signers: &str) -> Result<FleetDocument, String> {
+        let key = |digit: &str| format!("'ed25519:{}'", digit.repeat(64));
+        let signers = signers.replace("$1", &key("1")).replace("$2", &key("2"));
+        let (document, found) =
+            check_fleet(&Source::new("fleet.toml", format!("{FLEET}[signers]\n{signers}")));
+        document.map(|document| FleetDocument::clone(&document)).ok_or_else(|| shown(&found))
+    }
+
+    #[test]
+    fn signer_is_active_for_all_tenants_by_default() {
+        let document = fleet("bob = { key = $2, tenants = [], retired = true }\nalice.key = $1").unwrap();
+        let [alice, bob] = &document.fleet().signers[..] else { panic!("expected two signers") };
+        assert_eq!((alice.name.as_str(), alice.tenants.is_none(), alice.retired), ("alice", true, false));
+        assert!(bob.retired);
+        assert!(bob.tenants.as_ref().unwrap().is_empty(), "an empty list does not stand for all tenants");
+    }
+
+    #[test]
+    fn mistakes_in_signers_are_errors() {
+        for (signers, expected) in [
+            ("a.key = $1\nb = { key = $1, retired = true }", "another signer has the same key"),
+            ("a.retired = true", "missing key `key`"),
+            ("a.key = 'ed25519:11'", "expected a public key"),
+            ("a = { key = $1, tenants = ['x', 'x'] }", "`x` is written twice"),
+            ("a = { key = $1, backend_networks = ['10.1.2.3/16'] }", "did you mean `10.1.0.0/16`?"),
+            ("a = { key = $1, backend_networks = ['a.example'] }", "expected a network"),
+            ("Alice.key = $1", "`Alice` is no name"),
+        ] {
+            let errors = fleet(signers).unwrap_err();
+            assert!(errors.contains(expected), "{errors}");
+        }
+    }
+
+    #[test]
+    fn every_property_of_a_signer_is_part_of_the_digest() {
+        let variants = [
+            "",
+            "a.key = $1",
+            "b.key = $1",
+            "a.key = $2",
+            "a = { key = $1, retired = true }",
+            "a = { key = $1, tenants = [] }",
+            "a = { key = $1, tenants = ['x'] }",
+            "a = { key = $1, backend_networks = [] }",
+            "a = { key = $1, backend_networks = ['10.1.0.0/16'] }",
+            "a = { key = $1, backend_networks = ['10.2.0.0/16'] }",
+        ];
+        let digests = BTreeSet::from(variants.map(|signers| fleet(signers).unwrap().digest()));
+        assert_eq!(digests.len(), variants.len());
+    }
+}

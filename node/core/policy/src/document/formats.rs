@@ -1,0 +1,190 @@
+//! Which keys of documents each release can read. A node rejects a document with an unknown key and keeps the one
+//! before it, which may lack the very restriction that the key adds.
+
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::source::Source;
+use graticule_node_reader::source_text::Text;
+use graticule_node_reader::toml_tree::{Node, Value, parse};
+
+/// The keys that a release can read. Each format includes the earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DocumentFormat(pub u32);
+
+impl DocumentFormat {
+    /// The format of this release. Raise it with the first new key after a release.
+    pub const CURRENT: Self = Self(3);
+
+    /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
+    pub fn of_node(announced: u32, software: &str) -> Self {
+        match announced {
+            0 if software.starts_with("0.1.") => Self(1),
+            0 => Self(2),
+            _ => Self(announced),
+        }
+    }
+
+    /// Returns the first key of a document that nodes with this format reject, with the tables that contain it.
+    pub fn unknown_key(self, source: &Source) -> Option<String> {
+        let diagnostics = Diagnostics::new(&source.name);
+        let tree = parse(&Text::of(source, &diagnostics)?, &diagnostics)?;
+        self.unknown_key_in(&tree)
+    }
+
+    /// Like [`unknown_key`](Self::unknown_key), for a parsed document of either kind.
+    pub(super) fn unknown_key_in(self, tree: &Node) -> Option<String> {
+        self.search(if tree.get("mesh").is_some() { "fleet" } else { "tenant" }, tree)
+    }
+
+    fn search(self, table: &str, node: &Node) -> Option<String> {
+        match &node.value {
+            Value::List(items) => items.iter().find_map(|item| self.search(table, item)),
+            Value::Table(_)
+                if self.0 < 3
+                    && table == "consumer"
+                    && let Some(key) = cleartext_key_source(node) =>
+            {
+                Some(key.to_owned())
+            }
+            Value::Table(entries) => {
+                entries.iter().find_map(|entry| match self.table_of(table, &entry.key) {
+                    Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
+                    None => Some(entry.key.clone()),
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the kind of table that `key` leads to, which is empty for plain values; `None` if it is unknown.
+    fn table_of(self, table: &str, key: &str) -> Option<&'static str> {
+        let rows = KEYS
+            .iter()
+            .filter(|(format, tables, _)| *format <= self.0 && tables.split(' ').any(|one| one == table));
+        let mut keys =
+            rows.flat_map(|(_, _, keys)| keys.split(' ')).map(|key| key.split_once(':').unwrap_or((key, "")));
+        keys.find(|(name, _)| *name == key || *name == "*").map(|(_, inner)| inner)
+    }
+}
+
+/// Returns the key of a consumer that leads to its issuer's keys, if it has an `http` URL. Format 3 has added those.
+fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
+    let (key, url) = ["jwks", "issuer"].into_iter().find_map(|key| Some((key, consumer.get(key)?)))?;
+    url.as_text()?.starts_with("http://").then_some(key)
+}
+
+/// Fails every unit test that reads a valid document with a key that [`KEYS`] lacks.
+#[cfg(test)]
+pub(super) fn assert_listed(tree: Option<&Node>, diagnostics: &Diagnostics) {
+    let unknown = tree
+        .filter(|_| !diagnostics.has_errors())
+        .and_then(|tree| DocumentFormat::CURRENT.unknown_key_in(tree));
+    assert_eq!(unknown, None, "add this key to the current format");
+}
+
+/// The format that has added keys, the kinds of tables that have them, and the keys. `KEY:KIND` leads to a table or
+/// a list of tables, and `*` stands for any name. Rows of released formats never change.
+const KEYS: &[(u32, &str, &str)] = &[
+    (1, "free", "*:free"),
+    (1, "fleet", "version mesh regions:regions sets:free revoked"),
+    (1, "regions", "*:region"),
+    (1, "region", "country latitude longitude labels"),
+    (
+        1,
+        "tenant",
+        "version id match:claim residency:residency route:route pools:pools named_pools:named_pools",
+    ),
+    (1, "tenant", "content:content expose_region redirect_http informational limits:limits record:record"),
+    (1, "claim", "host hosts path_prefix header:pair"),
+    (1, "pair", "name value"),
+    (1, "residency", "allow deny fallback home unknown receive client:client"),
+    (1, "client", "when allow deny fallback"),
+    (1, "route", "path_prefix residency:residency"),
+    (1, "named_pools", "*:pools"),
+    (1, "pools", "*:pool"),
+    (
+        1,
+        "pool",
+        "backends:backend balance hash protocol tls:tls connect_timeout response_timeout check:check",
+    ),
+    (1, "pool", "ejection:ejection slow_start limits:pool_limits retry:retry"),
+    (1, "backend", "address weight"),
+    (1, "tls", "name ca"),
+    (1, "check", "kind path host service interval timeout fall rise"),
+    (1, "ejection", "failures base max panic_percent"),
+    (1, "pool_limits", "requests_max connecting_max"),
+    (1, "retry", "retries_max backoff"),
+    (1, "content", "path_prefix methods header:pair query:pair pool split:free"),
+    (1, "limits", "body_bytes_max request_timeout"),
+    (1, "record", "address"),
+    (2, "fleet", "signers:signers"),
+    (2, "signers", "*:signer"),
+    (2, "signer", "key tenants retired"),
+    (2, "tenant", "budgets:budgets consumers:consumers redirect_host"),
+    (2, "tenant route", "access:access networks:networks cors:cors headers:headers respond:respond ask:ask"),
+    (2, "tenant route", "error_pages:free compression:compression"),
+    (2, "route", "rewrite limits:limits"),
+    (2, "tls", "client_certificate"),
+    (2, "content", "cookie:pair"),
+    (2, "budgets", "*:budget"),
+    (2, "budget", "rate burst per strict shadow in_flight_max consumer"),
+    (2, "budget", "path_prefix methods header:pair query:pair cookie:pair"),
+    (2, "consumers", "*:consumer"),
+    (2, "consumer", "issuer audience keys scopes claims:free jwks scopes_claim issuer_ca ca subjects"),
+    // The other keys of `access` are methods.
+    (2, "access rule", "consumers scopes claims:free"),
+    (2, "access", "*:rule"),
+    (2, "networks", "allow deny"),
+    (2, "cors", "origins credentials expose max_age"),
+    (2, "headers", "request:free response:free"),
+    (2, "respond", "status redirect file body retry_after except"),
+    (2, "ask", "pool path headers"),
+    (2, "compression", "encodings content_types body_bytes_min"),
+    (3, "fleet", "removals_max"),
+    (3, "signer", "backend_networks"),
+    (3, "route", "rewrite_responses"),
+    (3, "ask", "sign_in"),
+    (3, "consumer", "header cookie allow_kinds"),
+    (3, "pool", "idle_timeout header_case buffer_body_bytes_max"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unknown(format: u32, text: &str) -> Option<String> {
+        DocumentFormat(format).unknown_key(&Source::new("document.toml", text))
+    }
+
+    #[test]
+    fn documents_with_all_keys_of_the_first_release_have_format_1() {
+        assert_eq!(unknown(1, include_str!("../../../../../tests/released/0.1.0/fleet.toml")), None);
+        assert_eq!(
+            unknown(1, include_str!("../../../../../tests/released/0.1.0/tenants/every-key.toml")),
+            None
+        );
+    }
+
+    #[test]
+    fn later_key_is_named_with_its_tables() {
+        for (format, text, key) in [
+            (1, "access = 'consumers'", "access"),
+            (1, "route = [{ path_prefix = '/a' }, { networks.deny = [] }]", "route.networks"),
+            (1, "named_pools.a.eu.tls.client_certificate = 'a'", "named_pools.a.eu.tls.client_certificate"),
+            (2, "consumers.a.cookie = 'id'", "consumers.a.cookie"),
+            (2, "consumers.a.issuer = 'http://localhost'", "consumers.a.issuer"),
+            (2, "mesh = 'atlas'\nremovals_max = 5", "removals_max"),
+        ] {
+            assert_eq!(unknown(format, text).as_deref(), Some(key));
+            assert_eq!(unknown(format + 1, text), None);
+        }
+    }
+
+    #[test]
+    fn releases_without_an_announced_format_are_known_by_their_version() {
+        let formats = [(0, "0.1.0"), (0, "0.2.0"), (4, "0.2.0")];
+        assert_eq!(
+            formats.map(|(announced, software)| DocumentFormat::of_node(announced, software).0),
+            [1, 2, 4]
+        );
+    }
+}

@@ -1,0 +1,250 @@
+//! Resolves a tenant's document in a fleet: places become regions and countries.
+//!
+//! This never fails, and is conservative: places that the fleet does not define permit nothing. So a
+//! document that was valid in an earlier fleet remains safe in a later one.
+
+use std::sync::Arc;
+
+use graticule_geo::{CountrySet, Place};
+use graticule_gossip_core::RegionName;
+use graticule_node_base::network_set::NetworkSet;
+use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_reader::diagnostics::{Diagnostics, Located, listed};
+
+use super::fleet::FleetDocument;
+use super::tenant::{
+    ByRegion, ClientRule, PermissionRules, PermittedPlaces, RawContentRule, RouteRules, Rules,
+    TenantDocument, UnknownClientRule,
+};
+use crate::policy::{
+    ContentRule, Gate, NamedPools, Permission, Pool, PoolIndex, PoolName, PoolShare, Receive, Residency,
+    Route, Tenant, TrafficSplit, UnknownLocation,
+};
+
+mod names;
+
+pub(super) use names::check_names;
+
+/// Resolves `document` in `fleet`, and reports rules that cannot be satisfied.
+pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnostics: &Diagnostics) -> Tenant {
+    let resolver = Resolver { fleet, diagnostics };
+    let tenant = resolver.tenant(document);
+    // Invalid rules do not show which pools are needed.
+    if !diagnostics.has_errors() {
+        resolver.warn_about_missing_pools(document, &tenant);
+        resolver.warn_about_unused_pools(document, tenant.permitted_regions());
+    }
+    tenant
+}
+
+/// Resolves the parts of one document in a fleet.
+struct Resolver<'r> {
+    fleet: &'r FleetDocument,
+    diagnostics: &'r Diagnostics,
+}
+
+impl Resolver<'_> {
+    fn tenant(&self, document: &TenantDocument) -> Tenant {
+        let pools = self.pools(&document.pools);
+        let named = self.named_pools(document);
+        let signers = &self.fleet.fleet().signers;
+        let networks = document
+            .signed_by
+            .as_ref()
+            .and_then(|signer| crate::policy::Signer::backend_networks_of(signer, signers));
+        Tenant {
+            claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
+            id: document.id.value.clone(),
+            version: document.version(),
+            routes: self.routes(document),
+            residency: self.residency(&document.residency),
+            pool_regions: pools.iter().map(|(region, _)| *region).collect(),
+            pools,
+            content: document.content.iter().map(|rule| content_rule(rule, &named)).collect(),
+            named,
+            expose_region: document.expose_region,
+            redirect_http: document.redirect_http,
+            informational: document.informational,
+            limits: document.limits,
+            budgets: document.budgets.iter().map(|budget| budget.value.clone()).collect(),
+            addresses: document.addresses,
+            gate: document.gate.as_ref().map(|written| confined(&written.gate, networks)),
+            backend_networks: networks.cloned(),
+        }
+    }
+
+    /// Returns the routes, longest prefix first.
+    fn routes(&self, document: &TenantDocument) -> Vec<Route> {
+        let route = |RouteRules { path_prefix, rules }: &RouteRules| Route {
+            path_prefix: path_prefix.value.clone(),
+            residency: self.residency(rules),
+        };
+        let mut routes: Vec<Route> = document.routes.iter().map(route).collect();
+        let length = |route: &Route| route.path_prefix.as_str().len();
+        routes.sort_by(|a, b| length(b).cmp(&length(a)).then_with(|| a.path_prefix.cmp(&b.path_prefix)));
+        routes
+    }
+
+    fn named_pools(&self, document: &TenantDocument) -> Vec<NamedPools> {
+        let named = |(name, written): (&PoolName, &Located<ByRegion>)| {
+            let pools = self.pools(&written.value);
+            NamedPools {
+                name: name.clone(),
+                regions: pools.iter().map(|(region, _)| *region).collect(),
+                pools,
+            }
+        };
+        document.named_pools.iter().map(named).collect()
+    }
+
+    fn pools(&self, written: &ByRegion) -> Vec<(RegionIndex, Pool)> {
+        let known = |(region, at): (&RegionName, &Located<Box<Pool>>)| {
+            Some((self.index(region)?, Pool::clone(&at.value)))
+        };
+        let mut pools: Vec<_> = written.iter().filter_map(known).collect();
+        // A vector reserves room for at least four, and most tenants have one.
+        pools.shrink_to_fit();
+        pools
+    }
+
+    /// Warns about permitted regions without a pool.
+    fn warn_about_missing_pools(&self, document: &TenantDocument, tenant: &Tenant) {
+        let without_pool = tenant.permitted_regions().difference(tenant.pool_regions);
+        if without_pool.is_empty() {
+            return;
+        }
+        let regions = self.fleet.fleet().regions.iter().enumerate();
+        let named =
+            regions.filter(|(at, _)| RegionIndex::new(*at).is_some_and(|index| without_pool.contains(index)));
+        let message = format!("no pool in {}", listed(named.map(|(_, region)| region.name.as_str())));
+        let help = "the rules permit these regions: add pools, or `deny` them";
+        self.diagnostics.warn(document.residency.location, message, help);
+    }
+
+    /// Warns about pools that no rule permits.
+    fn warn_about_unused_pools(&self, document: &TenantDocument, permitted: RegionSet) {
+        for (name, pool) in document.all_pools() {
+            if self.index(name).is_some_and(|index| !permitted.contains(index)) {
+                let message = format!("no rule permits `{name}`, so this pool is never used");
+                self.diagnostics.warn(pool.location, message, "permit the region, or remove the pool");
+            }
+        }
+    }
+
+    fn residency(&self, rules: &Rules) -> Residency {
+        // A rule whose clients are unknown may have been intended as a prohibition, so nothing is permitted
+        // to any client.
+        let (permission, by_client) = match self.client_rules(rules) {
+            Some(by_client) => (self.permission(&rules.other_clients, &[]), by_client),
+            None => (Permission::new([]), Vec::new()),
+        };
+        let residency = Residency {
+            unknown: self.unknown_location(rules, &permission),
+            receive: if rules.exclusive_hosts.is_some() { Receive::Allowed } else { Receive::Any },
+            permission,
+            by_client,
+        };
+        check_permitted_regions(rules, &residency, self.diagnostics);
+        residency
+    }
+
+    /// Returns the rules by the client's country; `None` if the fleet does not define the clients of one.
+    fn client_rules(&self, rules: &Rules) -> Option<Vec<(CountrySet, Permission)>> {
+        let denied = &rules.other_clients.deny;
+        let resolve = |rule: &ClientRule| {
+            Some((self.countries(&rule.when)?, self.permission(&rule.permission, denied)))
+        };
+        rules.by_client.iter().map(resolve).collect()
+    }
+
+    fn unknown_location(&self, rules: &Rules, permission: &Permission) -> UnknownLocation {
+        let Some(home) = &rules.home else { return UnknownLocation::Refuse };
+        let Some(index) = self.index(&home.value).filter(|index| permission.all.contains(*index)) else {
+            let message = format!("the home region `{}` is not permitted by these rules", home.value);
+            let help = "choose a region that `allow` or `fallback` permits";
+            self.diagnostics.error_with(home.location, message, help);
+            return UnknownLocation::Refuse;
+        };
+        match rules.unknown {
+            UnknownClientRule::Home => UnknownLocation::Home(index),
+            UnknownClientRule::Refuse => UnknownLocation::Refuse,
+        }
+    }
+
+    /// Returns the tiers of `rules`, without the regions that they deny and those that the enclosing rules
+    /// deny (`denied`).
+    fn permission(&self, rules: &PermissionRules, denied: &[Located<Place>]) -> Permission {
+        let deny = self.regions(rules.deny.iter().chain(denied));
+        let tiers = std::iter::once(&rules.allow).chain(&rules.fallback).map(|reach| match reach {
+            PermittedPlaces::Anywhere => Some(self.fleet.regions_where(|_| true)),
+            PermittedPlaces::Places(places) => self.regions(places),
+        });
+        match (tiers.collect::<Option<Vec<RegionSet>>>(), deny) {
+            (Some(tiers), Some(deny)) => Permission::new(tiers.into_iter().map(|tier| tier.difference(deny))),
+            _ => Permission::new([]),
+        }
+    }
+
+    /// Returns the regions in any of `places`; `None` if the fleet does not define one of them.
+    fn regions<'p>(&self, places: impl IntoIterator<Item = &'p Located<Place>>) -> Option<RegionSet> {
+        let mut sets = places.into_iter().map(|place| self.fleet.regions_in(&place.value));
+        sets.try_fold(RegionSet::EMPTY, |all, set| Some(all.union(set?)))
+    }
+
+    /// Returns the countries in any of `places`; `None` if the fleet does not define one of them.
+    fn countries(&self, places: &[Located<Place>]) -> Option<CountrySet> {
+        let sets = places.iter().map(|place| self.fleet.countries_in(&place.value));
+        sets.collect::<Option<Vec<_>>>().map(|sets| sets.into_iter().flatten().collect())
+    }
+
+    fn index(&self, region: &RegionName) -> Option<RegionIndex> {
+        self.fleet.fleet().region_by_name(region)
+    }
+}
+
+/// Returns the gate with its key sources confined to `networks`. Keys are shared only between equal sources, so a
+/// tenant neither uses nor blocks those of a tenant with other networks.
+fn confined(gate: &Arc<Gate>, networks: Option<&NetworkSet>) -> Arc<Gate> {
+    let mut gate = Arc::clone(gate);
+    if let Some(networks) = networks.filter(|_| gate.consumers.key_sources().next().is_some()) {
+        Arc::make_mut(&mut gate).consumers.confine_key_sources(networks);
+    }
+    gate
+}
+
+fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {
+    let index = |name: &Option<PoolName>| match name {
+        None => Some(PoolIndex::UNNAMED),
+        // The number of names is limited, so the index fits.
+        Some(name) => named.iter().position(|known| known.name == *name).map(|at| PoolIndex(at as u8 + 1)),
+    };
+    let share =
+        |(name, weight): &(Option<PoolName>, u32)| Some(PoolShare { pool: index(name)?, weight: *weight });
+    let split = TrafficSplit::new(rule.shares.iter().filter_map(share));
+    ContentRule { condition: rule.condition.clone(), split }
+}
+
+fn check_permitted_regions(rules: &Rules, residency: &Residency, diagnostics: &Diagnostics) {
+    if residency.reach().is_empty() {
+        diagnostics.error_with(
+            rules.other_clients.location,
+            "these rules permit no region of the fleet",
+            "permit a country, set or label that a region is in, and do not deny all of them",
+        );
+        return;
+    }
+    let clients = rules.by_client.iter().map(|rule| &rule.permission);
+    let written = std::iter::once(&rules.other_clients).chain(clients);
+    let resolved = std::iter::once(&residency.permission)
+        .chain(residency.by_client.iter().map(|(_, resolved)| resolved));
+    for (written, resolved) in written.zip(resolved) {
+        // An empty list states explicitly that such clients are not served.
+        if resolved.all.is_empty() && !written.allow.is_explicitly_empty() {
+            let help = "write `allow = []` if such clients are not to be served";
+            diagnostics.warn(written.location, "this permits no region of the fleet", help);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

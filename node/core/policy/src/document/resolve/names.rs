@@ -1,0 +1,59 @@
+//! Checks that the fleet defines the regions, sets and labels that a tenant's document names.
+
+use graticule_geo::{Label, Place, SetName};
+use graticule_gossip_core::RegionName;
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
+
+use crate::document::fleet::FleetNames;
+use crate::document::tenant::TenantDocument;
+
+/// Reports every region, set and label of `document` that the fleet does not define.
+pub(in crate::document) fn check_names(
+    document: &TenantDocument,
+    names: &FleetNames,
+    diagnostics: &Diagnostics,
+) {
+    let check = NameCheck { names, diagnostics };
+    for rules in document.routes.iter().map(|route| &route.rules).chain([&document.residency]) {
+        rules.places().for_each(|place| check.place(place));
+        rules.home.iter().for_each(|home| check.region(&home.value, home.location));
+    }
+    document.all_pools().for_each(|(region, pool)| check.region(region, pool.location));
+}
+
+struct NameCheck<'c> {
+    names: &'c FleetNames,
+    diagnostics: &'c Diagnostics,
+}
+
+impl NameCheck<'_> {
+    fn region(&self, region: &RegionName, location: Location) {
+        if !self.names.regions.contains(region) {
+            let known = self.names.regions.iter().map(RegionName::as_str);
+            self.diagnostics.unknown(location, "region", region.as_str(), known);
+        }
+    }
+
+    fn place(&self, place: &Located<Place>) {
+        let FleetNames { sets, labels, .. } = self.names;
+        match &place.value {
+            Place::Set(set) if !sets.contains(set) => {
+                self.diagnostics.unknown(
+                    place.location,
+                    "set",
+                    set.as_str(),
+                    sets.iter().map(SetName::as_str),
+                );
+            }
+            Place::Label(label) if !labels.contains(label) => {
+                self.diagnostics.unknown(
+                    place.location,
+                    "label",
+                    label.as_str(),
+                    labels.iter().map(Label::as_str),
+                );
+            }
+            Place::Country(_) | Place::Set(_) | Place::Label(_) => {}
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The files of certificate authorities that pools name, and the diagnostics about them.
+
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+
+/// A file of certificate authorities that a pool names, with the pool's location.
+#[derive(Debug, Clone)]
+pub struct AuthorityFile {
+    /// The path, relative to the directory of documents.
+    pub path: Box<str>,
+    pub(super) file: Arc<str>,
+    pub(super) location: Location,
+}
+
+impl AuthorityFile {
+    /// Returns an error for the document's author about a file that cannot be used.
+    pub fn error(&self, problem: &str) -> Diagnostic {
+        let diagnostics = Diagnostics::new(&self.file);
+        let message = format!("the authorities in `{}` cannot be used: the file {problem}", self.path);
+        diagnostics.error_with(
+            self.location,
+            message,
+            "put a PEM file there, or name another in `tls.ca` of this pool",
+        );
+        diagnostics.into_diagnostics().remove(0)
+    }
+
+    /// Returns a warning about a file that is usable, but has certificates that are expired, about to
+    /// expire or not yet valid, or parts that are ignored.
+    pub fn warning(&self, problem: &str) -> Diagnostic {
+        let diagnostics = Diagnostics::new(&self.file);
+        diagnostics.warn(
+            self.location,
+            problem,
+            "renew the certificate, or remove it from the file named in `tls.ca` of this pool",
+        );
+        diagnostics.into_diagnostics().remove(0)
+    }
+}

@@ -1,0 +1,208 @@
+//! `[[match]]`: how requests for a tenant are recognised.
+
+use std::borrow::Cow;
+use std::net::Ipv6Addr;
+
+use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT, address_name};
+use graticule_node_http::path;
+use graticule_node_http::path_prefix::PathPrefix;
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
+use graticule_node_reader::look_alike::in_text;
+use graticule_node_reader::settings::{required, settings};
+use graticule_node_reader::table_reader::{Key, Table, keys, tables};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{header_value, list, text};
+use http::HeaderName;
+
+use super::TenantDocument;
+use crate::document::canonical::Canonical;
+use crate::policy::{Claim, HeaderClaim, HostPattern, HostPatternError};
+
+/// Reads every `[[match]]`, and returns a claim for each of its hosts.
+pub(super) fn read(table: &Table<'_>) -> Vec<Located<Claim>> {
+    let diagnostics = table.diagnostics();
+    let written =
+        table.required("match", |diagnostics, node| tables(diagnostics, node, TenantDocument::CLAIMS_MAX));
+    let Some(Located { value: nodes, location }) = written else {
+        return Vec::new();
+    };
+    if nodes.is_empty() {
+        diagnostics.error_with(
+            location,
+            "no match for the tenant's requests",
+            "add `[[match]]` with `host = \"..\"`",
+        );
+    }
+    let mut claims: Vec<Located<Claim>> =
+        nodes.into_iter().flat_map(|node| read_match(diagnostics, node)).collect();
+    if let Some(over) = claims.get(TenantDocument::CLAIMS_MAX) {
+        diagnostics.error(over.location, format!("more than {} claims", TenantDocument::CLAIMS_MAX));
+        claims.truncate(TenantDocument::CLAIMS_MAX);
+    }
+    claims
+}
+
+fn read_match(diagnostics: &Diagnostics, node: &Node) -> Vec<Located<Claim>> {
+    let Some(table) = Table::open(diagnostics, node, KEYS) else {
+        return Vec::new();
+    };
+    let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
+    let header = table.optional("header", HeaderClaim::read).map(|at| at.value);
+    let written = |key| table.entry(key).is_some();
+    report_if_unconditional(&table);
+    // An invalid condition must not result in a claim for all requests.
+    let partly_wrong =
+        (written("path_prefix") && path_prefix.is_none()) || (written("header") && header.is_none());
+    let claim =
+        |host: Option<HostPattern>| Claim { host, path_prefix: path_prefix.clone(), header: header.clone() };
+    match hosts(&table) {
+        _ if partly_wrong => Vec::new(),
+        Some(hosts) => hosts.into_iter().map(|at| at.map(|host| claim(Some(host)))).collect(),
+        None if path_prefix.is_none() && header.is_none() => Vec::new(),
+        None => vec![Located { value: claim(None), location: node.location }],
+    }
+}
+
+fn report_if_unconditional(table: &Table<'_>) {
+    if KEYS.iter().flat_map(Key::names).all(|key| table.entry(key).is_none()) {
+        let help = "add `host`, `path_prefix` or `header`";
+        table.diagnostics().error_with(table.location, "this matches every request", help);
+    }
+}
+
+/// Reads `host` and `hosts`. Returns `None` if neither is present.
+fn hosts(table: &Table<'_>) -> Option<Vec<Located<HostPattern>>> {
+    let diagnostics = table.diagnostics();
+    if let (Some(_), Some(many)) = (table.entry("host"), table.entry("hosts")) {
+        diagnostics.error_with(many.location, "`host` and `hosts` in one match", "put every host in `hosts`");
+    }
+    let many = table.optional("hosts", list(TenantDocument::CLAIMS_MAX, host));
+    if let Some(Located { location, .. }) = many.as_ref().filter(|at| at.value.is_empty()) {
+        diagnostics.error_with(*location, "no host", "add one, or leave `hosts` out to match every host");
+    }
+    let one = table.optional("host", host);
+    let written = table.entry("host").is_some() || table.entry("hosts").is_some();
+    written.then(|| one.into_iter().chain(many.into_iter().flat_map(|at| at.value)).collect())
+}
+
+/// Reads a host pattern. A default port (80 or 443) is accepted and ignored; IPv6 addresses may have
+/// brackets or not.
+fn host(diagnostics: &Diagnostics, node: &Node) -> Option<HostPattern> {
+    let written = text(diagnostics, node)?;
+    let name = [HTTP_PORT, HTTPS_PORT].iter().find_map(|port| written.strip_suffix(&format!(":{port}")));
+    let name = name.unwrap_or(&written);
+    let literal = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    // Without brackets, an apparent port is the last group of the address.
+    if let Ok(address) = literal.unwrap_or(&written).parse::<Ipv6Addr>() {
+        return Some(HostPattern::Exact(address_name(address.into())));
+    }
+    let report = |error: HostPatternError| {
+        diagnostics.error_with_optional_help(node.location, error.to_string(), in_text(name));
+    };
+    name.parse().map_err(report).ok()
+}
+
+/// Reads a path prefix: absolute, as paths are sent, and with only one interpretation. Returns its
+/// normalized form.
+pub(in crate::document) fn path_prefix(diagnostics: &Diagnostics, node: &Node) -> Option<PathPrefix> {
+    let written = text(diagnostics, node)?;
+    let report =
+        |problem| diagnostics.error(node.location, format!("{problem}, found `{}`", shortened(&written)));
+    let normalized = normalized_prefix(&written).map_err(report).ok()?;
+    warn_about_star(diagnostics, node.location, &written);
+    PathPrefix::new(&normalized)
+}
+
+/// Returns the normalized form of a path prefix, or what is wrong with it.
+fn normalized_prefix(written: &str) -> Result<Cow<'_, str>, &'static str> {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}".contains(&byte);
+    if !written.starts_with('/') {
+        Err("expected a path that begins with `/`")
+    } else if written.len() > PATH_PREFIX_BYTES_MAX {
+        Err("a path prefix of more than 512 bytes")
+    } else if !written.bytes().all(is_plain) {
+        Err(
+            "expected a path as it is sent: no spaces, `?`, `#` or letters outside of ASCII (percent-encode them)",
+        )
+    } else if written.contains("//") || written.split('/').any(|segment| matches!(segment, "." | "..")) {
+        Err("expected a path without empty segments, `.` and `..`")
+    } else if written.contains(';') || written.to_ascii_lowercase().contains("%3b") {
+        Err("expected a path without `;`: parameters of a segment are not matched")
+    } else {
+        let unambiguous = path::read(written).ok().filter(|readings| readings.alternatives.is_empty());
+        let problem =
+            "expected a path without escapes that are malformed or stand for `.`, `..`, NUL or a backslash";
+        unambiguous.map(|readings| readings.path).ok_or(problem)
+    }
+}
+
+/// Warns about a `*`, which is a wildcard in other gateways but a literal character here.
+fn warn_about_star(diagnostics: &Diagnostics, location: Location, written: &str) {
+    let Some((before, _)) = written.split_once('*') else { return };
+    // The prefix may have been copied from a regular expression such as `/shop/.*` or `/shop(.*)`.
+    let prefix = match before.trim_end_matches(['/', '.', '(']) {
+        "" => "/",
+        prefix => prefix,
+    };
+    diagnostics.warn(
+        location,
+        format!("`*` is not a wildcard in `{}`", shortened(written)),
+        format!(
+            "remove the `*`: `path_prefix = \"{}\"` matches everything below it; write `%2A` for a literal `*`",
+            shortened(prefix)
+        ),
+    );
+}
+
+settings! {
+    HeaderClaim {
+        name = required("\"x-tenant\"", header_name);
+        value = required("\"acme\"", header_value);
+    }
+}
+
+fn header_name(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderName> {
+    let written = text(diagnostics, node)?;
+    let (message, help) = match HeaderName::from_bytes(written.as_bytes()) {
+        Ok(name) if HOP_HEADERS.contains(&name.as_str()) => {
+            (format!("`{name}` belongs to one connection and cannot be matched"), None)
+        }
+        Ok(name) if name == http::header::HOST => {
+            ("`host` is not matched as a header".to_owned(), Some("use `host = \"..\"` of the match"))
+        }
+        Ok(name) => return Some(name),
+        Err(_) => (format!("`{}` is no header name", shortened(&written)), None),
+    };
+    diagnostics.error_with_optional_help(node.location, message, help.map(str::to_owned));
+    None
+}
+
+/// Returns the canonical encoding of a claim.
+pub(super) fn canonical(claim: &Claim) -> Canonical {
+    let text = |text: String| Canonical::default().text(&text);
+    let prefix = claim.path_prefix.as_ref().map_or("", PathPrefix::as_str);
+    let header = claim
+        .header
+        .as_ref()
+        .map(|header| Canonical::default().text(header.name.as_str()).bytes(header.value.as_bytes()));
+    Canonical::default()
+        .maybe(claim.host.as_ref().map(|host| text(host.to_string())))
+        .text(prefix)
+        .maybe(header)
+}
+
+const KEYS: &[Key] = &[keys("host hosts path_prefix header")];
+
+/// Headers that apply to one connection only.
+const HOP_HEADERS: [&str; 8] = [
+    "connection",
+    "keep-alive",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
+const PATH_PREFIX_BYTES_MAX: usize = 512;

@@ -1,0 +1,69 @@
+//! The addresses that a tenant's document makes nodes connect to, as far as they are known without DNS.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use graticule_gossip_core::RegionName;
+use graticule_node_base::network_set::NetworkSet;
+use graticule_node_http::url::IssuerUrl;
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+
+use super::TenantDocument;
+use crate::destination::DestinationCheck;
+use crate::policy::BackendHost;
+
+/// An address in a document.
+struct Destination<'d> {
+    address: SocketAddr,
+    /// The region whose nodes connect to it; `None` for all.
+    region: Option<&'d RegionName>,
+    /// What it is the address of.
+    role: &'static str,
+    location: Location,
+}
+
+impl TenantDocument {
+    /// Returns an error for each address that a node of `region` would refuse to connect to.
+    pub fn refused_destinations(&self, region: &RegionName, check: &dyn DestinationCheck) -> Vec<Diagnostic> {
+        let diagnostics = Diagnostics::new(&self.file);
+        let here =
+            self.destinations().filter(|destination| destination.region.is_none_or(|own| own == region));
+        for Destination { address, role, location, .. } in here {
+            if let Some(refusal) = check.refusal(address) {
+                diagnostics.error(location, format!("this node refuses the {role} `{address}`: {refusal}"));
+            }
+        }
+        diagnostics.into_diagnostics()
+    }
+
+    /// Returns the first address that is not in `networks`.
+    pub fn destination_outside(&self, networks: &NetworkSet) -> Option<SocketAddr> {
+        self.destinations()
+            .map(|destination| destination.address)
+            .find(|address| !networks.contains(address.ip()))
+    }
+
+    fn destinations(&self) -> impl Iterator<Item = Destination<'_>> {
+        let backends = self.all_pools().flat_map(|(region, pool)| {
+            pool.value.backends.iter().filter_map(move |backend| {
+                let address = match &backend.host {
+                    BackendHost::Address(address) => *address,
+                    BackendHost::Name(name) => address_of_host(name)?,
+                };
+                let address = SocketAddr::new(address, backend.port);
+                Some(Destination { address, region: Some(region), role: "backend", location: pool.location })
+            })
+        });
+        let key_sources = self.gate.iter().flat_map(|written| written.gate.consumers.key_sources());
+        backends.chain(key_sources.filter_map(|source| {
+            let url = IssuerUrl::parse(source.location.url())?;
+            let address = SocketAddr::new(address_of_host(url.server_name())?, url.port());
+            Some(Destination { address, region: None, role: "issuer", location: Location::Document })
+        }))
+    }
+}
+
+/// Returns the address of a host that is an address or `localhost`.
+fn address_of_host(host: &str) -> Option<IpAddr> {
+    let is_localhost = host.trim_end_matches('.').eq_ignore_ascii_case("localhost");
+    if is_localhost { Some(Ipv4Addr::LOCALHOST.into()) } else { host.parse().ok() }
+}

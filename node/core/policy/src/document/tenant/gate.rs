@@ -1,0 +1,246 @@
+//! The keys of a tenant's document that make up its [`Gate`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use graticule_node_http::path_prefix::PathPrefix;
+use graticule_node_reader::diagnostics::shortened;
+use graticule_node_reader::table_reader::Table;
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::parsed;
+
+use crate::document::canonical::Canonical;
+use crate::policy::{Consumers, Digest, Gate, GateRoute, HostPattern};
+
+mod access;
+mod ask;
+mod compression;
+mod consumers;
+mod cors;
+mod credential_places;
+mod grants;
+mod headers;
+mod list_file;
+mod networks;
+mod pages;
+mod reader;
+mod route_checks;
+mod routes;
+
+pub(super) use reader::{GateReader, TenantParts};
+use routes::RouteReader;
+
+/// The table of a route, from which the gate reads its keys.
+pub(super) struct RouteTable<'d> {
+    pub(super) prefix: PathPrefix,
+    pub(super) table: Table<'d>,
+}
+
+/// The gate of a document.
+#[derive(Debug, Clone)]
+pub(in crate::document) struct GateDocument {
+    pub(in crate::document) gate: Arc<Gate>,
+    /// The digest of each table, including its files.
+    pub(in crate::document) tables: BTreeMap<TableName, Digest>,
+    /// The digest of all tables without their files.
+    pub(in crate::document) text_digest: Digest,
+}
+
+/// Identifies a table of the gate.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::document) enum TableName {
+    /// The consumer with this name.
+    Consumer(String),
+    /// A key of the tenant.
+    Tenant(&'static str),
+    /// A key of the route with this prefix.
+    Route(PathPrefix, &'static str),
+}
+
+/// The keys of the gate that both tenants and routes have.
+pub(super) const SHARED_KEYS: &str = "access networks cors headers respond ask error_pages compression";
+/// The keys of the gate that only routes have.
+pub(super) const ROUTE_KEYS: &str = "rewrite rewrite_responses limits";
+/// The keys of the gate that only tenants have.
+pub(super) const TENANT_KEYS: &str = "consumers redirect_host";
+
+/// Reads the gate from the tenant's table and those of its routes. Returns `None` if the document has none
+/// of its keys.
+pub(super) fn read(
+    reader: &GateReader<'_>,
+    tenant: &Table<'_>,
+    routes: &[RouteTable<'_>],
+) -> Option<GateDocument> {
+    let written = WrittenTables::of(tenant, routes);
+    if written.0.is_empty() && tenant.entry("consumers").is_none() {
+        return None;
+    }
+    let consumers = tenant.or("consumers", Consumers::default(), |_, node| consumers::read(reader, node));
+    check_access_is_set(tenant);
+    let redirect_host = tenant.optional("redirect_host", |_, node| redirect_host(reader, node));
+    let (general, read) = RouteReader { reader, consumers: &consumers }.read(tenant, routes);
+    let gate = Gate {
+        reserved_headers: reserved_headers(&general, &read),
+        rule_claims: access::claim_names(std::iter::once(&general).chain(&read)),
+        redirect_host: redirect_host.map(|host| host.value),
+        digest: written.digest(|node| reader.canonical(node)),
+        consumers,
+        general,
+        routes: read,
+    };
+    route_checks::check(&gate, tenant, routes, reader.tenant.claims.iter().map(|claim| &claim.value));
+    let text_digest = written.digest(reader::canonical_text);
+    Some(GateDocument { gate: Arc::new(gate), text_digest, tables: written.into_digests(reader) })
+}
+
+/// Reports a tenant that has consumers, but no `access`.
+fn check_access_is_set(tenant: &Table<'_>) {
+    if let (Some(entry), None) = (tenant.entry("consumers"), tenant.entry("access")) {
+        let message = "there are consumers, but the tenant has no `access`";
+        let help = "write `access = \"consumers\"` or `access = \"anyone\"` before the first table";
+        tenant.diagnostics().error_with(entry.location, message, help);
+    }
+}
+
+/// Returns whether the table of a route has a key of the gate.
+pub(super) fn is_in_route(route: &Table<'_>) -> bool {
+    present(route, ROUTE_KEYS).next().is_some()
+}
+
+/// Returns the shared keys and those of `own` that a table has, with their values.
+fn present<'d>(table: &Table<'d>, own: &'static str) -> impl Iterator<Item = (&'static str, &'d Node)> {
+    SHARED_KEYS.split(' ').chain(own.split(' ')).filter_map(|key| Some((key, &table.entry(key)?.node)))
+}
+
+/// All tables of the gate as they are written.
+struct WrittenTables<'d>(BTreeMap<TableName, &'d Node>);
+
+impl<'d> WrittenTables<'d> {
+    fn of(tenant: &Table<'d>, routes: &[RouteTable<'d>]) -> Self {
+        let consumers = tenant.entry("consumers").and_then(|entry| entry.node.as_table()).unwrap_or_default();
+        let consumers = consumers.iter().map(|entry| (TableName::Consumer(entry.key.clone()), &entry.node));
+        let own = present(tenant, TENANT_KEYS).filter(|(key, _)| *key != "consumers");
+        let own = own.map(|(key, node)| (TableName::Tenant(key), node));
+        let of_routes = routes.iter().flat_map(|RouteTable { prefix, table }| {
+            present(table, ROUTE_KEYS).map(|(key, node)| (TableName::Route(prefix.clone(), key), node))
+        });
+        Self(consumers.chain(own).chain(of_routes).collect())
+    }
+
+    /// Returns the digest of all tables, each encoded by `canonical`.
+    fn digest(&self, canonical: impl Fn(&Node) -> Canonical) -> Digest {
+        let tables = self.0.iter().map(|(name, node)| name.canonical().list([canonical(node)]));
+        Canonical::of("gate/1").list(tables).digest()
+    }
+
+    /// Returns the digest of each table, including its files.
+    fn into_digests(self, reader: &GateReader<'_>) -> BTreeMap<TableName, Digest> {
+        self.0.into_iter().map(|(name, node)| (name, reader.canonical(node).digest())).collect()
+    }
+}
+
+fn redirect_host(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>> {
+    let (diagnostics, claims) = (reader.diagnostics, reader.tenant.claims);
+    let host: HostPattern = parsed(diagnostics, node)?;
+    let is_claimed = claims.iter().any(|claim| claim.value.host.as_ref() == Some(&host));
+    if let (HostPattern::Exact(name), true) = (&host, is_claimed) {
+        return Some(name.as_str().into());
+    }
+    let message = format!("no `[[match]]` claims exactly the host `{}`", shortened(&host.to_string()));
+    diagnostics.error_with(node.location, message, "name one of the tenant's hosts, without `*`");
+    None
+}
+
+/// Returns the request headers that clients must not send: those that authorizers set, and those with which
+/// some backends let a client replace the method or path that the rules were checked for.
+fn reserved_headers(general: &GateRoute, routes: &[GateRoute]) -> Vec<Box<str>> {
+    let all = || std::iter::once(general).chain(routes);
+    let asks = all().filter_map(|route| route.ask.as_ref());
+    let mut names: Vec<Box<str>> = asks.flat_map(|ask| ask.table.headers.iter().cloned()).collect();
+    // The authorizer needs the client's credentials. It can replace them in its approval.
+    names.retain(|name| !["authorization", "cookie"].contains(&&**name));
+    if all().filter_map(|route| route.access.as_ref()).any(|access| !access.table.by_method.is_empty()) {
+        names.extend(["x-http-method-override", "x-http-method", "x-method-override"].map(Into::into));
+    }
+    let is_guarded =
+        |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
+    if routes.iter().any(is_guarded) {
+        names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
+    }
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+impl TableName {
+    fn canonical(&self) -> Canonical {
+        match self {
+            Self::Consumer(name) => Canonical::of("consumer").text(name),
+            Self::Tenant(key) => Canonical::of("tenant").text(key),
+            Self::Route(prefix, key) => Canonical::of("route").text(prefix.as_str()).text(key),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{AUTHORIZER, CONSUMERS, Example, assert_rejected, gate};
+
+    #[test]
+    fn method_overrides_are_reserved_only_if_a_rule_depends_on_the_method() {
+        let reserved =
+            |access: &str| gate(&format!("{CONSUMERS}access = {access}")).reserved_headers.join(" ");
+        assert_eq!(reserved("'consumers'"), "");
+        assert_eq!(
+            reserved("{ GET = 'anyone', '*' = 'consumers' }"),
+            "x-http-method x-http-method-override x-method-override"
+        );
+    }
+
+    #[test]
+    fn path_overrides_are_reserved_only_if_a_route_is_guarded() {
+        let reserved = |keys: &str| gate(keys).reserved_headers.join(" ");
+        assert_eq!(reserved("networks.deny = ['::1']"), "");
+        assert_eq!(reserved("route = [{ path_prefix = '/a', compression = true }]"), "");
+        assert_eq!(
+            reserved("route = [{ path_prefix = '/a', networks.deny = ['::1'] }]"),
+            "x-original-url x-rewrite-url"
+        );
+    }
+
+    #[test]
+    fn headers_of_the_authorizer_of_one_route_are_reserved_on_all() {
+        let ask = "ask = { pool = 'auth', path = '/', headers = ['X-User', 'Cookie'] }";
+        let gate = gate(&format!("{AUTHORIZER}route = [{{ path_prefix = '/a', {ask} }}]"));
+        assert_eq!(gate.reserved_headers.join(" "), "x-original-url x-rewrite-url x-user");
+    }
+
+    #[test]
+    fn main_host_is_normalized_and_no_wildcard() {
+        assert_eq!(gate("redirect_host = 'A.Example.'").redirect_host.as_deref(), Some("a.example"));
+        assert_rejected("redirect_host = '*.example'", "no `[[match]]` claims exactly");
+    }
+
+    #[test]
+    fn digest_depends_on_the_place_of_a_table_but_not_on_the_order_of_routes() {
+        let routes =
+            |first: &str, second: &str| gate(&format!("route = [{{ {first} }}, {{ {second} }}]")).digest;
+        let [a, b] = ["path_prefix = '/a', compression = true", "path_prefix = '/b', cors = false"];
+        assert_eq!(routes(a, b), routes(b, a));
+        assert_ne!(routes(a, b), routes(&a.replace("/a", "/b"), &b.replace("/b", "/a")));
+        assert_ne!(gate("cors = false").digest, gate("ask = false").digest);
+    }
+
+    #[test]
+    fn digest_is_the_same_for_integers_that_helm_writes_as_floats() {
+        assert_eq!(gate("respond.status = 503").digest, gate("respond.status = 5.03e+02").digest);
+    }
+
+    #[test]
+    fn document_lists_each_of_its_files_once() {
+        let keys = "error_pages = { 404 = 'b.html', 5xx = 'file:b.html' }\nnetworks.deny = ['file:a.txt']";
+        let loaded =
+            Example::new(keys).file("a.txt", "::1").file("b.html", "b").file("unused.txt", "").loaded();
+        assert_eq!(loaded.documents.tenants[0].gate_files(), ["a.txt", "b.html"].map(Box::from));
+    }
+}

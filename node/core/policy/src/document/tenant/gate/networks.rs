@@ -1,0 +1,151 @@
+//! `networks`: allowlists and denylists of client networks.
+
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
+use graticule_node_reader::table_reader::{Key, Table, keys};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{list, text};
+use ipnet::IpNet;
+
+use super::reader::{GateReader, is_file};
+use crate::policy::{NetworkList, Networks};
+
+pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Networks> {
+    let table = Table::open(reader.diagnostics, node, KEYS)?;
+    let read = |key| table.optional(key, |_, node| lists(reader, node)).map(|lists| lists.value);
+    let networks = Networks { allow: read("allow"), deny: read("deny").unwrap_or_default() };
+    let allows_by_file = table
+        .entry("allow")
+        .and_then(|allow| allow.node.as_list())
+        .is_some_and(|all| all.iter().any(is_file));
+    if !reader.diagnostics.has_errors() && networks.denies_everything() {
+        let message = "these networks deny every client";
+        let help = "`deny` takes precedence over `allow`, and `allow` alone excludes all other clients";
+        if !allows_by_file {
+            reader.diagnostics.error_with(node.location, message, help);
+        } else if reader.files.reader().is_some() {
+            // An error would keep the last entry that was removed from the file in force.
+            reader.diagnostics.warn(node.location, message, help);
+        }
+    }
+    Some(networks)
+}
+
+/// One item of a list of networks.
+enum Item {
+    Network(IpNet),
+    File(Arc<NetworkList>),
+}
+
+/// Reads a list of networks and files. Returns one list for each file, and one for the other items.
+pub(super) fn lists(reader: &GateReader<'_>, node: &Node) -> Option<Vec<Arc<NetworkList>>> {
+    let (mut inline, mut lists) = (Vec::new(), Vec::new());
+    for item in list(ITEMS_MAX, |_, node| item(reader, node))(reader.diagnostics, node)? {
+        match (item.value, item.location) {
+            (Item::Network(network), Location::Text { line, .. }) => inline.push((network, line)),
+            (Item::Network(network), _) => inline.push((network, 0)),
+            (Item::File(list), _) => lists.push(list),
+        }
+    }
+    if lists.len() > FILES_MAX {
+        reader.diagnostics.error(node.location, format!("more than {FILES_MAX} files in one list"));
+    }
+    lists.extend((!inline.is_empty()).then(|| Arc::new(NetworkList::new(None, inline))));
+    Some(lists)
+}
+
+fn item(reader: &GateReader<'_>, node: &Node) -> Option<Item> {
+    if !is_file(node) {
+        return inline_network(reader.diagnostics, node).map(Item::Network);
+    }
+    let named = reader.file(node)?;
+    let parse = || Some(NetworkList::new(Some(&named.path), reader.parse_list(&named, network)?));
+    reader.files.network_list(&named.path, &named.file, parse).map(Item::File)
+}
+
+/// Reads a network in the document, and warns if it has bits beyond its prefix length.
+fn inline_network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
+    let report =
+        |message: String| diagnostics.error_with(node.location, message, "for a file, write `file:PATH`");
+    let written = text(diagnostics, node)?;
+    let network = network(&written).map_err(report).ok()?;
+    if written.parse::<IpNet>().is_ok_and(|exact| exact != exact.trunc()) {
+        let help = format!("write `{network}`, or the address alone for one client");
+        diagnostics.warn(node.location, format!("`{written}` stands for all of `{network}`"), help);
+    }
+    Some(network)
+}
+
+fn network(written: &str) -> Result<IpNet, String> {
+    NetworkList::parse_network(written).ok_or_else(|| {
+        format!("expected an address or a network such as `198.51.100.0/24`, found `{}`", shortened(written))
+    })
+}
+
+const KEYS: &[Key] = &[keys("allow deny")];
+const ITEMS_MAX: usize = 4_096;
+/// Each file costs one search for every request.
+const FILES_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crate::document::testing::{Example, assert_accepted, assert_limit, assert_rejected, gate};
+    use crate::policy::NetworkDenial;
+
+    #[test]
+    fn inline_items_and_files_form_one_list() {
+        let gate = Example::new("networks.allow = ['file:a.txt', '192.0.2.1']")
+            .file("a.txt", "2001:db8::/32")
+            .gate();
+        let check = |client: &str| gate.general.networks[0].table.check(client.parse().ok());
+        assert_eq!([check("192.0.2.1"), check("2001:db8::7")], [Ok(()), Ok(())]);
+        assert_eq!(check("192.0.2.2"), Err(NetworkDenial::NotAllowed));
+    }
+
+    #[test]
+    fn inline_denial_names_the_line_of_its_item() {
+        let gate = gate("networks.deny = [\n'192.0.2.0/24',\n'198.51.100.0/24',\n]");
+        let checked = gate.general.networks[0].table.check("198.51.100.9".parse().ok());
+        assert_eq!(checked, Err(NetworkDenial::Denied { file: None, line: 3 }));
+    }
+
+    #[test]
+    fn one_address_family_may_be_denied_completely() {
+        assert_accepted("networks.deny = ['0.0.0.0/0']");
+        assert_accepted("networks = { allow = ['10.0.0.0/8'], deny = ['10.0.0.0/9'] }");
+    }
+
+    #[test]
+    fn ranges_names_and_ports_are_no_networks() {
+        for item in ["192.0.2.1-192.0.2.9", "192.0.2.*", "a.example", "192.0.2.1:80", "::/129", ""] {
+            assert_rejected(&format!("networks.deny = ['{item}']"), "expected an address or a network");
+        }
+    }
+
+    #[test]
+    fn list_has_at_most_4096_items() {
+        assert_limit("networks.deny = [..]", "'2001:db8::#'", 4_096);
+    }
+
+    #[test]
+    fn list_has_at_most_16_files() {
+        let messages = |count: usize| {
+            let items: Vec<_> = (0..count).map(|at| format!("file:{at}.txt")).collect();
+            let example = Example::new(&format!("networks.deny = {items:?}"));
+            (0..count).fold(example, |example, at| example.file(&format!("{at}.txt"), "::1")).messages()
+        };
+        assert_eq!(messages(16), "");
+        assert_eq!(messages(17), "more than 16 files in one list");
+    }
+
+    #[test]
+    fn file_that_is_named_twice_is_in_memory_once() {
+        let keys = "networks.deny = ['file:a.txt']\nrespond = { status = 503, except = ['file:a.txt'] }";
+        let gate = Example::new(keys).file("a.txt", "192.0.2.1").gate();
+        let except = &gate.general.respond.as_ref().unwrap().table.except[0];
+        assert!(Arc::ptr_eq(&gate.general.networks[0].table.deny[0], except));
+    }
+}

@@ -1,0 +1,187 @@
+//! `[pools.<region>]` and `[named_pools.<name>.<region>]`: a tenant's servers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_base::RegionSet;
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::toml_tree::{Entry, Node};
+use graticule_node_reader::value_readers::{count, duration, one_of};
+
+use crate::policy::{Balance, HeaderCase, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant, TenantId};
+
+mod backend;
+mod balance;
+mod canonical;
+mod client_certificate;
+mod health_check;
+mod resilience;
+mod tls;
+
+pub(super) use canonical::canonical_by_region;
+
+/// The pools of one name, by region. Boxed, because the map reserves room for eleven entries.
+pub(in crate::document) type ByRegion = BTreeMap<RegionName, Located<Box<Pool>>>;
+
+/// Reads the unnamed pools.
+pub(super) fn read(document: &Table<'_>) -> ByRegion {
+    let Some(Located { value, location }) = document.required("pools", entries) else {
+        return ByRegion::new();
+    };
+    if value.is_empty() {
+        let help = "add `[pools.<region>]` with `backends`";
+        document.diagnostics().error_with(location, "no pool to serve the tenant's requests", help);
+    }
+    PoolReader::of(document).by_region(value)
+}
+
+/// Reads the named pools.
+pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
+    let written = document.or("named_pools", &[][..], entries);
+    let written = at_most(document.diagnostics(), written, Tenant::NAMED_POOLS_MAX, "names of pools");
+    let reader = PoolReader::of(document);
+    written.iter().filter_map(|entry| reader.named(entry)).collect()
+}
+
+/// Reads the pools of one tenant.
+struct PoolReader<'d> {
+    diagnostics: &'d Diagnostics,
+    /// The tenant's id. If it is invalid, that is reported where the id is read.
+    owner: Option<TenantId>,
+}
+
+impl<'d> PoolReader<'d> {
+    fn of(document: &Table<'d>) -> Self {
+        let owner = document.entry("id").and_then(|id| id.node.as_text()?.parse().ok());
+        Self { diagnostics: document.diagnostics(), owner }
+    }
+
+    /// Reads the pools of one name.
+    fn named(&self, entry: &Entry) -> Option<(PoolName, Located<ByRegion>)> {
+        let name: PoolName = name(self.diagnostics, entry)?;
+        if name.as_str() == UNNAMED {
+            let help = "that is what content rules call `[pools]`: choose another name";
+            self.diagnostics.error_with(entry.location, format!("a pool called `{UNNAMED}`"), help);
+            return None;
+        }
+        let pools = entries(self.diagnostics, &entry.node)?;
+        if pools.is_empty() {
+            let help = "add `[named_pools.<name>.<region>]`";
+            self.diagnostics.error_with(entry.location, "no pool of this name", help);
+        }
+        Some((name, Located { value: self.by_region(pools), location: entry.location }))
+    }
+
+    fn by_region(&self, written: &[Entry]) -> ByRegion {
+        let written = at_most(self.diagnostics, written, RegionSet::REGIONS_MAX, "pools");
+        written.iter().filter_map(|entry| self.in_region(entry)).collect()
+    }
+
+    fn in_region(&self, entry: &Entry) -> Option<(RegionName, Located<Box<Pool>>)> {
+        let region = name(self.diagnostics, entry);
+        let pool = self.pool(&Table::open(self.diagnostics, &entry.node, KEYS)?);
+        let has_backends = !pool.backends.is_empty();
+        has_backends.then_some((region?, Located { value: Box::new(pool), location: entry.location }))
+    }
+
+    fn pool(&self, table: &Table<'_>) -> Pool {
+        let backends = table.required("backends", backend::list).map_or_else(Vec::new, |at| at.value);
+        let protocol = table.or("protocol", Protocol::Http1, protocol);
+        let tls = table.optional("tls", |_, node| tls::read(self.diagnostics, node, self.owner.as_ref()));
+        let (tls, default) = (tls.map(|at| at.value), Pool::of([]));
+        let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };
+        let balance = balance::read(table, &backends);
+        let check = table.optional("check", |_, node| health_check::read(self.diagnostics, node, &transport));
+        Pool {
+            check: check.map(|at| at.value),
+            ejection: resilience::ejection(table),
+            slow_start: slow_start(table, &balance),
+            balance,
+            limits: table.or("limits", default.limits, PoolLimits::read),
+            retry: table.or("retry", default.retry, RetryRule::read),
+            idle_timeout: table.or("idle_timeout", default.idle_timeout, duration(Duration::ZERO..=HOUR)),
+            connect_timeout: table.or("connect_timeout", default.connect_timeout, up_to(MINUTE)),
+            response_timeout: table.optional("response_timeout", up_to(HOUR)).map(|at| at.value),
+            header_case: header_case(table, protocol),
+            buffer_body_bytes_max: table.or("buffer_body_bytes_max", 0, count(0..=BUFFERED_BYTES_MAX)),
+            backends: backends.into_iter().map(|at| at.value).collect(),
+            protocol,
+            tls,
+        }
+    }
+}
+
+fn protocol(diagnostics: &Diagnostics, node: &Node) -> Option<Protocol> {
+    if let Some(written @ ("grpc" | "h2" | "h2c")) = node.as_text() {
+        let message = format!("expected one of `http1`, `http2`, found `{written}`");
+        diagnostics.error_with(
+            node.location,
+            message,
+            "write \"http2\", which serves gRPC too, with or without `tls`",
+        );
+        return None;
+    }
+    one_of(PROTOCOLS)(diagnostics, node)
+}
+
+fn slow_start(table: &Table<'_>, balance: &Balance) -> Duration {
+    let Some(Located { value, location }) = table.optional("slow_start", up_to(HOUR)) else {
+        return Duration::ZERO;
+    };
+    if balance.hash_key().is_some() {
+        let help = "leave it out, or use another `balance`";
+        table.diagnostics().error_with(location, "`slow_start` where a key chooses the backend", help);
+    }
+    value
+}
+
+fn header_case(table: &Table<'_>, protocol: Protocol) -> HeaderCase {
+    let Some(Located { value, location }) = table.optional("header_case", one_of(HEADER_CASES)) else {
+        return HeaderCase::Lower;
+    };
+    if value == HeaderCase::Preserve && protocol == Protocol::Http2 {
+        let help = "leave it out, or use `protocol = \"http1\"`";
+        table.diagnostics().error_with(location, "HTTP/2 has header names in lower case only", help);
+    }
+    value
+}
+
+/// Reads a duration from a millisecond to `max`.
+fn up_to(max: Duration) -> impl Fn(&Diagnostics, &Node) -> Option<Duration> {
+    duration(MILLISECOND..=max)
+}
+
+/// Returns whether a sub-table is disabled by the value `false`.
+fn is_disabled(node: &Node) -> bool {
+    node.as_boolean() == Some(false)
+}
+
+/// The name of the unnamed pools in content rules.
+pub(in crate::document) const UNNAMED: &str = "default";
+
+const KEYS: &[Key] = &[
+    key("backends", "[\"127.0.0.1:9001\"]"),
+    keys("balance hash protocol tls connect_timeout response_timeout check ejection slow_start limits retry"),
+    keys("idle_timeout header_case buffer_body_bytes_max"),
+];
+
+const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];
+const HEADER_CASES: &[(&str, HeaderCase)] =
+    &[("lower", HeaderCase::Lower), ("preserve", HeaderCase::Preserve)];
+/// Each request in flight can take this much of a node's memory.
+const BUFFERED_BYTES_MAX: u32 = 1 << 20;
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+const MINUTE: Duration = Duration::from_mins(1);
+const HOUR: Duration = Duration::from_hours(1);
+
+/// Returns the location for an error about two settings: that of the first one present, otherwise that
+/// of the table.
+fn location_of(table: &Node, keys: [&str; 2]) -> Location {
+    keys.iter().find_map(|key| table.get(key)).unwrap_or(table).location
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,229 @@
+//! `[residency]`: where a tenant's requests may be served, as written in the document.
+
+use graticule_geo::Place;
+use graticule_gossip_core::RegionName;
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
+use graticule_node_reader::table_reader::{Key, Table, key, keys, tables};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{list, one_of, parsed};
+
+use super::TenantDocument;
+use super::place::{ANYWHERE, place};
+use crate::document::canonical::Canonical;
+use crate::policy::Receive;
+
+/// One table of rules.
+#[derive(Debug, Clone)]
+pub(in crate::document) struct Rules {
+    /// The location of its beginning.
+    pub(in crate::document) location: Location,
+    /// The rules for clients that no rule in `by_client` matches.
+    pub(in crate::document) other_clients: PermissionRules,
+    /// The rules by the client's country; the first match applies.
+    pub(in crate::document) by_client: Vec<ClientRule>,
+    /// The home region.
+    pub(in crate::document) home: Option<Located<RegionName>>,
+    /// What to do with clients whose country is unknown.
+    pub(in crate::document) unknown: UnknownClientRule,
+    /// The location of `receive = "allowed"`, if it is set.
+    pub(in crate::document) exclusive_hosts: Option<Location>,
+}
+
+/// What to do with clients whose country is unknown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::document) enum UnknownClientRule {
+    /// Refuse them.
+    Refuse,
+    /// Serve them in the home region.
+    Home,
+}
+
+/// Permitted places, in order of preference.
+#[derive(Debug, Clone)]
+pub(in crate::document) struct PermissionRules {
+    /// Its location.
+    pub(in crate::document) location: Location,
+    /// The first choice.
+    pub(in crate::document) allow: PermittedPlaces,
+    /// Places that are never permitted, regardless of the other lists.
+    pub(in crate::document) deny: Vec<Located<Place>>,
+    /// Further choices, each used only if every region before it is unavailable.
+    pub(in crate::document) fallback: Vec<PermittedPlaces>,
+}
+
+/// The places of one choice.
+#[derive(Debug, Clone)]
+pub(in crate::document) enum PermittedPlaces {
+    /// `["any"]`: every region.
+    Anywhere,
+    /// The regions in any of these places.
+    Places(Vec<Located<Place>>),
+}
+
+/// Rules for clients of some countries.
+#[derive(Debug, Clone)]
+pub(in crate::document) struct ClientRule {
+    /// Their countries.
+    pub(in crate::document) when: Vec<Located<Place>>,
+    /// Where they may be served.
+    pub(in crate::document) permission: PermissionRules,
+}
+
+/// Reads a table of rules.
+pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Rules> {
+    let table = Table::open(diagnostics, node, KEYS)?;
+    let other_clients = permission(&table);
+    let clients = table
+        .optional("client", |diagnostics, node| tables(diagnostics, node, TenantDocument::CLIENT_RULES_MAX));
+    let clients = clients.map_or_else(Vec::new, |at| at.value);
+    let by_client: Vec<ClientRule> =
+        clients.iter().filter_map(|node| client_rule(diagnostics, node)).collect();
+    let home = table.optional("home", parsed);
+    let unknown = unknown_clients(&table, !clients.is_empty());
+    let receive = table.optional("receive", one_of(RECEIVE));
+    Some(Rules {
+        location: node.location,
+        other_clients: other_clients?,
+        by_client,
+        home,
+        unknown,
+        exclusive_hosts: receive.filter(|at| at.value == Receive::Allowed).map(|at| at.location),
+    })
+}
+
+/// Reads `unknown`, which is required if there are rules by the client's country.
+fn unknown_clients(table: &Table<'_>, is_required: bool) -> UnknownClientRule {
+    let read = one_of(UNKNOWN);
+    let written = if is_required { table.required("unknown", read) } else { table.optional("unknown", read) };
+    let Some(Located { value, location }) = written else { return UnknownClientRule::Refuse };
+    if value == UnknownClientRule::Home && table.entry("home").is_none() {
+        let help = "add `home = \"..\"` with a region";
+        table.diagnostics().error_with(location, "`unknown = \"home\"` without `home`", help);
+    }
+    value
+}
+
+fn client_rule(diagnostics: &Diagnostics, node: &Node) -> Option<ClientRule> {
+    let table = Table::open(diagnostics, node, CLIENT_KEYS)?;
+    let when = table.required("when", list(TenantDocument::PLACES_MAX, place));
+    for at in when.iter().flat_map(|at| &at.value) {
+        if let Place::Label(label) = &at.value {
+            let message =
+                format!("`label:{}` is said of regions, and `when` asks for the client", label.as_str());
+            diagnostics.error_with(at.location, message, "use `country:DE` or `set:EU`");
+        }
+    }
+    if let Some(empty) = when.as_ref().filter(|at| at.value.is_empty()) {
+        diagnostics.error_with(
+            empty.location,
+            "this rule matches no client",
+            "add places, or remove the rule",
+        );
+    }
+    let permission = permission(&table);
+    Some(ClientRule { when: when?.value, permission: permission? })
+}
+
+fn permission(table: &Table<'_>) -> Option<PermissionRules> {
+    let allow = table.required("allow", permitted_places);
+    let deny = table.or("deny", Vec::new(), list(TenantDocument::PLACES_MAX, place));
+    let fallback =
+        table.or("fallback", Vec::new(), list(TenantDocument::FALLBACK_TIERS_MAX, permitted_places));
+    Some(PermissionRules {
+        location: allow.as_ref()?.location,
+        allow: allow?.value,
+        deny,
+        fallback: fallback.into_iter().map(|tier| tier.value).collect(),
+    })
+}
+
+/// Reads a list of places, or `["any"]`.
+fn permitted_places(diagnostics: &Diagnostics, node: &Node) -> Option<PermittedPlaces> {
+    let any = |item: &Node| item.as_text() == Some(ANYWHERE);
+    let items = node.as_list().unwrap_or_default();
+    let Some(anywhere) = items.iter().find(|item| any(item)) else {
+        let places = list(TenantDocument::PLACES_MAX, place)(diagnostics, node)?;
+        return Some(PermittedPlaces::Places(places));
+    };
+    if items.len() > 1 {
+        diagnostics.error_with(
+            anywhere.location,
+            "`any` beside other places",
+            "`any` is every region: leave the rest out",
+        );
+    }
+    Some(PermittedPlaces::Anywhere)
+}
+
+impl Rules {
+    /// Returns every place that the rules name.
+    pub(in crate::document) fn places(&self) -> impl Iterator<Item = &Located<Place>> {
+        let conditions = self.by_client.iter().flat_map(|rule| &rule.when);
+        let permissions = self.by_client.iter().map(|rule| &rule.permission).chain([&self.other_clients]);
+        permissions.flat_map(PermissionRules::places).chain(conditions)
+    }
+
+    /// Returns the canonical encoding of the rules.
+    pub(in crate::document) fn canonical(&self) -> Canonical {
+        let client =
+            |rule: &ClientRule| Canonical::default().list([places(&rule.when), rule.permission.canonical()]);
+        Canonical::default()
+            .list([self.other_clients.canonical()])
+            .list(self.by_client.iter().map(client))
+            .maybe(self.home.as_ref().map(|home| Canonical::default().text(home.value.as_str())))
+            .number(u64::from(self.unknown == UnknownClientRule::Home))
+            .number(u64::from(self.exclusive_hosts.is_some()))
+    }
+}
+
+impl PermissionRules {
+    fn places(&self) -> impl Iterator<Item = &Located<Place>> {
+        let tiers = self.fallback.iter().chain([&self.allow]);
+        tiers.flat_map(PermittedPlaces::places).chain(&self.deny)
+    }
+
+    fn canonical(&self) -> Canonical {
+        Canonical::default()
+            .list([self.allow.canonical(), places(&self.deny)])
+            .list(self.fallback.iter().map(PermittedPlaces::canonical))
+    }
+}
+
+impl PermittedPlaces {
+    /// Returns whether it is explicitly empty.
+    pub(in crate::document) fn is_explicitly_empty(&self) -> bool {
+        matches!(self, Self::Places(places) if places.is_empty())
+    }
+
+    fn places(&self) -> &[Located<Place>] {
+        match self {
+            Self::Anywhere => &[],
+            Self::Places(places) => places,
+        }
+    }
+
+    fn canonical(&self) -> Canonical {
+        Canonical::default().maybe(match self {
+            Self::Anywhere => None,
+            Self::Places(named) => Some(places(named)),
+        })
+    }
+}
+
+fn places(places: &[Located<Place>]) -> Canonical {
+    Canonical::default().set(places.iter().map(|at| Canonical::default().text(&at.value.to_string())))
+}
+
+const KEYS: &[Key] = &[
+    key("allow", "[\"set:EU\"]"),
+    keys("deny fallback home"),
+    key("unknown", "\"refuse\""),
+    keys("receive client"),
+];
+
+const CLIENT_KEYS: &[Key] =
+    &[key("when", "[\"country:US\"]"), key("allow", "[\"country:US\"]"), keys("deny fallback")];
+
+const UNKNOWN: &[(&str, UnknownClientRule)] =
+    &[("refuse", UnknownClientRule::Refuse), ("home", UnknownClientRule::Home)];
+const RECEIVE: &[(&str, Receive)] = &[("any", Receive::Any), ("allowed", Receive::Allowed)];

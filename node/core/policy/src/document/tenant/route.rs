@@ -1,0 +1,92 @@
+//! `[[route]]`: rules for some of a tenant's paths.
+
+use graticule_node_http::path_prefix::PathPrefix;
+use graticule_node_reader::diagnostics::Located;
+use graticule_node_reader::table_reader::{Key, Table, key, keys, tables};
+
+use super::gate::{self, RouteTable};
+use super::{Rules, TenantDocument, path_prefix, residency_rules};
+use crate::document::canonical::Canonical;
+
+/// Rules for the paths under a prefix.
+#[derive(Debug, Clone)]
+pub(in crate::document) struct RouteRules {
+    /// The prefix.
+    pub(in crate::document) path_prefix: Located<PathPrefix>,
+    /// The rules. They are independent: nothing is inherited from the tenant's general ones.
+    pub(in crate::document) rules: Rules,
+}
+
+/// Reads every `[[route]]`. Returns those with residency rules, and the tables of all, for the gate.
+pub(super) fn read<'d>(tenant: &Table<'d>) -> (Vec<RouteRules>, Vec<RouteTable<'d>>) {
+    let diagnostics = tenant.diagnostics();
+    let nodes =
+        tenant.or("route", Vec::new(), |_, node| tables(diagnostics, node, TenantDocument::ROUTES_MAX));
+    let (mut routes, mut all) = (Vec::new(), Vec::<RouteTable<'d>>::new());
+    for table in nodes.into_iter().filter_map(|node| Table::open(diagnostics, node, KEYS)) {
+        let (path_prefix, rules) = (table.required("path_prefix", path_prefix), residency(&table));
+        let Some(path_prefix) = path_prefix else { continue };
+        if all.iter().any(|earlier| earlier.prefix == path_prefix.value) {
+            diagnostics
+                .error(path_prefix.location, format!("a second route for `{}`", path_prefix.value.as_path()));
+        }
+        all.push(RouteTable { prefix: path_prefix.value.clone(), table });
+        routes.extend(rules.map(|rules| RouteRules { path_prefix, rules }));
+    }
+    (routes, all)
+}
+
+/// Reads `residency`, which is required unless the route has a request policy.
+fn residency(route: &Table<'_>) -> Option<Rules> {
+    let rules = if gate::is_in_route(route) {
+        route.optional("residency", residency_rules::read)
+    } else {
+        route.required("residency", residency_rules::read)
+    };
+    rules.map(|at| at.value)
+}
+
+impl RouteRules {
+    /// Returns the canonical encoding of the route.
+    pub(super) fn canonical(&self) -> Canonical {
+        Canonical::default().text(self.path_prefix.value.as_str()).list([self.rules.canonical()])
+    }
+}
+
+const KEYS: &[Key] = &[
+    key("path_prefix", "\"/eu\""),
+    key("residency", "{ allow = [\"set:EU\"] }"),
+    keys(gate::SHARED_KEYS),
+    keys(gate::ROUTE_KEYS),
+];
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{Example, assert_rejected};
+
+    #[test]
+    fn route_without_a_request_policy_needs_residency() {
+        assert_rejected("route = [{ path_prefix = '/a' }]", "missing key `residency`");
+        assert_rejected("route = [{ compression = true }]", "missing key `path_prefix`");
+    }
+
+    #[test]
+    fn route_with_only_a_request_policy_keeps_the_residency_above_it() {
+        let routes = "route = [{ path_prefix = '/eu', residency.allow = ['set:EU'] }, { path_prefix = '/eu/a', cors = false }]";
+        let loaded = Example::new(routes).loaded();
+        let tenant = &loaded.policy.tenants[0];
+        assert_eq!(tenant.residency_for("/eu/a"), tenant.residency_for("/eu"));
+        assert_ne!(tenant.residency_for("/eu/a"), &tenant.residency);
+    }
+
+    #[test]
+    fn prefix_is_unique_among_routes_of_both_kinds_after_normalization() {
+        let routes = |first: &str, second: &str| {
+            format!(
+                "route = [{{ path_prefix = '{first}', cors = false }}, {{ path_prefix = '{second}', residency.allow = ['any'] }}]"
+            )
+        };
+        assert_rejected(&routes("/a", "/%61"), "a second route for `/a`");
+        assert_rejected(&routes("/", "/"), "a second route for `/`");
+    }
+}

@@ -1,0 +1,235 @@
+//! What the edge tells the serving node about the request policies that it has applied.
+
+use std::cmp::Ordering;
+
+use graticule_node_base::Reason;
+use graticule_node_http::headers::{Headers, KnownName};
+use smallvec::SmallVec;
+
+use super::authorization::Caller;
+use super::fingerprint::Fingerprint;
+use super::forwarding::{has_key_in_authorization, remove_keys};
+use crate::policy::{Ask, Gate, MatchedRoutes};
+
+/// The edge's statement that it has applied a gate, and has replaced the client's identity headers.
+///
+/// It travels in `proxy-authorization`. Nodes of all releases remove that header from the requests of clients,
+/// so no client can send one through an edge that has no gate for the tenant yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Attestation {
+    /// The keys or authorities that the caller's credential was verified with, if there is a caller.
+    pub verifier: Option<Fingerprint>,
+    /// The external authorizer that the edge's document demands, if any.
+    ask: Option<Fingerprint>,
+    /// Whether `x-api-key` is a credential of the gate.
+    has_api_keys: bool,
+    /// Whether `authorization` contains an API key.
+    has_bearer_key: bool,
+}
+
+/// Returns whether the serving node has to authorize a relayed request again. `version` compares its version of the
+/// tenant's document with that of the edge, and `ask` is the authorizer that its own document demands.
+///
+/// Fails if the edge's document is at least as new and demands another authorizer, which this node cannot ask.
+pub fn must_authorize_again(
+    attestation: Option<Attestation>,
+    version: Ordering,
+    ask: Option<&Ask>,
+) -> Result<bool, Reason> {
+    let demanded = attestation.and_then(|attestation| attestation.ask);
+    match version {
+        Ordering::Greater => Ok(true),
+        _ if demanded.is_some() && demanded != ask.map(|ask| Fingerprint::of(ask.digest)) => {
+            Err(Reason::PolicySkew)
+        }
+        // A gate was added without a new version.
+        Ordering::Equal => Ok(attestation.is_none()),
+        Ordering::Less => Ok(false),
+    }
+}
+
+impl Attestation {
+    /// Returns the attestation for a request that has passed `gate`.
+    pub fn of(gate: &Gate, routes: &MatchedRoutes, caller: Option<&Caller>, headers: &Headers) -> Self {
+        Self {
+            verifier: caller.map(|caller| {
+                let consumer = &gate.consumers.all()[caller.consumer];
+                Fingerprint::of(consumer.verifier).toggled_by(caller.place.map(|at| &consumer.places[at]))
+            }),
+            ask: gate.ask(routes).map(|ask| Fingerprint::of(ask.digest)),
+            has_api_keys: gate.consumers.has_key_consumers(),
+            has_bearer_key: has_key_in_authorization(gate, caller, headers),
+        }
+    }
+
+    /// Adds it to the headers of a relayed request.
+    pub fn write(self, headers: &mut Headers) {
+        let word =
+            |part: Option<Fingerprint>| part.map_or_else(|| "-".to_owned(), |part| format!("{:x}", part.0));
+        let keys = if self.has_bearer_key {
+            "bearer"
+        } else if self.has_api_keys {
+            "header"
+        } else {
+            "-"
+        };
+        headers.insert_known(HEADER, [SCHEME, &word(self.verifier), &word(self.ask), keys].join(" "));
+    }
+
+    /// Moves the API keys in named headers to further lines of a written attestation. The serving node removes these
+    /// even if its document or its release does not know the headers.
+    pub fn enclose_keys(gate: &Gate, headers: &mut Headers) {
+        for place in gate.consumers.key_headers() {
+            // A second line is enough to keep a repeated header invalid.
+            let lines = place.header_values(headers).take(2);
+            let lines: SmallVec<[_; 2]> =
+                lines.map(|key| [ENCLOSED_KEY, place.name.as_bytes(), b" ", key].concat()).collect();
+            headers.remove_in_any_spelling(&place.name);
+            for line in lines {
+                headers.append_known(HEADER, line.trim_ascii_end());
+            }
+        }
+    }
+
+    /// Puts the enclosed keys back that `gate` has named headers for, so that it can authorize the request again.
+    pub fn restore_keys(gate: &Gate, headers: &mut Headers) {
+        for place in gate.consumers.key_headers() {
+            let key = |line: &[u8]| {
+                Some(
+                    line.strip_prefix(ENCLOSED_KEY)?
+                        .strip_prefix(place.name.as_bytes())?
+                        .strip_prefix(b" ")?
+                        .to_vec(),
+                )
+            };
+            let keys: Vec<_> = headers.get_all(HEADER.name()).filter_map(key).collect();
+            for key in keys {
+                headers.append(&place.name, key);
+            }
+        }
+    }
+
+    /// Reads it from the headers of a relayed request. Further words are ignored.
+    #[inline]
+    pub fn read(headers: &Headers) -> Option<Self> {
+        Self::parse(headers.get(HEADER.name())?)
+    }
+
+    /// Removes it from the headers of a relayed request, with the API keys that only the edge may know as such.
+    pub fn remove_with_keys(self, headers: &mut Headers) {
+        headers.remove(HEADER.name());
+        if self.has_api_keys {
+            remove_keys(headers, self.has_bearer_key);
+        }
+    }
+
+    fn parse(value: &[u8]) -> Option<Self> {
+        let mut words = str::from_utf8(value).ok()?.split(' ');
+        words.next().filter(|scheme| *scheme == SCHEME)?;
+        let mut part = || match words.next()? {
+            "-" => Some(None),
+            digits => u128::from_str_radix(digits, 16).ok().map(|number| Some(Fingerprint(number))),
+        };
+        let (verifier, ask, keys) = (part()?, part()?, words.next()?);
+        Some(Self { verifier, ask, has_api_keys: keys != "-", has_bearer_key: keys == "bearer" })
+    }
+}
+
+const HEADER: KnownName = KnownName::new("proxy-authorization: ");
+const SCHEME: &str = "Graticule";
+const ENCLOSED_KEY: &[u8] = b"Graticule-Key ";
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_base::testing::seeded;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::{AUTHORIZER, CONSUMERS, gate, lines};
+
+    fn read(value: &str) -> Option<Attestation> {
+        Attestation::read(&lines(&[("proxy-authorization", value)]))
+    }
+
+    /// Returns the headers that remain at the serving node of an anonymous request that an edge has attested.
+    fn relayed(policies: &str, sent: &[(&str, &str)]) -> Headers {
+        let (gate, mut headers) = (gate(policies), lines(sent));
+        Attestation::of(&gate, &gate.match_routes("/"), None, &headers).write(&mut headers);
+        Attestation::read(&headers).unwrap().remove_with_keys(&mut headers);
+        headers
+    }
+
+    #[test]
+    fn words_of_later_releases_are_ignored() {
+        assert!(read("Graticule 1f - header").is_some());
+        assert_eq!(read("Graticule 1f - header more words"), read("Graticule 1f - header"));
+    }
+
+    #[test]
+    fn other_schemes_and_incomplete_values_attest_nothing() {
+        let too_long = format!("Graticule 1{} - -", "0".repeat(32));
+        for value in ["", "Basic - - -", "Graticule", "Graticule - -", "Graticule xyz - -", &too_long] {
+            assert_eq!(read(value), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn serving_node_removes_the_keys_that_the_edge_knows() {
+        let policies = format!("{CONSUMERS}access = 'anyone'");
+        let own = [("authorization", "Bearer session")];
+        assert_eq!(
+            relayed(&policies, &[("x_api_key", "a"), ("authorization", "Bearer app-key")]),
+            Headers::new()
+        );
+        assert_eq!(relayed(&policies, &[("x-api-key", "a"), own[0]]), lines(&own));
+    }
+
+    #[test]
+    fn key_in_a_named_header_is_restored_only_for_a_gate_that_names_it_too() {
+        let named = gate("access = 'anyone'\nconsumers.app = { keys = ['$app-key'], header = 'api-key' }");
+        let mut relayed = lines(&[("api_key", "app-key")]);
+        let attestation = Attestation::of(&named, &named.match_routes("/"), None, &relayed);
+        attestation.write(&mut relayed);
+        Attestation::enclose_keys(&named, &mut relayed);
+        assert_eq!(Attestation::read(&relayed), Some(attestation));
+        for (own, expected) in [
+            (named, lines(&[("api-key", "app-key")])),
+            (gate(&format!("{CONSUMERS}access = 'anyone'")), Headers::new()),
+        ] {
+            let mut headers = relayed.clone();
+            Attestation::restore_keys(&own, &mut headers);
+            attestation.remove_with_keys(&mut headers);
+            assert_eq!(headers, expected);
+        }
+    }
+
+    #[test]
+    fn key_for_the_backend_stays_if_the_tenant_has_no_keys() {
+        let sent = [("x-api-key", "app-key"), ("authorization", "Bearer app-key")];
+        assert_eq!(relayed("compression = true", &sent), lines(&sent));
+    }
+
+    #[test]
+    fn other_authorizer_is_a_skew_unless_the_own_document_is_newer() {
+        let [edge, own] = ["/old", "/new"]
+            .map(|path| gate(&format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '{path}' }}")));
+        let routes = edge.match_routes("/");
+        let attestation = Some(Attestation::of(&edge, &routes, None, &Headers::new()));
+        let versions = [Ordering::Less, Ordering::Equal, Ordering::Greater];
+        let results = versions.map(|version| must_authorize_again(attestation, version, own.ask(&routes)));
+        assert_eq!(results, [Err(Reason::PolicySkew), Err(Reason::PolicySkew), Ok(true)]);
+    }
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3) {
+            let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
+            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1 };
+            let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
+            attestation.write(&mut headers);
+            prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The stages before routing: client networks, and the responses that need no backend.
+
+use std::net::IpAddr;
+
+use graticule_node_base::Reason;
+use http::Method;
+
+use crate::policy::{Content, Gate, GateRoute, GateRouteIndex, MatchedRoutes};
+
+/// The properties of a request that [`screen`] depends on.
+#[derive(Debug, Clone, Copy)]
+pub struct ScreenedRequest<'a> {
+    /// The requested host, in lower case and without port.
+    pub host: &'a str,
+    /// Method, path, query and headers.
+    pub content: Content<'a>,
+    /// Other paths that backends may interpret its path as.
+    pub alternatives: &'a [String],
+    /// The client's address; `None` if it is unknown.
+    pub client: Option<IpAddr>,
+    /// Whether it is an ACME challenge, which each host must be able to answer.
+    pub is_acme_challenge: bool,
+}
+
+/// A response that the edge gives itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Answer {
+    /// The response to a CORS preflight request, by the rules of this route.
+    Preflight(GateRouteIndex),
+    /// A redirect to the tenant's main host.
+    HostRedirect,
+    /// The `respond` of this route.
+    Respond(GateRouteIndex),
+}
+
+/// Refuses a request, or returns the response that the edge gives itself, or `None` if a backend is needed.
+pub fn screen(gate: &Gate, request: &ScreenedRequest<'_>) -> Result<Option<Answer>, Reason> {
+    let Content { method, path, headers, .. } = request.content;
+    let routes = gate.unambiguous_routes(path, request.alternatives).ok_or(Reason::BadRequest)?;
+    let permits = |route: &GateRoute| {
+        route.networks.iter().all(|networks| networks.table.check(request.client).is_ok())
+    };
+    // No route replaces the networks of another, so all have the same depth.
+    if !gate.all_pass(&routes, |_| 0, permits) {
+        return Err(Reason::NetworkNotPermitted);
+    }
+    // Browsers follow no redirect of a preflight request, so it comes first.
+    let is_preflight = method == Method::OPTIONS
+        && headers.contains("origin")
+        && headers.contains("access-control-request-method");
+    if is_preflight && gate.route(routes.exact).cors.is_some() {
+        return Ok(Some(Answer::Preflight(routes.exact)));
+    }
+    if gate.redirect_host.as_deref().is_some_and(|host| host != request.host) && !request.is_acme_challenge {
+        return Ok(Some(Answer::HostRedirect));
+    }
+    Ok(responding_route(gate, &routes, request.client).map(Answer::Respond))
+}
+
+fn responding_route(gate: &Gate, routes: &MatchedRoutes, client: Option<IpAddr>) -> Option<GateRouteIndex> {
+    if gate.all_pass(routes, |depths| depths.respond, |route| route.respond.is_none()) {
+        return None;
+    }
+    gate.applying(routes, |depths| depths.respond).find_map(|(index, route)| {
+        let respond = &route.respond.as_ref()?.table;
+        ((index == routes.exact || respond.is_restriction()) && respond.applies_to(client)).then_some(index)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_http::headers::Headers;
+
+    use super::*;
+    use crate::document::testing::{AUTHORIZER, gate, lines};
+
+    /// Returns a `GET` request for `a.example` from 192.0.2.1.
+    fn get<'a>(path: &'a str, headers: &'a Headers) -> ScreenedRequest<'a> {
+        let content = Content { method: &Method::GET, path, query: "", headers };
+        let client = Some([192, 0, 2, 1].into());
+        ScreenedRequest { host: "a.example", content, alternatives: &[], client, is_acme_challenge: false }
+    }
+
+    fn preflight_headers() -> Headers {
+        lines(&[("origin", "https://app.example"), ("access-control-request-method", "PUT")])
+    }
+
+    #[test]
+    fn networks_precede_preflight_host_redirect_and_response() {
+        let gate = gate(
+            "networks.deny = ['::1']\ncors.origins = ['*']\nredirect_host = 'a.example'\nrespond.status = 503",
+        );
+        let (headers, route) = (preflight_headers(), gate.match_routes("/").exact);
+        let mut request = get("/", &headers);
+        assert_eq!(screen(&gate, &request), Ok(Some(Answer::Respond(route))));
+        request.host = "www.a.example";
+        assert_eq!(screen(&gate, &request), Ok(Some(Answer::HostRedirect)));
+        request.content.method = &Method::OPTIONS;
+        assert_eq!(screen(&gate, &request), Ok(Some(Answer::Preflight(route))));
+        request.client = "::1".parse().ok();
+        assert_eq!(screen(&gate, &request), Err(Reason::NetworkNotPermitted));
+    }
+
+    #[test]
+    fn preflight_goes_to_the_backend_where_cors_is_turned_off() {
+        let gate = gate("cors.origins = ['*']\nroute = [{ path_prefix = '/own', cors = false }]");
+        let headers = preflight_headers();
+        let mut request = get("/own", &headers);
+        request.content.method = &Method::OPTIONS;
+        assert_eq!(screen(&gate, &request), Ok(None));
+    }
+
+    #[test]
+    fn acme_challenge_is_not_redirected_to_the_main_host() {
+        let headers = Headers::new();
+        let request = get("/.well-known/acme-challenge/a", &headers);
+        let challenge = ScreenedRequest { host: "www.a.example", is_acme_challenge: true, ..request };
+        assert_eq!(screen(&gate("redirect_host = 'a.example'"), &challenge), Ok(None));
+    }
+
+    #[test]
+    fn client_without_an_address_is_in_no_list() {
+        let headers = Headers::new();
+        let screened =
+            |policies| screen(&gate(policies), &ScreenedRequest { client: None, ..get("/", &headers) });
+        assert_eq!(screened("networks.allow = ['0.0.0.0/0', '::/0']"), Err(Reason::NetworkNotPermitted));
+        assert_eq!(screened("networks.deny = ['0.0.0.0/0']"), Ok(None));
+        assert!(matches!(screened("respond = { status = 503, except = ['0.0.0.0/0'] }"), Ok(Some(_))));
+    }
+
+    #[test]
+    fn exception_from_a_response_covers_similar_paths() {
+        let gate =
+            gate("route = [{ path_prefix = '/a', respond = { status = 403, except = ['192.0.2.1'] } }]");
+        let (headers, route) = (Headers::new(), gate.match_routes("/a").exact);
+        assert_eq!(screen(&gate, &get("/A", &headers)), Ok(None));
+        let other = ScreenedRequest { client: "192.0.2.2".parse().ok(), ..get("/A", &headers) };
+        assert_eq!(screen(&gate, &other), Ok(Some(Answer::Respond(route))));
+    }
+
+    #[test]
+    fn path_with_readings_in_different_routes_is_a_bad_request() {
+        let (gate, headers) = (gate("route = [{ path_prefix = '/a', compression = true }]"), Headers::new());
+        let screened = |other: &str| {
+            screen(&gate, &ScreenedRequest { alternatives: &[other.to_owned()], ..get("/a/b", &headers) })
+        };
+        assert_eq!(screened("/a/b;c"), Ok(None));
+        assert_eq!(screened("/c"), Err(Reason::BadRequest));
+    }
+
+    #[test]
+    fn path_with_two_different_authorizers_is_a_bad_request() {
+        let headers = Headers::new();
+        let screened = |own: &str, path| {
+            let route =
+                format!("route = [{{ path_prefix = '/admin', ask = {{ pool = 'auth', path = '{own}' }} }}]");
+            screen(
+                &gate(&format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/all' }}\n{route}")),
+                &get(path, &headers),
+            )
+        };
+        assert_eq!(screened("/strict", "/Admin"), Err(Reason::BadRequest));
+        assert_eq!(screened("/strict", "/admin"), Ok(None));
+        assert_eq!(screened("/all", "/Admin"), Ok(None));
+    }
+}

@@ -1,0 +1,132 @@
+//! The policy: the validated form of the operators' documents, which every decision uses.
+//!
+//! It is built only by [`document`](crate::document), so that all of its values are within their limits.
+
+use std::fmt;
+use std::sync::Arc;
+
+use graticule_node_base::RegionIndex;
+
+mod address_mask;
+mod budget;
+mod certificate_requirements;
+mod claims;
+mod client_authorities;
+mod client_certificate;
+mod client_country;
+mod compression;
+mod consumer_name;
+mod content;
+mod fleet;
+mod gate;
+mod id;
+mod limits;
+mod pool;
+mod prefix_match;
+mod residency;
+mod signer;
+mod tenant;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+pub use address_mask::AddressMask;
+pub use budget::{Budget, BudgetLimit};
+pub use certificate_requirements::{
+    CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
+};
+pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim, HostPattern, HostPatternError};
+pub use client_authorities::{AuthorityNames, ClientAuthorities};
+pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
+pub use client_country::ClientCountry;
+pub use compression::{Compression, Encoding, MediaTypePattern, MediaTypePatternError};
+pub use consumer_name::{ConsumerName, ConsumerNameError};
+pub use content::{Content, ContentCondition, ContentRule, CookieClaim, PoolShare, QueryClaim, TrafficSplit};
+pub use fleet::{Fleet, Region};
+pub use gate::{
+    Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Cors,
+    Credential, Depths, ErrorPages, FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules,
+    Inherited, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, NetworkDenial, NetworkList,
+    Networks, OriginPattern, Page, Respond, SignatureFault, TokenIssuer, TokenKeys, Written,
+};
+pub use gate::{ClaimName, CredentialPlace, IssuerName, KeyFault, PlaceKind, SkippedKey, TokenKind};
+pub(crate) use gate::{Repeated, granted_names};
+pub use graticule_node_base::network_set::NetworkSet;
+pub use graticule_node_base::signer_key::{SignedBy, SignerKey, SignerKeyError};
+pub use graticule_node_http::path_prefix::PathPrefix;
+pub use graticule_node_http::url::IssuerUrl;
+pub use graticule_node_shared::{Quota, Rate, RateError};
+pub use id::{TenantId, TenantIdError};
+pub use limits::RequestLimits;
+pub use pool::{
+    Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
+    Pool, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, RetryRule,
+};
+pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
+pub use signer::{Signer, SignerName};
+pub use tenant::{NamedPools, Tenant};
+
+/// The contents of all documents, in the form that decisions use.
+#[derive(Debug, Clone)]
+pub struct Policy {
+    /// The fleet document.
+    pub fleet: Fleet,
+    /// All tenants, ordered by id; a [`TenantIndex`] is a position here.
+    pub tenants: Vec<Arc<Tenant>>,
+    /// The index of the hosts, paths and headers that tenants claim.
+    pub claims: Claims,
+    /// The index of the authorities that issue the certificates of clients.
+    pub client_authorities: ClientAuthorities,
+    /// A digest of all documents.
+    pub digest: Digest,
+}
+
+/// The version of one document. It never decreases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DocumentVersion(pub u64);
+
+/// A SHA-256 digest of one or all documents.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Digest(pub [u8; 32]);
+
+impl fmt::Display for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl fmt::Debug for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The position of a tenant in [`Policy::tenants`]; meaningful only with that policy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TenantIndex(pub u32);
+
+impl Policy {
+    /// Returns the pools of all tenants, with their regions.
+    pub fn all_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
+        self.tenants.iter().flat_map(|tenant| tenant.all_pools())
+    }
+
+    /// Returns whether both policies are the same. The digest alone does not cover who has signed the documents, and is
+    /// the same for the default `response_timeout` and for 30 s.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        let [own, theirs] =
+            [self, other].map(|policy| policy.tenants.iter().map(|tenant| &tenant.backend_networks));
+        let [own_timeouts, their_timeouts] =
+            [self, other].map(|policy| policy.all_pools().map(|(_, pool)| pool.response_timeout));
+        self.digest == other.digest && own.eq(theirs) && own_timeouts.eq(their_timeouts)
+    }
+
+    /// Returns the tenant at `index`; `None` if the index belongs to another policy.
+    pub fn tenant(&self, index: TenantIndex) -> Option<&Arc<Tenant>> {
+        self.tenants.get(index.0 as usize)
+    }
+
+    /// Returns the index of the tenant with this id.
+    pub fn tenant_by_id(&self, id: &TenantId) -> Option<TenantIndex> {
+        self.tenants.binary_search_by(|tenant| tenant.id.cmp(id)).ok().map(|at| TenantIndex(at as u32))
+    }
+}

@@ -1,0 +1,276 @@
+//! Checks whether the certificates for clients satisfy the requirements of the tenants.
+//!
+//! A client reuses a connection for every name in the server's certificate. So a tenant that restricts
+//! where its requests are received needs its own certificates; otherwise, requests for it would arrive
+//! on connections that were made for others. A tenant that redirects its clients to HTTPS needs a
+//! certificate there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use super::{HostPattern, Policy, Receive, Tenant, TenantId};
+
+/// A certificate that a node presents to clients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PresentedCertificate {
+    /// The file that contains it.
+    pub file: String,
+    /// Its DNS names, in lower case.
+    pub names: Vec<String>,
+}
+
+/// A host of a tenant without a suitable certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CertificateFault {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The host.
+    pub host: HostPattern,
+    /// The problem.
+    pub problem: CertificateProblem,
+}
+
+/// The reason why no certificate is suitable for a host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CertificateProblem {
+    /// There is none, and the tenant restricts where its requests are received.
+    NoneAlone,
+    /// There is none, and the tenant redirects clients to HTTPS.
+    NoneRedirected,
+    /// One is also valid for a host of another tenant, and the host's own tenant restricts where
+    /// requests are received.
+    Shared {
+        /// The certificate's file.
+        file: String,
+        /// The other tenant.
+        other: TenantId,
+        /// The other tenant's host.
+        theirs: HostPattern,
+    },
+}
+
+/// Returns all hosts without a suitable certificate, in the order of the tenants.
+pub fn certificate_faults(policy: &Policy, certificates: &[PresentedCertificate]) -> Vec<CertificateFault> {
+    let asks = |tenant: &Tenant| receives_alone(tenant) || tenant.redirect_http;
+    if !policy.tenants.iter().any(|tenant| asks(tenant)) {
+        return Vec::new();
+    }
+    let hosts = Hosts::of(policy);
+    let coverage = hosts.coverage(certificates);
+    hosts.all.iter().zip(&coverage).flat_map(|(host, coverage)| host.faults(coverage)).collect()
+}
+
+fn receives_alone(tenant: &Tenant) -> bool {
+    let routes = tenant.routes.iter().map(|route| &route.residency);
+    std::iter::once(&tenant.residency).chain(routes).any(|rules| rules.receive == Receive::Allowed)
+}
+
+/// The certificates for one host.
+#[derive(Debug, Clone, Default)]
+struct Coverage<'a> {
+    is_covered: bool,
+    /// The files of the certificates that it shares, with the other host.
+    shared: Vec<(&'a str, TenantHost<'a>)>,
+}
+
+/// A host with the tenant that claims it.
+#[derive(Debug, Clone, Copy)]
+struct TenantHost<'p> {
+    tenant: &'p Tenant,
+    host: &'p HostPattern,
+}
+
+impl TenantHost<'_> {
+    fn faults(self, coverage: &Coverage<'_>) -> Vec<CertificateFault> {
+        let shared = coverage.shared.iter().map(|(file, other)| other.shares(file));
+        let missing = if coverage.is_covered { None } else { self.problem_without_certificate() };
+        let fault =
+            |problem| CertificateFault { tenant: self.tenant.id.clone(), host: self.host.clone(), problem };
+        shared.chain(missing).map(fault).collect()
+    }
+
+    /// Returns the problem of another tenant whose certificate in `file` is also valid for this host.
+    fn shares(self, file: &str) -> CertificateProblem {
+        CertificateProblem::Shared {
+            file: file.to_owned(),
+            other: self.tenant.id.clone(),
+            theirs: self.host.clone(),
+        }
+    }
+
+    fn problem_without_certificate(self) -> Option<CertificateProblem> {
+        if receives_alone(self.tenant) {
+            return Some(CertificateProblem::NoneAlone);
+        }
+        self.tenant.redirect_http.then_some(CertificateProblem::NoneRedirected)
+    }
+}
+
+/// The hosts of all tenants, indexed for lookups by the names in certificates, because there can be many
+/// of both.
+struct Hosts<'p> {
+    all: Vec<TenantHost<'p>>,
+    exact: BTreeMap<&'p str, Vec<usize>>,
+    /// Exact hosts by their parent domain, the part after the first label.
+    by_parent: BTreeMap<&'p str, Vec<usize>>,
+    wildcards: BTreeMap<&'p str, Vec<usize>>,
+}
+
+impl<'p> Hosts<'p> {
+    fn of(policy: &'p Policy) -> Self {
+        let hosts = policy.tenants.iter().flat_map(|tenant| {
+            let mut seen = BTreeSet::new();
+            let hosts = tenant.claims.iter().filter_map(|claim| claim.host.as_ref());
+            hosts.filter(move |host| seen.insert(*host)).map(|host| TenantHost { tenant, host })
+        });
+        let all: Vec<_> = hosts.collect();
+        let (mut exact, mut by_parent, mut wildcards) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let add = |map: &mut BTreeMap<&'p str, Vec<usize>>, name, at| map.entry(name).or_default().push(at);
+        for (at, TenantHost { host, .. }) in all.iter().enumerate() {
+            match host {
+                HostPattern::Exact(name) => {
+                    add(&mut exact, name.as_str(), at);
+                    name.split_once('.').into_iter().for_each(|(_, parent)| add(&mut by_parent, parent, at));
+                }
+                HostPattern::Wildcard(suffix) => add(&mut wildcards, suffix.as_str(), at),
+            }
+        }
+        Self { all, exact, by_parent, wildcards }
+    }
+
+    /// Returns the certificates for each host, in the order of the hosts.
+    fn coverage(&self, certificates: &'p [PresentedCertificate]) -> Vec<Coverage<'p>> {
+        let mut found = vec![Coverage::default(); self.all.len()];
+        for certificate in certificates {
+            let covered = self.covered(certificate);
+            for at in &covered {
+                let tenant = self.all[*at].tenant;
+                let other = covered.iter().map(|at| self.all[*at]).find(|other| other.tenant.id != tenant.id);
+                let shared = other.filter(|_| receives_alone(tenant));
+                found[*at].is_covered = true;
+                found[*at].shared.extend(shared.map(|other| (certificate.file.as_str(), other)));
+            }
+        }
+        found
+    }
+
+    /// Returns the hosts that a client could request over a connection with this certificate, and
+    /// wildcards above them.
+    fn covered(&self, certificate: &PresentedCertificate) -> BTreeSet<usize> {
+        let mut covered = BTreeSet::new();
+        for name in &certificate.names {
+            let (parent, one_of) = match name.strip_prefix("*.") {
+                Some(parent) => (Some(parent), self.by_parent.get(parent)),
+                None => (name.split_once('.').map(|(_, parent)| parent), self.exact.get(name.as_str())),
+            };
+            covered.extend(one_of.into_iter().flatten());
+            let above = std::iter::successors(parent, |name| Some(name.split_once('.')?.1));
+            covered.extend(above.filter_map(|suffix| self.wildcards.get(suffix)).flatten());
+        }
+        covered
+    }
+}
+
+impl fmt::Display for CertificateFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { tenant, host, problem } = self;
+        match problem {
+            CertificateProblem::NoneAlone => write!(
+                f,
+                "no certificate for `{host}`: tenant `{tenant}` has `receive = \"allowed\"` and needs one of its own"
+            ),
+            CertificateProblem::NoneRedirected => write!(
+                f,
+                "no certificate for `{host}`: tenant `{tenant}` has `redirect_http = true`, which sends its clients to TLS"
+            ),
+            CertificateProblem::Shared { file, other, theirs } => write!(
+                f,
+                "{file} is also for `{theirs}` of tenant `{other}`: tenant `{tenant}` has `receive = \"allowed\"` and \
+                 needs one of its own"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_reader::source::Source;
+
+    use super::*;
+    use crate::document::load;
+
+    const FLEET: &str =
+        "version = 1\nmesh = \"m\"\n[regions.eu]\ncountry = \"DE\"\nlatitude = 50.0\nlongitude = 8.0\n";
+
+    /// Creates a policy of tenants with id, host, and whether receiving is restricted. `redirected`
+    /// redirects to HTTPS.
+    fn policy(hosts: &[(&str, &str, bool)]) -> Policy {
+        let tenant = |(id, host, alone): &(&str, &str, bool)| {
+            let receive = if *alone { "receive = \"allowed\"\n" } else { "" };
+            let redirect = if *id == "redirected" { "redirect_http = true\n" } else { "" };
+            let text = format!(
+                "version = 1\nid = \"{id}\"\n{redirect}[[match]]\nhost = \"{host}\"\n[residency]\nallow = [\"any\"]\n{receive}[pools.eu]\nbackends = [\"127.0.0.1:1\"]\n"
+            );
+            Source::new(format!("{id}.toml"), text)
+        };
+        load(&Source::new("fleet.toml", FLEET), &hosts.iter().map(tenant).collect::<Vec<_>>()).unwrap().policy
+    }
+
+    fn faults(tenants: &[(&str, &str, bool)], certificates: &[&[&str]]) -> Vec<String> {
+        let shown = |(at, names): (usize, &&[&str])| PresentedCertificate {
+            file: format!("{at}.pem"),
+            names: names.iter().map(ToString::to_string).collect(),
+        };
+        let certificates: Vec<_> = certificates.iter().enumerate().map(shown).collect();
+        certificate_faults(&policy(tenants), &certificates).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn tenant_with_its_own_certificates_may_restrict_receiving() {
+        let tenants = [("a", "a.example", true), ("b", "b.example", false)];
+        assert!(faults(&tenants, &[&["a.example", "www.a.example"], &["b.example"]]).is_empty());
+        assert!(faults(&[("a", "*.a.example", true)], &[&["*.a.example"]]).is_empty());
+    }
+
+    #[test]
+    fn tenants_that_do_not_restrict_receiving_may_use_one_certificate() {
+        let tenants = [("a", "a.example", false), ("b", "b.example", false)];
+        assert!(faults(&tenants, &[&["a.example", "b.example"]]).is_empty());
+        assert!(faults(&tenants, &[]).is_empty());
+    }
+
+    #[test]
+    fn certificate_for_two_tenants_is_reported_with_the_other_tenant() {
+        let tenants = [("a", "a.example", true), ("b", "b.example", false)];
+        let shared = "0.pem is also for `b.example` of tenant `b`: tenant `a` has `receive = \"allowed\"` and needs one of its own";
+        assert_eq!(faults(&tenants, &[&["a.example", "b.example"]]), [shared]);
+        assert_eq!(faults(&tenants, &[&["*.example"]]), [shared]);
+    }
+
+    #[test]
+    fn missing_certificate_is_reported_with_its_host() {
+        let missing =
+            "no certificate for `a.example`: tenant `a` has `receive = \"allowed\"` and needs one of its own";
+        assert_eq!(faults(&[("a", "a.example", true)], &[&["b.example"], &["*.a.example"]]), [missing]);
+    }
+
+    #[test]
+    fn redirecting_tenant_needs_a_certificate_but_not_its_own() {
+        let tenants = [("other", "b.example", false), ("redirected", "a.example", false)];
+        let missing = "no certificate for `a.example`: tenant `redirected` has `redirect_http = true`, which sends its clients to TLS";
+        assert_eq!(faults(&tenants, &[&["b.example"]]), [missing]);
+        assert!(faults(&tenants, &[&["a.example", "b.example"]]).is_empty());
+        assert!(faults(&tenants, &[&["*.example"]]).is_empty());
+    }
+
+    #[test]
+    fn wildcard_is_covered_by_any_name_under_it_only() {
+        let tenants = [("a", "*.a.example", true)];
+        for names in [&["x.a.example"][..], &["x.y.a.example"], &["*.a.example"], &["*.y.a.example"]] {
+            assert!(faults(&tenants, &[names]).is_empty(), "{names:?}");
+        }
+        for names in [&["a.example"][..], &["*.example"], &["x.b.example"], &["xa.example"]] {
+            assert_eq!(faults(&tenants, &[names]).len(), 1, "{names:?}");
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Identifies the tenant of a request, with an index of the hosts, paths and headers that tenants claim.
+//!
+//! If several claims match a request, the most specific one wins: an exact host before a wildcard, a
+//! longer wildcard before a shorter one, any host before none; then the longest path prefix; then a
+//! claim with a header before one without. Equal claims are a conflict, which is detected when the index
+//! is built.
+
+use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
+
+use graticule_node_base::text::TextHasher;
+use graticule_node_http::headers::Headers;
+use graticule_node_http::path_prefix::PathPrefix;
+use http::{HeaderName, HeaderValue};
+
+use super::TenantIndex;
+
+mod host;
+mod scope;
+
+pub use host::{HostPattern, HostPatternError};
+use scope::Scope;
+
+/// A condition that identifies requests for a tenant. All parts that are present must match.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Claim {
+    /// The requested host.
+    pub host: Option<HostPattern>,
+    /// The path prefix.
+    pub path_prefix: Option<PathPrefix>,
+    /// A header and its value.
+    pub header: Option<HeaderClaim>,
+}
+
+/// A header with its required value. It identifies a tenant only if it occurs once in a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeaderClaim {
+    /// Its name.
+    pub name: HeaderName,
+    /// Its value.
+    pub value: HeaderValue,
+}
+
+/// Two claims that cannot be distinguished.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClaimConflict {
+    /// The tenant with the first claim.
+    pub first: TenantIndex,
+    /// The position of the claim among this tenant's claims.
+    pub first_claim: usize,
+    /// The tenant with the second claim; the first tenant again if it repeats its own claim.
+    pub second: TenantIndex,
+    /// The position of the claim among this tenant's claims.
+    pub second_claim: usize,
+    /// The second claim as text, for messages.
+    pub claim: String,
+}
+
+impl HeaderClaim {
+    /// Returns whether `sent` matches the claimed value. Surrounding whitespace is ignored, because
+    /// HTTP/1.1 removes it but HTTP/2 transmits it.
+    pub(crate) fn matches_value(&self, sent: &[u8]) -> bool {
+        sent.trim_ascii() == self.value.as_bytes()
+    }
+}
+
+/// The claims of each host, or of each suffix of hosts.
+type Hosts = HashMap<Box<str>, Scope, BuildHasherDefault<TextHasher>>;
+
+/// An index of all tenants' claims. A lookup takes a few hash lookups, and does not allocate.
+#[derive(Debug, Clone, Default)]
+pub struct Claims {
+    exact: Hosts,
+    wildcard: Hosts,
+    any_host: Scope,
+}
+
+/// The owner of a claim: the tenant, and the position among the tenant's claims.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct ClaimOwner {
+    tenant: TenantIndex,
+    claim: usize,
+}
+
+impl Claims {
+    /// Indexes all tenants' claims. Fails with every conflict between them, in the order of the tenants.
+    pub fn build<C: AsRef<[Claim]>>(
+        tenants: impl IntoIterator<Item = (TenantIndex, C)>,
+    ) -> Result<Self, Vec<ClaimConflict>> {
+        let mut index = Self::default();
+        let mut conflicts = Vec::new();
+        for (tenant, claims) in tenants {
+            for (at, claim) in claims.as_ref().iter().enumerate() {
+                let second = ClaimOwner { tenant, claim: at };
+                if let Err(first) = index.scope(claim.host.as_ref()).insert(claim, second) {
+                    conflicts.push(ClaimConflict::between(first, second, claim));
+                }
+            }
+        }
+        if conflicts.is_empty() { Ok(index) } else { Err(conflicts) }
+    }
+
+    /// Returns the tenant that claims a request for `host` (lower case, without port) and `path`
+    /// (without query).
+    pub fn recognise(&self, host: &str, path: &str, headers: &Headers) -> Option<TenantIndex> {
+        let by_host = || {
+            // No tenant can claim a longer host or one with an empty first label, and rejecting them
+            // limits the search.
+            if host.len() > HostPattern::BYTES_MAX || host.starts_with('.') {
+                return None;
+            }
+            let exact = self.exact.get(host).and_then(|scope| scope.find(path, headers));
+            exact.or_else(|| suffixes(host).find_map(|suffix| self.wildcard.get(suffix)?.find(path, headers)))
+        };
+        by_host().or_else(|| self.any_host.find(path, headers))
+    }
+
+    /// Returns whether `host` (lower case), as named by a client, can mean `tenant`: it claims the host,
+    /// or none does.
+    pub fn allows_host(&self, host: &str, tenant: TenantIndex) -> bool {
+        let wildcards = suffixes(host).filter_map(|suffix| self.wildcard.get(suffix));
+        let mut claimed = self.exact.get(host).into_iter().chain(wildcards).peekable();
+        claimed.peek().is_none()
+            || self.any_host.is_claimed_by(tenant)
+            || claimed.any(|scope| scope.is_claimed_by(tenant))
+    }
+
+    /// Returns whether any tenant claims `host` (lower case), exactly or by a wildcard.
+    pub(super) fn has_host(&self, host: &str) -> bool {
+        self.exact.contains_key(host) || suffixes(host).any(|suffix| self.wildcard.contains_key(suffix))
+    }
+
+    fn scope(&mut self, host: Option<&HostPattern>) -> &mut Scope {
+        match host {
+            Some(HostPattern::Exact(host)) => self.exact.entry(host.as_str().into()).or_default(),
+            Some(HostPattern::Wildcard(suffix)) => self.wildcard.entry(suffix.as_str().into()).or_default(),
+            None => &mut self.any_host,
+        }
+    }
+}
+
+impl ClaimConflict {
+    fn between(first: ClaimOwner, second: ClaimOwner, claim: &Claim) -> Self {
+        Self {
+            first: first.tenant,
+            first_claim: first.claim,
+            second: second.tenant,
+            second_claim: second.claim,
+            claim: claim.to_string(),
+        }
+    }
+}
+
+/// Returns the suffixes of a host: without its first label, without its first two, and so on.
+pub(super) fn suffixes(host: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(host), |rest| rest.split_once('.').map(|(_, rest)| rest)).skip(1)
+}
+
+impl std::fmt::Display for Claim {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.host {
+            Some(host) => write!(f, "host `{host}`")?,
+            None => f.write_str("any host")?,
+        }
+        if let Some(prefix) = self.path_prefix.as_ref().filter(|prefix| !prefix.as_str().is_empty()) {
+            write!(f, ", path `{}`", prefix.as_str())?;
+        }
+        if let Some(header) = &self.header {
+            write!(f, ", header `{}: {}`", header.name, header.value.to_str().unwrap_or("..."))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

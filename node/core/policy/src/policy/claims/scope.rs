@@ -1,0 +1,108 @@
+//! Selects among the claims of one host: by the longest path prefix, and then by a header.
+
+use std::collections::{BTreeSet, HashMap};
+
+use graticule_node_http::headers::Headers;
+use http::HeaderName;
+
+use super::{Claim, ClaimOwner};
+use crate::policy::TenantIndex;
+
+/// The claims of one host pattern, or those without a host.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Scope {
+    /// Claims for all paths.
+    root: Claimants,
+    /// Claims by path prefix, without a trailing `/`.
+    by_prefix: HashMap<Box<str>, Claimants>,
+    /// All tenants with a claim.
+    tenants: BTreeSet<TenantIndex>,
+    /// Number of segments of the longest prefix, which limits the search in long paths.
+    segments_max: usize,
+}
+
+/// The claims of one host and one path prefix.
+#[derive(Debug, Clone, Default)]
+struct Claimants {
+    plain: Option<ClaimOwner>,
+    by_header: Option<ByHeader>,
+}
+
+/// The claims with a header. All use the same header, so that a request can match only one of them.
+#[derive(Debug, Clone)]
+struct ByHeader {
+    name: HeaderName,
+    values: HashMap<Box<[u8]>, ClaimOwner>,
+}
+
+impl Scope {
+    /// Adds a claim. If there is an equal one, fails with its owner.
+    pub(super) fn insert(&mut self, claim: &Claim, owner: ClaimOwner) -> Result<(), ClaimOwner> {
+        self.tenants.insert(owner.tenant);
+        let prefix = claim.path_prefix.as_ref().map_or("", |prefix| prefix.as_str());
+        if prefix.is_empty() {
+            return self.root.insert(claim, owner);
+        }
+        self.segments_max = self.segments_max.max(prefix.matches('/').count());
+        self.by_prefix.entry(prefix.into()).or_default().insert(claim, owner)
+    }
+
+    /// Returns whether `tenant` has a claim.
+    pub(super) fn is_claimed_by(&self, tenant: TenantIndex) -> bool {
+        self.tenants.contains(&tenant)
+    }
+
+    /// Returns the tenant that claims `path` and `headers`, if any.
+    pub(super) fn find(&self, path: &str, headers: &Headers) -> Option<TenantIndex> {
+        let by_prefix =
+            prefixes(path, self.segments_max).find_map(|prefix| self.by_prefix.get(prefix)?.find(headers));
+        by_prefix.or_else(|| self.root.find(headers))
+    }
+}
+
+/// Returns the prefixes of `path` that end at a segment boundary and have 1 to `segments_max` segments,
+/// longest first.
+fn prefixes(path: &str, segments_max: usize) -> impl Iterator<Item = &str> {
+    // Segment n ends at the n-th slash after the first one, or at the end.
+    let past_last = || path.match_indices('/').nth(segments_max).map_or(path.len(), |(at, _)| at);
+    let longest = (segments_max > 0).then(|| &path[..past_last()]);
+    std::iter::successors(longest, |prefix| prefix.rsplit_once('/').map(|(shorter, _)| shorter))
+        .take_while(|prefix| !prefix.is_empty())
+}
+
+impl Claimants {
+    fn insert(&mut self, claim: &Claim, owner: ClaimOwner) -> Result<(), ClaimOwner> {
+        let Some(header) = &claim.header else {
+            let first = *self.plain.get_or_insert(owner);
+            return if first == owner { Ok(()) } else { Err(first) };
+        };
+        let by_header = self
+            .by_header
+            .get_or_insert_with(|| ByHeader { name: header.name.clone(), values: HashMap::new() });
+        if by_header.name != header.name {
+            return Err(by_header.first_owner().unwrap_or(owner));
+        }
+        let first = *by_header.values.entry(header.value.as_bytes().into()).or_insert(owner);
+        if first == owner { Ok(()) } else { Err(first) }
+    }
+
+    fn find(&self, headers: &Headers) -> Option<TenantIndex> {
+        let by_header = self.by_header.as_ref().and_then(|claims| claims.find(headers));
+        by_header.or(self.plain).map(|owner| owner.tenant)
+    }
+}
+
+impl ByHeader {
+    /// Returns the owner of the header's value. A repeated header has none: backends may read another
+    /// tenant's value.
+    fn find(&self, headers: &Headers) -> Option<ClaimOwner> {
+        let mut values = headers.get_all(self.name.as_str());
+        let value = values.next().filter(|_| values.next().is_none())?;
+        self.values.get(value.trim_ascii()).copied()
+    }
+
+    /// Returns the first owner of a claim with this header.
+    fn first_owner(&self) -> Option<ClaimOwner> {
+        self.values.values().copied().min_by_key(|owner| (owner.tenant, owner.claim))
+    }
+}

@@ -1,0 +1,51 @@
+//! The fleet and its regions.
+
+use std::collections::BTreeSet;
+
+use graticule_geo::{Coordinates, Country, Label};
+use graticule_gossip_core::{MeshName, NodeName, RegionName};
+use graticule_node_base::RegionIndex;
+
+use super::{DocumentVersion, Signer};
+
+/// The validated fleet document.
+#[derive(Debug, Clone)]
+pub struct Fleet {
+    /// Its version.
+    pub version: DocumentVersion,
+    /// The name of the mesh.
+    pub mesh: MeshName,
+    /// All regions, ordered by name, at most [`REGIONS_MAX`](graticule_node_base::RegionSet::REGIONS_MAX); a
+    /// [`RegionIndex`] is a position here.
+    pub regions: Vec<Region>,
+    /// Nodes whose certificates are revoked.
+    pub revoked: BTreeSet<NodeName>,
+    /// Who may sign documents, apart from the root signers.
+    pub signers: Vec<Signer>,
+}
+
+/// One region of the fleet.
+#[derive(Debug, Clone)]
+pub struct Region {
+    /// Its name.
+    pub name: RegionName,
+    /// The country whose law applies there.
+    pub country: Country,
+    /// Its location.
+    pub coordinates: Coordinates,
+    /// Its labels, which rules can refer to.
+    pub labels: BTreeSet<Label>,
+}
+
+impl Fleet {
+    /// Returns the region at `index`; `None` if the index belongs to another policy.
+    pub fn region(&self, index: RegionIndex) -> Option<&Region> {
+        self.regions.get(index.position())
+    }
+
+    /// Returns the index of the region with this name.
+    pub fn region_by_name(&self, name: &RegionName) -> Option<RegionIndex> {
+        let found = self.regions.binary_search_by(|region| region.name.cmp(name)).ok();
+        found.and_then(RegionIndex::new)
+    }
+}

@@ -1,0 +1,83 @@
+//! Residency rules: the regions in which a tenant's requests may be served, recorded and received.
+
+use graticule_geo::CountrySet;
+use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_http::path_prefix::PathPrefix;
+
+/// Where a tenant's requests may be served, recorded and received.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Residency {
+    /// For clients that no rule in `by_client` matches.
+    pub permission: Permission,
+    /// By the client's country; the first match applies. Empty if no rule depends on the country.
+    pub by_client: Vec<(CountrySet, Permission)>,
+    /// What to do with a client whose country is unknown; used only if `by_client` is not empty.
+    pub unknown: UnknownLocation,
+    /// Which nodes may receive the tenant's requests.
+    pub receive: Receive,
+}
+
+/// Residency rules for some of a tenant's paths.
+#[derive(Debug, Clone)]
+pub struct Route {
+    /// The paths that they apply to.
+    pub path_prefix: PathPrefix,
+    /// The rules.
+    pub residency: Residency,
+}
+
+/// Permitted regions, in order of preference.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Permission {
+    /// Disjoint sets, first choice first; each is used only if every region before it is unavailable.
+    pub tiers: Vec<RegionSet>,
+    /// The union of all tiers.
+    pub all: RegionSet,
+}
+
+/// What to do with clients whose country is unknown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UnknownLocation {
+    /// Refuse them.
+    Refuse,
+    /// Serve them in the home region only.
+    Home(RegionIndex),
+}
+
+/// Which nodes may receive a tenant's requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Receive {
+    /// All nodes. Those outside the permitted regions relay requests in memory, and record only
+    /// counters.
+    Any,
+    /// Only nodes in permitted regions. Others respond with 421 before they read a body.
+    Allowed,
+}
+
+impl Residency {
+    /// Creates rules that do not depend on the client's country, and let all nodes receive requests.
+    pub(super) fn for_all_clients(permission: Permission) -> Self {
+        Self { permission, by_client: Vec::new(), unknown: UnknownLocation::Refuse, receive: Receive::Any }
+    }
+
+    /// Returns all regions that are permitted for some client.
+    pub fn reach(&self) -> RegionSet {
+        let by_client = self.by_client.iter().map(|(_, permission)| permission.all);
+        by_client.fold(self.permission.all, RegionSet::union)
+    }
+}
+
+impl Permission {
+    /// Creates a permission from tiers, first choice first. A region in several tiers counts in the
+    /// first one only.
+    pub fn new(tiers: impl IntoIterator<Item = RegionSet>) -> Self {
+        let mut all = RegionSet::EMPTY;
+        let disjoint = |tier: RegionSet| {
+            let rest = tier.difference(all);
+            all = all.union(tier);
+            rest
+        };
+        let tiers = tiers.into_iter().map(disjoint).collect();
+        Self { tiers, all }
+    }
+}

@@ -1,0 +1,62 @@
+//! Who may sign documents of a fleet.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+
+use graticule_node_base::network_set::NetworkSet;
+use graticule_node_base::signer_key::{SignedBy, SignerKey};
+
+use super::TenantId;
+
+/// A person or program that signs documents.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Signer {
+    /// The name, for the record of changes.
+    pub name: SignerName,
+    /// The public key.
+    pub key: SignerKey,
+    /// The tenants whose documents the signer may sign; `None` for all.
+    pub tenants: Option<BTreeSet<TenantId>>,
+    /// The networks that its documents may make nodes connect to; `None` for all.
+    pub backend_networks: Option<NetworkSet>,
+    /// Whether the signer can no longer publish documents. Existing ones stay valid.
+    pub retired: bool,
+}
+
+impl Signer {
+    /// Returns the networks that the document is confined to in a fleet with these signers; `None` for all.
+    pub(crate) fn backend_networks_of<'s>(
+        signed_by: &'s SignedBy,
+        signers: &'s [Self],
+    ) -> Option<&'s NetworkSet> {
+        let listed = signers.iter().find(|signer| signer.key == signed_by.key);
+        listed.map_or(&signed_by.backend_networks, |signer| &signer.backend_networks).as_ref()
+    }
+}
+
+/// The name of a signer.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SignerName(Box<str>);
+
+impl SignerName {
+    /// Returns the name as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for SignerName {
+    type Err = graticule_gossip_core::NameError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        // Signers are named like nodes and regions.
+        text.parse::<graticule_gossip_core::NodeName>().map(|_| Self(text.into()))
+    }
+}
+
+impl fmt::Display for SignerName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}

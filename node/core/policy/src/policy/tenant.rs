@@ -1,0 +1,222 @@
+//! A tenant, and the selection of its rules and pools for a request.
+
+use std::sync::Arc;
+
+use graticule_node_base::network_set::NetworkSet;
+use graticule_node_base::{RegionIndex, RegionSet};
+
+use super::{
+    AddressMask, Budget, Claim, Content, ContentRule, DocumentVersion, Gate, Permission, Pool, PoolIndex,
+    PoolName, RequestLimits, Residency, Route, TenantId, TrafficSplit,
+};
+
+/// The validated document of one tenant.
+#[derive(Debug, Clone)]
+pub struct Tenant {
+    /// Its id.
+    pub id: TenantId,
+    /// The document's version.
+    pub version: DocumentVersion,
+    /// The claims that its requests are recognised by, as written.
+    pub claims: Vec<Claim>,
+    /// Where it may be served, for requests that no route matches.
+    pub residency: Residency,
+    /// Rules for some of its paths, longest path prefix first.
+    pub routes: Vec<Route>,
+    /// Its unnamed pools, at most one for each region, ordered by region: for requests that no content
+    /// rule matches.
+    pub pools: Vec<(RegionIndex, Pool)>,
+    /// The regions with an unnamed pool.
+    pub pool_regions: RegionSet,
+    /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules.
+    pub named: Vec<NamedPools>,
+    /// The rules that select pools; the first match applies.
+    pub content: Vec<ContentRule>,
+    /// Whether responses may have the header `x-graticule-region`.
+    pub expose_region: bool,
+    /// Whether HTTP requests are redirected to HTTPS.
+    pub redirect_http: bool,
+    /// Whether informational responses (1xx) of backends are forwarded.
+    pub informational: bool,
+    /// The limits for each of its requests.
+    pub limits: RequestLimits,
+    /// Its budgets, ordered by name.
+    pub budgets: Vec<Budget>,
+    /// How much of client addresses may be recorded, where requests may be recorded at all.
+    pub addresses: AddressMask,
+    /// Its request policies, if it has any.
+    pub gate: Option<Arc<Gate>>,
+    /// The networks that the signer of its document is limited to; `None` for all.
+    pub backend_networks: Option<NetworkSet>,
+}
+
+impl Tenant {
+    /// Creates a tenant without claims and pools, with the same rules for all clients and the defaults
+    /// of documents.
+    pub fn of(id: TenantId, permission: Permission) -> Self {
+        Self {
+            id,
+            version: DocumentVersion(1),
+            claims: Vec::new(),
+            residency: Residency::for_all_clients(permission),
+            routes: Vec::new(),
+            pools: Vec::new(),
+            pool_regions: RegionSet::EMPTY,
+            named: Vec::new(),
+            content: Vec::new(),
+            expose_region: false,
+            redirect_http: false,
+            informational: false,
+            limits: RequestLimits::default(),
+            budgets: Vec::new(),
+            addresses: AddressMask::Network,
+            gate: None,
+            backend_networks: None,
+        }
+    }
+
+    /// Returns all pools, with their regions.
+    pub fn all_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
+        self.pools.iter().chain(self.named.iter().flat_map(|named| &named.pools))
+    }
+
+    /// Returns whether a pool preserves the spelling of header names.
+    pub fn preserves_header_case(&self) -> bool {
+        self.all_pools().any(|(_, pool)| pool.header_case == super::HeaderCase::Preserve)
+    }
+
+    /// Returns the rules for `path`: those of the longest matching route, otherwise the general ones.
+    pub fn residency_for(&self, path: &str) -> &Residency {
+        let route = self.routes.iter().find(|route| route.path_prefix.matches(path));
+        route.map_or(&self.residency, |route| &route.residency)
+    }
+
+    /// Returns whether the same rules apply to a request under its own path and under each of the
+    /// `alternatives`.
+    pub fn rules_agree(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
+        let rules = |path: &str| (self.residency_for(path), self.split_for(&Content { path, ..*content }));
+        alternatives.iter().all(|path| rules(path) == rules(content.path))
+    }
+
+    /// Maximum number of pool names of a tenant.
+    pub const NAMED_POOLS_MAX: usize = 16;
+
+    /// Returns the unnamed pool in `region`.
+    pub fn pool(&self, region: RegionIndex) -> Option<&Pool> {
+        self.pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
+    }
+
+    /// Returns the pool at `index` in `region`.
+    pub fn pool_at(&self, region: RegionIndex, index: PoolIndex) -> Option<&Pool> {
+        let Some(named) = index.named() else { return self.pool(region) };
+        let pools = &self.named.get(named)?.pools;
+        pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
+    }
+
+    /// Returns the regions that have a pool and are permitted for some request.
+    pub fn served_in(&self) -> RegionSet {
+        let pools = self.pool_indexes().map(|index| self.regions_of(index));
+        self.permitted_regions().intersection(pools.fold(RegionSet::EMPTY, RegionSet::union))
+    }
+
+    /// Returns the regions that are permitted for some request.
+    pub(crate) fn permitted_regions(&self) -> RegionSet {
+        let rules = self.routes.iter().map(|route| &route.residency).chain([&self.residency]);
+        rules.map(Residency::reach).fold(RegionSet::EMPTY, RegionSet::union)
+    }
+
+    /// Returns every pool index of this tenant, the unnamed pool first.
+    pub fn pool_indexes(&self) -> impl Iterator<Item = PoolIndex> {
+        (0..=self.named.len()).map(|at| PoolIndex(at as u8))
+    }
+
+    /// Returns the regions that have a pool at `index`.
+    pub fn regions_of(&self, index: PoolIndex) -> RegionSet {
+        match index.named() {
+            None => self.pool_regions,
+            Some(named) => self.named.get(named).map_or(RegionSet::EMPTY, |named| named.regions),
+        }
+    }
+
+    /// Returns the name of the pools at `index`; `None` for the unnamed ones.
+    pub fn pool_name(&self, index: PoolIndex) -> Option<&PoolName> {
+        self.named.get(index.named()?).map(|named| &named.name)
+    }
+
+    /// Returns the pools for a request with their shares: those of the first content rule that matches
+    /// it, otherwise the unnamed pool.
+    pub fn split_for(&self, content: &Content<'_>) -> &TrafficSplit {
+        let rule = self.content.iter().find(|rule| rule.condition.matches(content));
+        rule.map_or(TrafficSplit::UNNAMED, |rule| &rule.split)
+    }
+}
+
+/// The pools with one name.
+#[derive(Debug, Clone)]
+pub struct NamedPools {
+    /// The name.
+    pub name: PoolName,
+    /// The pools, at most one for each region, ordered by region.
+    pub pools: Vec<(RegionIndex, Pool)>,
+    /// The regions with such a pool.
+    pub regions: RegionSet,
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_reader::source::Source;
+
+    use super::*;
+    use crate::document::testing::loaded;
+    use crate::policy::Policy;
+
+    /// Returns a policy whose tenant has unnamed pools in `de` and `gb`, and pools called `canary` in `fr` and `us`.
+    fn policy(rules: &str) -> Policy {
+        let text = format!(
+            "version = 1\nid = 'a'\nmatch = [{{ host = 'a.example' }}]\n{rules}
+            pools = {{ de.backends = ['10.0.0.1:1'], gb.backends = ['10.0.0.1:2'] }}
+            named_pools.canary = {{ fr.backends = ['10.0.0.1:3'], us.backends = ['10.0.0.1:4'] }}"
+        );
+        loaded(&[Source::new("a.toml", text)]).policy
+    }
+
+    fn region(policy: &Policy, name: &str) -> RegionIndex {
+        policy.fleet.region_by_name(&name.parse().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn pool_is_found_only_in_its_region_and_at_its_index() {
+        let policy = policy("residency.allow = ['any']");
+        let port = |name, index| {
+            Some(policy.tenants[0].pool_at(region(&policy, name), PoolIndex(index))?.backends[0].port)
+        };
+        assert_eq!([0, 1, 2].map(|index| port("gb", index)), [Some(2), None, None]);
+        assert_eq!([0, 1, 2].map(|index| port("us", index)), [None, Some(4), None]);
+        assert_eq!(policy.all_pools().count(), 4);
+    }
+
+    #[test]
+    fn tenant_is_served_where_any_rule_permits_any_of_its_pools() {
+        let us = "allow = ['country:US']";
+        for (rules, expected) in [
+            ("residency.allow = ['set:EU', 'country:CH']".to_owned(), ["de", "fr"]),
+            (
+                format!(
+                    "residency.allow = ['set:NEAR']\nroute = [{{ path_prefix = '/us', residency.{us} }}]"
+                ),
+                ["gb", "us"],
+            ),
+            (format!("residency = {{ {us}, fallback = [['country:DE']] }}"), ["de", "us"]),
+            (
+                format!(
+                    "residency = {{ {us}, unknown = 'refuse', client = [{{ when = ['set:EU'], allow = ['country:FR'] }}] }}"
+                ),
+                ["fr", "us"],
+            ),
+        ] {
+            let policy = policy(&rules);
+            let expected: RegionSet = expected.into_iter().map(|name| region(&policy, name)).collect();
+            assert_eq!(policy.tenants[0].served_in(), expected, "{rules}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! One error or warning, and its format.
+
+use std::fmt;
+
+/// An error or warning for the author of a document.
+///
+/// Displayed in the style of compilers: `fleet.toml:12:7: error: unknown key ...`, followed by a line
+/// with help.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Diagnostic {
+    /// The name of the file, as in its [`Source`](crate::source::Source), or of the variable or flag.
+    pub file: String,
+    /// The line, from 1; 0 for the whole file.
+    pub line: u32,
+    /// The column in characters, from 1; 0 for the whole file.
+    pub column: u32,
+    /// Whether it prevents the document from being used.
+    pub severity: Severity,
+    /// The problem.
+    pub message: String,
+    /// The suggested solution.
+    pub help: Option<String>,
+}
+
+/// The severity of a diagnostic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// The document cannot be used.
+    Error,
+    /// The document is used, but probably contains a mistake.
+    Warning,
+}
+
+impl Diagnostic {
+    /// Returns whether it prevents the document from being used.
+    pub fn is_error(&self) -> bool {
+        self.severity == Severity::Error
+    }
+}
+
+impl fmt::Display for Diagnostic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.file)?;
+        if self.line > 0 {
+            write!(f, ":{}:{}", self.line, self.column)?;
+        }
+        write!(f, ": {}: {}", self.severity, self.message)?;
+        self.help.iter().try_for_each(|help| write!(f, "\n  help: {help}"))
+    }
+}
+
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Error => "error",
+            Self::Warning => "warning",
+        })
+    }
+}

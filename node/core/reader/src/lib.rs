@@ -1,0 +1,15 @@
+//! Reads TOML as people write it, and reports every mistake with its location.
+
+pub mod diagnostics;
+mod duplicate_key;
+pub mod encoding;
+pub mod look_alike;
+mod nesting_limit;
+pub mod network_readers;
+pub mod settings;
+pub mod source;
+pub mod source_text;
+pub mod suggestions;
+pub mod table_reader;
+pub mod toml_tree;
+pub mod value_readers;

@@ -1,0 +1,58 @@
+//! Reads networks and addresses, for documents and the configuration of nodes.
+
+use std::net::IpAddr;
+
+use graticule_node_base::network_set::NetworkSet;
+use ipnet::IpNet;
+
+use super::diagnostics::{Diagnostics, Location, shortened};
+use super::toml_tree::Node;
+use super::value_readers::{text, values};
+
+/// Reads a network such as `10.0.0.0/8`, or a single address.
+pub fn network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
+    let written = text(diagnostics, node)?;
+    parse_network(&written)
+        .map_err(|help| report_invalid_network(diagnostics, node.location, &written, help))
+        .ok()
+}
+
+/// Reports that `written` is not a network, and suggests `suggestion`.
+pub fn report_invalid_network(
+    diagnostics: &Diagnostics,
+    location: Location,
+    written: &str,
+    suggestion: Option<IpNet>,
+) {
+    let message = format!("expected a network such as `10.0.0.0/8`, found `{}`", shortened(written));
+    let help = suggestion.map(|suggestion| format!("did you mean `{suggestion}`?"));
+    diagnostics.error_with_optional_help(location, message, help);
+}
+
+/// Parses a network or address; IPv4 written as IPv6 becomes IPv4. The error is the network that was
+/// meant, if known.
+pub fn parse_network(text: &str) -> Result<IpNet, Option<IpNet>> {
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Ok(address.to_canonical().into());
+    }
+    let network: IpNet = text.parse().map_err(|_| None)?;
+    if network == network.trunc() { Ok(canonical(network)) } else { Err(Some(canonical(network.trunc()))) }
+}
+
+fn canonical(network: IpNet) -> IpNet {
+    let mapped = network.addr().to_canonical();
+    let prefix_length = network.prefix_len().checked_sub(MAPPED_BITS);
+    match (mapped, network, prefix_length) {
+        (IpAddr::V4(_), IpNet::V6(_), Some(length)) => IpNet::new(mapped, length).unwrap_or(network),
+        _ => network,
+    }
+}
+
+/// Reads a list of networks and addresses.
+pub fn network_set(diagnostics: &Diagnostics, node: &Node) -> Option<NetworkSet> {
+    values(NETWORKS_MAX, network)(diagnostics, node).map(NetworkSet::from)
+}
+
+const NETWORKS_MAX: usize = 256;
+/// Number of bits before the IPv4 address in an IPv4-mapped IPv6 address.
+const MAPPED_BITS: u8 = 96;

@@ -1,0 +1,40 @@
+//! The bytes of a document, and where they come from.
+
+use graticule_node_base::signer_key::SignedBy;
+
+use crate::diagnostics::Diagnostics;
+use crate::source_text::Text;
+
+/// The source of one document.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Source {
+    /// The name in diagnostics: the document's path, as the operator knows it.
+    pub name: String,
+    /// Its contents.
+    pub text: Vec<u8>,
+    /// The error, if the document could not be read.
+    pub unread: Option<String>,
+    /// Its signer, if it comes from a history and was not signed by a root signer.
+    pub signed_by: Option<SignedBy>,
+}
+
+impl Source {
+    /// Maximum size of a document, in bytes.
+    pub const BYTES_MAX: usize = 1 << 20;
+
+    /// Creates a document with this name and contents.
+    pub fn new(name: impl Into<String>, text: impl Into<Vec<u8>>) -> Self {
+        Self { name: name.into(), text: text.into(), unread: None, signed_by: None }
+    }
+
+    /// Creates a document with this name that could not be read, for the reason `why`.
+    pub fn unreadable(name: impl Into<String>, why: impl Into<String>) -> Self {
+        Self { name: name.into(), text: Vec::new(), unread: Some(why.into()), signed_by: None }
+    }
+
+    /// Returns the text, if the document could be read and has a known encoding.
+    pub fn decoded(&self) -> Option<String> {
+        let diagnostics = Diagnostics::new(&self.name);
+        Text::of(self, &diagnostics).map(|text| text.as_str().to_owned())
+    }
+}

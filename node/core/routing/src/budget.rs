@@ -1,0 +1,87 @@
+//! Enforces the budgets of tenants at one node, without locks and without contacting another node.
+//!
+//! The rate at which the buckets of fleet-wide budgets fill is set by [`lease`](graticule_node_consensus::lease).
+
+use std::sync::Arc;
+
+use graticule_node_base::shared::ClientBuckets;
+use graticule_node_policy::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
+
+mod admission;
+mod key;
+mod limiter;
+mod meter;
+
+pub use admission::{BudgetRequest, Exceeded, Permits};
+pub use key::BudgetKey;
+pub use limiter::Limiter;
+pub use meter::{Enforcement, Meter, Reading};
+
+/// The limiters for all budgets of a policy.
+#[derive(Debug, Default)]
+pub struct Budgets {
+    /// By the position of the tenant, in the order in which requests pass them.
+    by_tenant: Vec<Box<[Arc<Limiter>]>>,
+    /// Ordered by key.
+    all: Vec<Arc<Limiter>>,
+    /// `None` if no budget is per address or consumer.
+    clients: Option<Arc<ClientBuckets>>,
+    seed: u64,
+}
+
+impl Budgets {
+    /// The number of clients that a node remembers for all budgets per address or consumer together. They take 4 MiB.
+    pub const CLIENTS_MAX: usize = 1 << 18;
+
+    /// Creates the limiters for a node's first policy. Clients must not know `seed`, with which their
+    /// addresses are hashed.
+    pub fn new(policy: &Policy, seed: u64) -> Self {
+        Self { seed, ..Self::default() }.follow(policy)
+    }
+
+    /// Returns the limiters for the next policy. Budgets with the same name keep tokens and counters.
+    pub fn follow(&self, policy: &Policy) -> Self {
+        let by_tenant: Vec<_> = policy.tenants.iter().map(|tenant| self.next_limiters(tenant)).collect();
+        let mut all = by_tenant.iter().flatten().map(Arc::clone).collect::<Vec<_>>();
+        all.sort_by(|one, other| one.key.cmp(&other.key));
+        let has_clients = all.iter().any(|limiter| limiter.budget.limit.per_client().is_some());
+        Self { by_tenant, all, clients: has_clients.then(|| self.next_clients()), seed: self.seed }
+    }
+
+    /// Returns all limiters, ordered by key.
+    pub fn all(&self) -> &[Arc<Limiter>] {
+        &self.all
+    }
+
+    /// Returns the limiters of a tenant.
+    pub fn of(&self, tenant: TenantIndex) -> &[Arc<Limiter>] {
+        self.by_tenant.get(tenant.0 as usize).map_or(&[], |limiters| limiters)
+    }
+
+    /// Returns the limiters for the next document of a tenant, in the order in which requests pass them.
+    fn next_limiters(&self, tenant: &Tenant) -> Box<[Arc<Limiter>]> {
+        let next = |budget: &Budget| self.next_limiter(BudgetKey::new(&tenant.id, &budget.name), budget);
+        let mut limiters: Box<[_]> = tenant.budgets.iter().map(next).collect();
+        // What a node's own limits reject is no demand for a share of the fleet's budget.
+        limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
+        limiters
+    }
+
+    fn next_limiter(&self, key: BudgetKey, budget: &Budget) -> Arc<Limiter> {
+        match self.get(&key) {
+            Some(previous) if previous.budget == *budget => Arc::clone(previous),
+            previous => Arc::new(Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed)),
+        }
+    }
+
+    fn next_clients(&self) -> Arc<ClientBuckets> {
+        self.clients.as_ref().map_or_else(|| Arc::new(ClientBuckets::new(Self::CLIENTS_MAX)), Arc::clone)
+    }
+
+    fn get(&self, key: &BudgetKey) -> Option<&Arc<Limiter>> {
+        self.all.get(self.all.binary_search_by(|limiter| limiter.key.cmp(key)).ok()?)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,142 @@
+//! Admits a request to all budgets that apply to it, or to none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::shared::{Breaker, BreakerGuard};
+use graticule_node_base::{Moment, Reason};
+use graticule_node_policy::policy::{BudgetLimit, ConsumerName, Content, TenantIndex};
+use smallvec::SmallVec;
+
+use super::Budgets;
+use super::limiter::Limiter;
+use super::meter::Enforcement;
+
+/// The properties of a request that budgets depend on.
+#[derive(Debug, Clone, Copy)]
+pub struct BudgetRequest<'a> {
+    /// Method, path, query and headers.
+    pub content: Content<'a>,
+    /// Other paths that backends may interpret its path as.
+    pub alternatives: &'a [String],
+    /// The client.
+    pub client: ClientKey,
+    /// The authenticated consumer, if there is one.
+    pub consumer: Option<&'a ConsumerName>,
+    /// The current time.
+    pub now: Moment,
+}
+
+/// Counts an admitted request as in flight until it is dropped. Empty unless concurrency is limited.
+pub type Permits = Vec<BreakerGuard<Arc<Breaker>>>;
+
+/// The rejection of a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Exceeded<'b> {
+    /// The budget that rejects it; of several, the one with the longest wait.
+    pub limiter: &'b Limiter,
+    wait: Duration,
+}
+
+impl Budgets {
+    /// Admits a request of `tenant` if all budgets that apply have room for it.
+    ///
+    /// A rejected request uses none of them, unless another worker has just taken the last token of one.
+    pub fn admit(&self, tenant: TenantIndex, request: &BudgetRequest<'_>) -> Result<Permits, Exceeded<'_>> {
+        let applies = |limiter: &&Limiter| {
+            limiter.budget.consumer.as_ref().is_none_or(|only| request.consumer == Some(only))
+                && limiter.budget.applies_to(&request.content, request.alternatives)
+        };
+        let limiters: SmallVec<[&Limiter; 8]> =
+            self.of(tenant).iter().map(AsRef::as_ref).filter(applies).collect();
+        if limiters.len() > 1 {
+            self.check_all(&limiters, request)?;
+        }
+        let mut permits = Permits::new();
+        for limiter in limiters {
+            let taken = self.take(limiter, request, &mut permits);
+            limiter.meter.count(taken.is_ok());
+            if !limiter.budget.shadow {
+                taken.map_err(|wait| Exceeded { limiter, wait })?;
+            }
+        }
+        Ok(permits)
+    }
+
+    /// Fails if a budget has no room. The first such budget counts the request as exceeded.
+    fn check_all<'b>(
+        &self,
+        limiters: &[&'b Limiter],
+        request: &BudgetRequest<'_>,
+    ) -> Result<(), Exceeded<'b>> {
+        let enforced = limiters.iter().filter(|limiter| !limiter.budget.shadow);
+        let mut all = enforced
+            .filter_map(|limiter| Some(Exceeded { limiter, wait: self.check(limiter, request).err()? }));
+        let Some(first) = all.next() else { return Ok(()) };
+        first.limiter.meter.count(false);
+        let longer = |one: Exceeded<'b>, other: Exceeded<'b>| {
+            if other.retry_after_seconds() > one.retry_after_seconds() { other } else { one }
+        };
+        Err(all.fold(first, longer))
+    }
+
+    fn check(&self, limiter: &Limiter, request: &BudgetRequest<'_>) -> Result<(), Duration> {
+        match limiter.budget.limit {
+            BudgetLimit::Fleet { .. } => limiter.meter.bucket.check(request.now),
+            BudgetLimit::PerAddress(quota) | BudgetLimit::PerConsumer(quota) => {
+                self.clients.iter().try_for_each(|table| {
+                    table.check(limiter.bucket_of(request.client, request.consumer), quota, request.now)
+                })
+            }
+            BudgetLimit::InFlight(max) => {
+                (limiter.meter.in_flight() < max).then_some(()).ok_or(Duration::ZERO)
+            }
+        }
+    }
+
+    fn take(
+        &self,
+        limiter: &Limiter,
+        request: &BudgetRequest<'_>,
+        permits: &mut Permits,
+    ) -> Result<(), Duration> {
+        match limiter.budget.limit {
+            BudgetLimit::Fleet { .. } => limiter.meter.bucket.take(request.now),
+            BudgetLimit::PerAddress(quota) | BudgetLimit::PerConsumer(quota) => {
+                self.clients.iter().try_for_each(|table| {
+                    table.take(limiter.bucket_of(request.client, request.consumer), quota, request.now)
+                })
+            }
+            BudgetLimit::InFlight(max) => {
+                permits
+                    .push(Breaker::enter(Arc::clone(&limiter.meter.in_flight), max).ok_or(Duration::ZERO)?);
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Exceeded<'_> {
+    /// Returns the reason for the refusal.
+    pub fn reason(&self) -> Reason {
+        match self.limiter.meter.reading().enforcement {
+            Enforcement::NoLease => Reason::BudgetUnavailable,
+            _ => Reason::BudgetExceeded,
+        }
+    }
+
+    /// Returns after how many seconds another request may succeed; at least 1.
+    pub fn retry_after_seconds(&self) -> u64 {
+        let seconds = self.wait.as_secs().saturating_add((self.wait.subsec_nanos() > 0).into()).max(1);
+        let is_fixed = self.limiter.meter.reading().enforcement == Enforcement::Approximate;
+        match self.limiter.budget.limit {
+            // A tiny share would mean a very long time, but this request is demand, so a leased share will grow.
+            BudgetLimit::Fleet { quota, .. } if !is_fixed => seconds.min(quota.rate.seconds().into()),
+            _ => seconds,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

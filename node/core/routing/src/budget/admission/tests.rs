@@ -1,0 +1,199 @@
+//! Tests which budgets a request uses up, and what a rejection tells the client.
+
+use graticule_node_base::shared::Refill;
+use graticule_node_http::headers::Headers;
+use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
+use http::Method;
+use proptest::prelude::*;
+
+use super::*;
+use crate::budget::Reading;
+
+/// Who sends a request to whom, and when.
+#[derive(Clone, Copy, Default)]
+struct Call {
+    tenant: u32,
+    client: u8,
+    consumer: Option<&'static str>,
+    millis: u64,
+}
+
+impl Call {
+    fn at(millis: u64) -> Self {
+        Self { millis, ..Self::default() }
+    }
+
+    fn to(self, budgets: &Budgets) -> Result<Permits, Exceeded<'_>> {
+        let consumer = self.consumer.map(|name| name.parse().unwrap());
+        let request = BudgetRequest {
+            content: Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() },
+            alternatives: &[],
+            client: ClientKey::of([192, 0, 2, self.client].into()),
+            consumer: consumer.as_ref(),
+            now: Moment::from_millis(self.millis),
+        };
+        budgets.admit(TenantIndex(self.tenant), &request)
+    }
+
+    fn admitted_of_ten(self, budgets: &Budgets) -> usize {
+        (0..10).filter(|_| self.to(budgets).is_ok()).count()
+    }
+}
+
+fn budgets(written: &str) -> Budgets {
+    Budgets::new(&policy_with_budgets(written), 1)
+}
+
+#[test]
+fn ten_a_minute_admit_one_request_every_six_seconds() {
+    let budgets = budgets("a = { rate = '10/m', per = 'address' }");
+    assert_eq!(
+        [0, 5_999, 6_000, 60_000].map(|millis| Call::at(millis).admitted_of_ten(&budgets)),
+        [1, 0, 1, 1]
+    );
+}
+
+#[test]
+fn request_succeeds_when_retry_after_has_passed() {
+    let budgets = budgets("a = { rate = '10/m', burst = 5, per = 'address' }");
+    assert_eq!(Call::at(0).admitted_of_ten(&budgets), 5);
+    let retry_after = |millis| Call::at(millis).to(&budgets).unwrap_err().retry_after_seconds();
+    assert_eq!([0, 1_000, 5_999].map(retry_after), [6, 5, 1]);
+    assert_eq!(Call::at(6_000).admitted_of_ten(&budgets), 1);
+}
+
+#[test]
+fn retry_after_of_a_tiny_share_is_at_most_the_period_of_the_rate() {
+    let budgets = budgets("a = { rate = '10/m', strict = true }");
+    let retry_after = |per_second| {
+        budgets.all()[0]
+            .meter
+            .bucket
+            .set(Refill { per_second, capacity: 1, until: Moment::MAX }, Moment::default());
+        Call::at(0).to(&budgets).unwrap_err().retry_after_seconds()
+    };
+    assert_eq!([0.125, 0.000_01].map(retry_after), [8, 60]);
+}
+
+#[test]
+fn retry_after_of_an_equal_share_is_the_whole_wait() {
+    let budgets = budgets("a = { rate = '1/m', strict = true }");
+    let meter = &budgets.all()[0].meter;
+    meter.bucket.set(Refill { per_second: 1.0 / 128.0, capacity: 1, until: Moment::MAX }, Moment::default());
+    meter.publish(Reading { enforcement: Enforcement::Approximate, ..Reading::default() });
+    assert_eq!(Call::at(0).to(&budgets).unwrap_err().retry_after_seconds(), 128);
+}
+
+#[test]
+fn rejection_names_the_budget_with_the_longest_wait() {
+    for (short, long) in [("a", "b"), ("b", "a")] {
+        let budgets = budgets(&format!(
+            "{short} = {{ rate = '1/s', per = 'address' }}, {long} = {{ rate = '1/h', per = 'address' }}"
+        ));
+        assert!(Call::at(0).to(&budgets).is_ok());
+        let exceeded = Call::at(0).to(&budgets).unwrap_err();
+        assert_eq!(
+            (&*exceeded.limiter.budget.name.to_string(), exceeded.retry_after_seconds()),
+            (long, 3_600)
+        );
+    }
+}
+
+#[test]
+fn no_spelling_of_a_method_evades_its_budget() {
+    let budgets = budgets("a = { rate = '1/s', methods = ['POST', 'GET'] }");
+    let applies = |name: &str| {
+        let (method, headers) = (&name.parse().unwrap(), &Headers::new());
+        budgets.all()[0].budget.applies_to(&Content { method, path: "/", query: "", headers }, &[])
+    };
+    assert_eq!(["POST", "post", "Get", "HEAD", "head"].map(applies), [true; 5]);
+    assert_eq!(["PUT", "POSTS", "options"].map(applies), [false; 3]);
+}
+
+#[test]
+fn only_a_missing_lease_makes_a_budget_unavailable() {
+    let budgets = budgets("a = { rate = '10/m', strict = true }");
+    for enforcement in Enforcement::ALL {
+        budgets.all()[0].meter.publish(Reading { enforcement, ..Reading::default() });
+        let exceeded = Call::at(0).to(&budgets).unwrap_err();
+        let expected = if enforcement == Enforcement::NoLease {
+            Reason::BudgetUnavailable
+        } else {
+            Reason::BudgetExceeded
+        };
+        assert_eq!((exceeded.reason(), exceeded.retry_after_seconds()), (expected, 1));
+    }
+}
+
+#[test]
+fn request_that_a_rate_rejects_is_not_in_flight() {
+    let budgets = budgets("busy = { in_flight_max = 5 }, rate = { rate = '1/s' }");
+    let _first = Call::at(0).to(&budgets).unwrap();
+    assert_eq!(Call::at(0).to(&budgets).unwrap_err().limiter.budget.name.to_string(), "rate");
+    assert_eq!(budgets.all()[0].meter.in_flight(), 1);
+}
+
+#[test]
+fn request_beyond_the_concurrency_limit_uses_no_token_and_is_no_demand() {
+    let budgets = budgets("all = { rate = '3/s' }, busy = { in_flight_max = 1 }");
+    let first = Call::at(0).to(&budgets).unwrap();
+    assert_eq!(Call::at(0).admitted_of_ten(&budgets), 0);
+    assert_eq!(budgets.all()[0].meter.exceeded(), 0);
+    drop(first);
+    assert_eq!(Call::at(0).admitted_of_ten(&budgets), 2);
+}
+
+#[test]
+fn shadow_concurrency_limit_counts_the_excess_and_returns_to_zero() {
+    let budgets = budgets("a = { in_flight_max = 2, shadow = true }");
+    let permits: Vec<_> = (0..5).map(|_| Call::at(0).to(&budgets).unwrap()).collect();
+    let meter = &budgets.all()[0].meter;
+    assert_eq!((meter.admitted(), meter.exceeded()), (2, 3));
+    drop(permits);
+    assert_eq!(meter.in_flight(), 0);
+}
+
+#[test]
+fn budget_of_a_consumer_counts_no_other_requests() {
+    let mut budget = budgets("plan = { rate = '2/s' }").all()[0].budget.clone();
+    budget.consumer = Some("partner".parse().unwrap());
+    let limiter = Arc::new(Limiter::new("a/plan".parse().unwrap(), &budget, None, 1));
+    let budgets = Budgets { by_tenant: vec![[limiter].into()], ..Budgets::default() };
+    let admitted = |consumer| Call { consumer, ..Call::default() }.admitted_of_ten(&budgets);
+    assert_eq!([None, Some("other"), Some("partner"), None].map(admitted), [10, 10, 2, 10]);
+}
+
+#[test]
+fn tenants_keep_their_own_buckets_when_their_positions_change() {
+    let policy = |ids: &[&str]| {
+        let written = "all = { rate = '5/s' }, each = { rate = '3/s', per = 'address' }";
+        loaded(&ids.iter().map(|id| tenant_with_budgets(id, written)).collect::<Vec<_>>()).policy
+    };
+    let before = Budgets::new(&policy(&["b"]), 1);
+    assert_eq!(Call::default().admitted_of_ten(&before), 3);
+    let after = before.follow(&policy(&["a", "b"]));
+    let admitted = |tenant, client| Call { tenant, client, ..Call::default() }.admitted_of_ten(&after);
+    assert_eq!([admitted(0, 0), admitted(1, 0), admitted(1, 1)], [3, 0, 2]);
+    assert_eq!(admitted(2, 0), 10, "there is no such tenant, and so no budget");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn limit_per_address_is_a_token_bucket_for_each_client(
+        calls in prop::collection::vec((0..3u8, 0..120u64), 1..150),
+    ) {
+        let budgets = budgets("a = { rate = '4/s', burst = 3, per = 'address' }");
+        // The model counts a token as the 250 ms in which it is refilled.
+        let (mut credits, mut millis) = ([750; 3], 0);
+        for (client, pause) in calls {
+            millis += pause;
+            credits = credits.map(|credit: u64| (credit + pause).min(750));
+            let credit = &mut credits[usize::from(client)];
+            let is_admitted = Call { client, millis, ..Call::default() }.to(&budgets).is_ok();
+            prop_assert_eq!(is_admitted, *credit >= 250);
+            *credit -= 250 * u64::from(is_admitted);
+        }
+    }
+}

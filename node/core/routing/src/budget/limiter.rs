@@ -1,0 +1,137 @@
+//! One budget with its state at this node.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::mem::discriminant;
+use std::sync::Arc;
+
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName};
+
+use super::key::BudgetKey;
+use super::meter::Meter;
+
+/// Enforces one version of a budget.
+#[derive(Debug)]
+pub struct Limiter {
+    /// The names of tenant and budget.
+    pub key: BudgetKey,
+    /// The budget.
+    pub budget: Budget,
+    /// The value of the header `RateLimit-Policy`.
+    pub policy_header: Box<str>,
+    /// Tokens and counters, which outlast changes of the limit.
+    pub meter: Arc<Meter>,
+    /// Has hashed everything about a client's bucket except the client.
+    hasher: DefaultHasher,
+}
+
+impl Limiter {
+    pub(super) fn new(key: BudgetKey, budget: &Budget, previous: Option<&Self>, seed: u64) -> Self {
+        let previous =
+            previous.filter(|previous| discriminant(&previous.budget.limit) == discriminant(&budget.limit));
+        let meter = previous
+            .map_or_else(|| Arc::new(Meter::new(budget.limit)), |previous| Arc::clone(&previous.meter));
+        let mut hasher = DefaultHasher::new();
+        // A client's bucket is stored as a time, which has another meaning under another quota.
+        if let Some(quota) = budget.limit.per_client() {
+            (seed, &key, quota).hash(&mut hasher);
+        }
+        Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher }
+    }
+
+    /// Returns the key of a client's bucket.
+    pub(super) fn bucket_of(&self, client: ClientKey, consumer: Option<&ConsumerName>) -> u64 {
+        let mut hasher = self.hasher.clone();
+        match consumer.filter(|_| matches!(self.budget.limit, BudgetLimit::PerConsumer(_))) {
+            Some(consumer) => consumer.hash(&mut hasher),
+            None => client.hash(&mut hasher),
+        }
+        hasher.finish()
+    }
+}
+
+/// Describes a budget as in draft-ietf-httpapi-ratelimit-headers.
+fn policy_header(Budget { name, limit, .. }: &Budget) -> String {
+    match limit {
+        BudgetLimit::Fleet { quota, .. }
+        | BudgetLimit::PerAddress(quota)
+        | BudgetLimit::PerConsumer(quota) => {
+            format!("\"{name}\";q={};w={}", quota.rate.requests(), quota.rate.seconds())
+        }
+        BudgetLimit::InFlight(requests) => format!("\"{name}\";q={requests};qu=\"concurrent-requests\""),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_policy::document::testing::policy_with_budgets;
+
+    use super::*;
+
+    const EACH: &str = "rate = '5/s', per = 'address'";
+
+    fn limiter(keys: &str, previous: Option<&Limiter>) -> Limiter {
+        let policy = policy_with_budgets(&format!("logins = {{ {keys} }}"));
+        Limiter::new("a/logins".parse().unwrap(), &policy.tenants[0].budgets[0], previous, 1)
+    }
+
+    fn bucket(limiter: &Limiter, client: u8, consumer: Option<&str>) -> u64 {
+        let consumer = consumer.map(|name| name.parse().unwrap());
+        limiter.bucket_of(ClientKey::of([192, 0, 2, client].into()), consumer.as_ref())
+    }
+
+    #[test]
+    fn policy_header_has_the_quota_and_its_window_in_seconds() {
+        for (keys, expected) in [
+            ("rate = '10/m', burst = 5, per = 'address'", "\"logins\";q=10;w=60"),
+            ("rate = '1000/s'", "\"logins\";q=1000;w=1"),
+            ("rate = '60/h'", "\"logins\";q=60;w=3600"),
+        ] {
+            assert_eq!(&*limiter(keys, None).policy_header, expected);
+        }
+    }
+
+    #[test]
+    fn meter_outlasts_a_new_limit_but_not_another_kind_of_limit() {
+        let before = limiter("rate = '5/s'", None);
+        let keeps_meter = |keys| Arc::ptr_eq(&limiter(keys, Some(&before)).meter, &before.meter);
+        assert_eq!(["rate = '9/m'", "rate = '5/s', strict = true"].map(keeps_meter), [true; 2]);
+        assert_eq!([EACH, "in_flight_max = 5"].map(keeps_meter), [false; 2]);
+    }
+
+    #[test]
+    fn only_another_rate_or_burst_starts_clients_afresh() {
+        let keeps_bucket =
+            |keys: &str| bucket(&limiter(keys, None), 1, None) == bucket(&limiter(EACH, None), 1, None);
+        assert!(keeps_bucket(&format!("{EACH}, shadow = true, path_prefix = '/login'")));
+        assert!(!keeps_bucket(&format!("{EACH}, burst = 6")));
+        assert!(!keeps_bucket("rate = '6/s', burst = 5, per = 'address'"));
+    }
+
+    #[test]
+    fn buckets_of_one_client_differ_between_budgets_and_between_seeds() {
+        let base = limiter(EACH, None);
+        for (key, seed) in [("a/other", 1), ("b/logins", 1), ("a/logins", 2)] {
+            let other = Limiter::new(key.parse().unwrap(), &base.budget, None, seed);
+            assert_ne!(bucket(&other, 1, None), bucket(&base, 1, None), "{key} with {seed}");
+        }
+    }
+
+    #[test]
+    fn consumer_has_one_bucket_and_anonymous_requests_one_per_address() {
+        let Limiter { key, mut budget, .. } = limiter(EACH, None);
+        budget.limit = BudgetLimit::PerConsumer(budget.limit.per_client().unwrap());
+        let limiter = Limiter::new(key, &budget, None, 1);
+        let partner = bucket(&limiter, 1, Some("partner"));
+        assert_eq!(partner, bucket(&limiter, 2, Some("partner")));
+        assert_ne!(partner, bucket(&limiter, 1, Some("other")));
+        assert_ne!(partner, bucket(&limiter, 1, None));
+        assert_ne!(bucket(&limiter, 1, None), bucket(&limiter, 2, None));
+    }
+
+    #[test]
+    fn credentials_do_not_change_the_bucket_of_a_limit_per_address() {
+        let limiter = limiter(EACH, None);
+        assert_eq!(bucket(&limiter, 1, Some("partner")), bucket(&limiter, 1, None));
+    }
+}

@@ -1,0 +1,296 @@
+//! Routing: decides where a request goes, and records why. [`decide`] passes a request through all
+//! stages.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use graticule_geo::Locator;
+use graticule_gossip_core::NodeName;
+use graticule_node_base::{Moment, Reason, RegionIndex, RegionSet};
+use graticule_node_http::headers::Headers;
+use graticule_node_http::path::NormalizedPath;
+use graticule_node_mesh::mesh::{MeshState, PeerId, PeerState, TenantLookup};
+use graticule_node_policy::gate::{self, Answer, ScreenedRequest};
+use graticule_node_policy::policy::{
+    AddressMask, Content, Permission, Policy, PoolIndex, Residency, Tenant, TenantId, TenantIndex,
+};
+use http::Method;
+
+use crate::budget::Budgets;
+use crate::pool::{Availability, PoolStates};
+use crate::request_counters::RequestCounters;
+
+mod decision;
+mod location;
+pub mod peers;
+mod rationale;
+mod request;
+mod residency;
+mod routing;
+mod tenant;
+mod two_choices;
+
+pub use decision::{Decision, ExplainedDecision};
+pub use graticule_node_policy::policy::ClientCountry;
+pub use rationale::{Candidate, Rationale, Verdict};
+pub use request::{ClientTransport, RelayedRequest, Request};
+
+/// Decides where `request` goes.
+///
+/// Never blocks or allocates. To retry a request, call this again with the failed region in
+/// [`Request::tried`]: every attempt is checked against the residency rules. The rationale has no
+/// candidates, because only [`explain`] evaluates the regions that the decision does not depend on.
+pub fn decide(snapshot: &Snapshot, request: &Request<'_>) -> ExplainedDecision {
+    identify_and_route(snapshot, request, false)
+}
+
+/// Identifies the tenant, and runs its stages. With `is_explained`, every region gets a verdict.
+#[inline]
+fn identify_and_route(snapshot: &Snapshot, request: &Request<'_>, is_explained: bool) -> ExplainedDecision {
+    let mut rationale = Rationale::default();
+    let decision = tenant::recognise(&snapshot.policy, request).and_then(|(tenant, document)| {
+        rationale.tenant = Some(tenant);
+        Stages { snapshot, request, tenant, document, is_explained }.run(&mut rationale)
+    });
+    ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
+}
+
+/// The stages of one decision that follow the identification of the tenant.
+struct Stages<'a> {
+    snapshot: &'a Snapshot,
+    request: &'a Request<'a>,
+    tenant: TenantIndex,
+    document: &'a Tenant,
+    /// Whether every region gets a verdict.
+    is_explained: bool,
+}
+
+impl Stages<'_> {
+    fn run(&self, rationale: &mut Rationale) -> Result<Decision, Reason> {
+        let Self { snapshot, request, tenant, document, .. } = *self;
+        if !document.rules_agree(&request.content(), request.alternatives) {
+            return Err(Reason::BadRequest);
+        }
+        let rules = document.residency_for(request.path);
+        let permission = self.permission(rules, rationale);
+        // Check the server name and redirects before rules refuse the request, but after `record_here`
+        // is known.
+        tenant::check_server_name(&snapshot.policy, tenant, request.host, request.arrival)?;
+        if tenant::redirects_to_https(document, request) {
+            return self.redirect();
+        }
+        let permission = permission?;
+        residency::may_receive(rules, &permission, snapshot.here.region)?;
+        match self.screen()? {
+            Some(answer) => Ok(Decision::Respond { tenant, answer }),
+            None => self.route(&permission, rationale),
+        }
+    }
+
+    /// Locates the client, and determines where the request may be served and recorded.
+    #[inline]
+    fn permission<'r>(
+        &self,
+        rules: &'r Residency,
+        rationale: &mut Rationale,
+    ) -> Result<Cow<'r, Permission>, Reason> {
+        let Self { snapshot, request, .. } = self;
+        rationale.client =
+            location::client(rules, request.client, |address| snapshot.locator.locate(address));
+        let permission = residency::permission(rules, rationale.client);
+        rationale.record_here =
+            permission.as_ref().is_ok_and(|permission| permission.all.contains(snapshot.here.region));
+        permission
+    }
+
+    fn redirect(&self) -> Result<Decision, Reason> {
+        // Without a host, there is no URL to redirect to.
+        let has_host = !self.request.host.is_empty();
+        has_host.then_some(Decision::Redirect { tenant: self.tenant }).ok_or(Reason::BadRequest)
+    }
+
+    /// Applies the request policies that need no credentials.
+    #[inline]
+    fn screen(&self) -> Result<Option<Answer>, Reason> {
+        let Some(gate) = &self.document.gate else { return Ok(None) };
+        gate::screen(gate, &self.request.screened())
+    }
+
+    /// Selects the nearest region that is able to serve the request, and a pool if it is this node's region.
+    #[inline]
+    fn route(&self, permission: &Permission, rationale: &mut Rationale) -> Result<Decision, Reason> {
+        let Self { snapshot, request, tenant, document, .. } = *self;
+        let sought = TenantLookup::new(&document.id);
+        let split = document.split_for(&request.content());
+        let input = routing::RoutingInput { snapshot, tenant, document, sought, split, permission, request };
+        let region = routing::choose(&input);
+        if self.is_explained {
+            rationale.candidates = routing::candidates(&input, region);
+        }
+        let region = region.ok_or(Reason::NoCompliantRegion)?;
+        if region != snapshot.here.region {
+            return Ok(Decision::Relay { tenant, region });
+        }
+        let pool = snapshot.pools.draw(tenant, split, request.chance);
+        Ok(Decision::Local { tenant, pool: pool.ok_or(Reason::NoCompliantRegion)? })
+    }
+}
+
+/// Returns the decision for a hypothetical request of `tenant` for its main host; nothing is sent. `query` is the part
+/// of the target after `?`.
+pub fn explain(
+    snapshot: &Snapshot,
+    tenant: TenantIndex,
+    method: &Method,
+    path: &NormalizedPath<'_>,
+    query: &str,
+    client: Option<IpAddr>,
+) -> ExplainedDecision {
+    let mut rationale = Rationale { tenant: Some(tenant), ..Rationale::default() };
+    let decision = snapshot.policy.tenant(tenant).ok_or(Reason::UnknownTenant).and_then(|document| {
+        let headers = Headers::new();
+        let host = document.gate.as_ref().and_then(|gate| gate.redirect_host.as_deref()).unwrap_or_default();
+        let request = Request { host, query, client, ..Request::typical(method, path, &headers) };
+        Stages { snapshot, request: &request, tenant, document, is_explained: true }.run(&mut rationale)
+    });
+    ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
+}
+
+/// Returns until when a request for which no region was found waits for a suspect node that could serve it; `None` if
+/// no such node is awaited any longer, except those in `tried`.
+pub fn awaited_until(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    tried: &[PeerId],
+    now: Moment,
+) -> Option<Moment> {
+    let awaited =
+        |peer: &PeerState| peer.awaited_until.filter(|until| *until > now && !tried.contains(&peer.id));
+    // While a region is down, its requests are refused without the cost of an explanation.
+    snapshot.mesh.regions.iter().flat_map(|region| &region.peers).find_map(awaited)?;
+    let rationale = identify_and_route(snapshot, request, true).rationale;
+    let sought = TenantLookup::new(&snapshot.policy.tenant(rationale.tenant?)?.id);
+    // A region has no healthy backend if its usable nodes have none. A suspect one may have.
+    let regions = rationale.candidates.iter().filter(|candidate| {
+        matches!(candidate.verdict, Verdict::Suspect | Verdict::NoHealthyBackend)
+            && candidate.region != snapshot.here.region
+    });
+    let peers = regions
+        .filter_map(|candidate| snapshot.mesh.region(candidate.region))
+        .flat_map(|region| &region.peers);
+    peers.filter(|peer| !peer.exceptions.contains(&sought)).filter_map(awaited).max()
+}
+
+/// Decides whether this node serves a request that another node has relayed to it. It never relays it
+/// again.
+///
+/// The residency rules are evaluated again, for this node's region and with the documents that are
+/// active here. If they forbid the request, it fails with [`Reason::PolicySkew`], and the edge tries the
+/// next compliant region. The same applies if the tenant is unknown here, or if only the rules here
+/// depend on the client's country. Without a healthy backend, it fails with
+/// [`Reason::NoCompliantRegion`], which the edge remembers for a second, and the edge tries another
+/// region. Tiers are evaluated by the edge alone, because it alone knows which regions are able. The
+/// pool is selected here.
+pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(TenantIndex, PoolIndex), Reason> {
+    let permitted = permitted_here(snapshot, relayed.tenant, relayed.content.path, relayed.client);
+    let consistent =
+        permitted.filter(|(_, document)| document.rules_agree(&relayed.content, relayed.alternatives));
+    let (tenant, document) = consistent.ok_or(Reason::PolicySkew)?;
+    let split = document.split_for(&relayed.content);
+    let pool = snapshot.pools.draw(tenant, split, relayed.chance);
+    Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
+}
+
+/// Returns how much of a client's address this node may record of a request that was decided with
+/// earlier documents, according to the active ones; `None` if they permit no personal data.
+pub fn recorded(
+    snapshot: &Snapshot,
+    tenant: &TenantId,
+    path: &NormalizedPath<'_>,
+    client: ClientCountry,
+) -> Option<AddressMask> {
+    let (_, document) = permitted_here(snapshot, tenant, &path.path, client)?;
+    let is_permitted = |path: &String| permitted_here(snapshot, tenant, path, client).is_some();
+    path.alternatives.iter().all(is_permitted).then_some(document.addresses)
+}
+
+/// Returns a tenant that is known here, if its rules permit this node's region for such a request.
+fn permitted_here<'s>(
+    snapshot: &'s Snapshot,
+    tenant: &TenantId,
+    path: &str,
+    client: ClientCountry,
+) -> Option<(TenantIndex, &'s Tenant)> {
+    let index = snapshot.policy.tenant_by_id(tenant)?;
+    let document = snapshot.policy.tenant(index)?;
+    let permits = residency::permits_relayed(document.residency_for(path), client, snapshot.here.region);
+    permits.then_some((index, document))
+}
+
+/// Everything that a decision depends on. Immutable, replaced as a whole, and loaded once per decision.
+#[derive(Debug, Clone)]
+pub struct Snapshot {
+    /// The contents of the documents.
+    pub policy: Arc<Policy>,
+    /// Locates IP addresses.
+    pub locator: Arc<Locator>,
+    /// The state of the other regions.
+    pub mesh: Arc<MeshState>,
+    /// The state of this region's backends.
+    pub pools: Arc<PoolStates>,
+    /// Counters of every tenant's requests, in the order of the policy's tenants.
+    pub request_counters: Arc<RequestCounters>,
+    /// The state of the policy's budgets.
+    pub budgets: Arc<Budgets>,
+    /// The node that decides.
+    pub here: LocalNode,
+}
+
+/// The node that decides.
+#[derive(Debug, Clone)]
+pub struct LocalNode {
+    /// Its name.
+    pub node: NodeName,
+    /// Its region in the snapshot's policy.
+    pub region: RegionIndex,
+}
+
+impl<'a> Request<'a> {
+    /// Returns a first attempt over TLS from an unknown client, without host and query.
+    fn typical(method: &'a Method, path: &'a NormalizedPath<'_>, headers: &'a Headers) -> Self {
+        Self {
+            host: "",
+            method,
+            path: &path.path,
+            alternatives: &path.alternatives,
+            query: "",
+            headers,
+            arrival: ClientTransport::Secured { server_name: None },
+            client: None,
+            tried: RegionSet::EMPTY,
+            // The middle of the range gives the result that most requests get.
+            chance: u32::MAX / 2,
+        }
+    }
+
+    fn content(&self) -> Content<'a> {
+        Content { method: self.method, path: self.path, query: self.query, headers: self.headers }
+    }
+
+    fn screened(&self) -> ScreenedRequest<'a> {
+        let Self { host, alternatives, client, .. } = *self;
+        ScreenedRequest {
+            host,
+            content: self.content(),
+            alternatives,
+            client,
+            is_acme_challenge: tenant::is_acme_challenge(self),
+        }
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,159 @@
+//! The reasons for a routing decision.
+
+use std::fmt;
+
+use graticule_node_base::RegionIndex;
+use graticule_node_mesh::mesh::Cost;
+use graticule_node_policy::policy::{ClientCountry, TenantIndex};
+
+/// The reasons for a routing decision, with a verdict for every region.
+///
+/// The default contains no information and permits no recording.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Rationale {
+    /// The tenant, if it was identified.
+    pub tenant: Option<TenantIndex>,
+    /// The client's country, if a rule depends on it.
+    pub client: ClientCountry,
+    /// Whether this node may record addresses and paths of this request.
+    pub record_here: bool,
+    /// Every region of the fleet in the fleet's order; empty if the request was refused before routing.
+    pub candidates: Vec<Candidate>,
+}
+
+impl Rationale {
+    /// Returns the region that the request goes to, if any.
+    pub fn chosen(&self) -> Option<RegionIndex> {
+        let chosen = self.candidates.iter().find(|candidate| candidate.verdict == Verdict::Chosen);
+        chosen.map(|candidate| candidate.region)
+    }
+}
+
+/// One region in a rationale.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Candidate {
+    /// The region.
+    pub region: RegionIndex,
+    /// Its tier, 0 first; `None` if residency forbids it.
+    pub tier: Option<u8>,
+    /// The cost of routing to it. For this node's own region, only its load has a cost.
+    pub cost: Cost,
+    /// The result of its evaluation.
+    pub verdict: Verdict,
+}
+
+/// The result of evaluating a region. The reasons against it are in the order in which they are checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// The request goes here.
+    Chosen,
+    /// The tenant's rules do not permit it.
+    Forbidden,
+    /// The tenant has no pool there.
+    NoPool,
+    /// This request has already failed there.
+    Tried,
+    /// No node there has a healthy backend for the tenant.
+    NoHealthyBackend,
+    /// Its nodes have not responded in time.
+    Suspect,
+    /// Its nodes are draining.
+    Draining,
+    /// There is no tunnel to a node there.
+    Unreachable,
+    /// It is able to serve, but a region of an earlier tier is, too.
+    LaterTier,
+    /// It is able to serve, but over its hard limit of load, while the chosen region is not.
+    Overloaded,
+    /// It is able to serve, but another region of its tier is preferred: its cost is lower, or was for
+    /// long enough.
+    CostsMore,
+}
+
+impl Verdict {
+    /// All verdicts.
+    pub const ALL: [Self; 11] = [
+        Self::Chosen,
+        Self::Forbidden,
+        Self::NoPool,
+        Self::Tried,
+        Self::NoHealthyBackend,
+        Self::Suspect,
+        Self::Draining,
+        Self::Unreachable,
+        Self::LaterTier,
+        Self::Overloaded,
+        Self::CostsMore,
+    ];
+
+    /// Returns the verdict's label for the admin API, logs and metrics. Labels are stable across
+    /// versions.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Chosen => "chosen",
+            Self::Forbidden => "forbidden",
+            Self::NoPool => "no-pool",
+            Self::Tried => "tried",
+            Self::NoHealthyBackend => "no-healthy-backend",
+            Self::Suspect => "suspect",
+            Self::Draining => "draining",
+            Self::Unreachable => "unreachable",
+            Self::LaterTier => "later-tier",
+            Self::Overloaded => "overloaded",
+            Self::CostsMore => "costs-more",
+        }
+    }
+
+    /// Returns the verdict with this label.
+    pub fn from_label(label: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|verdict| verdict.label() == label)
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.label())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_policy::policy::testing::{country, region};
+
+    use super::*;
+
+    #[test]
+    fn nothing_is_recorded_by_default() {
+        assert!(!Rationale::default().record_here);
+        assert_eq!(Rationale::default().chosen(), None);
+    }
+
+    #[test]
+    fn chosen_region_is_the_one_with_that_verdict() {
+        let candidate = |at, verdict| Candidate { region: region(at), tier: Some(0), cost: Cost(1), verdict };
+        let candidates = vec![candidate(0, Verdict::CostsMore), candidate(1, Verdict::Chosen)];
+        assert_eq!(Rationale { candidates, ..Rationale::default() }.chosen(), Some(region(1)));
+    }
+
+    #[test]
+    fn every_verdict_has_a_unique_label() {
+        for verdict in Verdict::ALL {
+            assert_eq!(Verdict::from_label(verdict.label()), Some(verdict));
+        }
+        assert_eq!(Verdict::from_label("perhaps"), None);
+    }
+
+    #[test]
+    fn labels_are_valid_in_metrics() {
+        for verdict in Verdict::ALL {
+            assert!(verdict.to_string().bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'));
+        }
+    }
+
+    #[test]
+    fn countries_are_displayed_as_codes() {
+        assert_eq!(ClientCountry::Known(country("DE")).to_string(), "DE");
+        assert_eq!(ClientCountry::Unknown.to_string(), "unknown");
+        assert_eq!(ClientCountry::NotAsked.to_string(), "not-asked");
+    }
+}

@@ -1,0 +1,62 @@
+//! The input of a decision: the properties of a client's request, or of one that another node has relayed.
+
+use std::net::IpAddr;
+
+use graticule_node_base::RegionSet;
+use graticule_node_http::headers::Headers;
+use graticule_node_policy::policy::{ClientCountry, Content, TenantId};
+use http::Method;
+
+/// The properties of a request that decisions depend on. The body is never read to decide.
+#[derive(Debug, Clone, Copy)]
+pub struct Request<'a> {
+    /// The requested host, in lower case and without port; empty if the request has none.
+    pub host: &'a str,
+    /// The method.
+    pub method: &'a Method,
+    /// The normalized path without query: [`NormalizedPath::path`](graticule_node_http::path::NormalizedPath::path).
+    pub path: &'a str,
+    /// Other paths that backends may interpret it as: [`NormalizedPath::alternatives`](graticule_node_http::path::NormalizedPath::alternatives).
+    pub alternatives: &'a [String],
+    /// The part of the target after `?`, unchanged; empty if there is none.
+    pub query: &'a str,
+    /// The headers.
+    pub headers: &'a Headers,
+    /// The security of the connection to the client.
+    pub arrival: ClientTransport<'a>,
+    /// The client's address; `None` if it is unknown.
+    pub client: Option<IpAddr>,
+    /// Regions in which this request has already failed.
+    pub tried: RegionSet,
+    /// A random number, uniform over all values. Selects among regions when one sheds load, and among
+    /// several pools.
+    pub chance: u32,
+}
+
+/// The security of the connection on which a client sent a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientTransport<'a> {
+    /// Cleartext HTTP.
+    Cleartext,
+    /// TLS, terminated here or by a trusted proxy.
+    Secured {
+        /// The server name (SNI) that the client sent in the TLS handshake, in lower case, if it is
+        /// known here.
+        server_name: Option<&'a str>,
+    },
+}
+
+/// The properties of a request that another node relayed, as received from that node.
+#[derive(Debug, Clone, Copy)]
+pub struct RelayedRequest<'a> {
+    /// The tenant, as identified by the edge.
+    pub tenant: &'a TenantId,
+    /// The properties that content rules match.
+    pub content: Content<'a>,
+    /// Other paths that backends may interpret its path as: [`NormalizedPath::alternatives`](graticule_node_http::path::NormalizedPath::alternatives).
+    pub alternatives: &'a [String],
+    /// The client's country, if the edge's rules depend on it.
+    pub client: ClientCountry,
+    /// A random number, uniform over all values. Selects one of several pools.
+    pub chance: u32,
+}

@@ -1,0 +1,104 @@
+//! Selects the nearest region that is able to serve a request, with a verdict for every region of the
+//! fleet.
+
+use graticule_node_base::RegionIndex;
+use graticule_node_mesh::mesh::{Condition, Cost, RegionState, TenantLookup};
+use graticule_node_policy::policy::{Permission, Tenant, TenantIndex, TrafficSplit};
+
+use super::{Availability, Candidate, Request, Snapshot, Verdict};
+
+/// The input of routing.
+pub(super) struct RoutingInput<'a> {
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) tenant: TenantIndex,
+    pub(super) document: &'a Tenant,
+    pub(super) sought: TenantLookup<'a>,
+    /// The pools that the request may go to.
+    pub(super) split: &'a TrafficSplit,
+    pub(super) permission: &'a Permission,
+    pub(super) request: &'a Request<'a>,
+}
+
+/// Returns the preferred region of the first tier that has one that is able to serve.
+pub(super) fn choose(question: &RoutingInput<'_>) -> Option<RegionIndex> {
+    question.permission.tiers.iter().find_map(|tier| {
+        let able = tier.iter().filter(|region| obstacle(question, *region).is_none());
+        able.reduce(|a, b| question.snapshot.mesh.prefer(a, b, question.request.chance))
+    })
+}
+
+/// Returns every region of the fleet with its verdict, given the chosen one.
+pub(super) fn candidates(question: &RoutingInput<'_>, winner: Option<RegionIndex>) -> Vec<Candidate> {
+    let regions = 0..question.snapshot.policy.fleet.regions.len();
+    regions.filter_map(RegionIndex::new).map(|region| assess(question, region, winner)).collect()
+}
+
+fn assess(question: &RoutingInput<'_>, region: RegionIndex, winner: Option<RegionIndex>) -> Candidate {
+    let tier = tier_of(question.permission, region);
+    let obstacle = if tier.is_none() { Some(Verdict::Forbidden) } else { obstacle(question, region) };
+    let cost = question.snapshot.mesh.region(region).map_or(Cost::MAX, |state| state.cost);
+    // An able region exists only if one was chosen.
+    let verdict = obstacle.or_else(|| Some(final_verdict(question, region, winner?)));
+    Candidate { region, tier, cost, verdict: verdict.unwrap_or(Verdict::CostsMore) }
+}
+
+/// Returns why a permitted region cannot serve this request; `None` if it can.
+fn obstacle(question: &RoutingInput<'_>, region: RegionIndex) -> Option<Verdict> {
+    let RoutingInput { snapshot, document, split, .. } = question;
+    if !split.shares().iter().any(|share| document.regions_of(share.pool).contains(region)) {
+        Some(Verdict::NoPool)
+    } else if question.request.tried.contains(region) {
+        Some(Verdict::Tried)
+    } else if region == snapshot.here.region {
+        own_obstacle(question)
+    } else {
+        snapshot
+            .mesh
+            .region(region)
+            .map_or(Some(Verdict::Unreachable), |state| peers_obstacle(state, &question.sought))
+    }
+}
+
+fn own_obstacle(question: &RoutingInput<'_>) -> Option<Verdict> {
+    match question.snapshot.pools.availability(question.tenant, question.split) {
+        Availability::NoPool => Some(Verdict::NoPool),
+        Availability::NoBackend => Some(Verdict::NoHealthyBackend),
+        Availability::Able => None,
+    }
+}
+
+/// Returns `None` if any peer can serve the tenant. Otherwise, the peer in the best condition determines
+/// the reason.
+fn peers_obstacle(region: &RegionState, tenant: &TenantLookup<'_>) -> Option<Verdict> {
+    if region.peers.iter().any(|peer| peer.can_serve(tenant)) {
+        return None;
+    }
+    let best = region.peers.iter().map(|peer| peer.condition).min();
+    Some(match best {
+        Some(Condition::Usable) => Verdict::NoHealthyBackend,
+        Some(Condition::Suspect) => Verdict::Suspect,
+        Some(Condition::Draining) => Verdict::Draining,
+        Some(Condition::Unreachable) | None => Verdict::Unreachable,
+    })
+}
+
+/// Returns the final verdict on an able region, given the chosen one.
+fn final_verdict(question: &RoutingInput<'_>, region: RegionIndex, winner: RegionIndex) -> Verdict {
+    let tier = |region| tier_of(question.permission, region);
+    let overloaded = |region| question.snapshot.mesh.region(region).is_some_and(RegionState::is_overloaded);
+    if region == winner {
+        Verdict::Chosen
+    } else if tier(region) != tier(winner) {
+        Verdict::LaterTier
+    } else if overloaded(region) && !overloaded(winner) {
+        Verdict::Overloaded
+    } else {
+        Verdict::CostsMore
+    }
+}
+
+/// Returns the tier of `region`, starting from 0. All tiers after the 255th are returned as 255.
+fn tier_of(permission: &Permission, region: RegionIndex) -> Option<u8> {
+    let tier = permission.tiers.iter().position(|tier| tier.contains(region))?;
+    Some(u8::try_from(tier).unwrap_or(u8::MAX))
+}

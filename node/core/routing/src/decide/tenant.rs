@@ -1,0 +1,111 @@
+//! Identifies the tenant of a request.
+
+use graticule_node_base::Reason;
+use graticule_node_policy::policy::{Policy, Tenant, TenantIndex};
+
+use super::{ClientTransport, Request};
+
+/// Returns the tenant that claims the request's host, path and headers, with its document.
+///
+/// Fails with [`Reason::BadRequest`] if an alternative reading of the path selects a different tenant or
+/// none, or if the request has no host and no tenant matches without one. Fails with
+/// [`Reason::UnknownTenant`] if no tenant claims the request.
+pub(super) fn recognise<'p>(
+    policy: &'p Policy,
+    request: &Request<'_>,
+) -> Result<(TenantIndex, &'p Tenant), Reason> {
+    let claimant = |path: &str| policy.claims.recognise(request.host, path, request.headers);
+    let tenant = claimant(request.path);
+    if request.alternatives.iter().any(|path| claimant(path) != tenant) {
+        return Err(Reason::BadRequest);
+    }
+    let unknown = if request.host.is_empty() { Reason::BadRequest } else { Reason::UnknownTenant };
+    let tenant = tenant.ok_or(unknown)?;
+    let document = policy.tenant(tenant).ok_or(Reason::UnknownTenant)?;
+    Ok((tenant, document))
+}
+
+/// Returns an error if the server name in the TLS handshake belongs to another tenant. Otherwise, a
+/// connection that was made for one tenant, with its certificate, would carry requests of another.
+pub(super) fn check_server_name(
+    policy: &Policy,
+    tenant: TenantIndex,
+    host: &str,
+    arrival: ClientTransport<'_>,
+) -> Result<(), Reason> {
+    match arrival {
+        ClientTransport::Secured { server_name: Some(name) }
+            if name != host && !policy.claims.allows_host(name, tenant) =>
+        {
+            Err(Reason::Misdirected)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether the request is redirected to HTTPS.
+///
+/// ACME challenges are served over HTTP, because certificate authorities fetch them before a certificate
+/// exists (RFC 8555, section 8.3).
+pub(super) fn redirects_to_https(document: &Tenant, request: &Request<'_>) -> bool {
+    document.redirect_http && request.arrival == ClientTransport::Cleartext && !is_acme_challenge(request)
+}
+
+/// Returns whether a certificate authority may have sent the request, to verify control of its host.
+pub(super) fn is_acme_challenge(request: &Request<'_>) -> bool {
+    let is_challenge = |path: &str| path.starts_with(ACME_CHALLENGES);
+    is_challenge(request.path) && request.alternatives.iter().all(|path| is_challenge(path))
+}
+
+const ACME_CHALLENGES: &str = "/.well-known/acme-challenge/";
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_http::headers::Headers;
+    use graticule_node_policy::policy::testing::{document, policy, region};
+
+    use super::*;
+    use crate::decide::testing::request;
+
+    fn recognise<'p>(policy: &'p Policy, host: &str) -> Result<(TenantIndex, &'p Tenant), Reason> {
+        super::recognise(policy, &request(host, &Headers::new()))
+    }
+
+    #[test]
+    fn tenant_is_found_by_the_host_that_it_claims() {
+        let policy = policy(2, vec![document("a", &[&[0]]), document("b", &[&[1]])]);
+        let (index, found) = recognise(&policy, "b.example").unwrap();
+        assert_eq!((index, found.id.as_str()), (TenantIndex(1), "b"));
+        assert!(found.residency.permission.all.contains(region(1)));
+    }
+
+    #[test]
+    fn unclaimed_host_is_an_unknown_tenant() {
+        let policy = policy(1, vec![document("a", &[&[0]])]);
+        let found = recognise(&policy, "z.example");
+        assert_eq!(found.map(|(index, _)| index), Err(Reason::UnknownTenant));
+    }
+
+    #[test]
+    fn connection_for_one_tenant_carries_no_requests_of_another() {
+        let policy = policy(2, vec![document("a", &[&[0]]), document("b", &[&[1]])]);
+        let named = |server_name| {
+            let (tenant, _) = recognise(&policy, "b.example").unwrap();
+            check_server_name(&policy, tenant, "b.example", ClientTransport::Secured { server_name })
+        };
+        assert_eq!(named(Some("b.example")), Ok(()));
+        assert_eq!(named(Some("a.example")), Err(Reason::Misdirected));
+        assert_eq!(named(Some("unclaimed.example")), Ok(()), "no tenant claims it");
+        assert_eq!(named(None), Ok(()));
+        let (tenant, _) = recognise(&policy, "b.example").unwrap();
+        assert_eq!(check_server_name(&policy, tenant, "b.example", ClientTransport::Cleartext), Ok(()));
+    }
+
+    #[test]
+    fn index_of_another_policy_is_an_unknown_tenant() {
+        let mut policy = policy(1, vec![document("a", &[&[0]])]);
+        policy.tenants.clear();
+        let found = recognise(&policy, "a.example");
+        assert_eq!(found.map(|(index, _)| index), Err(Reason::UnknownTenant));
+    }
+}

@@ -1,0 +1,9 @@
+//! Decides where a request goes, and whether it may: regions, pools, retries, budgets and slots.
+
+pub mod budget;
+pub mod decide;
+pub mod forecast;
+pub mod pool;
+pub mod request_counters;
+pub mod retry;
+pub mod slots;

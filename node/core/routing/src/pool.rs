@@ -1,0 +1,32 @@
+//! The backend pools of this region: health checks, ejection and load balancing.
+
+mod checks;
+mod ejection;
+mod event;
+mod fault;
+mod health;
+mod maglev;
+mod names;
+mod peak_ewma;
+mod plan;
+mod pools;
+mod request_key;
+mod slow_start;
+mod state;
+mod states;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+mod weighted_selection;
+
+pub use checks::{CheckFailure, Checks};
+pub use event::{AffectedPools, PoolEvent, PoolEventCounts, PoolId};
+pub use fault::Fault;
+pub use health::{Health, Transition};
+pub use names::{Family, NameEvent, Names, Resolved};
+pub use peak_ewma::PeakEwma;
+pub use plan::{CheckTarget, Plan};
+pub use pools::{Pools, RefusedBackend};
+pub use request_key::request_key;
+pub use state::{Condition, Loads, Member, MemberId, PoolCounts, PoolState, SelectionContext};
+pub use states::{Availability, PoolStates, TenantPools};
+pub(crate) use weighted_selection::scale;

@@ -1,0 +1,105 @@
+//! Peak EWMA: estimates the latency of a backend with a moving average that follows peaks immediately.
+
+use std::time::Duration;
+
+use graticule_node_base::Moment;
+
+/// One worker's estimate of the latency of one backend.
+///
+/// A response that takes longer than the estimate raises it immediately. With faster responses, the
+/// estimate falls to their mean, which it reaches after [`MEMORY`](Self::MEMORY), regardless of the
+/// height of the peak. A backend that is avoided gives no responses, so its latency is unknown again
+/// after the same time. It then gets one request as a trial, and another one only after
+/// [`TRIAL`](Self::TRIAL) or a response.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct PeakEwma {
+    /// The last latency above the estimate, in microseconds.
+    peak: f32,
+    /// When the peak was recorded.
+    peak_at: Moment,
+    /// The mean latency since the peak.
+    mean: Option<f32>,
+    /// When the last latency was recorded; `None` before the first.
+    at: Option<Moment>,
+    /// When the last trial began, if there has been no response since.
+    tried: Option<Moment>,
+}
+
+impl PeakEwma {
+    /// How long a latency affects the estimate.
+    pub const MEMORY: Duration = Duration::from_secs(10);
+
+    /// Minimum time between two trials of a backend that does not respond.
+    pub const TRIAL: Duration = Duration::from_secs(1);
+
+    /// Minimum latency that a failed request counts as. A broken backend is often the fastest of all.
+    pub const FAILURE: Duration = Duration::from_secs(1);
+
+    /// Records that a request is sent.
+    pub fn asked(&mut self, now: Moment) {
+        if self.expected(now).is_none() {
+            self.tried = Some(now);
+        }
+    }
+
+    /// Records a response that began `latency` after its request.
+    pub fn answered(&mut self, latency: Duration, now: Moment) {
+        // The latency must not be 0, because it is multiplied by the number of requests in flight.
+        let latency = micros(latency).max(1.0);
+        if self.remembered(now).is_some_and(|expected| latency < expected) {
+            let kept = kept(self.at.map_or(Duration::ZERO, |at| now.since(at)));
+            self.mean = Some(self.mean.map_or(latency, |mean| mean * kept + latency * (1.0 - kept)));
+        } else {
+            (self.peak, self.peak_at, self.mean) = (latency, now, None);
+        }
+        (self.at, self.tried) = (Some(now), None);
+    }
+
+    /// Records a request that failed after `latency`.
+    pub fn failed(&mut self, latency: Duration, now: Moment) {
+        self.answered(latency.max(Self::FAILURE), now);
+    }
+
+    /// Returns the estimate in microseconds; `None` if the latency is unknown and a request should be
+    /// sent as a trial.
+    pub fn expected(&self, now: Moment) -> Option<f32> {
+        let on_trial = || self.tried.filter(|tried| now.since(*tried) < Self::TRIAL);
+        // During a trial, it is unknown whether the backend responds at all.
+        self.remembered(now).or_else(|| on_trial().map(|_| micros(Self::FAILURE)))
+    }
+
+    fn remembered(&self, now: Moment) -> Option<f32> {
+        self.at.filter(|at| now.since(*at) < Self::MEMORY)?;
+        let Some(mean) = self.mean else { return Some(self.peak) };
+        let passed = micros(now.since(self.peak_at)) / micros(Self::MEMORY);
+        Some(mean + (self.peak - mean).max(0.0) * (1.0 - passed).max(0.0))
+    }
+}
+
+/// Returns whether the first of two backends is at least as good as the second, given their estimates
+/// and requests in flight. The lower product of estimate and requests, including the new one, is better.
+/// A backend without an estimate is better than one with an estimate, so that it is tried; of two
+/// without, the one with fewer requests.
+pub(super) fn first_is_better(first: (Option<f32>, u32), second: (Option<f32>, u32)) -> bool {
+    let busy = |requests: u32| requests as f32 + 1.0;
+    match (first.0, second.0) {
+        (Some(one), Some(other)) => one * busy(first.1) <= other * busy(second.1),
+        (None, None) => first.1 <= second.1,
+        (known, _) => known.is_none(),
+    }
+}
+
+/// Returns the weight of older latencies after `passed`: close to `exp(-passed / MEMORY)`, but cheaper
+/// to compute.
+fn kept(passed: Duration) -> f32 {
+    let parts = micros(passed) / micros(PeakEwma::MEMORY);
+    1.0 / (1.0 + parts + parts * parts / 2.0)
+}
+
+/// Returns a duration in microseconds. Numbers of 128 bits take much longer to convert.
+fn micros(duration: Duration) -> f32 {
+    duration.as_micros() as u64 as f32
+}
+
+#[cfg(test)]
+mod tests;

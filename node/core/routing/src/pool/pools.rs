@@ -1,0 +1,288 @@
+//! The state of all backends of this region, according to their health checks and the outcomes of
+//! requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_base::shared::StreakEvent;
+use graticule_node_base::{Moment, RegionIndex};
+use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
+use graticule_node_policy::policy::{Policy, Pool, PoolIndex, TenantId, TenantIndex};
+
+use super::health::HealthStatus;
+use super::plan::{PlannedMember, PlannedPool};
+use super::{
+    AffectedPools, CheckFailure, CheckTarget, Checks, MemberId, Names, Plan, PoolEvent, PoolId, PoolStates,
+    TenantPools, Transition,
+};
+
+mod entry;
+
+use entry::Entry;
+
+/// All pools of one region under one policy.
+///
+/// Every change updates the states of the affected pools; [`states`](Self::states) returns the states of
+/// all pools.
+///
+/// The time to apply a policy is proportional to its number of pools, and the time to handle a health
+/// change of a check target to the number of pools that share the target: about 10 us per pool, and up
+/// to 5 ms for a pool with a large consistent-hashing table. The cost of all other operations does not
+/// depend on the number of pools.
+#[derive(Debug, Default)]
+pub struct Pools {
+    /// Without it, the node's own rules refuse no backend.
+    destinations: Option<Arc<dyn DestinationCheck>>,
+    checks: Checks,
+    /// In the order of the plan.
+    entries: Vec<Entry>,
+    /// The pool states that requests use, derived from `entries`.
+    states: PoolStates,
+    ids: BTreeMap<PoolId, usize>,
+    tenants: BTreeMap<TenantId, TenantIndex>,
+    members: BTreeMap<MemberId, (usize, usize)>,
+    /// Ejected backends, ordered by the end of their ejection.
+    out: BTreeSet<(Moment, MemberId)>,
+    /// The number of the backend that was added last.
+    next: u64,
+}
+
+/// A backend that the node does not connect to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RefusedBackend {
+    /// The pool.
+    pub pool: PoolId,
+    /// The address of the backend.
+    pub address: SocketAddr,
+    /// The reason.
+    pub refusal: DestinationRefusal,
+}
+
+/// What the result of a check changes about its target.
+#[derive(Debug, Clone, Copy)]
+struct HealthChange {
+    /// Whether the health of the target was unknown before.
+    is_first: bool,
+    transition: Option<Transition>,
+}
+
+impl Pools {
+    /// Minimum time between two [`PoolEvent::BackendFailing`] of the same backend.
+    pub const FAILING_PAUSE: Duration = Duration::from_mins(1);
+
+    /// Creates an empty set of pools, whose backends have to pass `destinations`.
+    pub fn new(destinations: Arc<dyn DestinationCheck>) -> Self {
+        Self { destinations: Some(destinations), ..Self::default() }
+    }
+
+    /// Replaces policy and addresses. Remaining backends keep their state, and others count as new in
+    /// existing pools.
+    pub fn adopt(&mut self, policy: &Policy, region: Option<RegionIndex>, names: &Names, now: Moment) {
+        let plan = region.map_or_else(Plan::default, |region| {
+            Plan::of(policy, region, names, self.destinations.as_deref())
+        });
+        self.checks.adopt(plan, now);
+        let mut old: Vec<_> = std::mem::take(&mut self.entries).into_iter().map(Some).collect();
+        let known = std::mem::take(&mut self.ids);
+        let plan = self.checks.plan().pools();
+        let mut entries = Vec::with_capacity(plan.len());
+        for planned in plan {
+            let Some((id, pool)) = describe(policy, region, planned) else { continue };
+            let before = known.get(&id).and_then(|at| old.get_mut(*at)).and_then(Option::take);
+            let mut entry = Entry::new((id, pool.clone()), planned, before, &mut self.next, now);
+            entry.await_checks(|target| self.checks.health_status(target));
+            entry.rebuild(|target| self.checks.health_status(target), now);
+            entries.push(entry);
+        }
+        self.entries = entries;
+        self.states = self.build_states(policy);
+        self.index(policy);
+    }
+
+    /// Returns when to call [`handle_timeout`](Self::handle_timeout).
+    pub fn poll_return_timeout(&self) -> Option<Moment> {
+        self.out.first().map(|(until, _)| *until)
+    }
+
+    /// Returns the next check to start now. Pass its result to [`handle_result`](Self::handle_result).
+    pub fn poll_check(&mut self, now: Moment) -> Option<Arc<CheckTarget>> {
+        self.checks.poll_check(now)
+    }
+
+    /// Returns when [`poll_check`](Self::poll_check) has the next check.
+    pub fn poll_check_timeout(&self) -> Option<Moment> {
+        self.checks.poll_timeout()
+    }
+
+    /// Returns whether `result` changes the state of any pool that uses `target`. If it does not,
+    /// [`handle_result`](Self::handle_result) is cheap.
+    pub fn changes_health(&self, target: &CheckTarget, result: Result<(), CheckFailure>) -> bool {
+        self.checks.changes_health(target, result)
+    }
+
+    /// Handles the result of a check.
+    pub fn handle_result(
+        &mut self,
+        target: &Arc<CheckTarget>,
+        result: Result<(), CheckFailure>,
+        now: Moment,
+    ) -> Option<PoolEvent> {
+        let position = self.checks.plan().position(target)?;
+        let is_first = self.checks.health_status(position) == HealthStatus::Unknown;
+        let transition = self.checks.handle_result(target, result);
+        if transition.is_none() && !is_first {
+            return None;
+        }
+        let waited = self.update_askers(position, HealthChange { is_first, transition }, now);
+        let (target, askers) = (Arc::clone(target), self.askers(position)?);
+        match (transition, result) {
+            (Some(Transition::Failed), Err(failure)) => {
+                Some(PoolEvent::BackendFailed { target, askers, failure })
+            }
+            (Some(_), _) => Some(PoolEvent::BackendRecovered { target, askers }),
+            (None, _) => waited.then_some(PoolEvent::BackendAdmitted { target, askers }),
+        }
+    }
+
+    /// Updates the pools that use the target at `position`. Returns whether a backend was waiting for its first check.
+    fn update_askers(&mut self, position: usize, change: HealthChange, now: Moment) -> bool {
+        let mut waited = false;
+        for asker in self.checks.plan().askers(position).to_vec() {
+            let Some(entry) = self.entries.get_mut(asker) else { continue };
+            waited |= change.is_first && entry.handle_first_check(position, now);
+            if change.transition == Some(Transition::Recovered) {
+                entry.mark_usable(|member| member.target == Some(position), now);
+            }
+            self.rebuild(asker, now);
+        }
+        waited
+    }
+
+    /// Handles consecutive failures of requests at a backend, which have begun or reached their limit.
+    /// At the limit, the backend is ejected, unless too many are already. Otherwise, the failures are
+    /// reported once per [`FAILING_PAUSE`](Self::FAILING_PAUSE). Removed backends are ignored.
+    pub fn handle_failures(&mut self, id: MemberId, row: StreakEvent, now: Moment) -> Option<PoolEvent> {
+        let (at, member) = *self.members.get(&id)?;
+        let entry = self.entries.get_mut(at)?;
+        let (pool, address) = (entry.id().clone(), entry.address(member)?);
+        let fault = entry.fault(member);
+        let Some(until) = (row == StreakEvent::Full).then(|| entry.eject(member, now)).flatten() else {
+            let fault = fault.filter(|fault| !fault.is_answer())?;
+            return entry.should_report_failures(member, now).then_some(PoolEvent::BackendFailing {
+                pool,
+                address,
+                fault,
+            });
+        };
+        self.out.insert((until, id));
+        self.rebuild(at, now);
+        Some(PoolEvent::BackendEjected { pool, address, out: until.since(now), fault })
+    }
+
+    /// Ends expired ejections.
+    pub fn handle_timeout(&mut self, now: Moment) -> Vec<PoolEvent> {
+        let mut events = Vec::new();
+        while let Some((_, id)) = self.out.first().copied().filter(|(until, _)| *until <= now) {
+            self.out.pop_first();
+            events.extend(self.end_ejection(id, now));
+        }
+        events
+    }
+
+    /// Returns the number of pools.
+    pub fn count(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns the backends that the node does not connect to.
+    pub fn refused(&self) -> impl Iterator<Item = RefusedBackend> {
+        self.entries.iter().flat_map(|entry| {
+            entry.state().members().iter().filter_map(|member| {
+                let refusal = member.refusal()?;
+                Some(RefusedBackend { pool: entry.id().clone(), address: member.address, refusal })
+            })
+        })
+    }
+
+    /// Returns the current states of all pools.
+    pub fn states(&self) -> PoolStates {
+        self.states.clone()
+    }
+
+    /// Rebuilds the published state of the pool at position `at` of the plan.
+    fn rebuild(&mut self, at: usize, now: Moment) {
+        let (Some(entry), Some(planned)) = (self.entries.get_mut(at), self.checks.plan().pools().get(at))
+        else {
+            return;
+        };
+        entry.rebuild(|target| self.checks.health_status(target), now);
+        self.states.replace(planned.tenant, planned.index, Arc::clone(entry.state()));
+    }
+
+    fn askers(&self, target: usize) -> Option<AffectedPools> {
+        let askers = self.checks.plan().askers(target);
+        let first = self.entries.get(*askers.first()?)?.id().clone();
+        Some(AffectedPools { first, count: askers.len() })
+    }
+
+    fn end_ejection(&mut self, id: MemberId, now: Moment) -> Option<PoolEvent> {
+        let (at, member) = *self.members.get(&id)?;
+        let entry = self.entries.get_mut(at)?;
+        if !entry.handle_timeout(member, now) {
+            return None;
+        }
+        let returned =
+            PoolEvent::BackendReturned { pool: entry.id().clone(), address: entry.address(member)? };
+        self.rebuild(at, now);
+        Some(returned)
+    }
+
+    /// Builds the states of all pools under `policy`. Tenants that already exist keep their retry
+    /// budgets.
+    fn build_states(&self, policy: &Policy) -> PoolStates {
+        let mut pools: Vec<Vec<_>> = vec![Vec::new(); policy.tenants.len()];
+        for (planned, entry) in self.checks.plan().pools().iter().zip(&self.entries) {
+            let Some(pools) = pools.get_mut(planned.tenant.0 as usize) else { continue };
+            let PoolIndex(at) = planned.index;
+            pools.resize(usize::from(at), None);
+            pools.push(Some(Arc::clone(entry.state())));
+        }
+        let budget = |tenant: &TenantId| {
+            let known = self.tenants.get(tenant).and_then(|at| self.states.of(*at));
+            known.map_or_else(Arc::default, |known| Arc::clone(&known.budget))
+        };
+        let tenants = pools.into_iter().zip(&policy.tenants);
+        let tenants = tenants.map(|(pools, tenant)| TenantPools {
+            pools: pools.into_boxed_slice(),
+            budget: budget(&tenant.id),
+        });
+        PoolStates::new(tenants.collect())
+    }
+
+    fn index(&mut self, policy: &Policy) {
+        let tenants = (0..).map(TenantIndex).zip(&policy.tenants);
+        self.tenants = tenants.map(|(at, tenant)| (tenant.id.clone(), at)).collect();
+        self.ids = self.entries.iter().enumerate().map(|(at, entry)| (entry.id().clone(), at)).collect();
+        let members = self.entries.iter().enumerate().flat_map(|(at, entry)| {
+            entry.members().iter().enumerate().map(move |(position, member)| (member.id, (at, position)))
+        });
+        self.members = members.collect();
+        let out = self.entries.iter().flat_map(Entry::members);
+        self.out = out.filter_map(|member| Some((member.ejection.poll_timeout()?, member.id))).collect();
+    }
+}
+
+fn describe<'p>(
+    policy: &'p Policy,
+    region: Option<RegionIndex>,
+    planned: &PlannedPool,
+) -> Option<(PoolId, &'p Pool)> {
+    let tenant = policy.tenant(planned.tenant)?;
+    let id = PoolId { tenant: tenant.id.clone(), name: tenant.pool_name(planned.index).cloned() };
+    Some((id, tenant.pool_at(region?, planned.index)?))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,213 @@
+//! One pool with the state of its backends, from which the state for requests is derived.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use graticule_node_base::Moment;
+use graticule_node_base::shared::Streak;
+use graticule_node_policy::destination::DestinationRefusal;
+use graticule_node_policy::policy::Pool;
+
+use super::{PlannedMember, PlannedPool, Pools};
+use crate::pool::ejection::{self, Ejection};
+use crate::pool::health::HealthStatus;
+use crate::pool::{Condition, Fault, Member, MemberId, PoolCounts, PoolId, PoolState};
+
+/// One pool.
+#[derive(Debug)]
+pub(super) struct Entry {
+    id: PoolId,
+    pool: Pool,
+    counts: Arc<PoolCounts>,
+    members: Vec<EntryMember>,
+    state: Arc<PoolState>,
+}
+
+/// A backend of the pool.
+#[derive(Debug, Clone)]
+pub(super) struct EntryMember {
+    pub(super) id: MemberId,
+    pub(super) target: Option<usize>,
+    pub(super) ejection: Ejection,
+    address: SocketAddr,
+    weight: u32,
+    refusal: Option<DestinationRefusal>,
+    streak: Arc<Streak>,
+    /// Whether it was added while others were known to be healthy, and its first check has not ended.
+    waits: bool,
+    /// When it was last reported that requests to it fail.
+    told: Option<Moment>,
+    /// When it became usable; `None` if it has been since the pool was created.
+    since: Option<Moment>,
+}
+
+impl Entry {
+    /// Creates the planned pool. Backends that were in `before` keep their state.
+    pub(super) fn new(
+        (id, pool): (PoolId, Pool),
+        planned: &PlannedPool,
+        before: Option<Self>,
+        next: &mut u64,
+        now: Moment,
+    ) -> Self {
+        let existed = before.is_some();
+        let (counts, known) = before.map_or_else(Default::default, Self::into_lasting_state);
+        let member = |planned: &PlannedMember| {
+            let address = planned.address;
+            let fresh = || {
+                *next += 1;
+                EntryMember::new(MemberId(*next), address, existed.then_some(now))
+            };
+            let member = known.get(&address).cloned().unwrap_or_else(fresh);
+            EntryMember { target: planned.target, weight: planned.weight, refusal: planned.refusal, ..member }
+        };
+        let members = planned.members.iter().map(member).collect();
+        let state = Arc::new(PoolState::new(&pool, Vec::new(), false, Arc::clone(&counts), now));
+        let mut entry = Self { id, pool, counts, members, state };
+        if entry.pool.ejection.is_none() {
+            entry.members.iter_mut().for_each(|member| member.ejection = Ejection::default());
+        }
+        entry
+    }
+
+    /// Returns what outlasts a change of the pool: its counts, and its members by address.
+    fn into_lasting_state(self) -> (Arc<PoolCounts>, BTreeMap<SocketAddr, EntryMember>) {
+        (self.counts, self.members.into_iter().map(|member| (member.address, member)).collect())
+    }
+
+    pub(super) fn id(&self) -> &PoolId {
+        &self.id
+    }
+
+    pub(super) fn members(&self) -> &[EntryMember] {
+        &self.members
+    }
+
+    pub(super) fn state(&self) -> &Arc<PoolState> {
+        &self.state
+    }
+
+    pub(super) fn address(&self, member: usize) -> Option<SocketAddr> {
+        self.members.get(member).map(|member| member.address)
+    }
+
+    /// Lets new backends wait for their first check if others are known to be healthy.
+    pub(super) fn await_checks(&mut self, health_status: impl Fn(usize) -> HealthStatus) {
+        let others = self.is_any_healthy(&health_status);
+        for member in &mut self.members {
+            member.waits &=
+                others && member.target.is_some_and(|target| health_status(target) == HealthStatus::Unknown);
+        }
+    }
+
+    /// Handles the end of the first check of a target. Returns whether a member was waiting for it.
+    pub(super) fn handle_first_check(&mut self, target: usize, now: Moment) -> bool {
+        let mut waited = false;
+        for member in self.members.iter_mut().filter(|member| member.waits && member.target == Some(target)) {
+            (member.waits, member.since, waited) = (false, Some(now), true);
+        }
+        waited
+    }
+
+    fn is_any_healthy(&self, health_status: impl Fn(usize) -> HealthStatus) -> bool {
+        let mut targets = self.members.iter().filter_map(|member| member.target);
+        targets.any(|target| health_status(target) == HealthStatus::Healthy)
+    }
+
+    /// Records that members have just become usable.
+    pub(super) fn mark_usable(&mut self, which: impl Fn(&EntryMember) -> bool, now: Moment) {
+        self.members.iter_mut().filter(|member| which(member)).for_each(|member| member.since = Some(now));
+    }
+
+    /// Returns why the last request failed at a member.
+    pub(super) fn fault(&self, member: usize) -> Option<Fault> {
+        Fault::from_number(self.members.get(member)?.streak.last())
+    }
+
+    /// Returns whether to report now that requests fail at a member.
+    pub(super) fn should_report_failures(&mut self, member: usize, now: Moment) -> bool {
+        let Some(member) = self.members.get_mut(member) else { return false };
+        let tells = member.told.is_none_or(|told| now.since(told) >= Pools::FAILING_PAUSE);
+        if tells {
+            member.told = Some(now);
+        }
+        tells
+    }
+
+    /// Ejects a backend, if possible. Returns when the ejection ends.
+    pub(super) fn eject(&mut self, member: usize, now: Moment) -> Option<Moment> {
+        let rule = self.pool.ejection?;
+        let out =
+            self.members.iter().filter(|member| member.ejection.is_out() && member.refusal.is_none()).count();
+        let count = self.members.iter().filter(|member| !member.waits && member.refusal.is_none()).count();
+        let member = self.members.get_mut(member).filter(|member| !member.ejection.is_out())?;
+        if !ejection::may_eject(count, out) {
+            return None;
+        }
+        member.ejection.eject(&rule, now);
+        member.ejection.poll_timeout()
+    }
+
+    /// Ends the ejection of a backend if it has expired. Returns whether it has.
+    pub(super) fn handle_timeout(&mut self, member: usize, now: Moment) -> bool {
+        let Some(member) = self.members.get_mut(member) else { return false };
+        let back = member.ejection.handle_timeout(now);
+        if back {
+            member.streak.succeeded();
+            member.since = Some(now);
+        }
+        back
+    }
+
+    /// Updates the state for requests.
+    pub(super) fn rebuild(&mut self, health_status: impl Fn(usize) -> HealthStatus, now: Moment) {
+        let others = self.is_any_healthy(&health_status);
+        let members: Vec<_> = self.members.iter().map(|member| member.seen(&health_status, others)).collect();
+        let count = |which: fn(Condition) -> bool| members.iter().filter(|m| which(m.condition)).count();
+        let left = count(|condition| condition == Condition::Usable);
+        // Backends that have not served yet, or never will, do not count as lost.
+        let all = count(|condition| !matches!(condition, Condition::Unchecked | Condition::Refused(_)));
+        let panic = self
+            .pool
+            .ejection
+            .is_some_and(|rule| left < all && ejection::is_panic(all, left, rule.panic_percent));
+        let counts = Arc::clone(&self.counts);
+        self.state = Arc::new(PoolState::new(&self.pool, members, panic, counts, now));
+    }
+}
+
+impl EntryMember {
+    fn new(id: MemberId, address: SocketAddr, since: Option<Moment>) -> Self {
+        Self {
+            id,
+            target: None,
+            ejection: Ejection::default(),
+            address,
+            weight: 1,
+            refusal: None,
+            streak: Arc::default(),
+            waits: true,
+            told: None,
+            since,
+        }
+    }
+
+    fn seen(&self, health_status: impl Fn(usize) -> HealthStatus, others: bool) -> Member {
+        let condition = match (self.target.map(health_status), self.ejection.poll_timeout()) {
+            (Some(HealthStatus::Failed), _) => Condition::Failed,
+            (Some(HealthStatus::Unknown), _) if self.waits && others => Condition::Unchecked,
+            (_, Some(until)) => Condition::Ejected(until),
+            _ => Condition::Usable,
+        };
+        let streak = Arc::clone(&self.streak);
+        Member {
+            address: self.address,
+            weight: self.weight,
+            condition: self.refusal.map_or(condition, Condition::Refused),
+            since: self.since,
+            id: self.id,
+            streak,
+        }
+    }
+}

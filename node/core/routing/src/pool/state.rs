@@ -1,0 +1,276 @@
+//! The state of one pool that requests use, and the selection of a backend.
+
+use std::net::SocketAddr;
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_base::Moment;
+use graticule_node_base::shared::{Breaker, Streak};
+use graticule_node_policy::destination::DestinationRefusal;
+use graticule_node_policy::policy::{Balance, Pool};
+use smallvec::SmallVec;
+
+use super::maglev::{self, Maglev, TableMember};
+use super::weighted_selection::{WeightedMembers, derive_chance};
+use super::{peak_ewma, slow_start};
+
+/// The state of one pool of this region. Part of a snapshot, which is replaced as a whole.
+#[derive(Debug)]
+pub struct PoolState {
+    members: Vec<Member>,
+    /// Whether ejections are ignored, because too few backends are left.
+    panic: bool,
+    counts: Arc<PoolCounts>,
+    balance: Balance,
+    usable: WeightedMembers,
+    /// The sum of the weights of all usable members.
+    weights: u32,
+    table: Option<Maglev>,
+    /// Members in slow start, with the time when they became usable.
+    warming: Vec<(u16, Moment)>,
+    slow_start: Duration,
+}
+
+/// One backend of a pool.
+#[derive(Debug, Clone)]
+pub struct Member {
+    /// The address of the backend.
+    pub address: SocketAddr,
+    /// Its share, relative to other backends.
+    pub weight: u32,
+    /// Whether it receives requests.
+    pub condition: Condition,
+    /// When it became usable; `None` if it has been since the pool was created.
+    pub since: Option<Moment>,
+    /// Its number in this process.
+    pub id: MemberId,
+    /// Its consecutive failures.
+    pub streak: Arc<Streak>,
+}
+
+/// Identifies a backend of one pool. Numbers are not reused within a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct MemberId(pub u64);
+
+/// The condition of a backend.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Condition {
+    /// The backend receives requests.
+    Usable,
+    /// The backend fails its health check.
+    Failed,
+    /// The backend was added while others were known to be healthy, and waits for its first check.
+    Unchecked,
+    /// The backend was ejected because too many requests failed. The ejection ends at this time.
+    Ejected(Moment),
+    /// The node does not connect to the address, neither for requests nor for health checks.
+    Refused(DestinationRefusal),
+}
+
+/// Counts what all workers have in flight at one pool.
+#[derive(Debug, Default)]
+pub struct PoolCounts {
+    /// Requests, from the selection of a backend to the end of the response.
+    pub requests: Breaker,
+    /// Requests that wait for a new connection.
+    pub connecting: Breaker,
+    /// Requests that are queued for a request slot.
+    pub waiting: Breaker,
+}
+
+impl PoolCounts {
+    /// Returns a key that is unique among the pools of this process for as long as the pool exists.
+    pub fn key(&self) -> NonZeroU64 {
+        // The address is unique and stable, because the counts are shared behind an `Arc`.
+        NonZeroU64::new(std::ptr::from_ref(self).addr() as u64).unwrap_or(NonZeroU64::MIN)
+    }
+}
+
+/// The properties of a request that the selection of a backend depends on.
+#[derive(Debug, Clone, Copy)]
+pub struct SelectionContext<'a> {
+    /// Members at which this request has failed.
+    pub tried: &'a [u16],
+    /// The hash of the request's key for consistent hashing; `None` if it has none.
+    pub key: Option<u64>,
+    /// The number of this worker's requests to the pool so far.
+    pub turn: u32,
+    /// A random number, uniform over all values.
+    pub chance: u32,
+    /// The current time.
+    pub now: Moment,
+}
+
+/// One worker's requests and latency estimates, by position of the member.
+pub trait Loads {
+    /// Returns the number of the worker's requests in flight at a member.
+    fn requests(&self, member: usize) -> u32;
+
+    /// Returns the number of the worker's requests in flight at all members.
+    fn all_requests(&self) -> u32;
+
+    /// Returns the estimated latency of a member in microseconds; `None` if it is unknown.
+    fn expected_micros(&self, member: usize, now: Moment) -> Option<f32>;
+}
+
+impl Member {
+    /// Returns why the node does not connect to the backend, if it does not.
+    pub fn refusal(&self) -> Option<DestinationRefusal> {
+        if let Condition::Refused(refusal) = self.condition { Some(refusal) } else { None }
+    }
+
+    /// Returns whether the backend is selected for requests. In a panic, ejections are ignored.
+    fn receives_requests(&self, panic: bool) -> bool {
+        match self.condition {
+            Condition::Usable => true,
+            Condition::Failed | Condition::Unchecked | Condition::Refused(_) => false,
+            Condition::Ejected(_) => panic,
+        }
+    }
+}
+
+/// Returns the table for consistent hashing; `None` if no member receives requests.
+fn maglev_table(members: &[Member], panic: bool) -> Option<Maglev> {
+    let placed = |(at, member): (usize, &Member)| TableMember {
+        member: at as u16,
+        address: member.address,
+        weight: member.weight,
+        usable: member.receives_requests(panic),
+    };
+    Maglev::new(&members.iter().enumerate().map(placed).collect::<Vec<_>>())
+}
+
+impl PoolState {
+    /// Creates the state of a pool with these members at the time `now`.
+    pub fn new(pool: &Pool, members: Vec<Member>, panic: bool, counts: Arc<PoolCounts>, now: Moment) -> Self {
+        let numbered = || members.iter().enumerate().map(|(at, member)| (at as u16, member));
+        let usable = || numbered().filter(|(_, member)| member.receives_requests(panic));
+        let warming = |since: &Moment| *since + pool.slow_start > now;
+        let table = matches!(pool.balance, Balance::Maglev(_)).then(|| maglev_table(&members, panic));
+        Self {
+            balance: pool.balance.clone(),
+            usable: WeightedMembers::new(usable().map(|(at, member)| (at, member.weight))),
+            weights: usable().map(|(_, member)| member.weight).sum(),
+            table: table.flatten(),
+            warming: usable().filter_map(|(at, m)| Some((at, m.since.filter(warming)?))).collect(),
+            slow_start: pool.slow_start,
+            panic,
+            counts,
+            members,
+        }
+    }
+
+    /// Returns all backends, in the order of the document and of the addresses of host names.
+    pub fn members(&self) -> &[Member] {
+        &self.members
+    }
+
+    /// Returns the counts of what is in flight.
+    pub fn counts(&self) -> &Arc<PoolCounts> {
+        &self.counts
+    }
+
+    /// Returns whether ejections are ignored, because too few backends are left.
+    pub fn is_panic(&self) -> bool {
+        self.panic
+    }
+
+    /// Returns whether any backend receives requests.
+    pub(crate) fn has_usable_backend(&self) -> bool {
+        !self.usable.members().is_empty()
+    }
+
+    /// Returns whether this backend receives requests.
+    pub fn is_usable(&self, member: usize) -> bool {
+        self.usable.members().binary_search(&(member as u16)).is_ok()
+    }
+
+    /// Selects a backend for a request. Returns its position; `None` if the request has tried all usable
+    /// ones.
+    pub fn choose(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        if !ask.tried.is_empty() {
+            return self.choose_another(ask, loads);
+        }
+        match self.balance {
+            Balance::PeakEwma => self.lowest_latency(ask, loads),
+            Balance::LeastRequests => self.least_requests(ask, loads),
+            Balance::RoundRobin => self.in_turn(ask, |turn| self.usable.in_turn(turn)),
+            Balance::Weighted => self.in_turn(ask, |turn| self.usable.in_weighted_turn(turn)),
+            Balance::Maglev(_) => {
+                self.consistent_hash_member(ask, loads).or_else(|| self.lowest_latency(ask, loads))
+            }
+        }
+    }
+
+    fn lowest_latency(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        let (one, other) = self.usable.draw_two(ask.chance)?;
+        let seen = |member| (loads.expected_micros(member, ask.now), loads.requests(member));
+        Some(self.better(ask, (one, other), || peak_ewma::first_is_better(seen(one), seen(other))))
+    }
+
+    fn least_requests(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        let (one, other) = self.usable.draw_two(ask.chance)?;
+        Some(self.better(ask, (one, other), || loads.requests(one) <= loads.requests(other)))
+    }
+
+    /// Returns the better one of two selected members, unless only one of them takes the request.
+    fn better(
+        &self,
+        ask: &SelectionContext<'_>,
+        (one, other): (usize, usize),
+        first: impl Fn() -> bool,
+    ) -> usize {
+        if !self.warming.is_empty() {
+            let chance = derive_chance(ask.chance);
+            match (self.takes(one, ask.now, chance), self.takes(other, ask.now, derive_chance(chance))) {
+                (true, false) => return one,
+                (false, true) => return other,
+                _ => {}
+            }
+        }
+        if first() { one } else { other }
+    }
+
+    /// Returns whether a selected member takes the request. Only those in slow start may not.
+    fn takes(&self, member: usize, now: Moment, chance: u32) -> bool {
+        let new = self.warming.iter().find(|(warming, _)| usize::from(*warming) == member);
+        new.is_none_or(|(_, since)| slow_start::takes(*since, self.slow_start, now, chance))
+    }
+
+    fn in_turn(&self, ask: &SelectionContext<'_>, member: impl Fn(u32) -> Option<usize>) -> Option<usize> {
+        let own = member(ask.turn)?;
+        if self.warming.is_empty() {
+            return Some(own);
+        }
+        let mut chance = ask.chance;
+        let turns = (ask.turn..).take(self.members.len()).filter_map(member);
+        let taking = turns.into_iter().find(|member| {
+            chance = derive_chance(chance);
+            self.takes(*member, ask.now, chance)
+        });
+        taking.or(Some(own))
+    }
+
+    /// Returns the first member for the request's key that is within its bound; `None` without a key.
+    fn consistent_hash_member(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        let mut places = self.table.as_ref()?.members(ask.key?);
+        let all = loads.all_requests();
+        places.find(|member| {
+            let weight = self.members.get(*member).map_or(0, |member| member.weight);
+            maglev::is_within_bound(loads.requests(*member), all, weight, self.weights)
+        })
+    }
+
+    /// Selects a backend for a retry: the less busy of two that the request has not tried.
+    fn choose_another(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        let untried = self.usable.members().iter().filter(|member| !ask.tried.contains(member));
+        let untried: SmallVec<[u16; 16]> = untried.copied().collect();
+        let (one, other) =
+            WeightedMembers::new(untried.iter().map(|member| (*member, 1))).draw_two(ask.chance)?;
+        Some(if loads.requests(one) <= loads.requests(other) { one } else { other })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,209 @@
+//! The states of all pools of this region: a copy-on-write table that shares unchanged pages with its
+//! clones.
+
+use std::sync::Arc;
+
+use graticule_node_base::shared::RetryBudget;
+use graticule_node_policy::policy::{PoolIndex, TenantIndex, TrafficSplit};
+
+use super::{PoolState, weighted_selection};
+
+/// The states of all pools in this node's region. Part of a snapshot, which is replaced as a whole.
+///
+/// Tenants are stored in pages. Clones share all pages, and a change copies only one of them, so that
+/// publishing a change of one backend costs the same for ten tenants as for a hundred thousand.
+#[derive(Debug, Clone, Default)]
+pub struct PoolStates {
+    /// Indexed by [`TenantIndex`], with [`PAGE_TENANTS`] tenants on each page but the last.
+    pages: Vec<Arc<Page>>,
+}
+
+#[derive(Debug, Clone)]
+struct Page {
+    tenants: Vec<TenantPools>,
+    /// A bit mask by position on the page: set for each tenant that [`TenantPools::is_exhausted`].
+    exhausted: u64,
+}
+
+/// One tenant's pools in this region.
+#[derive(Debug, Clone, Default)]
+pub struct TenantPools {
+    /// Indexed by [`PoolIndex`], up to the last pool in this region; `None` if the region has no pool of
+    /// that name.
+    pub pools: Box<[Option<Arc<PoolState>>]>,
+    /// The tenant's retry budget.
+    pub budget: Arc<RetryBudget>,
+}
+
+/// Whether a region can serve a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Availability {
+    /// The region has none of the pools that the request may use.
+    NoPool,
+    /// The region has such pools, but none of them has a usable backend.
+    NoBackend,
+    /// The region can serve the request.
+    Able,
+}
+
+impl PoolStates {
+    /// Creates the table from `tenants`, which are ordered by [`TenantIndex`].
+    pub fn new(tenants: Vec<TenantPools>) -> Self {
+        let mut tenants = tenants.into_iter();
+        let page = || {
+            let tenants: Vec<_> = tenants.by_ref().take(PAGE_TENANTS).collect();
+            (!tenants.is_empty()).then(|| Arc::new(Page::new(tenants)))
+        };
+        Self { pages: std::iter::from_fn(page).collect() }
+    }
+
+    /// Returns the tenant's pools in this region; `None` if the index is out of range.
+    pub fn of(&self, tenant: TenantIndex) -> Option<&TenantPools> {
+        let at = tenant.0 as usize;
+        self.pages.get(at / PAGE_TENANTS)?.tenants.get(at % PAGE_TENANTS)
+    }
+
+    /// Returns one pool; `None` if this region does not have it.
+    pub fn pool(&self, tenant: TenantIndex, index: PoolIndex) -> Option<&Arc<PoolState>> {
+        self.of(tenant)?.pool(index)
+    }
+
+    /// Returns whether this region can serve a request of `tenant` that is distributed by `split`.
+    pub fn availability(&self, tenant: TenantIndex, split: &TrafficSplit) -> Availability {
+        let Some(pools) = self.of(tenant) else { return Availability::NoPool };
+        let mut here = split.shares().iter().filter_map(|share| pools.pool(share.pool)).peekable();
+        if here.peek().is_none() {
+            Availability::NoPool
+        } else if here.any(|pool| pool.has_usable_backend()) {
+            Availability::Able
+        } else {
+            Availability::NoBackend
+        }
+    }
+
+    /// Selects a pool for a request by the shares of `split`, among the pools that have a usable
+    /// backend. `chance` is uniform over all values.
+    pub fn draw(&self, tenant: TenantIndex, split: &TrafficSplit, chance: u32) -> Option<PoolIndex> {
+        let pools = self.of(tenant)?;
+        split.draw(
+            |index| pools.pool(index).is_some_and(|pool| pool.has_usable_backend()),
+            weighted_selection::derive_chance(chance),
+        )
+    }
+
+    /// Returns the tenants that have pools in this region but no usable backend, in ascending order.
+    pub fn exhausted(&self) -> impl Iterator<Item = TenantIndex> {
+        self.pages.iter().enumerate().flat_map(|(page, content)| {
+            let on_page = (0..PAGE_TENANTS).filter(|at| content.exhausted & bit(*at) != 0);
+            on_page.map(move |at| TenantIndex((page * PAGE_TENANTS + at) as u32))
+        })
+    }
+
+    /// Returns the tenants whose pools may differ from those in `before`, in ascending order. The
+    /// granularity is a page, and `before` must have the same tenants.
+    pub fn changed_since(&self, before: &Self) -> impl Iterator<Item = TenantIndex> {
+        let same = |page: usize, now| before.pages.get(page).is_some_and(|before| Arc::ptr_eq(before, now));
+        let changed = self.pages.iter().enumerate().filter(move |(page, now)| !same(*page, now));
+        changed.flat_map(|(page, now)| {
+            (0..now.tenants.len()).map(move |at| TenantIndex((page * PAGE_TENANTS + at) as u32))
+        })
+    }
+
+    /// Replaces the state of a pool that the table already has.
+    pub(super) fn replace(&mut self, tenant: TenantIndex, index: PoolIndex, state: Arc<PoolState>) {
+        let (page, at) = (tenant.0 as usize / PAGE_TENANTS, tenant.0 as usize % PAGE_TENANTS);
+        let Some(page) = self.pages.get_mut(page).map(Arc::make_mut) else { return };
+        let Some(tenant) = page.tenants.get_mut(at) else { return };
+        if let Some(known) = tenant.pools.get_mut(usize::from(index.0)) {
+            *known = Some(state);
+        }
+        page.exhausted = page.exhausted & !bit(at) | if tenant.is_exhausted() { bit(at) } else { 0 };
+    }
+}
+
+impl Page {
+    fn new(tenants: Vec<TenantPools>) -> Self {
+        let exhausted = tenants.iter().enumerate().filter(|(_, tenant)| tenant.is_exhausted());
+        Self { exhausted: exhausted.fold(0, |bits, (at, _)| bits | bit(at)), tenants }
+    }
+}
+
+impl TenantPools {
+    /// Returns one pool; `None` if this region does not have it.
+    pub fn pool(&self, index: PoolIndex) -> Option<&Arc<PoolState>> {
+        self.pools.get(usize::from(index.0))?.as_ref()
+    }
+
+    /// Returns whether the tenant has pools in this region, but no usable backend in any of them.
+    pub fn is_exhausted(&self) -> bool {
+        let mut here = self.pools.iter().flatten().peekable();
+        here.peek().is_some() && !here.any(|pool| pool.has_usable_backend())
+    }
+}
+
+fn bit(position: usize) -> u64 {
+    1 << position
+}
+
+/// Tenants per page: the number of bits in [`Page::exhausted`].
+const PAGE_TENANTS: usize = u64::BITS as usize;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_base::Moment;
+    use graticule_node_policy::policy::Pool;
+
+    use super::*;
+    use crate::pool::testing::{address, member, states};
+    use crate::pool::{Condition, Member};
+
+    /// Returns a table with one tenant more than fits on two pages, each with one backend.
+    fn many() -> PoolStates {
+        states((0..=2 * PAGE_TENANTS).map(|_| Some(vec![address(1)])))
+    }
+
+    fn state(condition: Condition) -> Arc<PoolState> {
+        let members = vec![Member { condition, ..member(0, address(1)) }];
+        Arc::new(PoolState::new(&Pool::of([]), members, false, Arc::default(), Moment::default()))
+    }
+
+    #[test]
+    fn tenants_are_found_by_index() {
+        let table = states((0..=2 * PAGE_TENANTS as u8).map(|last| Some(vec![address(last)])));
+        for at in 0..=2 * PAGE_TENANTS {
+            let pool = table.pool(TenantIndex(at as u32), PoolIndex::UNNAMED).unwrap();
+            assert_eq!(pool.members()[0].address, address(at as u8));
+        }
+        assert!(table.of(TenantIndex(2 * PAGE_TENANTS as u32 + 1)).is_none());
+        assert!(table.of(TenantIndex(u32::MAX)).is_none());
+        assert!(PoolStates::default().of(TenantIndex(0)).is_none());
+    }
+
+    #[test]
+    fn change_copies_one_page_and_leaves_clones_unchanged() {
+        let before = many();
+        let mut after = before.clone();
+        assert_eq!(after.changed_since(&before).count(), 0);
+        let changed = TenantIndex(PAGE_TENANTS as u32 + 3);
+        after.replace(changed, PoolIndex::UNNAMED, state(Condition::Failed));
+        assert!(before.pool(changed, PoolIndex::UNNAMED).unwrap().has_usable_backend());
+        assert!(!after.pool(changed, PoolIndex::UNNAMED).unwrap().has_usable_backend());
+        let second_page = PAGE_TENANTS as u32..2 * PAGE_TENANTS as u32;
+        let expected: Vec<_> = second_page.map(TenantIndex).collect();
+        assert_eq!(after.changed_since(&before).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn tenants_are_exhausted_while_they_have_no_usable_backend() {
+        let mut table = many();
+        let last = TenantIndex(2 * PAGE_TENANTS as u32);
+        for tenant in [last, TenantIndex(0), TenantIndex(63)] {
+            table.replace(tenant, PoolIndex::UNNAMED, state(Condition::Failed));
+        }
+        assert_eq!(table.exhausted().collect::<Vec<_>>(), [TenantIndex(0), TenantIndex(63), last]);
+        table.replace(TenantIndex(0), PoolIndex::UNNAMED, state(Condition::Usable));
+        assert_eq!(table.exhausted().collect::<Vec<_>>(), [TenantIndex(63), last]);
+        let without_pools = states([None, Some(Vec::new())]);
+        assert_eq!(without_pools.exhausted().collect::<Vec<_>>(), [TenantIndex(1)]);
+    }
+}

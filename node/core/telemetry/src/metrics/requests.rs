@@ -1,0 +1,120 @@
+//! Metrics of the requests, errors and durations of every tenant.
+
+use graticule_node_base::Reason;
+use graticule_node_base::outcome::{Class, Role};
+use graticule_node_routing::request_counters::{DURATION_BOUNDS_MS, Totals};
+
+use super::{ByRole, Exposition, Kind, TenantSeries};
+
+/// A counter: its name, its help text, and the function that reads it.
+type Row = (&'static str, &'static str, fn(&Totals) -> u64);
+
+/// A family with several samples for each series: its name, kind and help text, and the function that writes them.
+type FamilyRow = (&'static str, Kind, &'static str, fn(&Series<'_>, &mut Exposition));
+
+/// Adds the metric families of requests. `unknown_tenant` counts those without a known tenant.
+pub fn write_requests(tenants: &TenantSeries, unknown_tenant: &ByRole, page: &mut Exposition) {
+    let all = tenants.series().chain([(TenantSeries::UNKNOWN, unknown_tenant)]);
+    let series: Vec<_> = all.flat_map(|(tenant, totals)| Series::by_role(tenant, totals)).collect();
+    for (name, kind, help, write) in FAMILIES {
+        page.family(name, kind, help);
+        for one in &series {
+            write(one, page);
+        }
+    }
+    for (name, help, value) in COUNTERS {
+        page.family(name, Kind::Counter, help);
+        for one in &series {
+            page.sample(&one.labels, value(one.totals) as f64);
+        }
+    }
+}
+
+/// The requests of one tenant in one role.
+struct Series<'s> {
+    labels: [(&'static str, &'s str); 2],
+    totals: &'s Totals,
+}
+
+impl<'s> Series<'s> {
+    /// Returns the series of a tenant. A role that it never had has none.
+    fn by_role(tenant: &'s str, totals: &'s ByRole) -> impl Iterator<Item = Self> {
+        let roles = Role::ALL.into_iter().zip(totals.iter()).filter(|(_, totals)| totals.requests() > 0);
+        roles.map(move |(role, totals)| Self { labels: [("tenant", tenant), ("role", role.label())], totals })
+    }
+}
+
+fn write_classes(series: &Series<'_>, page: &mut Exposition) {
+    let [tenant, role] = series.labels;
+    for (class, count) in Class::ALL.into_iter().zip(series.totals.classes).filter(|(_, count)| *count > 0) {
+        page.sample(&[tenant, role, ("class", class.label())], count as f64);
+    }
+}
+
+fn write_reasons(series: &Series<'_>, page: &mut Exposition) {
+    let [tenant, role] = series.labels;
+    for (reason, count) in Reason::ALL.into_iter().zip(series.totals.reasons).filter(|(_, count)| *count > 0)
+    {
+        page.sample(&[tenant, role, ("reason", reason.row().label)], count as f64);
+    }
+}
+
+fn write_durations(series: &Series<'_>, page: &mut Exposition) {
+    page.histogram(
+        &series.labels,
+        &DURATION_BOUNDS_MS,
+        (&series.totals.durations, series.totals.duration_us),
+    );
+}
+
+const FAMILIES: [FamilyRow; 3] = [
+    (
+        "graticule_requests_total",
+        Kind::Counter,
+        "Completed requests, by role of this node and class of status.",
+        write_classes,
+    ),
+    (
+        "graticule_refusals_total",
+        Kind::Counter,
+        "Requests that this node did not forward, or got no response to, by reason.",
+        write_reasons,
+    ),
+    (
+        "graticule_request_duration_seconds",
+        Kind::Histogram,
+        "Time from a request's head to the end of its response.",
+        write_durations,
+    ),
+];
+
+const COUNTERS: [Row; 4] = [
+    ("graticule_request_body_bytes_total", "Bytes of request bodies that were read.", |t| t.bytes_up),
+    ("graticule_response_body_bytes_total", "Bytes of response bodies that were forwarded.", |t| {
+        t.bytes_down
+    }),
+    (
+        "graticule_request_repeats_total",
+        "Regions and peers that requests were sent to after the first one.",
+        |t| t.repeats,
+    ),
+    ("graticule_responses_broken_total", "Responses that ended early, on either side.", |t| t.broken),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_roles_and_classes_with_requests_have_series() {
+        let mut unknown = ByRole::default();
+        unknown[Role::Serving as usize].classes[Class::ClientError as usize] = 2;
+        let mut page = Exposition::default();
+        write_requests(&TenantSeries::new(1), &unknown, &mut page);
+        let text = page.text();
+        let counted: Vec<_> =
+            text.lines().filter(|line| line.starts_with("graticule_requests_total")).collect();
+        assert_eq!(counted, [r#"graticule_requests_total{tenant="(none)",role="serving",class="4xx"} 2"#]);
+        assert!(!text.contains("edge") && !text.contains(TenantSeries::OTHER), "{text}");
+    }
+}

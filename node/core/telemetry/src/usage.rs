@@ -1,0 +1,150 @@
+//! Usage for billing: amounts of requests and bytes by tenant, consumer and period.
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+use std::time::Duration;
+
+use graticule_node_policy::policy::{ConsumerName, TenantId};
+use serde::{Deserialize, Serialize};
+
+use crate::access_log::rfc_3339;
+
+/// The tenant and consumer that usage is counted for.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UsageKey {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The consumer; `None` for anonymous requests.
+    pub consumer: Option<ConsumerName>,
+}
+
+/// Numbers of requests and of bytes. Sums saturate.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Amounts {
+    /// Requests that a backend has responded to.
+    pub requests: u64,
+    /// Bytes of request bodies.
+    pub bytes_up: u64,
+    /// Bytes of response bodies.
+    pub bytes_down: u64,
+}
+
+impl AddAssign for Amounts {
+    fn add_assign(&mut self, more: Self) {
+        self.requests = self.requests.saturating_add(more.requests);
+        self.bytes_up = self.bytes_up.saturating_add(more.bytes_up);
+        self.bytes_down = self.bytes_down.saturating_add(more.bytes_down);
+    }
+}
+
+/// An interval of time, in seconds since the Unix epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Period {
+    /// The first second.
+    pub start_s: u64,
+    /// The first second after the period.
+    pub end_s: u64,
+}
+
+impl Period {
+    /// Returns the period that contains `now_s`. It starts at a multiple of `length`, so all nodes have
+    /// the same periods.
+    pub fn containing(now_s: u64, length: Duration) -> Self {
+        let length_s = length.as_secs().max(1);
+        let start_s = now_s - now_s % length_s;
+        Self { start_s, end_s: start_s.saturating_add(length_s) }
+    }
+
+    /// Returns the shortest period that contains both.
+    pub fn joined(self, other: Self) -> Self {
+        Self { start_s: self.start_s.min(other.start_s), end_s: self.end_s.max(other.end_s) }
+    }
+}
+
+/// Returns the month in UTC that contains a second since the Unix epoch, such as `2026-12`.
+pub fn month_of(second: u64) -> String {
+    let mut time = rfc_3339(second);
+    time.truncate(time.len() - "-25T18:00:00Z".len());
+    time
+}
+
+/// Returns whether `text` is a month in the format of [`month_of`].
+pub fn is_month(text: &str) -> bool {
+    let is_number =
+        |text: &str, digits| text.len() == digits && text.bytes().all(|byte| byte.is_ascii_digit());
+    text.split_once('-').is_some_and(|(year, month)| {
+        is_number(year, 4) && is_number(month, 2) && ("01"..="12").contains(&month)
+    })
+}
+
+/// Usage that is not on disk yet, in at most [`UnsavedUsage::ENTRIES_MAX`] entries.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UnsavedUsage(BTreeMap<(Period, UsageKey), Amounts>);
+
+impl UnsavedUsage {
+    /// The maximum number of combinations of period, tenant and consumer.
+    pub const ENTRIES_MAX: usize = 100_000;
+
+    /// Adds amounts. Returns `false` and drops them if they need a new entry and there is no room.
+    #[must_use]
+    pub fn add(&mut self, period: Period, key: UsageKey, amounts: Amounts) -> bool {
+        let entry = (period, key);
+        let fits = self.0.len() < Self::ENTRIES_MAX || self.0.contains_key(&entry);
+        if fits {
+            *self.0.entry(entry).or_default() += amounts;
+        }
+        fits
+    }
+
+    /// Returns whether there is no usage.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns all entries, with earlier periods first.
+    pub fn entries(&self) -> impl Iterator<Item = (Period, &UsageKey, Amounts)> {
+        self.0.iter().map(|((period, key), amounts)| (*period, key, *amounts))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn periods_cover_all_time_without_overlap(now_s in 0u64..1 << 40, length_s in 1u64..=86_400) {
+            let length = Duration::from_secs(length_s);
+            let period = Period::containing(now_s, length);
+            prop_assert!((period.start_s..period.end_s).contains(&now_s));
+            prop_assert_eq!(Period::containing(period.end_s - 1, length), period);
+            prop_assert_eq!(Period::containing(period.end_s, length).start_s, period.end_s);
+        }
+    }
+
+    #[test]
+    fn month_changes_at_midnight_in_utc() {
+        assert_eq!(rfc_3339(1_798_761_599), "2026-12-31T23:59:59Z");
+        assert_eq!([month_of(1_798_761_599), month_of(1_798_761_600)], ["2026-12", "2027-01"]);
+        assert!(is_month("2026-12") && is_month("2027-01"));
+        assert!(
+            !["", "2026", "2026-1", "2026-00", "2026-13", "26-12", "2026-12/acme"].into_iter().any(is_month)
+        );
+    }
+
+    #[test]
+    fn full_table_still_adds_to_its_entries() {
+        let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: None };
+        let one = Amounts { requests: 1, bytes_up: 2, bytes_down: u64::MAX };
+        let mut unsaved = UnsavedUsage::default();
+        let mut add =
+            |now_s| unsaved.add(Period::containing(now_s, Duration::from_secs(1)), key.clone(), one);
+        assert!((0..UnsavedUsage::ENTRIES_MAX as u64).all(&mut add));
+        assert!(!add(UnsavedUsage::ENTRIES_MAX as u64));
+        assert!(add(0));
+        let (_, _, first) = unsaved.entries().next().unwrap();
+        assert_eq!(first, Amounts { requests: 2, bytes_up: 4, bytes_down: u64::MAX });
+    }
+}

@@ -1,0 +1,94 @@
+//! Buffers the access log lines of a worker and sends them to the writer in batches.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use graticule_node_telemetry::access_log::{Entry, Timestamps};
+use tokio::sync::mpsc::Sender;
+use tokio::sync::mpsc::error::TrySendError;
+
+/// Buffers and sends the access log lines of one worker. Never blocks: lines for a full queue are
+/// dropped and counted.
+#[derive(Debug)]
+pub struct AccessLogBuffer {
+    batch: RefCell<Batch>,
+    batches: Sender<LogMessage>,
+    drops: Arc<AtomicU64>,
+}
+
+/// A message to the writer of the access log.
+#[derive(Debug)]
+pub enum LogMessage {
+    /// Write these lines.
+    Lines {
+        /// Complete lines.
+        text: Vec<u8>,
+        /// The number of lines.
+        count: u32,
+    },
+    /// Reopen the file, because it was rotated.
+    Reopen,
+}
+
+#[derive(Debug, Default)]
+struct Batch {
+    text: Vec<u8>,
+    count: u32,
+    timestamps: Timestamps,
+}
+
+impl AccessLogBuffer {
+    /// Creates a buffer that sends to `batches` and adds the number of dropped lines to `drops`.
+    pub fn new(batches: Sender<LogMessage>, drops: Arc<AtomicU64>) -> Self {
+        Self { batch: RefCell::default(), batches, drops }
+    }
+
+    /// Buffers a line. It is formatted immediately, which costs no more than copying all of its parts. A
+    /// single request does not wake another thread.
+    pub fn write(&self, entry: &Entry<'_>) {
+        let batch = &mut *self.batch.borrow_mut();
+        if batch.text.capacity() == 0 {
+            batch.text.reserve(BATCH_BYTES + LINE_BYTES_USUAL);
+        }
+        entry.write(&mut batch.timestamps, &mut batch.text);
+        batch.count += 1;
+        if batch.text.len() >= BATCH_BYTES {
+            self.pass_on(batch);
+        }
+    }
+
+    /// Sends the buffered lines, even if the batch is not full.
+    pub fn flush(&self) {
+        let batch = &mut *self.batch.borrow_mut();
+        if batch.count > 0 {
+            self.pass_on(batch);
+        }
+    }
+
+    fn pass_on(&self, batch: &mut Batch) {
+        let (text, count) = (std::mem::take(&mut batch.text), std::mem::take(&mut batch.count));
+        if let Err(error) = self.batches.try_send(LogMessage::Lines { text, count }) {
+            self.drops.fetch_add(count.into(), Ordering::Relaxed);
+            // The memory is reused for the next lines.
+            if let TrySendError::Full(LogMessage::Lines { text, .. }) = error {
+                batch.text = text;
+                batch.text.clear();
+            }
+        }
+    }
+}
+
+impl Drop for AccessLogBuffer {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
+/// The size at which a batch is sent. Sending wakes the writer, which costs two context switches for
+/// about 300 lines of the usual length.
+const BATCH_BYTES: usize = 128 * 1024;
+const LINE_BYTES_USUAL: usize = 1_024;
+
+#[cfg(test)]
+mod tests;

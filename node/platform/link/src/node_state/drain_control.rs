@@ -1,0 +1,80 @@
+//! Controls draining and shutdown of a node on request of operators, signals and other nodes.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use graticule_node_base::Moment;
+use graticule_node_mesh::shutdown::{
+    Occupancy, ShutdownInput, ShutdownMachine, ShutdownOutput, ShutdownSettings, ShutdownStage, UndrainError,
+};
+use graticule_node_runtime::world::{Clock, World};
+use tokio::sync::Notify;
+
+use super::NodeState;
+
+/// Drives the [`ShutdownMachine`] state machine: accepts inputs from any task, and returns the next
+/// steps to a single task.
+#[derive(Debug)]
+pub struct DrainControl {
+    clock: Arc<dyn Clock>,
+    shared: Arc<NodeState>,
+    leaving: Mutex<ShutdownMachine>,
+    told: Notify,
+}
+
+impl DrainControl {
+    /// Creates the control of a node that is not draining.
+    pub fn new(world: &World, shared: Arc<NodeState>, settings: ShutdownSettings) -> Self {
+        let leaving = Mutex::new(ShutdownMachine::new(settings));
+        Self { clock: Arc::clone(&world.clock), shared, leaving, told: Notify::new() }
+    }
+
+    /// Handles an input. Returns the resulting stage, or an error if the shutdown can no longer be
+    /// changed in this way.
+    pub fn tell(&self, input: ShutdownInput) -> Result<ShutdownStage, UndrainError> {
+        let stage = self.leaving().handle_input(input, self.occupancy(), self.clock.now());
+        self.told.notify_one();
+        stage
+    }
+
+    /// Returns the current stage.
+    pub fn stage(&self) -> ShutdownStage {
+        self.leaving().stage()
+    }
+
+    /// Waits for the next step and returns it. Must be called by only one task.
+    pub async fn next(&self) -> ShutdownOutput {
+        loop {
+            let (output, timeout) = {
+                let mut leaving = self.leaving();
+                (leaving.poll_output(), leaving.poll_timeout())
+            };
+            if let Some(output) = output {
+                return output;
+            }
+            tokio::select! {
+                biased;
+                () = self.told.notified() => {}
+                () = self.sleep_until(timeout) => self.leaving().handle_timeout(self.occupancy(), self.clock.now()),
+            }
+        }
+    }
+
+    /// Waits until `deadline`, or forever if there is none.
+    async fn sleep_until(&self, deadline: Option<Moment>) {
+        match deadline {
+            Some(deadline) => tokio::time::sleep(deadline.since(self.clock.now())).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn occupancy(&self) -> Occupancy {
+        let NodeState { connections, in_flight, .. } = &*self.shared;
+        Occupancy { connections: connections.total(), requests: in_flight.total() }
+    }
+
+    /// Locks the state machine. The lock is never held across an `await`, nor taken while a request is
+    /// processed.
+    fn leaving(&self) -> MutexGuard<'_, ShutdownMachine> {
+        self.leaving.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

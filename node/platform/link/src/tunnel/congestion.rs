@@ -1,0 +1,155 @@
+//! Connects congestion control to the QUIC library, and measures what a request tunnel sends.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::{Instant, UNIX_EPOCH};
+
+use graticule_node_base::Moment;
+use graticule_node_mesh::congestion::{Acknowledgement, Algorithm, Backbone, INITIAL_WINDOW_BYTES};
+use graticule_node_runtime::world::World;
+use quinn::Connection;
+use quinn::congestion::{Controller, ControllerFactory, Cubic};
+use quinn_proto::RttEstimator;
+
+use super::gauges::PathGauges;
+
+/// Creates the congestion controllers of request tunnels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Congestion {
+    algorithm: Algorithm,
+    /// One point in time, by the clock of the QUIC library and by the wall clock.
+    origin: (Instant, Moment),
+}
+
+impl Congestion {
+    /// Selects `algorithm`. Its time is that of the wall clock at this moment, continued without jumps.
+    pub fn new(algorithm: Algorithm, world: &World) -> Self {
+        let wall = Moment::default() + world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self { algorithm, origin: (tokio::time::Instant::now().into_std(), wall) }
+    }
+
+    fn moment(self, instant: Instant) -> Moment {
+        self.origin.1 + instant.saturating_duration_since(self.origin.0)
+    }
+}
+
+impl ControllerFactory for Congestion {
+    fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
+        let control = match self.algorithm {
+            Algorithm::Backbone => Control::Backbone(Box::new(Backbone::new(self.moment(now)))),
+            Algorithm::Cubic => Control::Cubic(Cubic::new(Arc::default(), now, mtu)),
+        };
+        let gauges = Arc::new(PathGauges::new(now, control.window()));
+        Box::new(TunnelController { congestion: *self, control, gauges, mtu, acknowledged: None })
+    }
+}
+
+/// Returns the gauges of a request tunnel; `None` for other connections.
+pub(super) fn gauges(connection: &Connection) -> Option<Arc<PathGauges>> {
+    let controller = connection.congestion_state().into_any().downcast::<TunnelController>().ok()?;
+    Some(controller.gauges)
+}
+
+#[derive(Debug, Clone)]
+struct TunnelController {
+    congestion: Congestion,
+    control: Control,
+    gauges: Arc<PathGauges>,
+    mtu: u16,
+    /// The bytes that the current acknowledgement has confirmed so far, and when the last of them were sent.
+    acknowledged: Option<(u64, Instant)>,
+}
+
+#[derive(Debug, Clone)]
+enum Control {
+    Backbone(Box<Backbone>),
+    Cubic(Cubic),
+}
+
+impl Control {
+    fn window(&self) -> u64 {
+        match self {
+            Self::Backbone(backbone) => backbone.window(),
+            Self::Cubic(cubic) => cubic.window(),
+        }
+    }
+
+    fn is_limited_by_loss(&self) -> bool {
+        match self {
+            Self::Backbone(backbone) => backbone.is_limited_by_loss(),
+            Self::Cubic(cubic) => cubic.metrics().ssthresh.is_some_and(|threshold| threshold < u64::MAX),
+        }
+    }
+}
+
+impl Controller for TunnelController {
+    fn on_sent(&mut self, now: Instant, bytes: u64, _last_packet_number: u64) {
+        if let Control::Backbone(backbone) = &mut self.control {
+            backbone.handle_sent(self.congestion.moment(now));
+        }
+        self.gauges.sent(bytes, self.mtu);
+    }
+
+    fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
+        let earlier_bytes = self.acknowledged.map_or(0, |(bytes, _)| bytes);
+        self.acknowledged = Some((earlier_bytes + bytes, sent));
+        if let Control::Cubic(cubic) = &mut self.control {
+            cubic.on_ack(now, sent, bytes, app_limited, rtt);
+        }
+    }
+
+    fn on_end_acks(&mut self, now: Instant, _in_flight: u64, app_limited: bool, _largest: Option<u64>) {
+        if let Some((bytes, sent)) = self.acknowledged.take() {
+            if let Control::Backbone(backbone) = &mut self.control {
+                let sent_at = self.congestion.moment(sent);
+                let acknowledgement = Acknowledgement { bytes, sent_at, is_backlogged: !app_limited };
+                backbone.handle_acknowledgement(acknowledgement, self.congestion.moment(now));
+            }
+            self.gauges.delivered(bytes, app_limited, self.control.is_limited_by_loss());
+        }
+        self.gauges.acknowledged(now, self.control.window());
+        if app_limited {
+            self.gauges.ran_dry();
+        }
+    }
+
+    fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
+        match &mut self.control {
+            Control::Backbone(backbone) if is_persistent => {
+                backbone.handle_outage(self.congestion.moment(now));
+            }
+            Control::Backbone(backbone) if lost_bytes == 0 => {
+                backbone.handle_mark(self.congestion.moment(sent));
+            }
+            Control::Backbone(backbone) => backbone.handle_loss(lost_bytes, self.congestion.moment(sent)),
+            Control::Cubic(cubic) => cubic.on_congestion_event(now, sent, is_persistent, lost_bytes),
+        }
+        self.gauges.lost(lost_bytes);
+    }
+
+    fn on_mtu_update(&mut self, mtu: u16) {
+        self.mtu = mtu;
+        if let Control::Cubic(cubic) = &mut self.control {
+            cubic.on_mtu_update(mtu);
+        }
+    }
+
+    fn window(&self) -> u64 {
+        self.control.window()
+    }
+
+    fn clone_box(&self) -> Box<dyn Controller> {
+        Box::new(self.clone())
+    }
+
+    fn initial_window(&self) -> u64 {
+        match &self.control {
+            Control::Backbone(_) => INITIAL_WINDOW_BYTES,
+            Control::Cubic(cubic) => cubic.initial_window(),
+        }
+    }
+
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}

@@ -1,0 +1,138 @@
+//! What the congestion controller of a request tunnel observes, for its worker and for the control runtime.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::time::{Duration, Instant};
+
+use graticule_node_mesh::mesh::{Limit, TrafficCounts};
+use tokio::sync::Notify;
+
+/// The state of the sending direction of one tunnel. Only the thread of its worker changes it.
+#[derive(Debug)]
+pub(super) struct PathGauges {
+    created_at: Instant,
+    /// Whether anything was read from the peer since the time in `acknowledged_micros`.
+    has_received: AtomicBool,
+    /// When the last acknowledgement arrived that proves the peer to be alive, in microseconds after `created_at`.
+    acknowledged_micros: AtomicU64,
+    window_bytes: AtomicU64,
+    delivered_bytes: [AtomicU64; Limit::ALL.len()],
+    lost_bytes: AtomicU64,
+    /// An estimate of the data that the QUIC library has taken and not sent, which it does not report. The estimate
+    /// errs on the high side, and is corrected whenever the library runs out of data.
+    unsent_bytes: AtomicU64,
+    /// `drained` is notified as soon as `unsent_bytes` is below this value.
+    awaited_bytes: AtomicU64,
+    drained: Notify,
+    streams_without_credit: AtomicU32,
+}
+
+impl PathGauges {
+    pub(super) fn new(now: Instant, window_bytes: u64) -> Self {
+        Self {
+            created_at: now,
+            has_received: AtomicBool::new(false),
+            acknowledged_micros: AtomicU64::new(0),
+            window_bytes: AtomicU64::new(window_bytes),
+            delivered_bytes: Default::default(),
+            lost_bytes: AtomicU64::new(0),
+            unsent_bytes: AtomicU64::new(0),
+            awaited_bytes: AtomicU64::new(0),
+            drained: Notify::new(),
+            streams_without_credit: AtomicU32::new(0),
+        }
+    }
+
+    /// Records that the library has taken `bytes` of a stream.
+    pub(super) fn written(&self, bytes: usize) {
+        self.unsent_bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Records that the library has sent packets with `bytes` in all, each of at most `mtu`.
+    pub(super) fn sent(&self, bytes: u64, mtu: u16) {
+        let overhead = bytes.div_ceil(u64::from(mtu.max(1))) * PACKET_OVERHEAD_BYTES;
+        self.set_unsent(self.unsent_bytes().saturating_sub(bytes.saturating_sub(overhead)));
+    }
+
+    /// Records that the library had no more data to send.
+    pub(super) fn ran_dry(&self) {
+        self.set_unsent(0);
+    }
+
+    /// Records that a head, a part of a body or credit was read from the peer.
+    pub(super) fn received(&self) {
+        self.has_received.store(true, Relaxed);
+    }
+
+    /// Records an acknowledgement, after which the congestion window has `window_bytes`. It proves that packets pass in
+    /// both directions, and the data before it that the peer processes requests.
+    pub(super) fn acknowledged(&self, now: Instant, window_bytes: u64) {
+        if self.has_received.swap(false, Relaxed) {
+            self.acknowledged_micros
+                .store(now.saturating_duration_since(self.created_at).as_micros() as u64, Relaxed);
+        }
+        self.window_bytes.store(window_bytes, Relaxed);
+    }
+
+    /// Counts acknowledged bytes under the current limit.
+    pub(super) fn delivered(&self, bytes: u64, lacks_data: bool, is_limited_by_loss: bool) {
+        let limit = match (lacks_data, is_limited_by_loss) {
+            (true, _) if self.streams_without_credit.load(Relaxed) > 0 => Limit::Receiver,
+            (true, _) => Limit::Demand,
+            (false, true) => Limit::Loss,
+            (false, false) => Limit::Bandwidth,
+        };
+        self.delivered_bytes[limit as usize].fetch_add(bytes, Relaxed);
+    }
+
+    /// Counts lost bytes, which the library sends again.
+    pub(super) fn lost(&self, bytes: u64) {
+        self.lost_bytes.fetch_add(bytes, Relaxed);
+        self.unsent_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    /// Records that a stream begins or ceases to wait for credit.
+    pub(super) fn count_without_credit(&self, is_waiting: bool) {
+        if is_waiting {
+            self.streams_without_credit.fetch_add(1, Relaxed);
+        } else {
+            self.streams_without_credit.fetch_sub(1, Relaxed);
+        }
+    }
+
+    pub(super) fn window_bytes(&self) -> u64 {
+        self.window_bytes.load(Relaxed)
+    }
+
+    pub(super) fn unsent_bytes(&self) -> u64 {
+        self.unsent_bytes.load(Relaxed)
+    }
+
+    /// Waits until less than `bytes` are unsent, or possibly less long. Only one task may wait.
+    pub(super) async fn drained_below(&self, bytes: u64) {
+        self.awaited_bytes.store(bytes, Relaxed);
+        self.drained.notified().await;
+    }
+
+    fn set_unsent(&self, bytes: u64) {
+        self.unsent_bytes.store(bytes, Relaxed);
+        if bytes < self.awaited_bytes.load(Relaxed) {
+            self.awaited_bytes.store(0, Relaxed);
+            self.drained.notify_one();
+        }
+    }
+
+    pub(super) fn counts(&self) -> TrafficCounts {
+        TrafficCounts {
+            delivered_bytes: self.delivered_bytes.each_ref().map(|bytes| bytes.load(Relaxed)),
+            lost_bytes: self.lost_bytes.load(Relaxed),
+        }
+    }
+
+    pub(super) fn acknowledged_at(&self) -> Instant {
+        self.created_at + Duration::from_micros(self.acknowledged_micros.load(Relaxed))
+    }
+}
+
+/// A little more than the headers of a packet and of one frame, and the authentication tag.
+const PACKET_OVERHEAD_BYTES: u64 = 48;

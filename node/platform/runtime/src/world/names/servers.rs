@@ -1,0 +1,183 @@
+//! Looks up the addresses of a name with DNS servers, trying one after the other until one answers.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use graticule_node_base::resolved::{Family, Resolved};
+use hickory_resolver::TokioResolver;
+use hickory_resolver::config::{
+    ConnectionConfig, NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts,
+};
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hickory_resolver::net::{DnsError, NetError};
+use hickory_resolver::proto::rr::{Name, RecordType};
+use hickory_resolver::system_conf::parse_resolv_conf;
+use tokio::time::{Instant, timeout};
+
+/// DNS servers in the order in which they are queried, and the search domains for short names.
+pub(super) struct Servers {
+    list: Vec<Server>,
+    domains: Vec<Name>,
+    /// Names with fewer dots are tried with the search domains first.
+    dots_min: usize,
+}
+
+/// One server. It has its own resolver, because the library's pool of servers treats every error
+/// response, such as `REFUSED`, as the final answer.
+struct Server {
+    resolver: TokioResolver,
+    /// When the server last left a query unanswered.
+    last_unanswered: Mutex<Option<Instant>>,
+}
+
+/// The addresses of one family and their time to live. The list is empty if the name has none.
+type Answer = io::Result<(Vec<IpAddr>, Duration)>;
+
+impl Servers {
+    /// Uses these servers, without search domains.
+    pub(super) fn at(addresses: &[SocketAddr]) -> io::Result<Self> {
+        let servers = addresses.iter().map(|address| name_server(*address)).collect();
+        Self::new(&ResolverConfig::from_parts(None, Vec::new(), servers), &ResolverOpts::default())
+    }
+
+    /// Uses the servers and search domains of a `resolv.conf`.
+    pub(super) fn of_machine(resolv_conf: &[u8]) -> io::Result<Self> {
+        let (config, options) = parse_resolv_conf(resolv_conf).map_err(io::Error::other)?;
+        Self::new(&config, &options)
+    }
+
+    pub(super) fn new(config: &ResolverConfig, options: &ResolverOpts) -> io::Result<Self> {
+        let servers = config.name_servers().iter().map(|server| Server::new(server.clone(), options));
+        let domains = config.domain().into_iter().chain(config.search()).cloned().collect();
+        Ok(Self { list: servers.collect::<Result<_, _>>()?, domains, dots_min: options.ndots })
+    }
+
+    /// Returns the addresses of `name`, or an error if it has none or no server has answered.
+    pub(super) async fn lookup(&self, name: &str) -> io::Result<Resolved> {
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "no address");
+        for name in self.candidates(name)? {
+            let (ipv4, ipv6) = tokio::join!(self.ask(&name, Family::Ipv4), self.ask(&name, Family::Ipv6));
+            match join(ipv4, ipv6) {
+                Ok(resolved) if resolved.addresses.is_empty() => {}
+                Ok(resolved) => return Ok(resolved),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    /// Returns the full names that `name` may refer to, in the order in which they are tried.
+    fn candidates(&self, name: &str) -> io::Result<Vec<Name>> {
+        let mut whole = Name::from_str_relaxed(name).map_err(io::Error::other)?;
+        let is_short = usize::from(whole.num_labels()) <= self.dots_min;
+        let mut names = Vec::new();
+        if !whole.is_fqdn() {
+            names.extend(self.domains.iter().filter_map(|domain| whole.clone().append_domain(domain).ok()));
+            names.dedup();
+            whole.set_fqdn(true);
+        }
+        names.insert(if is_short { names.len() } else { 0 }, whole);
+        Ok(names)
+    }
+
+    /// Queries the servers in turn, each at most twice. Servers that were unresponsive recently come
+    /// last.
+    async fn ask(&self, name: &Name, family: Family) -> Answer {
+        let asking = async {
+            let (unresponsive, others): (Vec<_>, Vec<_>) =
+                self.list.iter().partition(|server| server.is_unresponsive());
+            let order = others.into_iter().chain(unresponsive);
+            let mut failure = io::Error::other("no DNS servers");
+            for server in order.clone().chain(order) {
+                match server.ask(name, family).await {
+                    Err(error) => failure = error,
+                    answer => return answer,
+                }
+            }
+            Err(failure)
+        };
+        timeout(ANSWER_DEADLINE, asking).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl Server {
+    fn new(config: NameServerConfig, options: &ResolverOpts) -> io::Result<Self> {
+        let config = ResolverConfig::from_parts(None, Vec::new(), vec![config]);
+        let mut builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
+            .with_options(options.clone());
+        let options = builder.options_mut();
+        // Callers cache an answer for its time to live. A second cache would only return older answers.
+        options.cache_size = 0;
+        options.use_hosts_file = ResolveHosts::Never;
+        options.timeout = ATTEMPT_TIMEOUT;
+        options.attempts = 0;
+        // Without EDNS, Consul responds with three of a name's addresses, and does not report that there are more.
+        options.edns0 = true;
+        Ok(Self { resolver: builder.build().map_err(io::Error::other)?, last_unanswered: Mutex::default() })
+    }
+
+    async fn ask(&self, name: &Name, family: Family) -> Answer {
+        let kind = match family {
+            Family::Ipv4 => RecordType::A,
+            Family::Ipv6 => RecordType::AAAA,
+        };
+        match self.resolver.lookup(name.clone(), kind).await {
+            Ok(found) => {
+                let records = found.answers();
+                let ttl = records.iter().map(|record| record.ttl).min().unwrap_or_default();
+                let addresses = records.iter().filter_map(|record| record.data.ip_addr()).collect();
+                Ok((addresses, Duration::from_secs(ttl.into())))
+            }
+            Err(NetError::Dns(DnsError::NoRecordsFound(_))) => Ok((Vec::new(), Duration::MAX)),
+            Err(error) => {
+                // Some servers ignore queries for IPv6 addresses, but work otherwise.
+                if family == Family::Ipv4 && !matches!(error, NetError::Dns(_)) {
+                    *self.last_unanswered.lock().unwrap_or_else(PoisonError::into_inner) =
+                        Some(Instant::now());
+                }
+                Err(io::Error::other(error))
+            }
+        }
+    }
+
+    fn is_unresponsive(&self) -> bool {
+        let since = *self.last_unanswered.lock().unwrap_or_else(PoisonError::into_inner);
+        since.is_some_and(|since| since.elapsed() < UNRESPONSIVE_PERIOD)
+    }
+}
+
+/// Combines the answers for both families. Returns an error if there is no address and one of the
+/// families has failed.
+fn join(ipv4: Answer, ipv6: Answer) -> io::Result<Resolved> {
+    let mut resolved = Resolved { addresses: Vec::new(), ttl: Duration::MAX, failed: None };
+    let mut failure = None;
+    for (family, answer) in [(Family::Ipv4, ipv4), (Family::Ipv6, ipv6)] {
+        match answer {
+            Ok((addresses, ttl)) => {
+                resolved.addresses.extend(addresses);
+                resolved.ttl = resolved.ttl.min(ttl);
+            }
+            Err(error) => (resolved.failed, failure) = (Some(family), Some(error)),
+        }
+    }
+    failure.filter(|_| resolved.addresses.is_empty()).map_or(Ok(resolved), Err)
+}
+
+pub(super) fn name_server(address: SocketAddr) -> NameServerConfig {
+    let with_port = |mut connection: ConnectionConfig| {
+        connection.port = address.port();
+        connection
+    };
+    let connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()].map(with_port).into();
+    NameServerConfig::new(address.ip(), true, connections)
+}
+
+/// The time limit for one answer of one server.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time limit for all servers together. It is shorter than the time that callers wait, so that a
+/// missing answer for one family does not discard the other's.
+const ANSWER_DEADLINE: Duration = Duration::from_secs(4);
+/// How long an unresponsive server is queried after the others.
+const UNRESPONSIVE_PERIOD: Duration = Duration::from_secs(30);

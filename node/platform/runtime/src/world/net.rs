@@ -1,0 +1,249 @@
+//! The machine's sockets.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::{IpAddr, Shutdown, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use graticule_node_http::forward_proxy::{ForwardProxy, ForwardProxyError};
+use rustix::net::SendFlags;
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::{CloseMode, IncomingConnection, Listener, Net, Reset, Stream};
+
+mod inherited;
+mod local_address;
+mod udp;
+
+pub use inherited::InheritedSockets;
+
+/// Kernel sockets.
+#[derive(Debug)]
+pub(super) struct SystemNet {
+    pub(super) inherited: InheritedSockets,
+}
+
+#[async_trait]
+impl Net for SystemNet {
+    fn listen(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn Listener>> {
+        if let Some(inherited) = self.inherited.get(address) {
+            return Ok(Box::new(SystemListener::new(inherited.try_clone()?.into(), true)?));
+        }
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+        socket.set_reuse_address(true)?;
+        socket.set_reuse_port(shared)?;
+        socket.bind(&address.into())?;
+        socket.listen(ACCEPT_BACKLOG)?;
+        Ok(Box::new(SystemListener::new(socket, false)?))
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        // Without this option, the connection still works, but a lost host is noticed later.
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
+        Ok(Box::new(SystemStream::new(stream)))
+    }
+
+    fn is_local(&self, address: IpAddr) -> io::Result<bool> {
+        local_address::is_local(address)
+    }
+
+    fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+        let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+        // The kernel grants what its limits allow; a smaller buffer costs throughput, not correctness.
+        let _ = socket.set_recv_buffer_size(UDP_BUFFER_BYTES);
+        let _ = socket.set_send_buffer_size(UDP_BUFFER_BYTES);
+        socket.bind(&address.into())?;
+        Ok(Arc::new(udp::QuicSocket::new(socket.into())?))
+    }
+
+    fn forward_proxy(&self) -> Option<Result<ForwardProxy, ForwardProxyError>> {
+        let variable = |names: [&str; 2]| {
+            names
+                .into_iter()
+                .find_map(|name| std::env::var(name).ok().filter(|value| !value.trim().is_empty()))
+        };
+        let url = variable(["https_proxy", "HTTPS_PROXY"])?;
+        Some(ForwardProxy::parse(&url, &variable(["no_proxy", "NO_PROXY"]).unwrap_or_default()))
+    }
+}
+
+#[derive(Debug)]
+struct SystemListener {
+    socket: TcpListener,
+    is_inherited: bool,
+}
+
+impl SystemListener {
+    fn new(socket: Socket, is_inherited: bool) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        // Accepted connections inherit this option. Without it, a slow download costs more memory.
+        let _ = socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+        Ok(Self { socket: TcpListener::from_std(socket.into())?, is_inherited })
+    }
+}
+
+impl Listener for SystemListener {
+    fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<IncomingConnection>> {
+        self.socket.poll_accept(cx).map_ok(|(stream, peer)| {
+            // Without this option, the connection still works, but more slowly.
+            let _ = stream.set_nodelay(true);
+            let stream = SystemStream::new(stream);
+            let reset = stream.reset();
+            let close_mode = Arc::<Writer>::clone(&stream.writer);
+            IncomingConnection { stream: Box::new(stream), peer, reset, close_mode }
+        })
+    }
+
+    fn local_address(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    fn is_inherited(&self) -> bool {
+        self.is_inherited
+    }
+}
+
+/// A kernel connection. Short pieces are sent as one: copying them costs less than a vectored call.
+#[derive(Debug)]
+struct SystemStream {
+    reader: OwnedReadHalf,
+    writer: Arc<Writer>,
+}
+
+/// The sending half, which the future that detects a reset shares. The receiving half cannot be shared,
+/// but has the library's way of reading, which saves a call for each piece.
+#[derive(Debug)]
+struct Writer(Option<OwnedWriteHalf>);
+
+impl SystemStream {
+    fn new(stream: TcpStream) -> Self {
+        let (reader, writer) = stream.into_split();
+        Self { reader, writer: Arc::new(Writer(Some(writer))) }
+    }
+
+    /// Returns a future that completes when the connection fails. The kernel reports this even if
+    /// nothing reads from it.
+    fn reset(&self) -> Reset {
+        let writer = Arc::clone(&self.writer);
+        Box::pin(async move {
+            if let Ok(half) = writer.half() {
+                // This fails when the runtime ends.
+                let _ = half.ready(Interest::ERROR).await;
+            }
+        })
+    }
+}
+
+impl Writer {
+    fn half(&self) -> io::Result<&OwnedWriteHalf> {
+        self.0.as_ref().ok_or_else(|| ErrorKind::NotConnected.into())
+    }
+
+    fn poll_send(
+        &self,
+        cx: &mut Context<'_>,
+        write: impl Fn(&OwnedWriteHalf) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        let half = self.half()?;
+        loop {
+            match write(half) {
+                // The socket is known to be full, or has just turned out to be.
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    ready!(half.as_ref().poll_write_ready(cx))?;
+                }
+                written => return Poll::Ready(written),
+            }
+        }
+    }
+}
+
+impl CloseMode for Writer {
+    fn set_reset(&self, resets: bool) {
+        if let Ok(half) = self.half() {
+            // This fails only if the connection has ended.
+            let _ = SockRef::from(half.as_ref()).set_linger(resets.then_some(Duration::ZERO));
+        }
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        // Dropping the half would first shut down the sending side in an orderly way.
+        self.0.take().into_iter().for_each(OwnedWriteHalf::forget);
+    }
+}
+
+impl AsyncRead for SystemStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.reader).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for SystemStream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        // The C library would add 50 instructions to the system call, for the cancellation of threads.
+        let send = |stream: &TcpStream| Ok(rustix::net::send(stream, bytes, SendFlags::NOSIGNAL)?);
+        self.writer.poll_send(cx, |half| half.as_ref().try_io(Interest::WRITABLE, || send(half.as_ref())))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if let [only] = pieces {
+            return self.poll_write(cx, only);
+        }
+        let mut joined = [0; JOINED_BYTES_MAX];
+        let mut length = 0;
+        for piece in pieces {
+            match joined.get_mut(length..length + piece.len()) {
+                Some(room) => room.copy_from_slice(piece),
+                None => return self.writer.poll_send(cx, |half| half.try_write_vectored(pieces)),
+            }
+            length += piece.len();
+        }
+        self.poll_write(cx, &joined[..length])
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let half = self.writer.half()?;
+        Poll::Ready(SockRef::from(half.as_ref()).shutdown(Shutdown::Write))
+    }
+}
+
+/// The amount of data that the kernel holds for each client beyond what it has sent. Otherwise, it would
+/// hold megabytes for a client that stops reading fast, and report free space only after seconds.
+const UNSENT_BYTES_MAX: u32 = 128 * 1024;
+/// Probes of quiet outgoing connections, which find a lost host within 30 s and keep the entries of NAT gateways.
+/// Unlike pings, applications do not see them.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(15))
+    .with_interval(Duration::from_secs(5))
+    .with_retries(3);
+/// The number of connections that the kernel holds until they are accepted.
+const ACCEPT_BACKLOG: i32 = 1_024;
+/// The buffer size that is requested for each UDP socket and direction.
+const UDP_BUFFER_BYTES: usize = 2 * 1024 * 1024;
+/// The maximum length of pieces that are copied together before they are sent.
+const JOINED_BYTES_MAX: usize = 1024;

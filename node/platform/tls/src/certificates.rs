@@ -1,0 +1,302 @@
+//! The certificates that clients are served: a directory of certificates and keys, selected by server
+//! name.
+//!
+//! `NAME.pem` and `NAME.key` are a pair. An invalid pair affects only its own names.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+use std::{fmt, io};
+
+use arc_swap::ArcSwap;
+use graticule_node_policy::policy::{AuthorityNames, PresentedCertificate};
+use graticule_node_runtime::world::World;
+use rustls::ServerConfig;
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{
+    ClientHello, NoClientAuth, NoServerSessionStorage, ProducesTickets, ResolvesServerCert,
+};
+use rustls::sign::CertifiedKey;
+use rustls::time_provider::TimeProvider;
+
+use crate::identity::inspection::log_warnings;
+use crate::identity::{HandshakeSignatures, WallClock};
+
+mod key_possession;
+mod pair;
+mod table;
+
+use key_possession::KeyPossession;
+use pair::Pair;
+use table::{CertificateTable, Contents, PairState};
+
+/// The certificates of one directory. Cheap to clone; all clones see a reload.
+#[derive(Clone)]
+pub struct Certificates(Arc<Inner>);
+
+/// The TLS configurations of a listener for clients.
+#[derive(Debug)]
+pub struct ServerConfigs {
+    /// Asks for no client certificate.
+    pub anonymous: Arc<ServerConfig>,
+    /// Asks for an optional client certificate, of any issuer.
+    pub mutual: Arc<ServerConfig>,
+}
+
+struct Inner {
+    directory: PathBuf,
+    world: World,
+    provider: Arc<CryptoProvider>,
+    current: ArcSwap<CertificateTable>,
+}
+
+impl Certificates {
+    /// The file extensions of certificates and keys.
+    pub const EXTENSIONS: &[&str] = &[CERTIFICATE, KEY];
+
+    /// Reads the directory. Pairs that cannot be used are left out and reported in the returned list.
+    pub fn load(directory: PathBuf, world: &World) -> io::Result<(Self, Vec<String>)> {
+        let files = world.disk.list(&directory)?;
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let inner = Inner { directory, world: world.clone(), provider, current: ArcSwap::default() };
+        let certificates = Self(Arc::new(inner));
+        let problems = certificates.reload(&files);
+        Ok((certificates, problems.unwrap_or_default()))
+    }
+
+    /// Compares `files`, which must be all files of the directory, with the pairs in use by their
+    /// contents, and loads the pairs that have changed. Later handshakes use the new certificates.
+    /// Returns `None` if nothing has changed, and otherwise the problems that are new since the last
+    /// call. A pair stays in use until both of its files are removed.
+    pub fn reload(&self, files: &[PathBuf]) -> Option<Vec<String>> {
+        let old = self.0.current.load();
+        let mut next = CertificateTable::default();
+        let mut has_changed = false;
+        for name in names(files) {
+            let before = old.pairs.get(&name);
+            let contents = self.contents(&name);
+            let unchanged = before.filter(|before| before.contents == contents);
+            has_changed |= unchanged.is_none();
+            let held = match unchanged {
+                Some(PairState { pair, fault, .. }) => {
+                    PairState { contents, pair: pair.clone(), fault: fault.clone(), conflict: None }
+                }
+                None => self.read(&name, contents, before),
+            };
+            next.put(name, held);
+        }
+        if !has_changed && next.pairs.len() == old.pairs.len() {
+            return None;
+        }
+        let problems = next.new_problems(&old);
+        self.0.current.store(Arc::new(next));
+        Some(problems)
+    }
+
+    /// Returns the directory of the certificates.
+    pub fn directory(&self) -> &Path {
+        &self.0.directory
+    }
+
+    /// Returns the names of each certificate that clients are served.
+    pub fn shown(&self) -> Vec<PresentedCertificate> {
+        let current = self.0.current.load();
+        let shown = |(name, held): (&String, &PairState)| {
+            let names = held.pair.as_ref()?.names.clone();
+            Some(PresentedCertificate { file: self.certificate(name).display().to_string(), names })
+        };
+        current.pairs.iter().filter_map(shown).collect()
+    }
+
+    /// Returns whether there is a certificate for clients that send no server name.
+    pub fn has_default(&self) -> bool {
+        self.0.current.load().pairs.get(DEFAULT).is_some_and(|held| held.pair.is_some())
+    }
+
+    /// Returns a warning for the operator if there is no certificate at all.
+    pub fn missing_certificate_warning(&self) -> Option<String> {
+        let directory = self.0.directory.display();
+        let is_empty = self.0.current.load().pairs.is_empty();
+        is_empty.then(|| format!("{directory} holds no certificate, so every TLS handshake fails"))
+    }
+
+    /// Returns when each certificate in use expires, by the name of its pair.
+    pub fn expiries(&self) -> Vec<(String, SystemTime)> {
+        let current = self.0.current.load();
+        let ends = |(name, held): (&String, &PairState)| Some((name.clone(), held.pair.as_ref()?.not_after));
+        current.pairs.iter().filter_map(ends).collect()
+    }
+
+    /// Returns the problems of the pairs, at most one for each.
+    pub fn problems(&self) -> Vec<String> {
+        self.0.current.load().pairs.values().filter_map(|held| held.problem().cloned()).collect()
+    }
+
+    /// Returns the number of pairs with a problem. The previous version of such a pair may still be in
+    /// use.
+    pub fn faulty(&self) -> usize {
+        self.0.current.load().pairs.values().filter(|held| held.problem().is_some()).count()
+    }
+
+    /// Returns the TLS configuration for serving HTTP/2 and HTTP/1.1 with these certificates.
+    pub fn server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
+        self.config_with(Arc::new(NoClientAuth))
+    }
+
+    /// Returns the configurations with and without client certificates. They have separate keys for tickets, so a
+    /// session that began without a certificate is not resumed where one is wanted.
+    pub fn server_configs(&self) -> Result<Arc<ServerConfigs>, rustls::Error> {
+        let possession = KeyPossession {
+            signatures: HandshakeSignatures(self.0.provider.signature_verification_algorithms),
+            authorities: Vec::new(),
+        };
+        Ok(Arc::new(ServerConfigs {
+            anonymous: self.server_config()?,
+            mutual: self.config_with(Arc::new(possession))?,
+        }))
+    }
+
+    fn config_with(&self, clients: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let clock = Arc::new(WallClock(Arc::clone(&self.0.world.clock)));
+        configure(
+            Arc::clone(&self.0.provider),
+            clock,
+            Arc::new(self.clone()),
+            aws_lc_rs::Ticketer::new()?,
+            clients,
+        )
+    }
+
+    /// Returns the TLS configuration for serving only HTTP/1.1 with these certificates.
+    pub fn http1_server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let mut tls = ServerConfig::clone(&*self.server_config()?);
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Arc::new(tls))
+    }
+
+    /// Loads a pair that has changed since `before`. If that fails, the certificate of `before` stays in
+    /// use.
+    fn read(&self, name: &str, contents: Contents, before: Option<&PairState>) -> PairState {
+        let Inner { world, provider, .. } = &*self.0;
+        let files = (self.certificate(name), self.key(name));
+        match Pair::load((&files.0, &files.1), name == DEFAULT, &*world.disk, provider) {
+            Ok(pair)
+                if pair.not_after < world.clock.wall()
+                    && let Some(valid) = self.valid(before) =>
+            {
+                let file = files.0.display();
+                let fault = format!("{file}: has expired; the previous certificate stays in use; renew it");
+                PairState { contents, pair: Some(valid), fault: Some(fault), conflict: None }
+            }
+            Ok(pair) => {
+                log_warnings(world, &files.0);
+                PairState { contents, pair: Some(Arc::new(pair)), fault: None, conflict: None }
+            }
+            Err(error) => {
+                let pair = before.and_then(|before| before.pair.clone());
+                PairState { contents, pair, fault: Some(error.to_string()), conflict: None }
+            }
+        }
+    }
+
+    /// Returns the certificate of `held` if it has not expired.
+    fn valid(&self, held: Option<&PairState>) -> Option<Arc<Pair>> {
+        held?.pair.clone().filter(|pair| pair.not_after >= self.0.world.clock.wall())
+    }
+
+    fn certificate(&self, name: &str) -> PathBuf {
+        self.0.directory.join(format!("{name}.{CERTIFICATE}"))
+    }
+
+    fn key(&self, name: &str) -> PathBuf {
+        self.0.directory.join(format!("{name}.{KEY}"))
+    }
+
+    fn contents(&self, name: &str) -> Contents {
+        [self.certificate(name), self.key(name)].map(|path| {
+            let digest = self.0.world.disk.digest(&path, CONTENTS_BYTES_MAX);
+            digest.map_err(|error| error.kind())
+        })
+    }
+}
+
+impl ServerConfigs {
+    /// Returns the configuration that asks for a certificate of one of these authorities, and accepts any. It shares
+    /// its tickets with [`mutual`](Self::mutual).
+    pub fn naming(&self, authorities: &AuthorityNames) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let authorities: Vec<_> = authorities.iter().map(|name| name.to_vec().into()).collect();
+        let mutual = &self.mutual;
+        if authorities.is_empty() {
+            return Ok(Arc::clone(mutual));
+        }
+        let provider = Arc::clone(mutual.crypto_provider());
+        let signatures = HandshakeSignatures(provider.signature_verification_algorithms);
+        configure(
+            provider,
+            Arc::clone(&mutual.time_provider),
+            Arc::clone(&mutual.cert_resolver),
+            Arc::clone(&mutual.ticketer),
+            Arc::new(KeyPossession { signatures, authorities }),
+        )
+    }
+}
+
+fn configure(
+    provider: Arc<CryptoProvider>,
+    clock: Arc<dyn TimeProvider>,
+    certificates: Arc<dyn ResolvesServerCert>,
+    tickets: Arc<dyn ProducesTickets>,
+    clients: Arc<dyn ClientCertVerifier>,
+) -> Result<Arc<ServerConfig>, rustls::Error> {
+    let mut tls = ServerConfig::builder_with_details(provider, clock)
+        .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
+        .with_client_cert_verifier(clients)
+        .with_cert_resolver(certificates);
+    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    // Sessions are resumed by tickets. The library accepts one only for the server name that it was
+    // issued for.
+    tls.session_storage = Arc::new(NoServerSessionStorage {});
+    tls.ticketer = tickets;
+    tls.send_tls13_tickets = 1;
+    tls.max_early_data_size = 0;
+    Ok(Arc::new(tls))
+}
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.0.current.load().find(hello.server_name()).map(Arc::clone)
+    }
+}
+
+impl fmt::Debug for Certificates {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Certificates").field(&self.0.directory).finish()
+    }
+}
+
+/// Returns the names of the pairs in `files`, sorted: the file names without their extensions.
+fn names(files: &[PathBuf]) -> Vec<String> {
+    let name = |path: &Path| {
+        let ending = path.extension()?.to_str()?;
+        let name = path.file_stem()?.to_str()?;
+        Certificates::EXTENSIONS.contains(&ending).then(|| name.to_owned())
+    };
+    let mut names: Vec<_> = files.iter().filter_map(|path| name(path)).collect();
+    names.sort();
+    names.dedup();
+    names.truncate(PAIRS_MAX);
+    names
+}
+
+const CERTIFICATE: &str = "pem";
+const KEY: &str = "key";
+/// The pair for clients that send no server name.
+const DEFAULT: &str = "default";
+/// Size limit for the digest of a file. Larger files are rejected when they are loaded, too.
+const CONTENTS_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of pairs in one directory.
+const PAIRS_MAX: usize = 10_000;
+
+#[cfg(test)]
+mod tests;

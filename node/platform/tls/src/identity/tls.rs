@@ -1,0 +1,133 @@
+//! The TLS configuration of QUIC endpoints: TLS 1.3, ALPN protocols, the node's certificate and clock.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use graticule_node_mesh::framing::ProtocolVersion;
+use graticule_node_runtime::world::Clock;
+use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
+use rustls::client::{ResolvesClientCert, Resumption};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::pki_types::UnixTime;
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls::time_provider::TimeProvider;
+use rustls::{CipherSuite, ClientConfig, ServerConfig, SignatureScheme};
+
+use super::verifier::PeerVerifier;
+use super::{Identity, IdentityError};
+
+/// Returns the cryptography provider. It is passed to every builder, because a process with several
+/// providers linked in has no default.
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    let mut provider = aws_lc_rs::default_provider();
+    // AES-256 costs 4 % more and ChaCha20 40 %. QUIC's initial packets require AES-128 in any case.
+    provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
+}
+
+pub(super) fn server_config(
+    identity: &Identity,
+    verifier: Arc<PeerVerifier>,
+) -> Result<quinn::ServerConfig, IdentityError> {
+    let clock = Arc::new(WallClock(Arc::clone(&identity.0.world.clock)));
+    let provider = Arc::clone(&identity.0.provider);
+    let mut tls = ServerConfig::builder_with_details(provider, Arc::clone(&clock) as Arc<dyn TimeProvider>)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(IdentityError::library)?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::new(OwnCertificate(identity.clone())));
+    tls.alpn_protocols = alpn_protocols();
+    tls.ignore_client_order = true;
+    tls.session_storage = Arc::new(NoServerSessionStorage {});
+    tls.send_tls13_tickets = 0;
+    let crypto = QuicServerConfig::try_from(tls).map_err(IdentityError::library)?;
+    let mut config = quinn::ServerConfig::with_crypto(Arc::new(crypto));
+    config.time_source(clock);
+    Ok(config)
+}
+
+pub(super) fn client_config(
+    identity: &Identity,
+    verifier: Arc<PeerVerifier>,
+) -> Result<quinn::ClientConfig, IdentityError> {
+    let clock = Arc::new(WallClock(Arc::clone(&identity.0.world.clock)));
+    let mut tls = ClientConfig::builder_with_details(Arc::clone(&identity.0.provider), clock)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(IdentityError::library)?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_client_cert_resolver(Arc::new(OwnCertificate(identity.clone())));
+    tls.alpn_protocols = alpn_protocols();
+    tls.enable_sni = false;
+    tls.resumption = Resumption::disabled();
+    let crypto = QuicClientConfig::try_from(tls).map_err(IdentityError::library)?;
+    Ok(quinn::ClientConfig::new(Arc::new(crypto)))
+}
+
+/// Presents the certificate that is in use at the time of the handshake.
+#[derive(Debug)]
+struct OwnCertificate(Identity);
+
+impl ResolvesServerCert for OwnCertificate {
+    fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(Arc::clone(&self.0.current().certified))
+    }
+}
+
+impl ResolvesClientCert for OwnCertificate {
+    fn resolve(&self, _hints: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        Some(Arc::clone(&self.0.current().certified))
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+/// The world's wall clock. In simulations, certificates expire in simulated time.
+pub struct WallClock(pub Arc<dyn Clock>);
+
+impl TimeProvider for WallClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        self.0.wall().duration_since(UNIX_EPOCH).ok().map(UnixTime::since_unix_epoch)
+    }
+}
+
+impl quinn::TimeSource for WallClock {
+    fn now(&self) -> SystemTime {
+        self.0.wall()
+    }
+}
+
+impl fmt::Debug for WallClock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Returns the latest version of the protocol that the nodes at both ends of a tunnel support.
+pub fn protocol_version(connection: &quinn::Connection) -> ProtocolVersion {
+    let handshake = connection.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
+    let protocol = handshake.and_then(|handshake| handshake.protocol);
+    let is_agreed = |version: &ProtocolVersion| protocol.as_deref() == Some(version.alpn());
+    ProtocolVersion::ALL.into_iter().find(is_agreed).unwrap_or(ProtocolVersion::V1)
+}
+
+fn alpn_protocols() -> Vec<Vec<u8>> {
+    ProtocolVersion::ALL.map(|version| version.alpn().to_vec()).to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fastest_cipher_suite_is_preferred_and_none_is_removed() {
+        let suites: Vec<_> =
+            provider().cipher_suites.iter().map(rustls::SupportedCipherSuite::suite).collect();
+        assert_eq!(suites[0], CipherSuite::TLS13_AES_128_GCM_SHA256);
+        assert_eq!(suites.len(), aws_lc_rs::DEFAULT_CIPHER_SUITES.len());
+    }
+}

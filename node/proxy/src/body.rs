@@ -1,0 +1,35 @@
+//! The bodies of requests, which are streamed and never collected.
+
+use std::pin::Pin;
+
+use bytes::Bytes;
+use graticule_node_base::BodyError;
+use http_body::Body;
+
+mod client;
+mod coalesced;
+mod pieces;
+mod replay;
+mod source;
+mod traffic;
+mod upgrade;
+
+pub use client::{ClientUpload, fault, strip_unsafe_trailers};
+pub use pieces::AdaptiveBuffer;
+#[cfg(test)]
+pub(crate) use replay::REPLAY_BYTES_MAX;
+pub use replay::{Reader, ReplayRetention, RequestBody};
+pub use traffic::Traffic;
+pub use upgrade::{UpgradeBody, UpgradeInput, upgrade};
+
+/// A body of any kind.
+pub type BoxedBody = Pin<Box<dyn Body<Data = Bytes, Error = BodyError>>>;
+
+/// Wraps any body.
+#[cfg(test)]
+pub(crate) fn boxed<B>(body: B) -> BoxedBody
+where
+    B: Body<Data = Bytes, Error: Into<BodyError>> + 'static,
+{
+    Box::pin(http_body_util::BodyExt::map_err(body, Into::into))
+}

@@ -1,0 +1,237 @@
+//! The body of a request, which can be sent several times.
+//!
+//! Each attempt to send the request reads the body from its beginning. What was read is kept as long as
+//! another attempt may need it, which depends on the recipient.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use graticule_node_base::Reason;
+use graticule_node_routing::retry::Replay;
+use http_body::{Body, SizeHint};
+use http_body_util::{BodyExt, Full};
+
+use super::client::{ClientBody, ClientUpload, fault};
+use super::source::{NextFrame, Source};
+use super::{BodyError, BoxedBody, Traffic, UpgradeBody};
+
+mod state;
+
+use state::State;
+
+/// The body of a request. Clones share the same body. An empty one needs no allocation.
+#[derive(Debug, Clone, Default)]
+pub struct RequestBody(Option<Rc<State>>);
+
+/// Which part of a body is kept for another attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplayRetention {
+    /// All of it if the request may be repeated, up to 64 KiB. For recipients that may process a request
+    /// as soon as it arrives.
+    Repeatable,
+    /// All of it, up to the length that an HTTP/2 backend takes before it can report the request as
+    /// unprocessed.
+    UntilProcessed,
+    /// All of it until the recipient [accepts](RequestBody::accept) the request. No more than 64 KiB is
+    /// sent before.
+    UntilAccepted,
+    /// Nothing: there is a response, so the request is not sent again.
+    Nothing,
+}
+
+/// Reads a body for one attempt.
+#[derive(Debug)]
+pub struct Reader {
+    body: Rc<State>,
+    number: u32,
+}
+
+impl RequestBody {
+    /// Wraps a client's request body. The body fails if the client sends nothing for `rest_max` while
+    /// more of it is awaited, unless it [may pause](ClientUpload::may_pause).
+    pub fn client(upload: impl ClientUpload + 'static, rest_max: Duration, is_idempotent: bool) -> Self {
+        if upload.is_end_stream() {
+            return Self::default();
+        }
+        let traffic = Traffic::default();
+        let body = ClientBody::new(upload, rest_max, traffic.clone());
+        Self::new(Source::Client(Box::new(body)), traffic, is_idempotent)
+    }
+
+    /// Wraps the body of a relayed request.
+    pub fn tunnel(body: BoxedBody, is_idempotent: bool) -> Self {
+        Self::new(Source::Tunnel(body), Traffic::default(), is_idempotent)
+    }
+
+    /// Wraps what a client sends after an upgrade.
+    pub fn upgrade(body: UpgradeBody) -> Self {
+        Self::default().continued_by(body)
+    }
+
+    /// Like [`upgrade`](Self::upgrade), after this body. Both are counted together.
+    pub(crate) fn continued_by(&self, body: UpgradeBody) -> Self {
+        Self::new(Source::Upgrade(body), self.traffic().cloned().unwrap_or_default(), true)
+    }
+
+    /// Wraps a body that has been received.
+    pub(crate) fn whole(bytes: Bytes, is_idempotent: bool) -> Self {
+        Self::tunnel(Box::pin(Full::new(bytes).map_err(BodyError::from)), is_idempotent)
+    }
+
+    /// Wraps any body.
+    #[cfg(test)]
+    pub fn test<B>(body: B, is_idempotent: bool) -> Self
+    where
+        B: Body<Data = Bytes, Error: Into<BodyError>> + Send + 'static,
+    {
+        Self::new(Source::Tunnel(super::boxed(body)), Traffic::default(), is_idempotent)
+    }
+
+    fn new(source: Source, traffic: Traffic, is_idempotent: bool) -> Self {
+        if source.is_end_stream() {
+            return Self::default();
+        }
+        Self(Some(Rc::new(State::new(source, traffic, is_idempotent))))
+    }
+
+    /// Limits the number of bytes that are taken from a client from now on.
+    pub fn limit(&self, bytes_max: u64) {
+        self.change_client_body(|client| client.limit(bytes_max));
+    }
+
+    /// Removes all trailers of a client's body.
+    pub fn drop_trailers(&self) {
+        self.change_client_body(ClientBody::drop_trailers);
+    }
+
+    fn change_client_body(&self, change: impl FnOnce(&mut ClientBody<dyn ClientUpload>)) {
+        if let Some(body) = &self.0
+            && let Source::Client(client) = &mut body.rest.borrow_mut().source
+        {
+            change(client);
+        }
+    }
+
+    /// Returns the counter of the bytes that are read of the body; `None` if the body is empty.
+    pub fn traffic(&self) -> Option<&Traffic> {
+        self.0.as_ref().map(|body| &body.traffic)
+    }
+
+    /// Returns whether there is nothing to send.
+    pub fn is_empty(&self) -> bool {
+        let has_kept = |body: &State| body.kept.borrow().as_ref().is_some_and(|kept| kept.frames() > 0);
+        self.0.as_ref().is_none_or(|body| !has_kept(body) && body.rest.borrow().is_end_stream())
+    }
+
+    /// Returns the length of the body; `None` if it is unknown.
+    pub fn length(&self) -> Option<u64> {
+        self.0.as_ref().map_or(Some(0), |body| body.size_hint(0).exact())
+    }
+
+    /// Returns a reader that starts at the beginning of the body; `None` if the body is empty. Earlier
+    /// readers receive nothing more.
+    pub fn reader(&self, rule: ReplayRetention) -> Option<Reader> {
+        let body = self.0.as_ref()?;
+        body.rule.set(rule);
+        body.passed.set(0);
+        body.reader.set(body.reader.get() + 1);
+        Some(Reader { body: Rc::clone(body), number: body.reader.get() })
+    }
+
+    /// Ends the current reader, whose attempt has failed. The next reader receives what arrives until
+    /// then.
+    pub(crate) fn end_reader(&self) {
+        if let Some(body) = &self.0 {
+            body.reader.set(body.reader.get() + 1);
+        }
+    }
+
+    /// Reads the first frame ahead if nothing was read yet, which shows whether a body of unknown length
+    /// is empty.
+    pub(crate) fn poll_first(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.0.as_ref().map_or(Poll::Ready(()), |body| body.rest.borrow_mut().poll_first(cx))
+    }
+
+    /// Reads ahead until the body ends or more than `bytes_max` bytes wait, so that the length of a short one is known.
+    pub(crate) async fn read_ahead(&self, bytes_max: usize) -> Result<(), Reason> {
+        let Some(body) = &self.0 else { return Ok(()) };
+        let failure = poll_fn(|cx| {
+            let mut rest = body.rest.borrow_mut();
+            rest.poll_ahead(bytes_max, cx).map(|error| error.map(|error| fault(&**error)))
+        });
+        failure.await.map_or(Ok(()), Err)
+    }
+
+    /// Takes the whole body if it was [read ahead](Self::read_ahead) to its end, and has had no reader.
+    pub(crate) fn take_whole(&self) -> Option<Bytes> {
+        self.0.as_ref().map_or(Some(Bytes::new()), |body| body.rest.borrow_mut().take_whole())
+    }
+
+    /// Records that the recipient of [`ReplayRetention::UntilAccepted`] has accepted the request, so
+    /// that the rest may follow.
+    pub fn accept(&self) {
+        if let Some(body) = &self.0 {
+            body.change_rule(ReplayRetention::Repeatable);
+            body.paused.take().into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Stops keeping what is read, because there is a response.
+    pub(crate) fn stop_keeping(&self) {
+        self.0.iter().for_each(|body| body.change_rule(ReplayRetention::Nothing));
+    }
+
+    /// Returns whether the whole body can be sent again.
+    pub fn is_whole(&self) -> bool {
+        self.0.as_ref().is_none_or(|body| body.kept.borrow().is_some())
+    }
+
+    /// Returns after which failures a request with this body can be sent again. A long body is not sent
+    /// again if a backend may have processed the request.
+    pub fn replay(&self, is_idempotent: bool) -> Replay {
+        let kept = self.0.as_ref().map(|body| body.kept.borrow());
+        let kept_bytes = kept.map_or(Some(0), |kept| kept.as_ref().map(|kept| kept.bytes));
+        match kept_bytes {
+            None => Replay::Never,
+            Some(bytes) if is_idempotent && bytes <= REPLAY_BYTES_MAX => Replay::Always,
+            Some(_) => Replay::IfUnprocessed,
+        }
+    }
+
+    /// Returns the reason to refuse the request with if the client has ended its body early.
+    pub fn fault(&self) -> Option<Reason> {
+        self.0.as_ref()?.fault.get()
+    }
+}
+
+impl Body for Reader {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<NextFrame> {
+        if self.number != self.body.reader.get() {
+            return Poll::Pending;
+        }
+        let next = ready!(self.body.poll_next(cx));
+        // Tiny chunks are joined until the body has no more of them, so its last poll may be pending.
+        self.body.traffic.stop_awaiting_upload();
+        Poll::Ready(next)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.next_kept().is_none() && self.body.rest.borrow().is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint(self.body.passed.get())
+    }
+}
+
+/// The length up to which a body is kept for a request that a backend may have processed.
+pub(crate) const REPLAY_BYTES_MAX: usize = 64 * 1024;
+#[cfg(test)]
+mod tests;

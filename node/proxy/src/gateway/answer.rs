@@ -1,0 +1,189 @@
+//! Responses to clients: headers for those of backends, and the responses that this node generates.
+
+use bytes::Bytes;
+use graticule_node_base::Reason;
+use graticule_node_http::headers::{self, Headers, KnownName, NodeHeaders};
+use graticule_node_policy::policy::Tenant;
+use graticule_node_routing::budget::Exceeded;
+use http::StatusCode;
+use http::uri::PathAndQuery;
+
+use super::GatewaySettings;
+use crate::message::Response;
+use crate::response_body::ResponseBody;
+
+/// The format of an error response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ErrorFormat {
+    /// An HTTP status with a problem document.
+    Http,
+    /// A gRPC response that consists only of trailers.
+    Grpc,
+}
+
+impl ErrorFormat {
+    /// Returns the format for requests with these headers. gRPC-Web, whose type continues with `-web`,
+    /// counts as HTTP.
+    pub(super) fn of(fields: &Headers) -> Self {
+        let kind = fields.get("content-type").and_then(|kind| kind.split_at_checked(GRPC.len()));
+        match kind {
+            Some((kind, [] | [b'+' | b';' | b' ', ..])) if kind.eq_ignore_ascii_case(GRPC) => Self::Grpc,
+            _ => Self::Http,
+        }
+    }
+}
+
+/// Returns the response to a refused request, with `Proxy-Status`.
+pub(super) fn refusal(
+    settings: &GatewaySettings,
+    error_format: ErrorFormat,
+    reason: Reason,
+    request_id: Option<&[u8]>,
+) -> Response<ResponseBody> {
+    let row = reason.row();
+    let mut response = match error_format {
+        ErrorFormat::Http => problem(reason, request_id),
+        ErrorFormat::Grpc => trailers_only(reason),
+    };
+    let fields = response.headers_mut();
+    if let Some(id) = request_id {
+        fields.insert(headers::X_REQUEST_ID, id);
+    }
+    let status =
+        [settings.name.as_str(), "; error=", row.proxy_error, "; details=\"", row.label, "\""].concat();
+    fields.insert(PROXY_STATUS, status);
+    response
+}
+
+/// Returns a problem document (RFC 9457), with `Retry-After` if a retry may help.
+fn problem(reason: Reason, request_id: Option<&[u8]>) -> Response<ResponseBody> {
+    let row = reason.row();
+    // Floods consist of refusals, so only the part that a client controls is escaped.
+    let status = StatusCode::from_u16(row.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let start = [r#"{"type":"urn:graticule:refusal:"#, row.label, r#"","title":""#, row.title];
+    let rest = [r#"","status":"#, status.as_str(), r#","reason":""#, row.label, "\""];
+    let mut body = Vec::with_capacity(PROBLEM_BYTES_USUAL);
+    start.iter().chain(&rest).for_each(|part| body.extend_from_slice(part.as_bytes()));
+    if let Some(id) = request_id.and_then(|id| str::from_utf8(id).ok()) {
+        body.extend_from_slice(br#","request_id":"#);
+        // Writing a string to memory cannot fail.
+        let _ = serde_json::to_writer(&mut body, id);
+    }
+    body.push(b'}');
+    let mut response = Response::new(ResponseBody::own(Bytes::from(body)));
+    *response.headers_mut() = Headers::with_capacity(PROBLEM_HEADERS_USUAL, PROBLEM_BYTES_USUAL);
+    *response.status_mut() = status;
+    let fields = response.headers_mut();
+    fields.insert("content-type", "application/problem+json");
+    if let Some(wait) = row.retry_after {
+        fields.insert("retry-after", wait.as_secs().max(1).to_string());
+    }
+    response
+}
+
+/// Tells a client which budget it has exceeded, and when to try again.
+pub(super) fn add_rate_limit_headers(fields: &mut Headers, exceeded: &Exceeded<'_>) {
+    let seconds = &exceeded.retry_after_seconds().to_string();
+    fields.append("retry-after", seconds);
+    fields.append("ratelimit", ["\"", &exceeded.limiter.budget.name, "\";r=0;t=", seconds].concat());
+    fields.append("ratelimit-policy", &*exceeded.limiter.policy_header);
+}
+
+/// Returns a gRPC response without messages: a success whose headers are the trailers.
+fn trailers_only(reason: Reason) -> Response<ResponseBody> {
+    let row = reason.row();
+    let mut response = Response::new(ResponseBody::own(Bytes::new()));
+    let fields = response.headers_mut();
+    fields.insert("content-type", "application/grpc");
+    fields.insert("grpc-status", reason.grpc_status().to_string());
+    fields.insert("grpc-message", format!("{}: {}", row.label, row.title));
+    response
+}
+
+/// Returns the response to a request that was not read. The connection is closed, unless the node is
+/// overloaded, because what follows may not be a request.
+pub(super) fn refuse_unread(
+    settings: &GatewaySettings,
+    error_format: ErrorFormat,
+    reason: Reason,
+) -> Response<ResponseBody> {
+    let mut response = refusal(settings, error_format, reason, None);
+    if reason != Reason::Overloaded {
+        response.headers_mut().insert("connection", "close");
+    }
+    response
+}
+
+/// Returns the response to a load balancer's readiness check: 200 if the node is ready, 503 if not.
+pub(super) fn readiness(is_ready: bool) -> Response<ResponseBody> {
+    let (status, text) =
+        if is_ready { (StatusCode::OK, "ready\n") } else { (StatusCode::SERVICE_UNAVAILABLE, "not ready\n") };
+    let mut response = Response::new(ResponseBody::own(Bytes::from_static(text.as_bytes())));
+    *response.status_mut() = status;
+    let fields = response.headers_mut();
+    fields.insert("content-type", "text/plain");
+    fields.insert("cache-control", "no-store");
+    response
+}
+
+/// Redirects a client to HTTPS with the same method and body (308).
+pub(super) fn redirect(
+    settings: &GatewaySettings,
+    (host, target): (&str, &PathAndQuery),
+    request_id: Option<&[u8]>,
+) -> Response<ResponseBody> {
+    let port = settings.https_port.map_or_else(String::new, |port| format!(":{port}"));
+    let mut response = Response::new(ResponseBody::own(Bytes::new()));
+    *response.status_mut() = StatusCode::PERMANENT_REDIRECT;
+    // `OPTIONS *` is about the whole server, whose URI has no path (RFC 9112, section 3.2.4).
+    let target = if target.as_str() == "*" { "" } else { target.as_str() };
+    response.headers_mut().insert("location", format!("https://{host}{port}{target}"));
+    if let Some(id) = request_id {
+        response.headers_mut().insert(headers::X_REQUEST_ID, id);
+    }
+    response
+}
+
+/// Prepares a backend's response for forwarding. Called by the node that sent the request to the
+/// backend.
+pub(super) fn strip_backend_headers<B>(response: &mut Response<B>) {
+    let names_protocol =
+        matches!(response.status(), StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED);
+    headers::strip_hop_by_hop(response.headers_mut(), names_protocol);
+    response.headers_mut().remove(REGION.name());
+}
+
+/// Tells the edge that a response is an authorizer's. The mark is in `x-graticule-region`, which nodes of all releases
+/// remove from the responses of backends and replace at the edge. So no backend can set it, and no client gets it.
+pub(super) fn mark_as_rejection(response: &mut Headers) {
+    response.insert_known(REGION, REJECTION_MARK);
+}
+
+/// Returns whether a response from a tunnel is an authorizer's.
+pub(super) fn is_marked_as_rejection(response: &Headers) -> bool {
+    response.get(REGION.name()) == Some(REJECTION_MARK)
+}
+
+/// Adds the headers of the edge to a response.
+pub(super) fn add_edge_headers<B>(
+    own_lines: &NodeHeaders,
+    response: &mut Response<B>,
+    tenant: &Tenant,
+    region: Option<&str>,
+) {
+    let fields = response.headers_mut();
+    fields.append_all(own_lines.response());
+    match region.filter(|_| tenant.expose_region) {
+        Some(region) => fields.insert_known(REGION, region),
+        None => fields.remove(REGION.name()),
+    }
+}
+
+/// The content type of gRPC requests, without suffix.
+const GRPC: &[u8] = b"application/grpc";
+/// Room for the body of most refusals, and as much for their headers.
+const PROBLEM_BYTES_USUAL: usize = 384;
+const PROBLEM_HEADERS_USUAL: usize = 8;
+const REJECTION_MARK: &[u8] = b"(authorizer)";
+const PROXY_STATUS: &str = "proxy-status";
+const REGION: KnownName = KnownName::new("x-graticule-region: ");

@@ -1,0 +1,196 @@
+//! Verifies the credentials of a request with this node's keys, and waits for a key that is being fetched.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use graticule_node_link::node_state::Issuer;
+use graticule_node_policy::gate::issuer::{IssuerState, MissingKeyOutcome};
+use graticule_node_policy::gate::{
+    Caller, CertificateRefusal, Credentials, Denial, Fingerprint, MissingKey, TokenError, VerifiedToken,
+    WantedKey, authorize, verify_token,
+};
+use graticule_node_policy::policy::{
+    CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes,
+};
+use tokio::time::{Instant, timeout_at};
+
+use super::Gateway;
+use crate::ingress::ClientCertificate;
+use crate::message::UpstreamRequest;
+
+/// What is known about a client apart from the headers of its request.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Evidence<'a> {
+    /// This node is the edge, and the client has presented this certificate, if any.
+    Connection(Option<&'a ClientCertificate>),
+    /// The edge has verified the client's credential.
+    Attested {
+        /// The keys or authorities that it has used.
+        verifier: Fingerprint,
+        /// The subject that it has found.
+        subject: &'a str,
+    },
+}
+
+/// Why a request cannot pass now.
+#[derive(Debug)]
+pub(super) enum NotAuthorized {
+    /// It is refused.
+    Denied(Denial),
+    /// A key is being fetched. The request is authorized again afterwards.
+    AwaitsKey(Box<KeyWait>),
+}
+
+/// The source of a missing key, with the state in which its issuer was found.
+#[derive(Debug)]
+pub(super) struct KeyWait {
+    source: Arc<KeySource>,
+    seen: Option<(Arc<Issuer>, Arc<IssuerState>)>,
+}
+
+struct Verifier<'a> {
+    gateway: &'a Gateway,
+    evidence: Evidence<'a>,
+    /// The states of the issuers whose keys were used.
+    seen: Vec<(Arc<KeySource>, Arc<Issuer>, Arc<IssuerState>)>,
+    /// The last key that a token has lacked.
+    missing: Option<MissingKey>,
+}
+
+impl Gateway {
+    /// Identifies the caller of a request and checks the access rules. After `key_deadline`, it does not wait for a key.
+    pub(super) fn authorize(
+        &self,
+        gate: &Gate,
+        routes: &MatchedRoutes,
+        request: &UpstreamRequest,
+        evidence: Evidence<'_>,
+        key_deadline: Option<Instant>,
+    ) -> Result<Option<Caller>, NotAuthorized> {
+        let mut verifier = Verifier { gateway: self, evidence, seen: Vec::new(), missing: None };
+        let may_wait = || key_deadline.is_none_or(|deadline| Instant::now() < deadline);
+        match authorize(gate, routes, &request.method, &request.headers, &mut verifier) {
+            Ok(None) => match &verifier.missing {
+                Some(key) if verifier.is_worth_waiting_for(key) && may_wait() => Err(verifier.wait_for(key)),
+                _ => Ok(None),
+            },
+            Err(Denial::MissingKey(key)) => Err(match verifier.outcome(&key) {
+                MissingKeyOutcome::Wait if may_wait() => verifier.wait_for(&key),
+                MissingKeyOutcome::Absent => NotAuthorized::Denied(Denial::Unauthenticated("unknown-key")),
+                _ => NotAuthorized::Denied(Denial::MissingKey(key)),
+            }),
+            settled => settled.map_err(NotAuthorized::Denied),
+        }
+    }
+
+    /// Waits until there is news about a missing key, or until `deadline`, which the first wait of a request sets.
+    pub(super) async fn await_key(&self, wait: Box<KeyWait>, deadline: &mut Option<Instant>) {
+        let news = async {
+            match &wait.seen {
+                Some((issuer, state)) => issuer.changed_from(state).await,
+                None => self.shared.issuers.added(&wait.source).await,
+            }
+        };
+        // Either way, the next authorization decides.
+        let _ =
+            timeout_at(*deadline.get_or_insert_with(|| Instant::now() + IssuerState::WAIT_MAX), news).await;
+    }
+}
+
+impl Verifier<'_> {
+    /// Returns the issuer of a missing key, and the state in which the key was found missing.
+    fn seen(&self, key: &MissingKey) -> Option<(&Arc<Issuer>, &Arc<IssuerState>)> {
+        self.seen
+            .iter()
+            .rev()
+            .find(|(source, ..)| *source == key.source)
+            .map(|(_, issuer, state)| (issuer, state))
+    }
+
+    fn outcome(&self, key: &MissingKey) -> MissingKeyOutcome {
+        let now = self.gateway.world.clock.now();
+        self.seen(key).map_or(MissingKeyOutcome::Wait, |(_, state)| state.missing_key(key.key, now))
+    }
+
+    /// Returns whether a request that may pass anonymously waits for the key that would identify its consumer. Neither
+    /// an issuer that is down nor a wrong signature delays an open route.
+    fn is_worth_waiting_for(&self, key: &MissingKey) -> bool {
+        key.key != WantedKey::Replacement
+            && self.outcome(key) == MissingKeyOutcome::Wait
+            && self.seen(key).is_none_or(|(_, state)| !state.is_failing())
+    }
+
+    fn wait_for(&self, key: &MissingKey) -> NotAuthorized {
+        let seen = self.seen(key).map(|(issuer, state)| (Arc::clone(issuer), Arc::clone(state)));
+        NotAuthorized::AwaitsKey(Box::new(KeyWait { source: Arc::clone(&key.source), seen }))
+    }
+
+    /// Asks for a fetch that may return a missing key.
+    fn want(&self, key: &MissingKey) {
+        let Some((issuer, state)) = self.seen(key) else { return };
+        match key.key {
+            WantedKey::Named(id) => issuer.want(id),
+            WantedKey::Replacement if state.may_fetch_replacement(self.gateway.world.clock.now()) => {
+                issuer.want_replacement();
+            }
+            WantedKey::Replacement | WantedKey::Any => {}
+        }
+    }
+}
+
+impl Credentials for Verifier<'_> {
+    fn certificate(
+        &mut self,
+        consumer: &Consumer,
+        authorities: &CertificateAuthorities,
+    ) -> Option<Result<Rc<str>, CertificateRefusal>> {
+        match self.evidence {
+            Evidence::Connection(certificate) => {
+                Some(certificate?.subject(consumer.verifier, authorities, self.gateway.world.clock.wall()))
+            }
+            Evidence::Attested { verifier, subject } => (verifier == Fingerprint::of(consumer.verifier)
+                && authorities.accepts(subject))
+            .then(|| Ok(subject.into())),
+        }
+    }
+
+    fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
+        let verify = || gate.consumers.with_key(key).ok_or(());
+        self.gateway.api_keys.borrow_mut().get_or_verify(gate, 0, key, verify).ok()
+    }
+
+    fn token(
+        &mut self,
+        gate: &Gate,
+        token: &[u8],
+        place: Option<&CredentialPlace>,
+    ) -> Result<Rc<VerifiedToken>, TokenError> {
+        let issuers = &self.gateway.shared.issuers;
+        let keys = |source: &Arc<KeySource>| {
+            let issuer = issuers.get(source)?;
+            let state = issuer.state();
+            let keys = state.keys().cloned();
+            self.seen.push((Arc::clone(source), issuer, state));
+            keys
+        };
+        let verified = match self.evidence {
+            // The edge's word counts for this request only, so the result is not cached.
+            Evidence::Attested { verifier, .. } => {
+                verify_token(gate, token, Some(verifier.toggled_by(place)), keys).map(Rc::new)
+            }
+            Evidence::Connection(_) => {
+                let verify = || verify_token(gate, token, None, keys).map(Rc::new);
+                self.gateway.tokens.borrow_mut().get_or_verify(gate, issuers.version(), token, verify)
+            }
+        };
+        if let Err(TokenError::MissingKey(key)) = &verified {
+            self.want(key);
+            self.missing = Some(key.clone());
+        }
+        verified
+    }
+
+    fn unix_time(&self) -> u64 {
+        self.gateway.world.clock.wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs()
+    }
+}

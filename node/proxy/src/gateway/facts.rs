@@ -1,0 +1,292 @@
+//! Checks the head of a client's request, and rewrites it for backends and peers.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use graticule_node_base::Reason;
+use graticule_node_http::headers::{self, Headers, HostName, NewTrace, TraceContext};
+use graticule_node_http::http1::TARGET_BYTES_MAX;
+use graticule_node_http::path;
+use graticule_node_policy::policy::Content;
+use graticule_node_routing::decide::ClientTransport;
+use http::uri::PathAndQuery;
+use http::{Method, Version};
+use http_body::Body;
+
+use super::Gateway;
+use super::account::LoggedHead;
+use crate::ingress::{Client, ClientCertificate, InformationalWriter, TlsInfo, Upload};
+use crate::message::{ClientRequest, UpstreamRequest};
+
+/// The properties of a request that determine its route, and the request itself.
+#[derive(Debug)]
+pub(super) struct RequestFacts {
+    /// The request as it is sent to backends and peers. The record of the request shares it.
+    pub(super) request: Rc<UpstreamRequest>,
+    /// The form of the path that rules match, if the path does not have it already.
+    matched_path: Option<String>,
+    /// Other paths that backends may read the target as. Rules have to give the same result for all of
+    /// them.
+    pub(super) alternatives: Vec<String>,
+    host: HostName,
+    /// Sends informational responses to the client, which uses this version.
+    pub(super) early: Option<(InformationalWriter, Version)>,
+    /// The upgrade that the client requests, if any.
+    pub(super) upgrade: Option<Upgrade>,
+    /// What the edge owes the client before it forwards the request, if anything.
+    pub(super) duty: Option<EdgeDuty>,
+    /// The results of the TLS handshake, if the connection uses TLS.
+    secured: Option<Rc<TlsInfo>>,
+    /// Whether the client of a trusted proxy used TLS, if the proxy reports it.
+    behind_tls: Option<bool>,
+    /// The client's address, if it is known.
+    pub(super) client: Option<IpAddr>,
+    /// The trace context of the request.
+    trace: TraceContext,
+    /// The random ID of this node's span.
+    span: u64,
+}
+
+/// How a client requests an upgrade.
+#[derive(Debug)]
+pub(super) enum Upgrade {
+    /// With the `upgrade` header, in HTTP/1.1.
+    Header,
+    /// With `CONNECT` and a protocol, in HTTP/2 (RFC 8441).
+    Connect {
+        /// The `sec-websocket-key` that the backend has to confirm, if the protocol is WebSocket.
+        key: Option<String>,
+    },
+}
+
+/// What the edge has to do for a request that it would forward.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum EdgeDuty {
+    /// To respond itself, because `max-forwards` is 0.
+    Respond,
+    /// To read the body that precedes an upgrade.
+    ReadBody,
+    /// To send `100 Continue`, although no body will be read.
+    Continue,
+}
+
+impl RequestFacts {
+    /// Returns the part of the request that is logged and traced.
+    pub(super) fn for_account(&self) -> LoggedHead {
+        let (trace, request) = (Some(self.trace), Rc::clone(&self.request));
+        LoggedHead { request, client: self.client, trace, span: self.span }
+    }
+
+    /// Returns the requested host name.
+    pub(super) fn host(&self) -> &str {
+        self.host.of(&self.request.authority)
+    }
+
+    /// Returns the path in the form that rules match.
+    pub(super) fn path(&self) -> &str {
+        self.matched_path.as_deref().unwrap_or_else(|| self.request.target.path())
+    }
+
+    /// Returns the properties that conditions match.
+    pub(super) fn content(&self) -> Content<'_> {
+        let UpstreamRequest { method, target, headers, .. } = &*self.request;
+        Content { method, path: self.path(), query: target.query().unwrap_or_default(), headers }
+    }
+
+    /// Returns the certificate that the client has presented in the TLS handshake.
+    pub(super) fn client_certificate(&self) -> Option<&ClientCertificate> {
+        self.secured.as_ref()?.certificate.as_deref()
+    }
+
+    /// Returns whether the client used TLS, and the server name that it requested.
+    pub(super) fn arrival(&self) -> ClientTransport<'_> {
+        match (self.behind_tls, &self.secured) {
+            (Some(false), _) | (None, None) => ClientTransport::Cleartext,
+            (_, Some(secured)) => ClientTransport::Secured { server_name: secured.server_name.as_deref() },
+            (Some(true), None) => ClientTransport::Secured { server_name: None },
+        }
+    }
+}
+
+/// Checks and rewrites the head of a request from `client`, and returns it with the body.
+pub(super) fn read(
+    gateway: &Gateway,
+    mut request: Box<ClientRequest<Upload>>,
+    client: &Client,
+) -> Result<(RequestFacts, Upload), Reason> {
+    // `PRI` is reserved for the HTTP/2 preface, and is not a request (RFC 7540, section 11.6).
+    if request.method.as_str() == "PRI" {
+        return Err(Reason::BadRequest);
+    }
+    if request.method.as_str().len() > METHOD_BYTES_MAX {
+        return Err(Reason::NotSupported);
+    }
+    let upgrade = upgrade(&mut request, gateway)?;
+    let duty = duty(&mut request, upgrade.is_some());
+    let ClientRequest { method, target, version, headers: fields, .. } = &mut *request;
+    let version = *version;
+    let (authority, host) =
+        headers::request_host(method, target, version, fields, &gateway.hosts)?.into_parts();
+    if headers::has_unsupported_coding(fields) {
+        return Err(Reason::NotSupported);
+    }
+    // Otherwise, the authority is the value of `host`.
+    let is_host_replaced = target.authority.is_some() || version != Version::HTTP_11;
+    let target = to_origin_form(target.path_and_query.take())?;
+    let (matched_path, alternatives) = matched_paths(&target)?;
+    if headers::is_loop(fields, gateway.settings.name.as_str()) {
+        return Err(Reason::BadRequest);
+    }
+    let address = headers::client_address(fields, client.address, &gateway.settings.client_address);
+    strip_for_next_hop(fields, upgrade.is_some());
+    let behind_tls = gateway.add_forwarded(fields, client);
+    let (trace, span) = gateway.add_ids(fields);
+    fields.append_all(gateway.own_lines.via(version));
+    if is_host_replaced && fields.host() != Some(authority.as_str().as_bytes()) {
+        fields.insert("host", authority.as_str());
+    }
+    let ClientRequest { method, headers, body, .. } = *request;
+    let facts = RequestFacts {
+        request: Rc::new(UpstreamRequest {
+            method,
+            target,
+            authority,
+            headers,
+            is_upgrade: upgrade.is_some(),
+            upgrade_body: Bytes::new(),
+        }),
+        early: client.early.clone().map(|early| (early, version)),
+        upgrade,
+        duty,
+        secured: client.secured.clone(),
+        behind_tls,
+        matched_path,
+        alternatives,
+        host,
+        client: address,
+        trace,
+        span,
+    };
+    Ok((facts, body))
+}
+
+/// Returns the form of the path that rules match, unless the path has it already, and the other paths
+/// that backends may read it as.
+#[inline]
+fn matched_paths(target: &PathAndQuery) -> Result<(Option<String>, Vec<String>), Reason> {
+    if target.as_str().len() > TARGET_BYTES_MAX {
+        return Err(Reason::TargetTooLong);
+    }
+    let path::NormalizedPath { path, alternatives } = path::read(target.path())?;
+    let matched_path = match path {
+        Cow::Borrowed(path) if path == target.path() => None,
+        form => Some(form.into_owned()),
+    };
+    Ok((matched_path, alternatives))
+}
+
+#[inline]
+fn duty(request: &mut ClientRequest<Upload>, is_upgrade: bool) -> Option<EdgeDuty> {
+    let ClientRequest { method, headers: fields, body, .. } = request;
+    if !headers::count_forward(method, fields) {
+        Some(EdgeDuty::Respond)
+    } else if is_upgrade && !body.is_end_stream() {
+        Some(EdgeDuty::ReadBody)
+    } else {
+        let expects = fields.get("expect").is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
+        (expects && body.is_end_stream()).then_some(EdgeDuty::Continue)
+    }
+}
+
+/// Removes what concerns only the connection to the client.
+#[inline]
+fn strip_for_next_hop(fields: &mut Headers, is_upgrade: bool) {
+    headers::strip_hop_by_hop(fields, is_upgrade);
+    headers::join_cookies(fields);
+    // The client has already received status 100, or receives it when its body is read.
+    fields.remove("expect");
+}
+
+impl Gateway {
+    /// Adds the client's address and protocol. Returns whether the client of a trusted proxy used TLS, if
+    /// the proxy reports it.
+    #[inline]
+    fn add_forwarded(&self, fields: &mut Headers, client: &Client) -> Option<bool> {
+        let rule = &self.settings.client_address;
+        let behind_tls = headers::client_used_tls(fields, client.address, rule);
+        headers::forward_client_address(fields, rule, client.address);
+        if behind_tls.unwrap_or(client.secured.is_some()) && !headers::forwarded_proto_is_tls(fields) {
+            fields.insert(headers::X_FORWARDED_PROTO, "https");
+        }
+        behind_tls
+    }
+
+    /// Adds a trace context and a request ID, unless there are any. Returns the context, and the ID of this
+    /// node's span.
+    #[inline]
+    fn add_ids(&self, fields: &mut Headers) -> (TraceContext, u64) {
+        let span = self.chance_bits() as u64;
+        let new = NewTrace { trace: self.chance_bits(), parent: span, sampled: self.begins_trace() };
+        let trace = headers::ensure_trace_context(fields, new);
+        headers::request_id(fields, self.chance_bits());
+        (trace, span)
+    }
+}
+
+/// Returns the requested upgrade, and converts the request to the form of HTTP/1.1.
+fn upgrade(request: &mut ClientRequest<Upload>, gateway: &Gateway) -> Result<Option<Upgrade>, Reason> {
+    let ClientRequest { method, headers: fields, version, protocol, .. } = request;
+    if *method == Method::CONNECT {
+        // Without a protocol, it would open a tunnel to any destination that the client names.
+        let protocol = protocol.as_ref().ok_or(Reason::NotSupported)?;
+        let key = headers::connect_to_upgrade(method, fields, protocol.as_str(), gateway.chance_bits())?;
+        return Ok(Some(Upgrade::Connect { key }));
+    }
+    let asked = *version == Version::HTTP_11 && headers::has_forwardable_upgrade(fields);
+    Ok(asked.then_some(Upgrade::Header))
+}
+
+/// Returns path and query in origin form. A target in absolute form may lack its path.
+fn to_origin_form(target: Option<PathAndQuery>) -> Result<PathAndQuery, Reason> {
+    match target {
+        None => Ok(PathAndQuery::from_static("/")),
+        Some(target) if target.as_str().starts_with('?') => {
+            PathAndQuery::try_from(format!("/{}", target.as_str())).map_err(|_| Reason::BadRequest)
+        }
+        Some(target) => Ok(target),
+    }
+}
+
+/// The maximum length of a method, as in tunnels.
+const METHOD_BYTES_MAX: usize = 255;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(text: &str) -> PathAndQuery {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn absolute_form_without_a_path_gets_the_root() {
+        assert_eq!(to_origin_form(None), Ok(target("/")));
+        let uri: http::Uri = "http://shop.example?page=2".parse().unwrap();
+        assert_eq!(to_origin_form(uri.into_parts().path_and_query).unwrap().as_str(), "/?page=2");
+    }
+
+    #[test]
+    fn path_is_copied_only_if_rules_match_another_form() {
+        assert_eq!(matched_paths(&target("/orders/7?a=%41")), Ok((None, Vec::new())));
+        assert_eq!(matched_paths(&target("/%6Frders")).unwrap().0.as_deref(), Some("/orders"));
+    }
+
+    #[test]
+    fn limit_of_the_target_includes_the_query() {
+        let of_length = |bytes: usize| target(&format!("/?{}", "a".repeat(bytes - 2)));
+        assert!(matched_paths(&of_length(16 * 1024)).is_ok());
+        assert_eq!(matched_paths(&of_length(16 * 1024 + 1)), Err(Reason::TargetTooLong));
+    }
+}

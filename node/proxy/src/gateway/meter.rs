@@ -1,0 +1,178 @@
+//! Counts one worker's requests and bytes by tenant and consumer, and hands the counts over in batches.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_base::outcome::{Class, Outcome};
+use graticule_node_link::node_state::{NodeState, UsageQueue};
+use graticule_node_policy::policy::{ConsumerName, TenantId};
+use graticule_node_runtime::world::Clock;
+use graticule_node_telemetry::metrics::ConsumerRequests;
+use graticule_node_telemetry::usage::Amounts;
+use tokio::sync::Notify;
+
+use crate::body::Traffic;
+use crate::response_body::BodyObserver;
+
+mod counters;
+mod uploads;
+
+use counters::Counters;
+use uploads::Uploads;
+
+/// The counts of one worker that the rest of the node does not have yet.
+#[derive(Debug)]
+pub struct Meter {
+    shared: Arc<NodeState>,
+    clock: Arc<dyn Clock>,
+    /// `None` if usage is not recorded.
+    queue: Option<Arc<UsageQueue>>,
+    finished: RefCell<Counters<ConsumerRequests>>,
+    usage: RefCell<Counters<Amounts>>,
+    uploads: RefCell<Uploads>,
+    /// Whether [`Meter::run`] waits for `used`. A meter without counts sets no timer.
+    is_idle: Cell<bool>,
+    used: Notify,
+}
+
+/// The usage of one request whose response has begun. Its bytes count while they pass, so that a crash
+/// does not lose those of a long stream.
+#[derive(Debug)]
+pub(super) struct MeteredRequest {
+    amounts: Rc<Cell<Amounts>>,
+    /// The position in [`Uploads`], if the request has a body.
+    upload: Option<u32>,
+    /// Whether the client gets another body than the backend's, whose bytes [`BackendBytes`] counts.
+    is_body_changed: bool,
+}
+
+/// Counts the bytes of a backend's body that does not reach the client as it is.
+#[derive(Debug)]
+pub(super) struct BackendBytes(Rc<Cell<Amounts>>);
+
+impl Meter {
+    pub(super) fn new(shared: Arc<NodeState>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            queue: shared.accounting.usage.get().cloned(),
+            shared,
+            clock,
+            finished: RefCell::default(),
+            usage: RefCell::default(),
+            uploads: RefCell::default(),
+            is_idle: Cell::new(true),
+            used: Notify::new(),
+        }
+    }
+
+    /// Returns whether usage is recorded.
+    pub(super) fn records_usage(&self) -> bool {
+        self.queue.is_some()
+    }
+
+    /// Counts a request that a backend has responded to. `traffic` has the bytes of its body.
+    pub(super) fn begin(
+        &self,
+        tenant: &TenantId,
+        consumer: Option<&ConsumerName>,
+        traffic: Option<&Traffic>,
+    ) -> MeteredRequest {
+        let amounts = self.usage.borrow_mut().of(tenant, consumer);
+        add(&amounts, Amounts { requests: 1, ..Amounts::default() });
+        let upload = traffic.map(|traffic| self.uploads.borrow_mut().insert(traffic, &amounts));
+        self.wake();
+        MeteredRequest { amounts, upload, is_body_changed: false }
+    }
+
+    /// Counts the last bytes of a request.
+    pub(super) fn end(&self, request: &MeteredRequest) {
+        if let Some(position) = request.upload {
+            self.uploads.borrow_mut().remove(position);
+        }
+    }
+
+    /// Counts a finished request of a consumer for the metrics. `consumer` is `None` if its name must not
+    /// be recorded here.
+    pub(super) fn count_finished(
+        &self,
+        tenant: &TenantId,
+        consumer: Option<&ConsumerName>,
+        outcome: &Outcome,
+    ) {
+        let counter = self.finished.borrow_mut().of(tenant, consumer);
+        let mut requests = counter.get();
+        requests.count(outcome.role, Class::of(outcome.status));
+        counter.set(requests);
+        self.wake();
+    }
+
+    /// Hands the counts over periodically, while there are any.
+    pub async fn run(self: Rc<Self>) {
+        loop {
+            while self.is_idle.get() {
+                self.used.notified().await;
+            }
+            tokio::time::sleep(FLUSH_INTERVAL).await;
+            self.flush();
+            self.is_idle.set(self.finished.borrow().is_empty() && self.usage.borrow().is_empty());
+        }
+    }
+
+    /// Hands all counts over, including those of requests in flight.
+    pub fn flush(&self) {
+        let finished = self.finished.borrow_mut().take();
+        if !finished.is_empty() {
+            let (mut series, now) = (self.shared.accounting.consumers(), self.clock.now());
+            for (key, requests) in finished {
+                series.add(key.tenant, key.consumer, &requests, now);
+            }
+        }
+        if let Some(queue) = &self.queue {
+            self.uploads.borrow_mut().count();
+            queue.add(self.usage.borrow_mut().take());
+        }
+    }
+
+    fn wake(&self) {
+        if self.is_idle.replace(false) {
+            self.used.notify_one();
+        }
+    }
+}
+
+impl MeteredRequest {
+    /// Counts bytes of the response body, if it is the backend's.
+    pub(super) fn count_down(&self, bytes: usize) {
+        if !self.is_body_changed {
+            add(&self.amounts, Amounts { bytes_down: bytes as u64, ..Amounts::default() });
+        }
+    }
+
+    /// Returns the counter that takes the place of [`count_down`](Self::count_down).
+    pub(super) fn backend_bytes(&mut self) -> BackendBytes {
+        self.is_body_changed = true;
+        BackendBytes(Rc::clone(&self.amounts))
+    }
+}
+
+impl BackendBytes {
+    pub(super) fn count(&self, bytes: u64) {
+        add(&self.0, Amounts { bytes_down: bytes, ..Amounts::default() });
+    }
+}
+
+impl BodyObserver for BackendBytes {
+    fn passed(&mut self, bytes: usize) {
+        self.count(bytes as u64);
+    }
+}
+
+fn add(counter: &Cell<Amounts>, more: Amounts) {
+    let mut amounts = counter.get();
+    amounts += more;
+    counter.set(amounts);
+}
+
+/// The maximum time for which a worker keeps a count to itself.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(250);

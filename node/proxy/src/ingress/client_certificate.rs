@@ -1,0 +1,76 @@
+//! The certificates of clients. A handshake proves only that the client has the key; its issuer is checked for each
+//! tenant that it sends requests to, so no server name can bypass the check.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use graticule_node_policy::gate::{CertificateRefusal, encode_subject};
+use graticule_node_policy::policy::{CertificateAuthorities, Digest};
+use graticule_node_tls::identity::{CertificateVerifier, LeafCertificate, Roots, certificate_refusal};
+use rustls::pki_types::{CertificateDer, UnixTime};
+
+/// The certificate chain that the client of a connection has presented.
+#[derive(Debug)]
+pub struct ClientCertificate {
+    chain: Vec<CertificateDer<'static>>,
+    checks: RefCell<Vec<Check>>,
+}
+
+/// The result of checking the chain with one set of authorities.
+#[derive(Debug)]
+struct Check {
+    verifier: Digest,
+    /// The names of the certificate as header values, at least one.
+    names: Result<Vec<Rc<str>>, CertificateRefusal>,
+    until: SystemTime,
+}
+
+impl ClientCertificate {
+    /// Keeps a chain, which begins with the client's own certificate.
+    pub(super) fn new(chain: &[CertificateDer<'static>]) -> Self {
+        Self { chain: chain.iter().take(CHAIN_LENGTH_MAX).cloned().collect(), checks: RefCell::default() }
+    }
+
+    /// Returns the client's name as a header value, or why `trusted` refuses the certificate. `verifier` is the
+    /// digest of its authorities, under which the result is remembered for a short time.
+    pub fn subject(
+        &self,
+        verifier: Digest,
+        trusted: &CertificateAuthorities,
+        now: SystemTime,
+    ) -> Result<Rc<str>, CertificateRefusal> {
+        let mut checks = self.checks.borrow_mut();
+        checks.retain(|check| now < check.until);
+        let at = checks.iter().position(|check| check.verifier == verifier).unwrap_or_else(|| {
+            let leaf = self.verify(trusted, now);
+            let expires = leaf.iter().map(LeafCertificate::not_after);
+            let until = expires.fold(now + CHECK_AGE_MAX, SystemTime::min);
+            let names = leaf.map(|leaf| leaf.subjects().chain([""]).map(encode_subject).collect());
+            checks.truncate(CHECKS_MAX - 1);
+            checks.push(Check { verifier, names, until });
+            checks.len() - 1
+        });
+        let names = checks[at].names.as_ref().map_err(|refusal| *refusal)?;
+        names.iter().find(|name| trusted.accepts(name)).cloned().ok_or(CertificateRefusal::Subject)
+    }
+
+    fn verify(
+        &self,
+        trusted: &CertificateAuthorities,
+        now: SystemTime,
+    ) -> Result<LeafCertificate<'_>, CertificateRefusal> {
+        let (own, intermediates) = self.chain.split_first().ok_or(CertificateRefusal::Invalid)?;
+        let verifier = CertificateVerifier::new(Roots::of_listed(&trusted.authorities));
+        let time = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).unwrap_or_default());
+        verifier.verify_client(own, intermediates, time).map_err(|error| {
+            tracing::debug!(%error, "a consumer does not accept the certificate of a client");
+            certificate_refusal(&error)
+        })?;
+        LeafCertificate::parse(own).ok_or(CertificateRefusal::Invalid)
+    }
+}
+
+const CHAIN_LENGTH_MAX: usize = 6;
+const CHECKS_MAX: usize = 256;
+const CHECK_AGE_MAX: Duration = Duration::from_mins(1);

@@ -1,0 +1,284 @@
+//! Serves a client connection from its first byte to its last.
+
+use std::future::{Future, poll_fn};
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use graticule_node_base::Reason;
+use graticule_node_base::shared::Rejection;
+use graticule_node_http::http1::MessageError;
+use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream, WriteTimeoutStream};
+use graticule_node_tls::certificates::ServerConfigs;
+use http::Version as HttpVersion;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
+
+use super::client_io::ClientIo;
+use super::connection_monitor::{ConnectionMonitor, Phase};
+use super::http1::End;
+use super::informational::InformationalWriter;
+use super::lingering_close::{LINGER_TIMEOUT, LingeringClose, UPLOAD_LINGER_TIMEOUT};
+use super::proxy_header::{self, Announcement};
+use super::server::{LAST_REQUEST_GRACE, Server};
+use super::stream::{ClientStream, Opening, Version, sniff};
+use super::{Accepted, Client, Handler, handshake};
+
+mod multiplexed;
+
+impl<H: Handler> Server<H> {
+    /// Serves one connection to its end. If the client resets it, its requests are cancelled at once,
+    /// even if nothing is reading from it.
+    pub(super) async fn serve(self: Rc<Self>, accepted: Accepted) {
+        let Accepted {
+            arrival: IncomingConnection { mut stream, peer, reset, close_mode },
+            is_announced,
+            tls,
+        } = accepted;
+        let _watching = abort_on_reset(reset, peer).await;
+        let watch = ConnectionMonitor::new(&self.ticker, self.deadlines, self.closing.clone());
+        let mut client = Client { address: peer.ip(), secured: None, early: None };
+        if is_announced {
+            match self.read_proxy_header(&mut stream, &watch).await {
+                Some(Announcement::Client(address)) => client.address = address.unwrap_or(client.address),
+                Some(Announcement::Check { is_head, path }) => {
+                    let Some(is_ready) = self.handler.readiness(&path).filter(|_| tls.is_none()) else {
+                        return self.reject(Some(Rejection::ProxyMissing));
+                    };
+                    return Box::pin(send_and_close(
+                        stream,
+                        &proxy_header::check_response(is_ready, is_head),
+                    ))
+                    .await;
+                }
+                None => return,
+            }
+        }
+        if let Some(tls) = tls {
+            let Some(shaken) = self.secure(stream, &tls, &watch).await else { return };
+            client.secured = Some(Rc::new(shaken.secured));
+            stream = shaken.stream;
+            if shaken.is_http2 {
+                return Box::pin(self.serve_2((Opening::default(), stream), watch, client)).await;
+            }
+        }
+        self.serve_by_first_bytes(stream, close_mode, watch, client).await;
+    }
+
+    /// Returns `None` if the connection is rejected.
+    async fn read_proxy_header(
+        &self,
+        stream: &mut Stream,
+        watch: &ConnectionMonitor,
+    ) -> Option<Announcement> {
+        watch.await_proxy_header();
+        match self.in_time(watch, proxy_header::read(stream)).await {
+            Some(Ok(announcement)) => return Some(announcement),
+            Some(Err(error)) => {
+                self.reject(proxy_header::rejection(&error));
+                tracing::debug!(%error, "cannot read the PROXY header of a load balancer");
+            }
+            None => self.reject_late(Rejection::ProxyTimeout),
+        }
+        None
+    }
+
+    /// Performs the TLS handshake. Returns `None` if the connection is rejected.
+    async fn secure(
+        &self,
+        stream: Stream,
+        tls: &ServerConfigs,
+        watch: &ConnectionMonitor,
+    ) -> Option<handshake::TlsConnection> {
+        watch.await_handshake();
+        let authorities = |name: Option<&str>| self.handler.client_authorities(name);
+        match self.in_time(watch, Box::pin(handshake::make(stream, tls, authorities))).await {
+            Some(Ok(shaken)) => return Some(shaken),
+            Some(Err(error)) => self.reject(handshake::rejection(&error)),
+            None => self.reject_late(Rejection::TlsTimeout),
+        }
+        None
+    }
+
+    /// Serves a connection that has not negotiated HTTP/2.
+    async fn serve_by_first_bytes(
+        self: Rc<Self>,
+        mut stream: Stream,
+        close_mode: Arc<dyn CloseMode>,
+        watch: Rc<ConnectionMonitor>,
+        client: Client,
+    ) {
+        watch.sniff();
+        match self.in_time(&watch, sniff(&mut stream)).await {
+            // Boxed separately, so that an HTTP/1 connection is not as large as an HTTP/2 one.
+            Some(Ok((Version::Http2, opening))) if client.secured.is_none() => {
+                Box::pin(self.serve_2((opening, stream), watch, client)).await;
+            }
+            // Over TLS, HTTP/2 must be negotiated in the handshake. Without that, its preface is an
+            // invalid request.
+            Some(Ok((Version::Http1 | Version::Http2, opening))) => {
+                Box::pin(self.serve_1((opening, stream), close_mode, watch, client)).await;
+            }
+            Some(Ok((Version::Neither, _))) => {
+                self.reject(Some(Rejection::NotHttp));
+                send_and_close(stream, b"").await;
+            }
+            Some(Err(error)) => tracing::debug!(%error, "client connection ended before its first request"),
+            None => self.reject_late(Rejection::FirstBytesTimeout),
+        }
+    }
+
+    fn reject(&self, rejection: Option<Rejection>) {
+        if let Some(rejection) = rejection {
+            self.handler.rejected(rejection);
+        }
+    }
+
+    /// Reports a timeout, unless it is due to the shutdown of the node.
+    fn reject_late(&self, rejection: Rejection) {
+        self.reject((!self.closing.has_begun()).then_some(rejection));
+    }
+
+    /// Returns the output of `opening`, which precedes the first request; `None` if the client takes too
+    /// long or the node shuts down.
+    async fn in_time<T>(&self, watch: &ConnectionMonitor, opening: impl Future<Output = T>) -> Option<T> {
+        let mut opening = pin!(opening);
+        tokio::select! {
+            biased;
+            opened = &mut opening => Some(opened),
+            () = self.closing.begun() => timeout(LAST_REQUEST_GRACE, opening).await.ok(),
+            _ = watch.expired() => None,
+        }
+    }
+
+    async fn serve_1(
+        self: Rc<Self>,
+        stream: (Opening, Stream),
+        close_mode: Arc<dyn CloseMode>,
+        watch: Rc<ConnectionMonitor>,
+        mut client: Client,
+    ) {
+        watch.open();
+        let io = ClientIo::new(ClientStream::new(self.taking(stream), Rc::clone(&watch)), close_mode);
+        client.early = Some(InformationalWriter::Http1(watch.early().clone()));
+        let end = tokio::select! {
+            biased;
+            end = self.serve_requests(&io, &watch, &client) => end,
+            phase = watch.expired() => {
+                let is_late = phase == Phase::Head;
+                if is_late {
+                    self.handler.refused(HttpVersion::HTTP_11, Reason::RequestTimeout);
+                }
+                return send_and_close(io, if is_late { REQUEST_TIMEOUT } else { b"" }).await;
+            }
+        };
+        self.close_1(end, io, &watch).await;
+    }
+
+    /// Ends an HTTP/1 connection, or carries the protocol that it was upgraded to.
+    async fn close_1(&self, end: End, io: ClientIo, watch: &Rc<ConnectionMonitor>) {
+        let idle_max = match end {
+            End::Upgrade(takeover) => {
+                let _activity = watch.upgrade();
+                let opening = io.take_input();
+                return Box::pin(takeover.carry(io, opening, self.limits.client.upgrade_timeout)).await;
+            }
+            End::Unreadable(error) => {
+                tracing::debug!(%error, "cannot parse a client's request");
+                let (reason, response) = match error {
+                    MessageError::TooLarge => (Reason::HeadersTooLarge, HEADERS_TOO_LARGE),
+                    MessageError::TargetTooLong => (Reason::TargetTooLong, TARGET_TOO_LONG),
+                    _ => (Reason::BadRequest, BAD_REQUEST),
+                };
+                self.handler.refused(HttpVersion::HTTP_11, reason);
+                return send_and_linger(io, response, UPLOAD_LINGER_TIMEOUT).await;
+            }
+            End::Failure(error) => {
+                tracing::debug!(%error, "client connection ended");
+                LINGER_TIMEOUT
+            }
+            End::Reset(error) => {
+                return tracing::debug!(%error, "response broke off; resetting the connection");
+            }
+            End::Close if watch.closes_during_upload() => UPLOAD_LINGER_TIMEOUT,
+            End::Close => LINGER_TIMEOUT,
+        };
+        Box::pin(linger(io, idle_max)).await;
+    }
+
+    /// Limits how long writes may wait for the client to read.
+    fn taking(&self, (opening, stream): (Opening, Stream)) -> (Opening, WriteTimeoutStream) {
+        (opening, WriteTimeoutStream::new(stream, self.limits.client.body_timeout))
+    }
+}
+
+/// Aborts the calling task when the client resets its connection, until the result is dropped.
+async fn abort_on_reset(reset: impl Future<Output = ()> + 'static, peer: SocketAddr) -> Task {
+    let serving = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+    // In a separate task: polled with the connection, it would take a lock at every step of every request.
+    task::spawn("client reset", async move {
+        reset.await;
+        tracing::debug!(%peer, "client reset its connection");
+        task::abort_by_waker(&serving);
+    })
+}
+
+/// Sends the last bytes of a connection, if there are any, and closes it.
+async fn send_and_close(stream: impl AsyncRead + AsyncWrite + Unpin, word: &[u8]) {
+    send_and_linger(stream, word, LINGER_TIMEOUT).await;
+}
+
+/// Like [`send_and_close`], for a client that may send nothing for `idle_max` before the connection is
+/// closed.
+async fn send_and_linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, word: &[u8], idle_max: Duration) {
+    let sent = timeout(LINGER_TIMEOUT, async {
+        stream.write_all(word).await?;
+        stream.shutdown().await
+    });
+    // The client may have disconnected.
+    if let Ok(Ok(())) = sent.await {
+        linger(stream, idle_max).await;
+    }
+}
+
+/// Closes the sending side, and then reads on so that a client that may still be sending can receive its
+/// response. A client whose response broke off would otherwise wait for the rest.
+async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, idle_max: Duration) {
+    // After a complete response, the sending side is already closed.
+    let _ = timeout(LINGER_TIMEOUT, stream.shutdown()).await;
+    let mut parting = LingeringClose::new(idle_max);
+    poll_fn(|cx| parting.poll(&mut stream, cx)).await;
+}
+
+const REQUEST_TIMEOUT: &[u8] =
+    b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+const BAD_REQUEST: &[u8] = b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+const TARGET_TOO_LONG: &[u8] = b"HTTP/1.1 414 URI Too Long\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+const HEADERS_TOO_LARGE: &[u8] =
+    b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(flavor = "local", start_paused = true)]
+    async fn linger_closes_sending_side_immediately() {
+        let (mut client, mut stream) = tokio::io::duplex(64);
+        stream.write_all(b"half").await.unwrap();
+        let begun = Instant::now();
+        let reading = async {
+            let mut response = Vec::new();
+            client.read_to_end(&mut response).await.unwrap();
+            assert_eq!((&response[..], begun.elapsed()), (&b"half"[..], Duration::ZERO));
+            client
+        };
+        tokio::join!(reading, linger(stream, LINGER_TIMEOUT));
+    }
+}

@@ -1,0 +1,134 @@
+//! Serves a client connection with HTTP/2.
+
+use std::future::poll_fn;
+use std::rc::Rc;
+
+use graticule_node_base::Reason;
+use graticule_node_base::shared::Rejection;
+use graticule_node_http::frame_meter::Flood;
+use graticule_node_http::headers::{self, Headers};
+use graticule_node_runtime::world::Stream;
+use graticule_node_runtime::{pinned_in_place, task};
+use h2::RecvStream;
+use http::{HeaderMap, Method, Request, header};
+use tokio::time::timeout;
+
+use crate::http2::{MeteredStream, ReceiveWindows};
+use crate::ingress::connection_monitor::{ConnectionMonitor, Phase};
+use crate::ingress::http2::{self, KeepAlive, PingTimes};
+use crate::ingress::informational::InformationalWriter;
+use crate::ingress::pending_response::{PendingResponse, RequestInfo};
+use crate::ingress::responder::Responder;
+use crate::ingress::server::{LAST_REQUEST_GRACE, Server};
+use crate::ingress::stream::{ClientStream, Opening};
+use crate::ingress::upload::Upload;
+use crate::ingress::{Client, Handler};
+use crate::message::ClientRequest;
+
+impl<H: Handler> Server<H> {
+    pub(super) async fn serve_2(
+        self: Rc<Self>,
+        stream: (Opening, Stream),
+        watch: Rc<ConnectionMonitor>,
+        client: Client,
+    ) {
+        watch.await_preface();
+        let frames = self.limits.http2.frames;
+        let windows = ReceiveWindows::new(self.limits.http2.windows(), &self.window_budget);
+        windows.register_driver().await;
+        let stream = ClientStream::new(self.taking(stream), Rc::clone(&watch)).metered(frames, &windows);
+        let mut connection = match self.in_time(&watch, self.http2.handshake(stream)).await {
+            Some(Ok(connection)) => connection,
+            Some(Err(error)) => return tracing::debug!(%error, "HTTP/2 handshake with a client failed"),
+            None => return self.reject_late(Rejection::FirstBytesTimeout),
+        };
+        watch.await_settings();
+        let times = PingTimes::of(&self.limits.http2);
+        let keep_alive = KeepAlive::new(&watch, times, self.ticker.alarm(), connection.ping_pong());
+        let accept = |request, responder| self.handle_http2(request, responder, &watch, &windows, &client);
+        let mut requests = http2::Requests::new(connection, keep_alive, &windows, accept);
+        let ended = tokio::select! {
+            biased;
+            ended = poll_fn(|cx| requests.poll_while_wanted(cx)) => ended,
+            () = self.closing.begun() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
+            phase = watch.expired() => {
+                if phase == Phase::Settings {
+                    return self.reject_late(Rejection::FirstBytesTimeout);
+                }
+                None
+            }
+        };
+        let ended = if let Some(ended) = ended {
+            ended
+        } else {
+            watch.start_goaway();
+            requests.shut_down();
+            // Requests that were sent before the client received GOAWAY still get a response. A client
+            // that ignores GOAWAY is disconnected after a timeout.
+            tokio::select! {
+                biased;
+                ended = requests => ended,
+                _ = watch.expired() => return,
+            }
+        };
+        if let Err(error) = ended {
+            self.report_failure(&error, &watch);
+        }
+    }
+
+    fn report_failure(&self, error: &h2::Error, watch: &ConnectionMonitor) {
+        let flood = watch.flood().or(is_library_flood(error).then_some(Flood::Library));
+        if let Some(flood) = flood {
+            self.handler.flooded(flood);
+        }
+        tracing::debug!(%error, flood = flood.map(tracing::field::display), "client connection ended");
+    }
+
+    /// Handles one request in a separate task.
+    fn handle_http2(
+        &self,
+        request: Request<RecvStream>,
+        responder: Responder,
+        watch: &Rc<ConnectionMonitor>,
+        windows: &Rc<ReceiveWindows>,
+        client: &Client,
+    ) {
+        let activity = watch.begin(false);
+        let early = InformationalWriter::Http2(responder.clone());
+        let (mut parts, stream) = request.into_parts();
+        let (method, version, fields) = (parts.method, parts.version, Headers::from(&parts.headers));
+        let continue_writer = fields.contains("expect").then(|| early.clone());
+        let ((body, upload), input) = if method == Method::CONNECT {
+            ((Upload::empty(), None), Some(Box::new(MeteredStream::new(stream, windows))))
+        } else {
+            (Upload::http2(stream, windows, &fields, content_length(&parts.headers), continue_writer), None)
+        };
+        let info = RequestInfo { version, is_head: method == Method::HEAD, remainder: None };
+        // h2 does not limit the number of headers.
+        let fits = headers::has_at_most_headers(&fields, self.limits.client.headers_max as usize);
+        if !fits {
+            self.handler.refused(version, Reason::HeadersTooLarge);
+        }
+        let client = Client { early: Some(early), ..client.clone() };
+        let (target, protocol) = (parts.uri.into_parts(), parts.extensions.remove());
+        let request = Box::new(ClientRequest { method, target, version, headers: fields, protocol, body });
+        let answer = fits.then(|| Rc::clone(&self.handler).handle(request, &client));
+        let answering = PendingResponse::new(answer, activity, info);
+        let limits = &self.limits.client;
+        let timeouts = http2::StreamTimeouts { body: limits.body_timeout, upgrade: limits.upgrade_timeout };
+        // Boxed, because the runtime moves a spawned future several times.
+        let responding = pinned_in_place(|| http2::respond(answering, responder, input, upload, timeouts));
+        task::spawn_detached("client stream", responding);
+    }
+}
+
+/// Returns the length of a request's body in bytes, as its head declares it; h2 has validated the
+/// header.
+fn content_length(headers: &HeaderMap) -> Option<u64> {
+    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+/// Returns whether the HTTP/2 library has closed a connection because the client made it store too much.
+fn is_library_flood(error: &h2::Error) -> bool {
+    error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM)
+}

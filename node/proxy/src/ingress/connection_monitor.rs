@@ -1,0 +1,329 @@
+//! Tracks what a client connection is waiting for, and since when.
+
+use std::cell::Cell;
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_node_http::frame_meter::Flood;
+use graticule_node_runtime::ticker::{Alarm, Ticker, Ticks};
+
+use super::informational::InformationalQueue;
+use super::limits::Deadlines;
+use super::shutdown_notice::ShutdownSignal;
+use super::upgraded_connection::UpgradeTarget;
+
+/// The state of one connection that determines its deadlines.
+pub(super) struct ConnectionMonitor {
+    alarm: Alarm,
+    deadlines: Deadlines,
+    closing: ShutdownSignal,
+    /// Whether the first byte on an idle connection begins a request head. This is not so in HTTP/2.
+    heads: Cell<bool>,
+    phase: Cell<Phase>,
+    requests: Cell<u32>,
+    /// Whether the request's body is still being read.
+    is_uploading: Cell<bool>,
+    /// Whether the current request has taken longer than a tick.
+    is_response_late: Cell<bool>,
+    /// Whether anything has been written since the last request began.
+    response_started: Cell<bool>,
+    /// Whether the client announced that no request follows the current one.
+    is_last: Cell<bool>,
+    /// Whether the connection closes while the client may still be sending the request.
+    closes_during_upload: Cell<bool>,
+    /// The second in which bytes were last read.
+    last_read: Cell<u32>,
+    early: InformationalQueue,
+    /// The flood of frames for which the client is disconnected.
+    flood: Cell<Option<Flood>>,
+    /// Whether GOAWAY is sent to the HTTP/2 client without an error.
+    goaway_sent: Cell<bool>,
+    /// Whether the connection had no request when GOAWAY was sent, so that the client gets only a short
+    /// time to close.
+    goaway_while_idle: Cell<bool>,
+    /// The upstream side of an upgrade, until the connection is handed over to it.
+    takeover: Cell<Option<UpgradeTarget>>,
+}
+
+/// What a connection is waiting for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The first bytes.
+    Opening,
+    /// The client's SETTINGS frame, the first after the HTTP/2 preface.
+    Settings,
+    /// A request, or that the client reads the rest of a response.
+    Idle,
+    /// The rest of a request head.
+    Head,
+    /// The response to a request.
+    Busy,
+}
+
+/// Keeps a connection busy with a request until this is dropped.
+#[derive(Debug)]
+pub(super) struct Activity(Rc<ConnectionMonitor>);
+
+impl fmt::Debug for ConnectionMonitor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConnectionMonitor").field("phase", &self.phase).finish_non_exhaustive()
+    }
+}
+
+impl ConnectionMonitor {
+    /// Creates the state of a connection that was just accepted.
+    pub(super) fn new(ticker: &Ticker, deadlines: Deadlines, closing: ShutdownSignal) -> Rc<Self> {
+        let alarm = ticker.alarm();
+        Rc::new(Self {
+            alarm,
+            deadlines,
+            closing,
+            heads: Cell::default(),
+            phase: Cell::new(Phase::Opening),
+            requests: Cell::default(),
+            is_uploading: Cell::default(),
+            is_response_late: Cell::default(),
+            response_started: Cell::default(),
+            is_last: Cell::default(),
+            closes_during_upload: Cell::default(),
+            last_read: Cell::default(),
+            early: InformationalQueue::default(),
+            flood: Cell::default(),
+            goaway_sent: Cell::default(),
+            goaway_while_idle: Cell::default(),
+            takeover: Cell::default(),
+        })
+    }
+
+    /// Starts waiting for a PROXY header.
+    pub(super) fn await_proxy_header(&self) {
+        self.alarm.set(self.deadlines.proxy);
+    }
+
+    /// Starts waiting for a TLS handshake.
+    pub(super) fn await_handshake(&self) {
+        self.alarm.set(self.deadlines.handshake);
+    }
+
+    /// Starts waiting for the first bytes.
+    pub(super) fn sniff(&self) {
+        self.alarm.set(self.deadlines.sniff);
+    }
+
+    /// Starts waiting for HTTP/1 requests.
+    pub(super) fn open(&self) {
+        self.heads.set(true);
+        self.rest();
+    }
+
+    /// Starts waiting for the HTTP/2 preface.
+    pub(super) fn await_preface(&self) {
+        self.alarm.set(self.deadlines.sniff.min(self.deadlines.idle));
+    }
+
+    /// Starts waiting for the client's SETTINGS frame, which has to arrive before the deadline of the
+    /// preface.
+    pub(super) fn await_settings(&self) {
+        self.phase.set(Phase::Settings);
+    }
+
+    /// Completes when the client exceeds the current deadline, and returns what the connection was
+    /// waiting for. The next deadline is that of an idle connection.
+    pub(super) async fn expired(&self) -> Phase {
+        self.alarm.due().await;
+        while self.phase.get() == Phase::Busy {
+            self.is_response_late.set(true);
+            // The task is polled again, and checks the client.
+            tokio::task::yield_now().await;
+            self.alarm.due().await;
+        }
+        self.alarm.set(self.deadlines.idle);
+        self.phase.get()
+    }
+
+    /// Returns whether the connection must be flushed while the response is being prepared: to write
+    /// informational responses, or to detect that the client disconnects. Most responses are ready before
+    /// it is worth the time to check for that.
+    pub(super) fn needs_flush(&self) -> bool {
+        self.is_response_late.get() || self.early.is_waiting()
+    }
+
+    /// Returns whether the body of an HTTP/1 request is being read.
+    pub(super) fn is_uploading(&self) -> bool {
+        self.is_uploading.get()
+    }
+
+    /// Records bytes that were read from the client.
+    pub(super) fn has_read(&self, bytes: &[u8]) {
+        match self.phase.get() {
+            // Empty lines before a request are ignored (RFC 9112, section 2.2).
+            Phase::Idle if self.heads.get() && !bytes.iter().all(|byte| b"\r\n".contains(byte)) => {
+                self.phase.set(Phase::Head);
+                self.alarm.set(self.deadlines.head);
+            }
+            Phase::Settings => self.rest(),
+            _ => {}
+        }
+        self.last_read.set(self.second());
+    }
+
+    /// Records that bytes were written: a client that reads the end of a response slowly is not idle.
+    pub(super) fn has_written(&self, bytes: usize) {
+        self.response_started.set(true);
+        // An HTTP/2 client that only sends PING or SETTINGS is idle, although it gets an
+        // acknowledgement.
+        let is_response = self.heads.get() || bytes > ACKNOWLEDGEMENT_BYTES_MAX;
+        if self.phase.get() == Phase::Idle && is_response && !self.goaway_while_idle.get() {
+            self.alarm.set(self.deadlines.idle);
+        }
+    }
+
+    /// Returns how long a half-closed client is assumed to wait for its response before it is probed, or
+    /// `None` unless nothing is read or written until the response is ready. The delay is longer for a
+    /// client that announced its last request, because it is expected to close its sending side.
+    pub(super) fn probe_delay(&self) -> Option<Duration> {
+        let awaits = self.phase.get() == Phase::Busy && self.heads.get();
+        let is_quiet = awaits && !self.is_uploading.get() && !self.response_started.get();
+        is_quiet.then(|| if self.is_last.get() { LAST_REQUEST_PROBE_DELAY } else { PROBE_DELAY })
+    }
+
+    /// Returns whether the client announced that no request follows the current one.
+    pub(super) fn is_last_request(&self) -> bool {
+        self.is_last.get()
+    }
+
+    /// Records whether the body of an HTTP/1 request is being read.
+    pub(super) fn set_uploading(&self, is_uploading: bool) {
+        self.is_uploading.set(is_uploading);
+    }
+
+    /// Returns the second in which bytes were last read.
+    pub(super) fn last_read(&self) -> u32 {
+        self.last_read.get()
+    }
+
+    /// Records the start of a request. `is_last` means that the client announced that no other follows.
+    pub(super) fn begin(self: &Rc<Self>, is_last: bool) -> Activity {
+        self.phase.set(Phase::Busy);
+        if self.heads.get() {
+            self.alarm.set(Ticks::ONE);
+        } else {
+            self.alarm.clear();
+        }
+        self.is_response_late.set(false);
+        self.response_started.set(false);
+        self.is_last.set(is_last);
+        self.goaway_while_idle.set(false);
+        self.hold()
+    }
+
+    fn hold(self: &Rc<Self>) -> Activity {
+        self.requests.set(self.requests.get() + 1);
+        Activity(Rc::clone(self))
+    }
+
+    /// Records the flood of frames for which the client is disconnected.
+    pub(super) fn record_flood(&self, flood: Flood) {
+        self.flood.set(Some(flood));
+    }
+
+    /// Returns the flood of frames for which the client is disconnected.
+    pub(super) fn flood(&self) -> Option<Flood> {
+        self.flood.get()
+    }
+
+    /// Records that GOAWAY is sent. A client without an open request gets a short time to close; any
+    /// other gets the idle timeout after its last response.
+    pub(super) fn start_goaway(&self) {
+        self.goaway_sent.set(true);
+        if self.requests.get() == 0 {
+            self.goaway_while_idle.set(true);
+            self.alarm.set(self.deadlines.parting);
+        }
+    }
+
+    /// Returns whether GOAWAY has been sent.
+    pub(super) fn has_sent_goaway(&self) -> bool {
+        self.goaway_sent.get()
+    }
+
+    /// Returns the informational responses that wait to be sent.
+    pub(super) fn early(&self) -> &InformationalQueue {
+        &self.early
+    }
+
+    /// Sets the upstream side of an upgrade, which takes effect when HTTP has ended on the connection.
+    pub(super) fn set_upgrade_target(&self, takeover: UpgradeTarget) {
+        self.takeover.set(Some(takeover));
+    }
+
+    /// Takes the upstream side of an upgrade, if there is one.
+    pub(super) fn take_upgrade_target(&self) -> Option<UpgradeTarget> {
+        self.takeover.take()
+    }
+
+    /// Records that the connection carries another protocol from now on, and keeps it busy until the
+    /// result is dropped.
+    pub(super) fn upgrade(self: &Rc<Self>) -> Activity {
+        self.heads.set(false);
+        self.begin(true)
+    }
+
+    /// Records that the connection closes after the response, although the client may still be sending
+    /// the request.
+    pub(super) fn set_closes_during_upload(&self) {
+        self.closes_during_upload.set(true);
+    }
+
+    /// Returns whether the connection closes while the client may still be sending the request.
+    pub(super) fn closes_during_upload(&self) -> bool {
+        self.closes_during_upload.get()
+    }
+
+    /// Returns the current second of a coarse clock.
+    pub(super) fn second(&self) -> u32 {
+        self.alarm.second()
+    }
+
+    fn rest(&self) {
+        self.phase.set(Phase::Idle);
+        self.alarm.set(self.deadlines.idle);
+    }
+}
+
+impl Activity {
+    /// Returns the state of the connection.
+    pub(super) fn watch(&self) -> &ConnectionMonitor {
+        &self.0
+    }
+
+    /// Returns a second activity of the same connection, which stays busy until both are dropped.
+    pub(super) fn share(&self) -> Self {
+        self.0.hold()
+    }
+
+    /// Returns whether the node is shutting down, so that this is the connection's last request.
+    pub(super) fn is_last(&self) -> bool {
+        self.0.closing.has_begun()
+    }
+}
+
+impl Drop for Activity {
+    fn drop(&mut self) {
+        let requests = self.0.requests.get() - 1;
+        self.0.requests.set(requests);
+        if requests == 0 {
+            self.0.rest();
+        }
+    }
+}
+
+/// Writes of up to this length on an idle HTTP/2 connection count as acknowledgements, which have 9 or
+/// 17 bytes each.
+const ACKNOWLEDGEMENT_BYTES_MAX: usize = 128;
+/// How long a half-closed client is assumed to wait for its response before it is probed. This begins when
+/// the response is late, so the first probe is sent up to 1.2 s after the request.
+const PROBE_DELAY: Duration = Duration::from_secs(1);
+/// Like [`PROBE_DELAY`], for a client that announced that no other request follows.
+const LAST_REQUEST_PROBE_DELAY: Duration = Duration::from_millis(2_800);

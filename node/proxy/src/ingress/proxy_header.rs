@@ -1,0 +1,72 @@
+//! Reads the PROXY header, in which a load balancer names the client of a connection, or the health check that it
+//! sends instead.
+
+use std::io;
+use std::net::IpAddr;
+
+use graticule_node_base::shared::Rejection;
+use graticule_node_http::proxy_protocol::{NextRead, ProxyHeaderError, next_read, source};
+use graticule_node_runtime::world::Stream;
+use tokio::io::AsyncReadExt;
+
+/// What a connection of a load balancer begins with.
+pub(super) enum Announcement {
+    /// A PROXY header with the client's address, or without one if the load balancer itself is the client.
+    Client(Option<IpAddr>),
+    /// A request line without a PROXY header, as in the health checks of some load balancers.
+    Check { is_head: bool, path: String },
+}
+
+/// Reads a PROXY header or the first line of a health check, and nothing after it. The caller must set a deadline.
+pub(super) async fn read(stream: &mut Stream) -> io::Result<Announcement> {
+    let mut header = Vec::with_capacity(HEADER_BYTES_EXPECTED);
+    loop {
+        let from = header.len();
+        let to = match next_read(&header) {
+            Ok(NextRead::Nothing) => {
+                return source(&header).map(Announcement::Client).map_err(io::Error::other);
+            }
+            Ok(NextRead::Bytes(all)) => all,
+            Ok(NextRead::Line) => from + 1,
+            Err(ProxyHeaderError::Missing) if may_continue_as_check(&header) => from + 1,
+            Err(error) => return check(&header).ok_or_else(|| io::Error::other(error)),
+        };
+        header.resize(to, 0);
+        stream.read_exact(&mut header[from..]).await?;
+    }
+}
+
+fn may_continue_as_check(line: &[u8]) -> bool {
+    let is_request = line.starts_with(b"GET /") || line.starts_with(b"HEAD /");
+    is_request && !line.contains(&b'\n') && line.len() < CHECK_LINE_BYTES_MAX
+}
+
+fn check(line: &[u8]) -> Option<Announcement> {
+    let (method, rest) = str::from_utf8(line).ok()?.strip_suffix('\n')?.split_once(' ')?;
+    let (target, version) = rest.trim_end().split_once(' ')?;
+    let path = target.split('?').next()?.to_owned();
+    let is_check = matches!(method, "GET" | "HEAD") && matches!(version, "HTTP/1.0" | "HTTP/1.1");
+    is_check.then_some(Announcement::Check { is_head: method == "HEAD", path })
+}
+
+/// Returns the whole response to a health check.
+pub(super) fn check_response(is_ready: bool, is_head: bool) -> Vec<u8> {
+    let (status, body) =
+        if is_ready { ("200 OK", "ready\n") } else { ("503 Service Unavailable", "not ready\n") };
+    let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
+    [head.as_str(), if is_head { "" } else { body }].concat().into_bytes()
+}
+
+/// Returns the reason that is counted for an invalid header; `None` if the load balancer has
+/// disconnected.
+pub(super) fn rejection(error: &io::Error) -> Option<Rejection> {
+    match error.get_ref()?.downcast_ref::<ProxyHeaderError>()? {
+        ProxyHeaderError::Missing => Some(Rejection::ProxyMissing),
+        ProxyHeaderError::TooLong | ProxyHeaderError::Malformed => Some(Rejection::ProxyMalformed),
+    }
+}
+
+/// Long enough for most headers.
+const HEADER_BYTES_EXPECTED: usize = 128;
+/// Long enough for the longest `ingress.ready_path` with a query.
+const CHECK_LINE_BYTES_MAX: usize = 1_024;

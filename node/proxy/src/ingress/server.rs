@@ -1,0 +1,34 @@
+//! What the connections of one worker share.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_node_runtime::ticker::Ticker;
+use h2::server;
+
+use super::Handler;
+use super::limits::{Deadlines, IngressLimits};
+use super::shutdown_notice::ShutdownSignal;
+use crate::http2::SharedBudget;
+
+/// Serves the connections of one worker.
+pub(super) struct Server<H> {
+    pub(super) limits: IngressLimits,
+    pub(super) deadlines: Deadlines,
+    pub(super) http2: server::Builder,
+    pub(super) window_budget: SharedBudget,
+    pub(super) handler: Rc<H>,
+    pub(super) ticker: Ticker,
+    pub(super) closing: ShutdownSignal,
+}
+
+impl<H: Handler> Server<H> {
+    pub(super) fn new(limits: IngressLimits, handler: Rc<H>, closing: ShutdownSignal) -> Self {
+        let (deadlines, http2) = (limits.deadlines(), limits.http2());
+        let window_budget = SharedBudget::default();
+        Self { limits, deadlines, http2, window_budget, handler, ticker: Ticker::default(), closing }
+    }
+}
+
+/// How long a connection may still receive a request after the node has begun to shut down.
+pub(super) const LAST_REQUEST_GRACE: Duration = Duration::from_millis(250);

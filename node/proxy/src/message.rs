@@ -1,0 +1,124 @@
+//! The heads of requests and responses between the client's side of the node and the backend's.
+
+use bytes::Bytes;
+pub use graticule_node_base::BodyError;
+use graticule_node_http::headers::Headers;
+use http::uri::{self, Authority, PathAndQuery};
+use http::{Method, StatusCode, Version};
+
+/// A request as a client has sent it. It is large, so it is boxed where it is moved.
+#[derive(Debug)]
+pub struct ClientRequest<B> {
+    /// The method.
+    pub method: Method,
+    /// The target, in any form.
+    pub target: uri::Parts,
+    /// The version that the client uses.
+    pub version: Version,
+    /// All headers.
+    pub headers: Headers,
+    /// The protocol of an extended `CONNECT` (RFC 8441).
+    pub protocol: Option<h2::ext::Protocol>,
+    /// The body.
+    pub body: B,
+}
+
+/// The head of a request in the form in which it is sent to backends and peers.
+#[derive(Debug, Clone)]
+pub struct UpstreamRequest {
+    /// The method.
+    pub method: Method,
+    /// The path and query.
+    pub target: PathAndQuery,
+    /// The host and port that the client has requested.
+    pub authority: Authority,
+    /// All headers, including `host`, but none that concern a single connection other than `te` and
+    /// `upgrade`.
+    pub headers: Headers,
+    /// Whether the request asks for a protocol upgrade of its connection.
+    pub is_upgrade: bool,
+    /// The whole body of a request for an upgrade, which is sent with the head; usually empty.
+    pub upgrade_body: Bytes,
+}
+
+impl UpstreamRequest {
+    /// Turns a request for an upgrade into an ordinary one, as the protocol allows. Returns the body that it had.
+    pub(crate) fn ignore_upgrade(&mut self) -> Bytes {
+        self.is_upgrade = false;
+        self.headers.remove("upgrade");
+        std::mem::take(&mut self.upgrade_body)
+    }
+}
+
+/// A response with its body.
+#[derive(Debug)]
+pub struct Response<B> {
+    status: StatusCode,
+    headers: Headers,
+    body: B,
+}
+
+impl<B> Response<B> {
+    /// Creates a response with status 200 and no headers.
+    pub fn new(body: B) -> Self {
+        Self::from_parts(StatusCode::OK, Headers::new(), body)
+    }
+
+    /// Creates a response from its parts.
+    pub(crate) fn from_parts(status: StatusCode, headers: Headers, body: B) -> Self {
+        Self { status, headers, body }
+    }
+
+    /// Returns the status, the headers and the body.
+    pub fn into_parts(self) -> (StatusCode, Headers, B) {
+        (self.status, self.headers, self.body)
+    }
+
+    /// Returns the status.
+    pub fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    /// Returns a mutable reference to the status.
+    pub fn status_mut(&mut self) -> &mut StatusCode {
+        &mut self.status
+    }
+
+    /// Returns the headers.
+    pub fn headers(&self) -> &Headers {
+        &self.headers
+    }
+
+    /// Returns a mutable reference to the headers.
+    pub fn headers_mut(&mut self) -> &mut Headers {
+        &mut self.headers
+    }
+
+    /// Returns the body.
+    pub fn body(&self) -> &B {
+        &self.body
+    }
+
+    /// Returns a mutable reference to the body.
+    pub fn body_mut(&mut self) -> &mut B {
+        &mut self.body
+    }
+
+    /// Returns the body and drops the rest.
+    pub fn into_body(self) -> B {
+        self.body
+    }
+
+    /// Replaces the body.
+    pub fn map<T>(self, body: impl FnOnce(B) -> T) -> Response<T> {
+        Response { status: self.status, headers: self.headers, body: body(self.body) }
+    }
+}
+
+#[cfg(test)]
+pub(crate) fn as_http<B>(response: Response<B>) -> http::Response<B> {
+    let (status, headers, body) = response.into_parts();
+    let mut response = http::Response::new(body);
+    (*response.status_mut(), *response.headers_mut()) = (status, http::HeaderMap::from(&headers));
+    response
+}

@@ -1,0 +1,256 @@
+//! Sends a request through a tunnel, and waits for the head of the response.
+
+use std::cell::RefCell;
+use std::future::pending;
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::{Moment, Reason};
+use graticule_node_link::tunnel::{FrameReader, FrameWriter, ReadError, Session, WatchedBody};
+use graticule_node_mesh::framing::{
+    BodyLength, FramingError, RequestHeadRef, ResponseDecoder, ResponseFrame, ResponseHead, ResponseProtocol,
+    StreamKind,
+};
+use graticule_node_policy::gate::ask::ApprovalCookies;
+use graticule_node_policy::policy::TenantId;
+use graticule_node_routing::retry::{Failure, Replay};
+use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::world::{Clock, World};
+use http::StatusCode;
+use quinn::WriteError;
+use tokio::time::{Instant, timeout};
+
+use super::limit::within;
+use super::tunnels::{Tunnel, TunnelGuard};
+use super::{TunnelBody, upload};
+use crate::body::{ReplayRetention, RequestBody};
+use crate::informational::{InformationalResponse, InformationalSender};
+use crate::message::Response;
+
+/// A request to send through a tunnel.
+#[derive(Debug)]
+pub struct TunnelRequest<'a, M> {
+    /// The request's head.
+    pub head: RequestHeadRef<'a>,
+    /// Its body.
+    pub body: &'a RequestBody,
+    /// Returns whether the request could and should be sent elsewhere if this peer does not respond.
+    pub may_leave: M,
+    /// How long the request waits for a free stream in the tunnel.
+    pub open_timeout: Duration,
+    /// The client that sent it.
+    pub client: ClientKey,
+    /// Receives the backend's informational responses, if they are passed on.
+    pub listener: Option<&'a InformationalSender>,
+    /// Receives the cookies of an authorizer's approval, which the peer sends ahead with status 100.
+    pub cookies: Option<&'a RefCell<ApprovalCookies>>,
+}
+
+/// Sends a request and waits for the head of its response.
+///
+/// `suspect` is called with the time of sending if the peer does not send `accepted` in time.
+pub async fn send<M: Fn() -> bool>(
+    world: &World,
+    tunnel: &Rc<Tunnel>,
+    request: TunnelRequest<'_, M>,
+    suspect: impl Fn(Moment),
+) -> Result<Response<Box<TunnelBody>>, Failure> {
+    let mut guard = tunnel.enter();
+    let session = session(tunnel, &request).await?;
+    guard.hold(&session);
+    let mut opening = FrameWriter::buffer();
+    opening.extend_from_slice(&StreamKind::Request.preface());
+    let encoded =
+        session.version().encode(request.head.headers, |form| request.head.encode(form, &mut opening));
+    encoded.map_err(|error| {
+        let is_large = matches!(error, FramingError::TooLarge(_));
+        Failure::not_sent(if is_large { Reason::HeadersTooLarge } else { Reason::BadRequest })
+    })?;
+    let (sender, receiver) = match within(request.open_timeout, session.connection().open_bi()).await {
+        Some(streams) => streams.map_err(|_| UNSENT)?,
+        None => return Err(Failure::not_sent(Reason::Overloaded)),
+    };
+    let sent = world.clock.now();
+    let mut writer = FrameWriter::new(Rc::clone(&session), sender, opening);
+    writer.set_length(if request.head.upgrade { BodyLength::Unknown } else { request.head.body });
+    let uploading = start_upload(request.head.tenant, request.body, writer).await.map_err(|_| UNSENT)?;
+    let reader = FrameReader::new(receiver, ResponseDecoder::new(request.head.upgrade));
+    let client = request.client;
+    let mut exchange = Exchange { tunnel, request, reader };
+    exchange.accepted(&*world.clock, || suspect(sent)).await?;
+    let accepted = world.clock.now();
+    tunnel.answered(sent, accepted);
+    session.received();
+    let head = exchange.head().await?;
+    Ok(answer(head, client, &session, exchange.reader, accepted, (guard, uploading)))
+}
+
+/// Returns the tunnel's session. Waits for a connection that is being made only if the request can go nowhere
+/// else: the control side has reached the peer, and each worker's own tunnel follows a round trip later.
+async fn session<M: Fn() -> bool>(
+    tunnel: &Tunnel,
+    request: &TunnelRequest<'_, M>,
+) -> Result<Rc<Session>, Failure> {
+    match tunnel.session() {
+        Some(session) => Ok(session),
+        None if (request.may_leave)() => Err(UNSENT),
+        None => within(request.open_timeout, tunnel.connected()).await.ok_or(UNSENT),
+    }
+}
+
+/// Sends the head at once, with the end of the request if there is no body. A task sends the body.
+async fn start_upload(
+    tenant: &TenantId,
+    body: &RequestBody,
+    mut writer: FrameWriter,
+) -> Result<Option<Task>, WriteError> {
+    let Some(body) = body.reader(ReplayRetention::UntilAccepted).filter(|_| !body.is_empty()) else {
+        writer.finish().await?;
+        return Ok(None);
+    };
+    writer.flush().await?;
+    Ok(Some(task::spawn("upload", upload::send(tenant.clone(), body, writer))))
+}
+
+struct Exchange<'a, M> {
+    tunnel: &'a Tunnel,
+    request: TunnelRequest<'a, M>,
+    reader: FrameReader<ResponseProtocol>,
+}
+
+impl<M: Fn() -> bool> Exchange<'_, M> {
+    /// Waits for `accepted`: at most for the peer's timeout if the request could go elsewhere, otherwise
+    /// until the peer is given up. A request that must not be processed twice waits longer, because a
+    /// node that is only busy or stalled may have forwarded it.
+    async fn accepted(&mut self, clock: &dyn Clock, suspect: impl Fn()) -> Result<(), Failure> {
+        let limit = self.tunnel.acceptance_timeout();
+        let frame = if let Some(frame) = self.tunnel.timers().within(limit, self.reader.next()).await {
+            frame
+        } else {
+            suspect();
+            let late = Failure::not_sent(Reason::TunnelTimeout);
+            let replay = self.request.body.replay(self.request.head.method.is_idempotent());
+            if replay != Replay::Always {
+                Box::pin(self.late_frame(clock)).await.ok_or(late)?
+            } else if (self.request.may_leave)() {
+                return Err(late);
+            } else {
+                // There is no alternative, and the peer may only be slow. The request fails once the
+                // peer has been suspect for a while.
+                tokio::select! {
+                    biased;
+                    frame = self.reader.next() => frame,
+                    () = Box::pin(self.tunnel.given_up(clock)) => return Err(late),
+                }
+            }
+        };
+        match frame {
+            Ok(Some(ResponseFrame::Accepted)) => {
+                self.request.body.accept();
+                Ok(())
+            }
+            Ok(Some(ResponseFrame::Refused(reason))) => {
+                Err(Failure::unprocessed(self.exact_reason(reason).await))
+            }
+            Err(error) if error.is_after_accepted() => Err(Failure::sent(Reason::BackendFailed)),
+            Ok(_) | Err(_) => Err(UNSENT),
+        }
+    }
+
+    /// Waits for the first frame although it is late. Returns `None` if the peer has been silent for
+    /// long enough to be dead, or takes far too long. A request without an alternative waits until the peer is given up.
+    async fn late_frame(&mut self, clock: &dyn Clock) -> Option<Result<Option<ResponseFrame>, ReadError>> {
+        let deadline = Instant::now() + LATE_FRAME_TIMEOUT;
+        let heard =
+            |tunnel: &Tunnel| tunnel.connection().map(|connection| connection.stats().udp_rx.datagrams);
+        loop {
+            let before = heard(self.tunnel);
+            if let Ok(frame) = timeout(SILENCE_MIN, self.reader.next()).await {
+                return Some(frame);
+            }
+            let is_silent = self.tunnel.is_suspect() && heard(self.tunnel) == before;
+            let gives_up = is_silent && (self.tunnel.is_given_up(clock.now()) || (self.request.may_leave)());
+            if gives_up || Instant::now() >= deadline {
+                return None;
+            }
+        }
+    }
+
+    /// Returns the exact reason of a refusal. `reason` may stand for a newer one that release 0.1.0 does
+    /// not know. The peer sends that one in its next frame, which arrives with the refusal.
+    async fn exact_reason(&mut self, reason: Reason) -> Reason {
+        if !reason.may_replace_newer_reason() {
+            return reason;
+        }
+        match timeout(self.tunnel.acceptance_timeout(), self.reader.next()).await {
+            Ok(Ok(Some(ResponseFrame::ExactReason(Some(exact))))) => exact,
+            _ => reason,
+        }
+    }
+
+    /// Waits for the head of the response. Fails if the peer becomes suspect and the request may be
+    /// repeated elsewhere.
+    async fn head(&mut self) -> Result<ResponseHead, Failure> {
+        loop {
+            let frame = tokio::select! {
+                biased;
+                frame = self.reader.next() => frame,
+                () = leave(self.tunnel, &self.request) => return Err(Failure::sent(Reason::TunnelLost)),
+            };
+            match frame {
+                Ok(Some(ResponseFrame::Head(head))) => return Ok(head),
+                Ok(Some(ResponseFrame::Informational(ResponseHead { status, headers, .. }))) => {
+                    if status == StatusCode::CONTINUE {
+                        if let Some(cookies) = self.request.cookies {
+                            cookies.borrow_mut().collect(&headers);
+                        }
+                    } else if let Some(listener) = self.request.listener {
+                        listener.queue_response(InformationalResponse { status, headers });
+                    }
+                }
+                Ok(Some(ResponseFrame::Refused(reason))) => {
+                    return Err(Failure::after_acceptance(self.exact_reason(reason).await));
+                }
+                Err(error @ ReadError::Stream(_)) if !error.is_after_accepted() => {
+                    return Err(Failure::sent(Reason::TunnelLost));
+                }
+                Ok(_) | Err(_) => return Err(Failure::sent(Reason::BackendFailed)),
+            }
+        }
+    }
+}
+
+async fn leave<M: Fn() -> bool>(tunnel: &Tunnel, request: &TunnelRequest<'_, M>) {
+    tunnel.suspected().await;
+    let replay = request.body.replay(request.head.method.is_idempotent());
+    if replay != Replay::Always || !(request.may_leave)() {
+        pending::<()>().await;
+    }
+}
+
+fn answer(
+    head: ResponseHead,
+    client: ClientKey,
+    session: &Rc<Session>,
+    reader: FrameReader<ResponseProtocol>,
+    accepted: Moment,
+    kept: (TunnelGuard, Option<Task>),
+) -> Response<Box<TunnelBody>> {
+    let is_upgrade = head.status == StatusCode::SWITCHING_PROTOCOLS;
+    let length = if is_upgrade { BodyLength::Unknown } else { head.body };
+    let reader =
+        reader.watched_by(kept.0.backlog(), session, WatchedBody { client, length, is_response: true });
+    let body = TunnelBody::answer(reader, length, accepted, kept);
+    Response::from_parts(head.status, head.headers, Box::new(body))
+}
+
+const UNSENT: Failure = Failure::not_sent(Reason::TunnelLost);
+/// How long a suspect peer must send nothing until a request that must not be processed twice is sent
+/// elsewhere. Together with the timeout before, this is less than 250 ms for near peers.
+const SILENCE_MIN: Duration = Duration::from_millis(80);
+/// How long such a request waits for a peer that sends something, but not `accepted`.
+const LATE_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,256 @@
+//! Serves relayed requests that arrive through tunnels.
+
+use std::future::Future;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::{BodyError, Reason};
+use graticule_node_http::headers::Headers;
+use graticule_node_link::tunnel::{
+    Backlog, FrameReader, FrameWriter, Reset, Session, StreamLimit, WatchedBody,
+};
+use graticule_node_mesh::framing::{
+    BodyLength, RequestDecoder, RequestFrame, RequestHead, RequestProtocol, ResponseHeadRef, StreamKind,
+};
+use graticule_node_policy::policy::TenantId;
+use graticule_node_runtime::ticker::{Alarm, Ticker, Ticks};
+use graticule_node_runtime::{pinned_in_place, task};
+use http::StatusCode;
+use http_body::{Body, Frame};
+use quinn::{Connection, RecvStream, SendStream};
+
+use super::TunnelBody;
+use super::limit::within;
+use crate::body::RequestBody;
+use crate::informational::{
+    InformationalChannel, InformationalReceiver, InformationalResponse, InformationalSender,
+};
+use crate::message::Response;
+use crate::response_body::ResponseBody;
+
+/// Serves relayed requests. Implemented by the part of the node that routes requests to backends.
+pub trait RelayHandler: 'static {
+    /// The result of [`RelayHandler::admit`], for [`RelayHandler::forward`].
+    type Admission;
+
+    /// Decides whether this node accepts a request from the edge node at address `edge`. Called before
+    /// anything else is done with the request.
+    fn admit(self: &Rc<Self>, head: &RequestHead, edge: IpAddr) -> Result<Self::Admission, Reason>;
+
+    /// Returns the client that sent the request.
+    fn client(&self, admission: &Self::Admission) -> ClientKey;
+
+    /// Returns whether this node is about to close its tunnels.
+    fn is_leaving(&self) -> bool;
+
+    /// Sends an admitted request to a backend. The future is dropped if the edge cancels the request.
+    fn forward(
+        self: Rc<Self>,
+        admission: Self::Admission,
+        head: RequestHead,
+        body: RequestBody,
+        listener: Option<InformationalSender>,
+    ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>>;
+
+    /// Returns whether informational responses of backends are passed on.
+    fn passes_on_informational(&self, admission: &Self::Admission) -> bool;
+}
+
+/// The state that the requests of one tunnel share.
+struct ServedTunnel<S> {
+    server: Rc<S>,
+    session: Rc<Session>,
+    address: IpAddr,
+    /// Tracks the readers of request bodies.
+    backlog: Backlog,
+    /// Detects slow responses.
+    ticker: Ticker,
+}
+
+/// Serves every request of one tunnel until its connection ends. `backlog` tracks the readers of their
+/// bodies.
+pub async fn serve_connection<S: RelayHandler>(connection: Connection, server: Rc<S>, backlog: Backlog) {
+    let room = StreamLimit::default();
+    let (address, ticker) = (connection.remote_address().ip(), Ticker::new(RESPONSE_TICK));
+    let session = Session::start(connection.clone());
+    let edge = Rc::new(ServedTunnel { server, session, address, backlog, ticker });
+    while let Ok(stream) = connection.accept_bi().await {
+        let place = room.take(&connection);
+        // Boxed, because the runtime moves the future several times, and it has a few thousand bytes.
+        let serving = pinned_in_place(|| serve(Rc::clone(&edge), stream));
+        task::spawn_detached("relayed request", async move {
+            if let Err(error) = serving.await {
+                tracing::debug!(%error, "relayed request ended early");
+            }
+            drop(place);
+        });
+    }
+}
+
+async fn serve<S: RelayHandler>(
+    edge: Rc<ServedTunnel<S>>,
+    (sender, receiver): (SendStream, RecvStream),
+) -> Result<(), BodyError> {
+    let server = &edge.server;
+    let mut writer = FrameWriter::new(Rc::clone(&edge.session), sender, FrameWriter::buffer());
+    let (admission, head, body) = match begin(&edge, &mut writer, receiver).await? {
+        Ok(begun) => begun,
+        Err(reason) => return Ok(writer.refused(reason).await?),
+    };
+    let alarm = edge.ticker.alarm();
+    alarm.set(Ticks::ONE);
+    let mut slow = Some(alarm);
+    let mut stopped = pin!(writer.stopped());
+    let hints = server.passes_on_informational(&admission).then(|| InformationalChannel::default().split());
+    let (mut said_early, listener) = hints.unzip();
+    let tenant = head.tenant.clone();
+    let mut forwarding = pin!(Rc::clone(server).forward(admission, *head, body, listener));
+    let answer = loop {
+        tokio::select! {
+            biased;
+            early = next(&mut said_early) => writer.informational(early.status, &early.headers).await?,
+            answer = &mut forwarding => break answer,
+            // Watched only during slow responses, which is cheaper and soon enough.
+            () = &mut stopped, if slow.is_none() => return Ok(()),
+            () = due(slow.as_ref()) => {
+                // The ticker runs only while there are alarms.
+                slow = None;
+                writer.flush().await?;
+            }
+        }
+    };
+    drop(slow);
+    // Informational responses may have arrived together with the response.
+    while let Some(early) = said_early.as_mut().and_then(InformationalReceiver::take_next) {
+        writer.informational(early.status, &early.headers).await?;
+    }
+    match answer {
+        Err(reason) => Ok(writer.refused(reason).await?),
+        Ok(answer) => {
+            let (status, mut headers, mut body) = answer.into_parts();
+            if status == StatusCode::UPGRADE_REQUIRED && !edge.session.version().has_all_upgrades() {
+                headers.remove("upgrade");
+            }
+            tokio::select! {
+                biased;
+                sent = pass_on(writer, &tenant, (status, &headers), &mut body) => sent?,
+                () = &mut stopped => return Ok(()),
+            }
+            // Closing the tunnel would lose a response in transit, so the body, which counts as in
+            // flight, is kept.
+            if server.is_leaving() {
+                stopped.await;
+            }
+            Ok(())
+        }
+    }
+}
+
+/// Returns the next informational response. Never completes without `heads`.
+async fn next(heads: &mut Option<InformationalReceiver>) -> Box<InformationalResponse> {
+    match heads {
+        Some(heads) => heads.next().await,
+        None => std::future::pending().await,
+    }
+}
+
+async fn due(alarm: Option<&Alarm>) {
+    match alarm {
+        Some(alarm) => alarm.due().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// The head is boxed, because it is moved several times.
+type AdmittedRequest<A> = (A, Box<RequestHead>, RequestBody);
+
+/// Reads a request's head and sends `accepted`, or returns why the request is refused.
+///
+/// If the edge may repeat the request, `accepted` can leave together with the response. Otherwise it has
+/// to leave first: an edge that has not received it assumes that the request has reached no backend.
+async fn begin<S: RelayHandler>(
+    edge: &ServedTunnel<S>,
+    writer: &mut FrameWriter,
+    receiver: RecvStream,
+) -> Result<Result<AdmittedRequest<S::Admission>, Reason>, BodyError> {
+    let head = within(HEAD_TIMEOUT, read_head(receiver)).await;
+    let (head, reader) = head.ok_or("a stream was opened, but no head arrived in time")??;
+    edge.session.received();
+    let admission = match edge.server.admit(&head, edge.address) {
+        Ok(admission) => admission,
+        Err(reason) => return Ok(Err(reason)),
+    };
+    let is_idempotent = head.method.is_idempotent();
+    if is_idempotent && !head.upgrade && head.body == BodyLength::None {
+        writer.accepted_with_next();
+    } else {
+        writer.accepted().await?;
+    }
+    let length = if head.upgrade { BodyLength::Unknown } else { head.body };
+    if length == BodyLength::None {
+        return Ok(Ok((admission, head, RequestBody::default())));
+    }
+    let client = edge.server.client(&admission);
+    let reader =
+        reader.watched_by(&edge.backlog, &edge.session, WatchedBody { client, length, is_response: false });
+    let body = RequestBody::tunnel(Box::pin(TunnelBody::request(reader, length)), is_idempotent);
+    Ok(Ok((admission, head, body)))
+}
+
+async fn read_head(
+    receiver: RecvStream,
+) -> Result<(Box<RequestHead>, FrameReader<RequestProtocol>), BodyError> {
+    let (kind, mut reader) = FrameReader::begin(receiver, RequestDecoder::new()).await?;
+    if kind != StreamKind::Request {
+        return Err(format!("a stream of kind {kind:?} cannot be served by a worker").into());
+    }
+    match reader.next().await? {
+        Some(RequestFrame::Head(head)) => Ok((Box::new(head), reader)),
+        _ => Err("the stream ended before its head".into()),
+    }
+}
+
+/// Sends a response. The part of its body that is already available leaves together with its head.
+async fn pass_on(
+    mut writer: FrameWriter,
+    tenant: &TenantId,
+    (status, headers): (StatusCode, &Headers),
+    body: &mut ResponseBody,
+) -> Result<(), BodyError> {
+    let is_upgrade = status == StatusCode::SWITCHING_PROTOCOLS;
+    let length = if is_upgrade || body.is_end_stream() {
+        BodyLength::None
+    } else {
+        body.size_hint().exact().map_or(BodyLength::Unknown, BodyLength::Known)
+    };
+    let head = ResponseHeadRef { status, headers, body: length };
+    if let Err(error) = writer.head(head) {
+        tracing::warn!(%error, "backend response cannot be encoded for the tunnel");
+        return Ok(writer.refused(Reason::BackendFailed).await?);
+    }
+    if is_upgrade {
+        writer.set_length(BodyLength::Unknown);
+    }
+    loop {
+        let Some(frame) = writer.next_frame(body).await? else { break };
+        match frame.map(Frame::into_data) {
+            Err(error) => {
+                tracing::debug!(%error, "backend response ended early");
+                writer.reset(Reset::UpstreamFailed);
+                return Ok(());
+            }
+            Ok(Ok(chunk)) => writer.data(tenant, chunk).await?,
+            Ok(Err(frame)) => frame.into_trailers().iter().for_each(|trailers| writer.trailers(trailers)),
+        }
+    }
+    Ok(writer.finish().await?)
+}
+
+/// How long a peer may take to send a request's head after it has opened the stream.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// A response that takes longer than this is slow, so `accepted` is sent before it. Edges suspect nodes
+/// that send nothing for 150 ms.
+const RESPONSE_TICK: Duration = Duration::from_millis(5);

@@ -1,0 +1,239 @@
+//! One worker's tunnels to its peers.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_node_base::Moment;
+use graticule_node_link::node_state::PeerTarget;
+use graticule_node_link::tunnel::{Backlog, Session};
+use graticule_node_mesh::mesh::{self, Condition, PeerId, PeerState};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::task::Task;
+use graticule_node_runtime::world::Clock;
+use quinn::Connection;
+use tokio::sync::Notify;
+
+use super::limit::SpareTimers;
+
+/// One worker's tunnel to one peer.
+#[derive(Debug)]
+pub struct Tunnel {
+    /// The peer at the other end.
+    pub target: PeerTarget,
+    session: RefCell<Option<Rc<Session>>>,
+    backlog: Backlog,
+    in_flight: Cell<u32>,
+    lowest_rtt: Cell<Duration>,
+    /// If the peer is suspect: until when it is awaited.
+    awaited_until: Cell<Option<Moment>>,
+    turned_suspect: Notify,
+    reachable: Cell<bool>,
+    turned_reachable: Notify,
+    turned_connected: Notify,
+    timers: SpareTimers,
+}
+
+impl Tunnel {
+    /// Creates a tunnel without a connection. `backlog` tracks the readers of its responses.
+    pub fn new(target: PeerTarget, backlog: Backlog) -> Self {
+        Self {
+            lowest_rtt: Cell::new(target.expected_rtt),
+            target,
+            session: RefCell::default(),
+            backlog,
+            in_flight: Cell::new(0),
+            awaited_until: Cell::new(None),
+            turned_suspect: Notify::new(),
+            reachable: Cell::new(false),
+            turned_reachable: Notify::new(),
+            turned_connected: Notify::new(),
+            timers: SpareTimers::default(),
+        }
+    }
+
+    /// Returns the connection, if there is one.
+    pub fn connection(&self) -> Option<Connection> {
+        self.session().map(|session| session.connection().clone())
+    }
+
+    /// Returns the session, if there is a connection.
+    pub fn session(&self) -> Option<Rc<Session>> {
+        self.session.borrow().clone()
+    }
+
+    /// Sets a new connection, or removes one that has ended.
+    pub fn set_connection(&self, connection: Option<Connection>) {
+        if let Some(connection) = &connection {
+            self.lowest_rtt.set(connection.rtt());
+        }
+        self.session.replace(connection.map(Session::start));
+        self.turned_connected.notify_waiters();
+    }
+
+    /// Waits for a connection.
+    pub(super) async fn connected(&self) -> Rc<Session> {
+        loop {
+            let turned = self.turned_connected.notified();
+            if let Some(session) = self.session() {
+                return session;
+            }
+            turned.await;
+        }
+    }
+
+    /// Completes when the control side has reached the peer again since the last call, so another dial
+    /// may succeed.
+    pub async fn reachable_again(&self) {
+        self.turned_reachable.notified().await;
+    }
+
+    /// Returns the number of requests whose response has not ended.
+    pub fn in_flight(&self) -> u32 {
+        self.in_flight.get()
+    }
+
+    /// Counts one request until the guard is dropped.
+    pub fn enter(self: &Rc<Self>) -> TunnelGuard {
+        self.in_flight.set(self.in_flight.get() + 1);
+        TunnelGuard { tunnel: Rc::clone(self), session: None }
+    }
+
+    /// Records that the peer responded at `now` to data sent at `sent`, which updates the lowest
+    /// round-trip time.
+    pub fn answered(&self, sent: Moment, now: Moment) {
+        self.lowest_rtt.set(self.lowest_rtt.get().min(now.since(sent)).max(RTT_MIN));
+    }
+
+    /// Returns how long `accepted` may take before the peer is suspect.
+    pub fn acceptance_timeout(&self) -> Duration {
+        mesh::acceptance_timeout(self.lowest_rtt.get())
+    }
+
+    /// Returns timers for the requests in this tunnel.
+    pub(super) fn timers(&self) -> &SpareTimers {
+        &self.timers
+    }
+
+    /// Returns whether the peer is suspect.
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.awaited_until.get().is_some()
+    }
+
+    /// Completes when the peer is suspect, at once if it already is.
+    pub async fn suspected(&self) {
+        while !self.is_suspect() {
+            self.turned_suspect.notified().await;
+        }
+    }
+
+    /// Returns whether the peer has been suspect for so long that no request waits for it.
+    pub(super) fn is_given_up(&self, now: Moment) -> bool {
+        self.awaited_until.get().is_some_and(|until| until <= now)
+    }
+
+    /// Completes when the peer [is given up](Self::is_given_up).
+    pub(super) async fn given_up(&self, clock: &dyn Clock) {
+        while !self.is_given_up(clock.now()) {
+            match self.awaited_until.get() {
+                Some(until) => tokio::time::sleep(until.since(clock.now())).await,
+                None => self.suspected().await,
+            }
+        }
+    }
+
+    fn set_state(&self, peer: &PeerState) {
+        let reachable = peer.condition != Condition::Unreachable;
+        let is_suspect = peer.condition == Condition::Suspect;
+        let was_suspect = self.is_suspect();
+        self.awaited_until.set(is_suspect.then(|| peer.awaited_until.unwrap_or_default()));
+        if is_suspect && !was_suspect {
+            self.turned_suspect.notify_waiters();
+        }
+        if reachable && !self.reachable.replace(reachable) {
+            self.turned_reachable.notify_one();
+        }
+        self.reachable.set(reachable);
+    }
+}
+
+/// Counts one request in flight.
+#[derive(Debug)]
+pub struct TunnelGuard {
+    tunnel: Rc<Tunnel>,
+    session: Option<Rc<Session>>,
+}
+
+impl TunnelGuard {
+    /// Returns the backlog that tracks the reader of the response.
+    pub(super) fn backlog(&self) -> &Backlog {
+        &self.tunnel.backlog
+    }
+
+    /// Keeps the request's session in use, even if the tunnel gets another one.
+    pub(super) fn hold(&mut self, session: &Rc<Session>) {
+        self.session = Some(Rc::clone(session));
+    }
+}
+
+impl Drop for TunnelGuard {
+    fn drop(&mut self) {
+        self.tunnel.in_flight.set(self.tunnel.in_flight.get().saturating_sub(1));
+    }
+}
+
+/// A tunnel, and the task that maintains it.
+type MaintainedTunnel = (Rc<Tunnel>, Task);
+
+/// All tunnels of one worker, by [`PeerId`].
+#[derive(Debug)]
+pub struct Tunnels {
+    by_peer: RefCell<Vec<Option<MaintainedTunnel>>>,
+    backlog: Backlog,
+}
+
+impl Tunnels {
+    /// Creates an empty set. `backlog` tracks the readers of responses.
+    pub fn new(backlog: Backlog) -> Self {
+        Self { by_peer: RefCell::default(), backlog }
+    }
+
+    /// Returns the tunnel to a peer, connected or not.
+    pub fn get(&self, peer: PeerId) -> Option<Rc<Tunnel>> {
+        self.by_peer.borrow().get(peer.0 as usize)?.as_ref().map(|(tunnel, _)| Rc::clone(tunnel))
+    }
+
+    /// Returns the number of requests in flight to a peer.
+    pub fn in_flight(&self, peer: PeerId) -> u32 {
+        let tunnels = self.by_peer.borrow();
+        tunnels.get(peer.0 as usize).and_then(Option::as_ref).map_or(0, |(tunnel, _)| tunnel.in_flight())
+    }
+
+    /// Keeps exactly the tunnels to `targets`. `keep` starts the task that maintains a new tunnel.
+    pub fn retarget(&self, targets: &[PeerTarget], keep: impl Fn(Rc<Tunnel>) -> Task) {
+        let mut by_peer = self.by_peer.borrow_mut();
+        let size = targets.iter().map(|target| target.id.0 as usize + 1).max().unwrap_or(0);
+        let mut next: Vec<_> = (0..size).map(|_| None).collect();
+        for target in targets {
+            let at = target.id.0 as usize;
+            let old = by_peer.get_mut(at).and_then(Option::take).filter(|(old, _)| old.target == *target);
+            next[at] = Some(old.unwrap_or_else(|| {
+                let tunnel = Rc::new(Tunnel::new(target.clone(), self.backlog.clone()));
+                (Rc::clone(&tunnel), keep(tunnel))
+            }));
+        }
+        *by_peer = next;
+    }
+
+    /// Updates which peers are suspect, and which are reachable.
+    pub fn refresh(&self, snapshot: &Snapshot) {
+        for peer in snapshot.mesh.regions.iter().flat_map(|region| &region.peers) {
+            if let Some(tunnel) = self.get(peer.id) {
+                tunnel.set_state(peer);
+            }
+        }
+    }
+}
+
+/// Shorter round trips say nothing about the network.
+const RTT_MIN: Duration = Duration::from_micros(50);

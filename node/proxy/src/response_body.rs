@@ -1,0 +1,219 @@
+//! The body of a response on its way to the client, and what observes it.
+
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::Bytes;
+use graticule_node_base::Moment;
+use graticule_node_policy::policy::Encoding;
+use http_body::{Body, Frame, SizeHint};
+use http_body_util::Full;
+
+#[cfg(test)]
+use crate::body::BoxedBody;
+use graticule_node_base::BodyError;
+
+use crate::body::{self, UpgradeInput};
+use crate::upstream::PooledBody;
+
+mod compressed;
+
+use compressed::CompressedBody;
+pub use compressed::{EncoderSlot, EncoderSlots};
+
+/// The body of a response to a client, or to a node at the other end of a tunnel.
+#[derive(Debug)]
+pub struct ResponseBody {
+    kind: Kind,
+    observer: Option<Box<dyn BodyObserver>>,
+    input: Option<UpgradeInput>,
+}
+
+/// Observes a response body as it passes. Dropped when the body has ended or its consumer is gone.
+pub trait BodyObserver: fmt::Debug {
+    /// Called each time the consumer polls for more of the body, before the body is polled.
+    fn asked(&mut self, _cx: &Context<'_>) {}
+
+    /// Called after `bytes` more bytes of the body have passed.
+    fn passed(&mut self, bytes: usize);
+
+    /// Called when the whole body has passed.
+    fn ended(&mut self) {}
+}
+
+/// The body of a response from another region.
+pub trait RelayedBody: Body<Data = Bytes, Error = BodyError> {
+    /// Returns when a peer accepted the request, if one did.
+    fn accepted(&self) -> Option<Moment>;
+}
+
+/// Small, because responses are moved several times.
+enum Kind {
+    Own(Box<Full<Bytes>>),
+    Backend(PooledBody),
+    Tunnel(Pin<Box<dyn RelayedBody>>),
+    Compressed(Box<CompressedBody>),
+    #[cfg(test)]
+    Test(BoxedBody),
+}
+
+impl fmt::Debug for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Own(_) => "Own",
+            Self::Backend(_) => "Backend",
+            Self::Tunnel(_) => "Tunnel",
+            Self::Compressed(_) => "Compressed",
+            #[cfg(test)]
+            Self::Test(_) => "Test",
+        })
+    }
+}
+
+impl ResponseBody {
+    /// Creates a body that this node has generated.
+    pub fn own(body: Bytes) -> Self {
+        Self { kind: Kind::Own(Box::new(Full::new(body))), observer: None, input: None }
+    }
+
+    /// Wraps the body of a response from a backend of this region.
+    pub fn backend(body: PooledBody) -> Self {
+        Self { kind: Kind::Backend(body), observer: None, input: None }
+    }
+
+    /// Wraps the body of a response from another region.
+    pub fn tunnel(body: Pin<Box<dyn RelayedBody>>) -> Self {
+        Self { kind: Kind::Tunnel(body), observer: None, input: None }
+    }
+
+    /// Wraps any body.
+    #[cfg(test)]
+    pub fn test<B>(body: B) -> Self
+    where
+        B: Body<Data = Bytes, Error: Into<BodyError>> + Send + 'static,
+    {
+        Self { kind: Kind::Test(body::boxed(body)), observer: None, input: None }
+    }
+
+    /// Compresses the body from now on. An observer that is set later counts the compressed bytes.
+    pub fn compress(&mut self, encoding: Encoding, slot: EncoderSlot) {
+        let source = std::mem::replace(self, Self::own(Bytes::new()));
+        self.kind = Kind::Compressed(Box::new(CompressedBody::new(source, encoding, slot)));
+    }
+
+    /// Drops the body, and returns its length. If that is unknown, returns the length of what has arrived.
+    pub(crate) fn discard(mut self) -> u64 {
+        if let Some(bytes) = self.size_hint().exact() {
+            return bytes;
+        }
+        let mut cx = Context::from_waker(Waker::noop());
+        let arrived = std::iter::from_fn(|| match self.poll_kind(&mut cx) {
+            Poll::Ready(Some(Ok(frame))) => Some(frame.data_ref()?.len() as u64),
+            Poll::Ready(None | Some(Err(_))) | Poll::Pending => None,
+        });
+        arrived.take(DISCARDED_FRAMES_MAX).sum()
+    }
+
+    /// Sets the destination of the client's data after an upgrade.
+    pub(crate) fn set_input(&mut self, input: UpgradeInput) {
+        self.input = Some(input);
+    }
+
+    /// Takes the destination of the client's data after an upgrade.
+    pub(crate) fn take_input(&mut self) -> Option<UpgradeInput> {
+        self.input.take()
+    }
+
+    /// Sets the observer of the body.
+    pub fn watch(&mut self, mut observer: Box<dyn BodyObserver>) {
+        if self.is_end_stream() {
+            observer.ended();
+        }
+        self.observer = Some(observer);
+    }
+
+    /// Returns when a peer accepted the request, if one did.
+    pub fn accepted(&self) -> Option<Moment> {
+        match &self.kind {
+            Kind::Tunnel(body) => body.accepted(),
+            Kind::Compressed(body) => body.accepted(),
+            _ => None,
+        }
+    }
+
+    fn poll_kind(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        match &mut self.kind {
+            Kind::Own(body) => Poll::Ready(
+                ready!(Pin::new(&mut **body).poll_frame(cx)).map(|frame| frame.map_err(Into::into)),
+            ),
+            Kind::Backend(body) => {
+                let frame = ready!(Pin::new(body).poll_frame(cx));
+                Poll::Ready(frame.map(|frame| frame.map(body::strip_unsafe_trailers)))
+            }
+            Kind::Tunnel(body) => body.as_mut().poll_frame(cx),
+            Kind::Compressed(body) => body.poll_frame(cx),
+            #[cfg(test)]
+            Kind::Test(body) => body.as_mut().poll_frame(cx),
+        }
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        let body = self.get_mut();
+        if let Some(observer) = &mut body.observer {
+            observer.asked(cx);
+        }
+        let frame = ready!(body.poll_kind(cx));
+        if let Some(observer) = &mut body.observer {
+            match &frame {
+                Some(Ok(frame)) => observer.passed(frame.data_ref().map_or(0, Bytes::len)),
+                Some(Err(_)) => {}
+                None => observer.ended(),
+            }
+        }
+        // A consumer that knows the length does not poll again.
+        if (body.is_end_stream() || body.size_hint().exact() == Some(0))
+            && let Some(observer) = &mut body.observer
+            && !matches!(frame, Some(Err(_)))
+        {
+            observer.ended();
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.kind {
+            Kind::Own(body) => body.is_end_stream(),
+            Kind::Backend(body) => body.is_end_stream(),
+            Kind::Tunnel(body) => body.is_end_stream(),
+            Kind::Compressed(body) => body.is_end_stream(),
+            #[cfg(test)]
+            Kind::Test(body) => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.kind {
+            Kind::Own(body) => body.size_hint(),
+            Kind::Backend(body) => body.size_hint(),
+            Kind::Tunnel(body) => body.size_hint(),
+            Kind::Compressed(_) => SizeHint::default(),
+            #[cfg(test)]
+            Kind::Test(body) => body.size_hint(),
+        }
+    }
+}
+
+/// Limits the time that is spent on a body which no one reads.
+const DISCARDED_FRAMES_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,15 @@
+//! The backends of this node's region: connections, health checks and trusted certificates.
+
+pub mod checks;
+mod client_certificates;
+mod connections;
+#[cfg(test)]
+pub(crate) mod testing;
+mod transport;
+mod trust;
+
+pub use client_certificates::ClientCertificateStore;
+pub use connections::{
+    BackendAttempt, Connections, LastAttempt, OutgoingRequest, PoolContext, PooledBody, TargetPool,
+};
+pub use trust::{Trust, authority_files};

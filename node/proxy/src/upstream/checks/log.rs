@@ -1,0 +1,101 @@
+//! Logs events of backends and of their names.
+
+use std::io;
+
+use graticule_node_policy::policy::CheckKind;
+use graticule_node_routing::pool::{
+    CheckTarget, NameEvent, Names, PoolEvent, PoolEventCounts, RefusedBackend,
+};
+
+/// Counts and logs an event.
+pub(super) fn event(event: &PoolEvent, counts: &PoolEventCounts) {
+    counts.count(event);
+    match event {
+        PoolEvent::BackendFailed { target, askers, failure } => {
+            tracing::warn!(
+                tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
+                address = %target.address, check = asked(target), reason = %failure,
+                "a backend fails its check and gets no more requests"
+            );
+        }
+        PoolEvent::BackendRecovered { target, askers } => {
+            tracing::info!(
+                tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
+                address = %target.address, check = asked(target),
+                "backend passed its health check and receives requests again"
+            );
+        }
+        PoolEvent::BackendAdmitted { target, askers } => {
+            tracing::info!(
+                tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
+                address = %target.address, check = asked(target),
+                "new backend passed its first health check and receives requests"
+            );
+        }
+        PoolEvent::BackendFailing { pool, address, fault } => {
+            tracing::warn!(
+                tenant = %pool.tenant, pool = pool.document_name(), %address, reason = %fault,
+                "requests get no answer from a backend"
+            );
+        }
+        PoolEvent::BackendEjected { pool, address, out, fault } => {
+            tracing::warn!(
+                tenant = %pool.tenant, pool = pool.document_name(), %address, out_s = out.as_secs(),
+                reason = fault.map(tracing::field::display),
+                "requests fail at a backend again and again; it gets none for a while"
+            );
+        }
+        PoolEvent::BackendReturned { pool, address } => {
+            tracing::info!(
+                tenant = %pool.tenant, pool = pool.document_name(), %address,
+                "ejection ended; backend receives requests again"
+            );
+        }
+    }
+}
+
+/// Logs that a backend is refused.
+pub(super) fn refused(RefusedBackend { pool, address, refusal }: &RefusedBackend) {
+    tracing::error!(
+        tenant = %pool.tenant, pool = pool.document_name(), %address, reason = %refusal,
+        "backend is refused and gets no requests"
+    );
+}
+
+/// Logs a change in the resolution of a backend's name.
+pub(super) fn name(event: NameEvent, name: &str, names: &Names, error: Option<&io::Error>) {
+    let Some(pool) = names.asker(name) else { return };
+    let (tenant, pool, addresses) = (&pool.tenant, pool.document_name(), names.addresses(name));
+    // Without an error, the response contained no address.
+    let reason = error.map_or_else(|| "no address".to_owned(), ToString::to_string);
+    match event {
+        NameEvent::Moved => {
+            tracing::info!(%tenant, pool, %name, ?addresses, "addresses of backend name changed");
+        }
+        NameEvent::Recovered => {
+            tracing::info!(%tenant, pool, %name, ?addresses, "a backend's name can be resolved again");
+        }
+        NameEvent::Failed { has_addresses: true } => {
+            tracing::warn!(
+                %tenant, pool, %name, error = reason,
+                "a backend's name cannot be resolved; its last addresses stay"
+            );
+        }
+        NameEvent::Failed { has_addresses: false } => {
+            tracing::warn!(
+                %tenant, pool, %name, error = reason,
+                "a backend's name cannot be resolved; it has no addresses"
+            );
+        }
+    }
+}
+
+/// Returns a short description of a check.
+fn asked(target: &CheckTarget) -> String {
+    let host = target.check.kind.host(target.address).unwrap_or_default();
+    match &target.check.kind {
+        CheckKind::Http { path, .. } => format!("GET {path} of {host}"),
+        CheckKind::Tcp => "tcp".to_owned(),
+        CheckKind::Grpc { service, .. } => format!("grpc health of `{service}`"),
+    }
+}

@@ -1,0 +1,358 @@
+//! One worker's connections to backends, with load balancing, reuse and retries.
+//!
+//! An HTTP/1.1 connection serves one request at a time, from its selection to the end of the response
+//! body; HTTP/2 connections are shared. Dropping a request before that end closes its connection or
+//! stream at once, so that the backend notices that the client has disconnected. A request that may have
+//! reached a backend is retried only if it may be repeated and the tenant's retry budget allows it. If it has
+//! only met a connection that the backend closed as idle, the budget is not needed.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+
+use graticule_node_base::shared::{RetryBudget, StreakEvent};
+use graticule_node_base::{Moment, Reason};
+use graticule_node_http::headers::ConnectionAuth;
+use graticule_node_policy::policy::{Pool, PoolIndex, Protocol, TenantIndex};
+use graticule_node_routing::pool::{Fault, MemberId, PoolState, SelectionContext, request_key};
+use graticule_node_routing::retry::{Failure, Replay, Step};
+use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::world::World;
+use http::StatusCode;
+use tokio::sync::mpsc;
+use tokio::task::coop::unconstrained;
+
+use super::Trust;
+use crate::body::RequestBody;
+use crate::http2::SharedBudget;
+use crate::informational::InformationalSender;
+use crate::message::{Response, UpstreamRequest};
+
+mod backends;
+mod connection;
+mod exchange;
+mod frame_observer;
+mod handle;
+mod http1;
+mod http2;
+mod http2_state;
+mod idle_timer;
+mod in_flight;
+mod open;
+mod response_body;
+mod response_timeout;
+mod retries;
+mod send;
+mod sweeper;
+mod upgraded;
+mod upload;
+mod uploads;
+
+use backends::Backends;
+use connection::Connection;
+use exchange::Exchange;
+use handle::{PoolHandle, PoolHandles};
+use http2::RequestContent;
+use in_flight::InFlight;
+pub use response_body::PooledBody;
+use retries::Attempts;
+use send::{BROKEN, ExchangeError, Exchanged};
+use upload::anticipates_content;
+
+/// One worker's connections to recently used backends. Must be created and used on that worker's
+/// runtime.
+#[derive(Debug)]
+pub struct Connections {
+    world: World,
+    trust: Trust,
+    backends: Rc<Backends>,
+    handles: Rc<PoolHandles>,
+    window_budget: SharedBudget,
+    _sweeper: Task,
+}
+
+/// Connects a worker's connections to the control runtime.
+#[derive(Debug, Clone)]
+pub struct PoolContext {
+    /// Receives a report when a streak of failures begins at a backend, or becomes long enough for an
+    /// ejection.
+    pub failing: mpsc::Sender<(MemberId, StreakEvent)>,
+    /// The authorities that verify backends' certificates.
+    pub trust: Trust,
+}
+
+/// The pool that a request is sent to, as of one snapshot.
+#[derive(Debug, Clone, Copy)]
+pub struct TargetPool<'a> {
+    /// The tenant that owns the pool.
+    pub tenant: TenantIndex,
+    /// The index of the pool within the tenant.
+    pub index: PoolIndex,
+    /// The configuration of the pool.
+    pub pool: &'a Pool,
+    /// The state of its backends.
+    pub state: &'a Arc<PoolState>,
+    /// The tenant's retry budget.
+    pub budget: &'a RetryBudget,
+    /// The client's address, for pools that select backends by it.
+    pub client: Option<IpAddr>,
+    /// Records the last attempt, if it is needed for logs.
+    pub last_attempt: Option<&'a LastAttempt>,
+}
+
+/// The last attempt to send a request to a backend.
+pub type LastAttempt = Cell<Option<BackendAttempt>>;
+
+/// An attempt to send a request to a backend.
+#[derive(Debug, Clone, Copy)]
+pub struct BackendAttempt {
+    /// The index of the backend's pool within the tenant.
+    pub pool: PoolIndex,
+    /// The address of the backend.
+    pub backend: SocketAddr,
+    /// The number of attempts so far, including this one.
+    pub attempts: u8,
+}
+
+/// A request to send to a backend.
+#[derive(Debug, Clone, Copy)]
+pub struct OutgoingRequest<'r> {
+    /// The head of the request.
+    pub request: &'r UpstreamRequest,
+    /// The body, or what is sent after an upgrade.
+    pub body: &'r RequestBody,
+    /// Receives informational responses; `None` if they are not wanted.
+    pub listener: Option<&'r InformationalSender>,
+}
+
+/// The result of sending a request to one backend, or to a pool.
+type Sent = Result<Response<PooledBody>, Failure>;
+
+impl TargetPool<'_> {
+    fn note(&self, backend: SocketAddr) {
+        let Some(last_attempt) = self.last_attempt else { return };
+        let before = last_attempt.get().map_or(0, |visit| visit.attempts);
+        last_attempt.set(Some(BackendAttempt {
+            pool: self.index,
+            backend,
+            attempts: before.saturating_add(1),
+        }));
+    }
+}
+
+impl OutgoingRequest<'_> {
+    /// Returns after which failures the request can be sent again.
+    fn replay(&self) -> Replay {
+        self.body.replay(self.request.method.is_idempotent())
+    }
+}
+
+impl Connections {
+    /// Creates an empty set of connections. Must be called on the runtime that will use them.
+    pub fn new(world: &World, links: PoolContext) -> Self {
+        let (backends, handles) = (Rc::new(Backends::default()), Rc::new(PoolHandles::new(links.failing)));
+        // The sweep polls every idle connection, which exceeds tokio's default budget for a task.
+        let sweeping = unconstrained(sweeper::run(Rc::clone(&backends), Rc::clone(&handles)));
+        let sweeper = task::spawn("backend connections", sweeping);
+        Self {
+            world: world.clone(),
+            trust: links.trust,
+            backends,
+            handles,
+            window_budget: SharedBudget::default(),
+            _sweeper: sweeper,
+        }
+    }
+
+    /// Returns the number of this worker's requests to `backend`, from its selection to the end of the
+    /// response body.
+    pub fn in_flight(&self, backend: SocketAddr) -> u32 {
+        self.backends.in_flight(backend)
+    }
+
+    /// Sends a request to a backend of the pool and waits for the head of the response, which may arrive
+    /// before the request body is sent.
+    ///
+    /// The pool's balance selects the backend. If it cannot be reached, or fails a request that may be
+    /// repeated, the request is sent to another one, to each at most once, as often as the pool's rule
+    /// and the tenant's budget allow. If there is no other backend, one whose connection broke is tried
+    /// again. A request that reached no backend fails with `BackendUnreachable`, or `Overloaded` if the
+    /// pool is at its limits. `pool.response_timeout` runs while the backend has to act: it restarts
+    /// with each chunk of the request body, and pauses while the client has to send the next one. A
+    /// request body that fails is `BadRequest`.
+    ///
+    /// A 101 response is a failure unless the request asks for an upgrade. After it, the bodies of
+    /// request and response carry the new protocol.
+    pub async fn send(
+        &self,
+        asked: &TargetPool<'_>,
+        chance: u32,
+        outgoing: OutgoingRequest<'_>,
+    ) -> Result<Response<PooledBody>, Failure> {
+        let auth = ConnectionAuth::of_request(&outgoing.request.headers);
+        if auth == ConnectionAuth::NtlmHandshake {
+            // No node supports this handshake, so the request must not be sent elsewhere.
+            return Err(Failure::not_sent(Reason::NtlmNotSupported));
+        }
+        if outgoing.body.length().is_none() {
+            if asked.pool.protocol == Protocol::Http2 && !outgoing.request.upgrade_body.is_empty() {
+                return Box::pin(self.send_without_upgrade(asked, chance, outgoing)).await;
+            }
+            Box::pin(find_length(&outgoing, asked.pool)).await.map_err(Failure::not_sent)?;
+        }
+        let handle = self.handles.get(asked, &self.backends);
+        let key = request_key(asked.pool, &outgoing.request.headers, asked.client);
+        let now = self.world.clock.now();
+        let ask = SelectionContext { tried: &[], key, turn: handle.next_turn(), chance, now };
+        let Some(member) = handle.choose(&ask) else {
+            return Err(Failure::not_sent(Reason::BackendUnreachable));
+        };
+        let sending = PoolRequest { connections: self, asked, handle: &handle, outgoing, auth };
+        let first = sending.send_to(member, now).await;
+        let mut attempts = Attempts::new(member, chance);
+        match attempts.next_step(&sending, &first) {
+            Step::Stop => attempts.finish(&sending, first),
+            // Boxed, because retries are rare and would enlarge the future of every request.
+            step @ Step::Retry { .. } => Box::pin(sending.retry(attempts, first, step)).await,
+        }
+    }
+
+    /// Sends a request for an upgrade as an ordinary one, because an upgrade has no body in HTTP/2.
+    async fn send_without_upgrade(
+        &self,
+        asked: &TargetPool<'_>,
+        chance: u32,
+        outgoing: OutgoingRequest<'_>,
+    ) -> Sent {
+        let mut request = outgoing.request.clone();
+        let body = RequestBody::whole(request.ignore_upgrade(), request.method.is_idempotent());
+        self.send(asked, chance, OutgoingRequest { request: &request, body: &body, ..outgoing }).await
+    }
+}
+
+/// A request that is being sent to the backends of one pool.
+struct PoolRequest<'a> {
+    connections: &'a Connections,
+    asked: &'a TargetPool<'a>,
+    handle: &'a Rc<PoolHandle>,
+    outgoing: OutgoingRequest<'a>,
+    auth: ConnectionAuth,
+}
+
+impl PoolRequest<'_> {
+    /// Sends the request to one backend, and records the outcome and latency.
+    async fn send_to(&self, member: usize, begun: Moment) -> Sent {
+        self.handle.begin(member, begun);
+        let result = self.exchange_with(member).await;
+        let fault = match &result {
+            Ok(response) => Fault::of_status(response.status().as_u16()),
+            Err(failure) => match failure.fault() {
+                None => return result,
+                Some(Fault::Unreachable) => Some(self.handle.unreachable(member)),
+                fault => fault,
+            },
+        };
+        let now = self.connections.world.clock.now();
+        self.handle.report(member, fault, now.since(begun), now);
+        result
+    }
+
+    /// Sends the request to one backend: on an open connection if there is one, and on a new one if
+    /// there is none, the backend closed the open one before it processed the request, or it was stale.
+    async fn exchange_with(&self, member: usize) -> Sent {
+        let Self { connections, asked, handle, outgoing, auth } = self;
+        let in_flight = connections.enter(handle, member)?;
+        let address = in_flight.backend().endpoint.address;
+        asked.note(address);
+        let load = RequestContent::of(outgoing, *auth);
+        let Some(connection) = connections.find_open_connection(in_flight.backend(), load, outgoing).await
+        else {
+            return Box::pin(self.exchange_on_new_connection(in_flight, load)).await;
+        };
+        let exchange = Exchange::new(in_flight, connection, *auth);
+        let may_be_processed = match exchange.run(outgoing, asked.pool).await {
+            Err(ExchangeError::Failed(failure)) if failure.is_unprocessed() => false,
+            done if is_stale(&done) && outgoing.replay() == Replay::Always => true,
+            done => return done.map_err(Failure::from),
+        };
+        outgoing.body.end_reader();
+        if may_be_processed {
+            asked.note(address);
+        }
+        let again = async { self.exchange_on_new_connection(connections.enter(handle, member)?, load).await };
+        match Box::pin(again).await {
+            Err(failure) if may_be_processed && failure.is_unprocessed() => Err(BROKEN),
+            done => done,
+        }
+    }
+
+    async fn exchange_on_new_connection(&self, in_flight: InFlight, load: RequestContent) -> Sent {
+        let Self { connections, asked, handle, outgoing, auth } = self;
+        let connection = connections.open(handle, asked.pool, in_flight.backend(), load).await;
+        let exchange = Exchange::new(in_flight, connection.map_err(Failure::not_sent)?, *auth);
+        exchange.run(outgoing, asked.pool).await.map_err(Failure::from)
+    }
+}
+
+/// Returns whether the result on a reused connection means that the backend had given the connection up as idle. Some
+/// backends send 408 before they close it.
+fn is_stale(result: &Exchanged) -> bool {
+    match result {
+        Ok(response) => {
+            response.status() == StatusCode::REQUEST_TIMEOUT
+                && response.headers().has_element("connection", "close")
+        }
+        Err(error) => matches!(error, ExchangeError::Closed),
+    }
+}
+
+/// Reads as much of a body of unknown length as the pool needs before the head is sent.
+async fn find_length(outgoing: &OutgoingRequest<'_>, pool: &Pool) -> Result<(), Reason> {
+    match (pool.buffer_body_bytes_max, pool.protocol) {
+        _ if outgoing.request.is_upgrade => {}
+        (0, Protocol::Http1) => read_first(outgoing).await,
+        (0, Protocol::Http2) => {}
+        (bytes_max, _) => outgoing.body.read_ahead(bytes_max as usize).await?,
+    }
+    Ok(())
+}
+
+/// Determines whether a body of unknown length is empty, which HTTP/1.1 declares in the head. If the
+/// method usually has no content, this waits for the first chunk or the end; with other methods, the
+/// body may begin after the response.
+async fn read_first(outgoing: &OutgoingRequest<'_>) {
+    let may_wait = !anticipates_content(&outgoing.request.method);
+    let first = poll_fn(|cx| match outgoing.body.poll_first(cx) {
+        Poll::Pending if may_wait => Poll::Pending,
+        _ => Poll::Ready(()),
+    });
+    first.await;
+}
+
+impl Connections {
+    fn enter(&self, handle: &Rc<PoolHandle>, member: usize) -> Result<InFlight, Failure> {
+        InFlight::enter(&self.backends, handle, member).ok_or(Failure::not_sent(Reason::Overloaded))
+    }
+
+    /// Returns an open connection that can take the request.
+    async fn find_open_connection(
+        &self,
+        backend: &backends::Backend,
+        load: RequestContent,
+        outgoing: &OutgoingRequest<'_>,
+    ) -> Option<Connection> {
+        match backend.endpoint.protocol {
+            Protocol::Http1 if load == RequestContent::Authentication => None,
+            Protocol::Http1 => {
+                self.backends.take_idle(backend, !outgoing.request.method.is_idempotent()).await
+            }
+            Protocol::Http2 => backend.multiplexed.permit(load).map(Connection::Http2),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

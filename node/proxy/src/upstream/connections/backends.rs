@@ -1,0 +1,183 @@
+//! Tracks the idle connections and the load of each backend.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use graticule_node_base::Moment;
+use graticule_node_routing::pool::{Fault, PeakEwma};
+
+use super::connection::Connection;
+use super::http2::Http2Connections;
+use crate::upstream::transport::Endpoint;
+
+/// All backends that a pool in use, a request or an idle connection refers to.
+#[derive(Debug, Default)]
+pub(super) struct Backends {
+    /// By endpoint and idle timeout, because pools share connections only if they agree in both.
+    by_endpoint: RefCell<HashMap<(Endpoint, Duration), Rc<Backend>>>,
+    /// The number of idle connections to all backends.
+    idle: Cell<usize>,
+    /// The number of ticks of the sweeper so far: a clock that costs nothing to read.
+    ticks: Cell<u32>,
+}
+
+/// One worker's state of a backend.
+#[derive(Debug)]
+pub(super) struct Backend {
+    pub(super) endpoint: Endpoint,
+    /// How long its connections may be idle.
+    pub(super) idle_timeout: Duration,
+    /// Its HTTP/2 connections.
+    pub(super) multiplexed: Http2Connections,
+    in_flight: Cell<u32>,
+    ewma: Cell<PeakEwma>,
+    /// Why the last attempt to connect failed.
+    unreachable: Cell<Fault>,
+    /// Idle HTTP/1.1 connections. The most recently used one is last, and is taken first.
+    idle: RefCell<Vec<Idle>>,
+}
+
+#[derive(Debug)]
+struct Idle {
+    connection: Connection,
+    since: u32,
+}
+
+impl Backend {
+    /// Returns the number of this worker's requests to the backend.
+    pub(super) fn in_flight(&self) -> u32 {
+        self.in_flight.get()
+    }
+
+    /// Returns the expected latency of a response, in microseconds.
+    pub(super) fn expected(&self, now: Moment) -> Option<f32> {
+        self.ewma.get().expected(now)
+    }
+
+    /// Returns why the last attempt to connect failed.
+    pub(super) fn unreachable(&self) -> Fault {
+        self.unreachable.get()
+    }
+
+    /// Records why an attempt to connect failed.
+    pub(super) fn set_unreachable(&self, why: Fault) {
+        self.unreachable.set(why);
+    }
+
+    /// Counts one more request.
+    pub(super) fn add_request(&self) {
+        self.in_flight.set(self.in_flight.get() + 1);
+    }
+
+    /// Counts one request less.
+    pub(super) fn remove_request(&self) {
+        self.in_flight.set(self.in_flight.get() - 1);
+    }
+
+    /// Updates the latency estimate with the outcome of a request.
+    pub(super) fn learn(&self, learn: impl FnOnce(&mut PeakEwma)) {
+        let mut ewma = self.ewma.get();
+        learn(&mut ewma);
+        self.ewma.set(ewma);
+    }
+}
+
+impl Backends {
+    /// Returns the state of a backend, and creates it if there is none.
+    pub(super) fn get(&self, endpoint: Endpoint, idle_timeout: Duration) -> Rc<Backend> {
+        let fresh = |endpoint: &Endpoint| Backend {
+            endpoint: endpoint.clone(),
+            idle_timeout,
+            multiplexed: Http2Connections::default(),
+            in_flight: Cell::default(),
+            ewma: Cell::default(),
+            unreachable: Cell::new(Fault::Unreachable),
+            idle: RefCell::default(),
+        };
+        let mut known = self.by_endpoint.borrow_mut();
+        Rc::clone(
+            known
+                .entry((endpoint, idle_timeout))
+                .or_insert_with_key(|(endpoint, _)| Rc::new(fresh(endpoint))),
+        )
+    }
+
+    /// Returns the number of ticks of the sweeper so far.
+    pub(super) fn ticks(&self) -> u32 {
+        self.ticks.get()
+    }
+
+    /// Returns the most recently used idle connection to `backend` that is still open. A request that
+    /// must not be sent again `is_delicate`.
+    pub(super) async fn take_idle(&self, backend: &Backend, is_delicate: bool) -> Option<Connection> {
+        let mut noticed = false;
+        loop {
+            let Idle { mut connection, since } = self.pop(backend)?;
+            // The backend may have closed an idle connection since the runtime last polled its sockets,
+            // so it polls them once. Under load, connections are idle for less than a tick, and this
+            // costs nothing. Some backends close connections right after a response, so a delicate
+            // request always checks.
+            if (since != self.ticks.get() || is_delicate) && !noticed {
+                tokio::task::yield_now().await;
+                noticed = true;
+            }
+            if poll_fn(|cx| Poll::Ready(connection.watch(cx))).await {
+                return Some(connection);
+            }
+        }
+    }
+
+    /// Counts a tick of the sweeper, and returns the number of ticks.
+    pub(super) fn count_tick(&self) -> u32 {
+        let now = self.ticks.get().wrapping_add(1);
+        self.ticks.set(now);
+        now
+    }
+
+    /// Keeps the connection of a finished request for another one, if it is reusable and the limits
+    /// allow it.
+    pub(super) fn keep(&self, backend: &Backend, mut connection: Connection) {
+        let mut idle = backend.idle.borrow_mut();
+        let room = idle.len() < IDLE_PER_BACKEND_MAX && self.idle.get() < IDLE_MAX;
+        if room && connection.is_reusable() {
+            connection.release_buffer();
+            idle.push(Idle { connection, since: self.ticks.get() });
+            self.idle.set(self.idle.get() + 1);
+        }
+    }
+
+    /// Closes connections that were idle for too long, and removes unused backends.
+    pub(super) fn remove_unused(&self) {
+        let now = self.ticks.get();
+        let keep = |idle: &mut Idle| idle.connection.may_stay_idle(now.wrapping_sub(idle.since));
+        self.by_endpoint.borrow_mut().retain(|_, backend| {
+            let mut idle = backend.idle.borrow_mut();
+            let before = idle.len();
+            idle.retain_mut(keep);
+            self.idle.set(self.idle.get() - (before - idle.len()));
+            let multiplexed = backend.multiplexed.sweep();
+            !idle.is_empty() || multiplexed || Rc::strong_count(backend) > 1
+        });
+    }
+
+    /// Returns the number of this worker's requests to an address, over all protocols.
+    pub(super) fn in_flight(&self, address: std::net::SocketAddr) -> u32 {
+        let known = self.by_endpoint.borrow();
+        known.values().filter(|backend| backend.endpoint.address == address).map(|b| b.in_flight()).sum()
+    }
+
+    fn pop(&self, backend: &Backend) -> Option<Idle> {
+        let idle = backend.idle.borrow_mut().pop()?;
+        self.idle.set(self.idle.get() - 1);
+        Some(idle)
+    }
+}
+
+/// The maximum number of idle connections of one worker to one backend.
+const IDLE_PER_BACKEND_MAX: usize = 256;
+/// The maximum number of idle connections of one worker to all backends.
+const IDLE_MAX: usize = 8_192;

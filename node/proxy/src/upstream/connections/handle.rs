@@ -1,0 +1,216 @@
+//! One worker's handle to a pool: selects members, and records the outcome of each request.
+
+use std::cell::{Cell, RefCell};
+use std::ops::Deref;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_base::Moment;
+use graticule_node_base::shared::{Breaker, BreakerGuard, StreakEvent};
+use graticule_node_policy::policy::{Pool, PoolIndex, TenantIndex};
+use graticule_node_routing::pool::{Fault, Loads, MemberId, PoolState, SelectionContext};
+use tokio::sync::mpsc;
+
+use super::TargetPool;
+use super::backends::{Backend, Backends};
+use crate::upstream::transport::Endpoint;
+
+/// The pools that a worker has used recently, indexed by tenant and pool.
+#[derive(Debug)]
+pub(super) struct PoolHandles {
+    pools: RefCell<Vec<Vec<Option<Rc<PoolHandle>>>>>,
+    failing: mpsc::Sender<(MemberId, StreakEvent)>,
+}
+
+/// A pool in one state.
+#[derive(Debug)]
+pub(super) struct PoolHandle {
+    state: Arc<PoolState>,
+    /// The backends of the pool, in the order of its members.
+    members: Box<[Rc<Backend>]>,
+    requests_max: u32,
+    connecting_max: u32,
+    /// The number of consecutive failures for which the pool ejects a backend.
+    failures: u32,
+    turn: Cell<u32>,
+    /// The sweeper's tick when the pool was last used.
+    used: Cell<u32>,
+    failing: mpsc::Sender<(MemberId, StreakEvent)>,
+}
+
+impl PoolHandles {
+    /// Creates an empty set. `failing` receives a report when a streak of failures begins or reaches the
+    /// limit.
+    pub(super) fn new(failing: mpsc::Sender<(MemberId, StreakEvent)>) -> Self {
+        Self { pools: RefCell::default(), failing }
+    }
+
+    /// Returns the handle for a pool in its current state.
+    pub(super) fn get(&self, asked: &TargetPool<'_>, backends: &Backends) -> Rc<PoolHandle> {
+        let (TenantIndex(tenant), PoolIndex(index)) = (asked.tenant, asked.index);
+        let (tenant, index) = (tenant as usize, usize::from(index));
+        let mut pools = self.pools.borrow_mut();
+        let known = pools.get(tenant).and_then(|pools| pools.get(index)?.as_ref());
+        if let Some(handle) = known.filter(|handle| Arc::ptr_eq(&handle.state, asked.state)) {
+            handle.used.set(backends.ticks());
+            return Rc::clone(handle);
+        }
+        let turn = known.map_or(0, |handle| handle.turn.get());
+        let handle = Rc::new(PoolHandle::new(asked, turn, backends, self.failing.clone()));
+        if pools.len() <= tenant {
+            pools.resize(tenant + 1, Vec::new());
+        }
+        if pools[tenant].len() <= index {
+            pools[tenant].resize(index + 1, None);
+        }
+        pools[tenant][index] = Some(Rc::clone(&handle));
+        handle
+    }
+
+    /// Removes pools that have not been used for `ticks_max` ticks.
+    pub(super) fn sweep(&self, now: u32, ticks_max: u32) {
+        for pool in self.pools.borrow_mut().iter_mut().flatten() {
+            pool.take_if(|handle| now.wrapping_sub(handle.used.get()) > ticks_max);
+        }
+    }
+}
+
+impl PoolHandle {
+    fn new(
+        asked: &TargetPool<'_>,
+        turn: u32,
+        backends: &Backends,
+        failing: mpsc::Sender<(MemberId, StreakEvent)>,
+    ) -> Self {
+        let Pool { limits, protocol, tls, ejection, idle_timeout, .. } = asked.pool;
+        let endpoint = |member: &graticule_node_routing::pool::Member| Endpoint {
+            address: member.address,
+            protocol: *protocol,
+            tls: tls.clone(),
+        };
+        Self {
+            members: asked
+                .state
+                .members()
+                .iter()
+                .map(|member| backends.get(endpoint(member), *idle_timeout))
+                .collect(),
+            state: Arc::clone(asked.state),
+            requests_max: limits.requests_max,
+            connecting_max: limits.connecting_max,
+            failures: ejection.map_or(u32::MAX, |rule| rule.failures),
+            turn: Cell::new(turn),
+            used: Cell::new(backends.ticks()),
+            failing,
+        }
+    }
+
+    /// Returns the number of this worker's earlier requests to the pool, and counts this one.
+    pub(super) fn next_turn(&self) -> u32 {
+        self.turn.replace(self.turn.get().wrapping_add(1))
+    }
+
+    /// Selects the member for a request; `None` if the request has tried all that are usable.
+    pub(super) fn choose(&self, ask: &SelectionContext<'_>) -> Option<usize> {
+        self.state.choose(ask, self)
+    }
+
+    /// Returns a member's backend.
+    pub(super) fn backend(&self, member: usize) -> Option<&Rc<Backend>> {
+        self.members.get(member)
+    }
+
+    /// Returns why the last attempt to connect to a member failed.
+    pub(super) fn unreachable(&self, member: usize) -> Fault {
+        self.members.get(member).map_or(Fault::Unreachable, |backend| backend.unreachable())
+    }
+
+    /// Counts a request to the pool, unless the pool is at its limit.
+    pub(super) fn enter(self: &Rc<Self>) -> Option<BreakerGuard<Requests>> {
+        Breaker::enter(Requests(Rc::clone(self)), self.requests_max)
+    }
+
+    /// Counts a request that waits for a connection, unless the pool is at its limit of these.
+    pub(super) fn connecting(self: &Rc<Self>) -> Option<BreakerGuard<Connecting>> {
+        Breaker::enter(Connecting(Rc::clone(self)), self.connecting_max)
+    }
+
+    /// Records that a request is sent to a member.
+    pub(super) fn begin(&self, member: usize, now: Moment) {
+        if let Some(backend) = self.members.get(member) {
+            backend.learn(|ewma| ewma.asked(now));
+        }
+    }
+
+    /// Records that a member has responded after `latency`, or failed with `fault`.
+    pub(super) fn report(&self, member: usize, fault: Option<Fault>, latency: Duration, now: Moment) {
+        if let Some(backend) = self.members.get(member) {
+            backend.learn(|ewma| match fault {
+                None => ewma.answered(latency, now),
+                Some(_) => ewma.failed(latency, now),
+            });
+        }
+        self.count(member, fault);
+    }
+
+    /// Counts a success of a member, or a failure with `fault`. The control runtime is notified when a
+    /// series of failures begins, and when it reaches the pool's limit.
+    pub(super) fn count(&self, member: usize, fault: Option<Fault>) {
+        let Some(member) = self.state.members().get(member) else { return };
+        match fault {
+            None => member.streak.succeeded(),
+            Some(fault) => {
+                if let Some(row) = member.streak.failed(self.failures, fault.number()) {
+                    // If the channel is full, the next streak that reaches the limit is reported.
+                    let _ = self.failing.try_send((member.id, row));
+                }
+            }
+        }
+    }
+}
+
+impl Loads for PoolHandle {
+    fn requests(&self, member: usize) -> u32 {
+        self.members.get(member).map_or(0, |backend| backend.in_flight())
+    }
+
+    fn all_requests(&self) -> u32 {
+        self.members.iter().map(|backend| backend.in_flight()).sum()
+    }
+
+    fn expected_micros(&self, member: usize, now: Moment) -> Option<f32> {
+        self.members.get(member)?.expected(now)
+    }
+}
+
+/// The circuit breaker of a pool's requests. It refers to the pool's handle, whose references are
+/// counted per worker.
+#[derive(Debug)]
+pub(super) struct Requests(Rc<PoolHandle>);
+
+impl Requests {
+    pub(super) fn handle(&self) -> &Rc<PoolHandle> {
+        &self.0
+    }
+}
+
+impl Deref for Requests {
+    type Target = Breaker;
+
+    fn deref(&self) -> &Breaker {
+        &self.0.state.counts().requests
+    }
+}
+
+/// The circuit breaker of a pool's requests that wait for a connection.
+#[derive(Debug)]
+pub(super) struct Connecting(Rc<PoolHandle>);
+
+impl Deref for Connecting {
+    type Target = Breaker;
+
+    fn deref(&self) -> &Breaker {
+        &self.0.state.counts().connecting
+    }
+}

@@ -1,0 +1,75 @@
+//! Opens a connection to a backend.
+
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_node_base::Reason;
+use graticule_node_policy::policy::{Pool, Protocol};
+use graticule_node_routing::pool::Fault;
+use graticule_node_runtime::world::Stream;
+
+use super::Connections;
+use super::backends::Backend;
+use super::connection::Connection;
+use super::handle::PoolHandle;
+use super::http1::Http1;
+use super::http2::RequestContent;
+use crate::upstream::transport::{self, ConnectError};
+
+impl Connections {
+    /// Opens a connection, within the pool's limits.
+    pub(super) async fn open(
+        &self,
+        handle: &Rc<PoolHandle>,
+        pool: &Pool,
+        backend: &Backend,
+        load: RequestContent,
+    ) -> Result<Connection, Reason> {
+        // Lets the runtime poll its sockets first, so that no connection is opened for a client that has
+        // already disconnected.
+        tokio::task::yield_now().await;
+        let _waiting = handle.connecting().ok_or(Reason::Overloaded)?;
+        let (endpoint, limit) = (&backend.endpoint, pool.connect_timeout);
+        let connect = transport::connect(&*self.world.net, &self.trust, endpoint, limit);
+        let opened = match endpoint.protocol {
+            Protocol::Http1 => open_http1(connect, backend.idle_timeout).await.map_err(Some),
+            Protocol::Http2 => {
+                // The timeout includes the wait for another request that is opening a connection.
+                let opening =
+                    backend.multiplexed.open(load, &self.window_budget, backend.idle_timeout, connect);
+                let opened = tokio::time::timeout(limit, opening).await;
+                opened.unwrap_or(Err(Some(ConnectError::TimedOut))).map(Connection::Http2)
+            }
+        };
+        opened.map_err(|error| record_failure(backend, error))
+    }
+}
+
+async fn open_http1(
+    connect: impl Future<Output = Result<Stream, ConnectError>>,
+    idle_timeout: Duration,
+) -> Result<Connection, ConnectError> {
+    let stream = connect.await?;
+    // A server that sends data first does not use HTTP. Yielding lets the runtime receive this data.
+    tokio::task::yield_now().await;
+    let mut connection = Http1::new(stream, idle_timeout);
+    if !connection.is_ready() {
+        return Err(ConnectError::Unreachable(io::ErrorKind::ConnectionAborted.into()));
+    }
+    Ok(Connection::Http1(Box::new(connection)))
+}
+
+/// Records why there is no connection. Without an error, the backend has too many.
+fn record_failure(backend: &Backend, error: Option<ConnectError>) -> Reason {
+    let address = backend.endpoint.address;
+    backend.set_unreachable(error.as_ref().map_or(Fault::Unreachable, ConnectError::fault));
+    match error {
+        Some(error @ ConnectError::Untrusted(_)) => {
+            tracing::warn!(%address, %error, "backend presented an unexpected certificate or protocol");
+        }
+        Some(error) => tracing::debug!(%address, %error, "failed to connect to backend"),
+        None => tracing::debug!(%address, "connection limit of backend reached"),
+    }
+    Reason::BackendUnreachable
+}

@@ -1,0 +1,122 @@
+//! The body of a backend's response, with the connection that it is read from.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use graticule_node_base::BodyError;
+use http_body::{Body, Frame, SizeHint};
+
+use super::connection::Connection;
+use super::exchange::Exchange;
+use super::http1::Http1;
+use super::http2::ReceiveBody;
+use super::upgraded::Upgraded;
+
+/// The body of a backend's response. Reading it whole keeps the connection for reuse; dropping it
+/// earlier closes it.
+#[derive(Debug)]
+pub struct PooledBody {
+    source: Source,
+    exchange: Option<Box<Exchange>>,
+}
+
+/// Where the body of a response is read from.
+#[derive(Debug)]
+enum Source {
+    /// The connection of the exchange, until the body has ended.
+    Http1,
+    /// A stream of a shared connection.
+    Http2(Box<ReceiveBody>),
+    /// A stream of a shared connection that has switched protocols.
+    UpgradedHttp2(Box<ReceiveBody>),
+    /// An HTTP/1.1 connection that has switched protocols.
+    Upgraded(Box<Upgraded>),
+}
+
+impl PooledBody {
+    /// Creates the body of a response whose head was read from an HTTP/1.1 connection.
+    pub(super) fn http1(exchange: Exchange) -> Self {
+        Self::new(Source::Http1, exchange)
+    }
+
+    /// Creates the body of a response over HTTP/2.
+    pub(super) fn http2(incoming: ReceiveBody, exchange: Exchange) -> Self {
+        Self::new(Source::Http2(Box::new(incoming)), exchange)
+    }
+
+    fn new(source: Source, exchange: Exchange) -> Self {
+        let mut body = Self { source, exchange: Some(Box::new(exchange)) };
+        if body.is_end_stream() {
+            body.exchange.take().into_iter().for_each(|exchange| exchange.finish());
+        }
+        body
+    }
+
+    /// Returns the connection that the body is read from, until its end.
+    fn connection(&self) -> Option<&Http1> {
+        match self.exchange.as_ref()?.connection() {
+            Connection::Http1(connection) => Some(connection),
+            Connection::Http2(_) => None,
+        }
+    }
+
+    /// Creates the body of an upgraded connection, which cannot be reused.
+    pub(super) fn upgraded(upgraded: Upgraded, exchange: Exchange) -> Self {
+        Self { source: Source::Upgraded(Box::new(upgraded)), exchange: Some(Box::new(exchange)) }
+    }
+
+    /// Creates the body of an upgraded HTTP/2 stream.
+    pub(super) fn upgraded_http2(incoming: ReceiveBody, exchange: Exchange) -> Self {
+        Self::new(Source::UpgradedHttp2(Box::new(incoming)), exchange)
+    }
+}
+
+impl Body for PooledBody {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        let body = self.get_mut();
+        let frame = match (&mut body.source, body.exchange.as_deref_mut().map(Exchange::connection_mut)) {
+            (Source::Http1, Some(Connection::Http1(connection))) => ready!(connection.poll_frame(cx)),
+            (Source::Http1, _) => return Poll::Ready(None),
+            (Source::Http2(incoming), _) => ready!(incoming.poll_frame(cx)),
+            (Source::UpgradedHttp2(incoming), _) => return incoming.poll_upgraded(cx),
+            (Source::Upgraded(upgraded), _) => {
+                let piece = ready!(upgraded.poll_piece(cx))?;
+                return Poll::Ready((!piece.is_empty()).then(|| Ok(Frame::data(piece))));
+            }
+        };
+        // The reader may not poll again after the last byte of a known length, nor after trailers.
+        let has_ended = match &frame {
+            Some(Ok(frame)) => frame.is_trailers() || body.is_end_stream(),
+            Some(Err(_)) | None => true,
+        };
+        match body.exchange.take_if(|_| has_ended) {
+            Some(exchange) if matches!(frame, Some(Err(_))) => exchange.record_truncated_response(),
+            Some(exchange) => exchange.finish(),
+            None => {}
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.source {
+            Source::Http1 => self.connection().is_none_or(Http1::is_end_stream),
+            Source::Http2(incoming) => incoming.is_end_stream(),
+            Source::Upgraded(_) | Source::UpgradedHttp2(_) => false,
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.source {
+            Source::Http1 => self.connection().map_or_else(|| SizeHint::with_exact(0), Http1::size_hint),
+            Source::Http2(incoming) => incoming.size_hint(),
+            Source::Upgraded(_) | Source::UpgradedHttp2(_) => SizeHint::new(),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Pools for tests.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use graticule_node_base::Moment;
+use graticule_node_base::shared::RetryBudget;
+use graticule_node_policy::policy::{Pool, PoolIndex, TenantIndex};
+use graticule_node_routing::pool::{Condition, Member, MemberId, PoolState};
+use tokio::sync::mpsc;
+
+use super::{PoolContext, TargetPool, Trust};
+
+pub use graticule_node_link::testing::{
+    AnyBody, Backend, ChannelBody, Endless, Http2, MemoryNet, Seen, channel, full,
+};
+
+/// A pool whose backends are all usable.
+pub(crate) struct OnePool {
+    pub pool: Pool,
+    pub(crate) state: Arc<PoolState>,
+    pub budget: RetryBudget,
+}
+
+impl OnePool {
+    pub fn new(backends: &[SocketAddr], pool: &Pool) -> Self {
+        let member = |(at, address): (usize, &SocketAddr)| Member {
+            address: *address,
+            weight: 1,
+            condition: Condition::Usable,
+            since: None,
+            id: MemberId(at as u64),
+            streak: Arc::default(),
+        };
+        let members = backends.iter().enumerate().map(member).collect();
+        let state = PoolState::new(pool, members, false, Arc::default(), Moment::default());
+        Self { pool: pool.clone(), state: Arc::new(state), budget: RetryBudget::new() }
+    }
+
+    pub(crate) fn asked(&self) -> TargetPool<'_> {
+        TargetPool {
+            tenant: TenantIndex(0),
+            index: PoolIndex::UNNAMED,
+            pool: &self.pool,
+            state: &self.state,
+            budget: &self.budget,
+            client: None,
+            last_attempt: None,
+        }
+    }
+}
+
+/// Returns links that discard reports of failures, without any authorities.
+pub fn links() -> PoolContext {
+    PoolContext { failing: mpsc::channel(1).0, trust: Trust::default() }
+}

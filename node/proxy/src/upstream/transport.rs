@@ -1,0 +1,92 @@
+//! Connects to backends: TCP, and TLS with a verified name if the pool configures it.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+use std::{fmt, io};
+
+use graticule_node_policy::policy::{BackendTls, Protocol};
+use graticule_node_routing::pool::Fault;
+use graticule_node_runtime::world::{Net, Stream};
+use rustls::pki_types::ServerName;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::Trust;
+
+/// The destination of a connection. Connections are shared only between pools with the same endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Endpoint {
+    pub(super) address: SocketAddr,
+    pub(super) protocol: Protocol,
+    pub(super) tls: Option<BackendTls>,
+}
+
+/// Why a connection could not be established.
+#[derive(Debug)]
+pub(super) enum ConnectError {
+    /// The address does not accept connections.
+    Unreachable(io::Error),
+    /// The timeout has expired.
+    TimedOut,
+    /// The server did not prove the name that the pool expects, or uses another protocol.
+    Untrusted(io::Error),
+}
+
+/// Connects within `limit`, TLS handshake included.
+pub(super) async fn connect(
+    net: &dyn Net,
+    trust: &Trust,
+    endpoint: &Endpoint,
+    limit: Duration,
+) -> Result<Stream, ConnectError> {
+    timeout(limit, establish(net, trust, endpoint)).await.unwrap_or(Err(ConnectError::TimedOut))
+}
+
+async fn establish(net: &dyn Net, trust: &Trust, endpoint: &Endpoint) -> Result<Stream, ConnectError> {
+    let stream = net.connect(endpoint.address).await.map_err(ConnectError::Unreachable)?;
+    match &endpoint.tls {
+        None => Ok(stream),
+        Some(tls) => Box::pin(secure(stream, trust, tls, endpoint.protocol)).await,
+    }
+}
+
+async fn secure(
+    stream: Stream,
+    trust: &Trust,
+    tls: &BackendTls,
+    protocol: Protocol,
+) -> Result<Stream, ConnectError> {
+    let untrusted = |error: &str| ConnectError::Untrusted(io::Error::other(error.to_owned()));
+    let config = trust.config(tls, protocol);
+    let config =
+        config.ok_or_else(|| untrusted("the CA file or client certificate of the pool is unusable"))?;
+    let name = ServerName::try_from(tls.name.to_string()).map_err(|error| untrusted(&error.to_string()))?;
+    let connector = TlsConnector::from(config);
+    let stream = connector.connect(name, stream).await.map_err(ConnectError::Untrusted)?;
+    let agreed = stream.get_ref().1.alpn_protocol();
+    if protocol == Protocol::Http2 && agreed != Some(b"h2") {
+        return Err(untrusted("the backend does not support HTTP/2"));
+    }
+    Ok(Box::new(stream))
+}
+
+impl ConnectError {
+    /// Returns the category of the error.
+    pub(super) fn fault(&self) -> Fault {
+        match self {
+            Self::Unreachable(error) if error.kind() == io::ErrorKind::ConnectionRefused => Fault::Refused,
+            Self::Unreachable(_) => Fault::Unreachable,
+            Self::TimedOut => Fault::ConnectTimedOut,
+            Self::Untrusted(_) => Fault::Untrusted,
+        }
+    }
+}
+
+impl fmt::Display for ConnectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable(error) | Self::Untrusted(error) => error.fmt(f),
+            Self::TimedOut => f.write_str("no connection in time"),
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! The TLS configurations of pools: which authorities they trust, public ones or those in the file that
+//! `tls.ca` names, and which client certificate they present.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use graticule_node_policy::policy::{BackendTls, ClientCertificateId, Policy, Protocol};
+use graticule_node_runtime::world::{Clock, World};
+use graticule_node_tls::identity::inspection::log_warnings;
+use graticule_node_tls::identity::{CertificateVerifier, Roots, WallClock, read_roots};
+use rustls::ClientConfig;
+use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::aws_lc_rs;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+use super::client_certificates::{ClientCertificateStore, KeyPair};
+
+/// The TLS configurations of every pool, shared by workers and checks. Cheap to clone; clones are the same.
+#[derive(Debug, Clone, Default)]
+pub struct Trust {
+    configs: Arc<ArcSwap<Configs>>,
+    store: Option<Arc<ClientCertificateStore>>,
+}
+
+#[derive(Debug, Default)]
+struct Configs {
+    /// Those without a client certificate, by CA file; `None` stands for the public authorities.
+    anonymous: BTreeMap<Option<Box<str>>, Config>,
+    /// Those with a client certificate.
+    authenticated: BTreeMap<BackendTls, Config>,
+    key_pairs: BTreeMap<Arc<ClientCertificateId>, Option<KeyPair>>,
+}
+
+/// TLS configurations that differ only in their protocol.
+#[derive(Debug, Clone)]
+struct Config {
+    http1: Arc<ClientConfig>,
+    http2: Arc<ClientConfig>,
+    /// The digest of the CA file when it was read; `None` for the public authorities.
+    contents: Option<[u8; 32]>,
+    client_certificate: Option<Arc<CertifiedKey>>,
+}
+
+impl Trust {
+    /// Creates configurations that take client certificates from `store`.
+    pub fn new(store: ClientCertificateStore) -> Self {
+        Self { configs: Arc::default(), store: Some(Arc::new(store)) }
+    }
+
+    /// Reads the CA files and client certificates that pools of `policies` name, if their contents have
+    /// changed. Returns an error for each that cannot be used; its last known good version stays in use if
+    /// there is one.
+    ///
+    /// While one policy replaces another, requests follow either, so both must be passed.
+    pub fn adopt(&self, world: &World, documents: &Path, policies: &[&Policy]) -> Vec<String> {
+        let known = self.configs.load_full();
+        let (mut configs, mut errors) = (Configs::default(), Vec::new());
+        for file in policies.iter().flat_map(|policy| files(policy)).collect::<BTreeSet<_>>() {
+            let path = file.as_deref().map(|file| documents.join(file));
+            let before = known.anonymous.get(&file).cloned();
+            match read(world, path.as_deref(), before.as_ref()) {
+                Ok(config) => drop(configs.anonymous.insert(file, config)),
+                Err(error) => {
+                    errors.push(error);
+                    configs.anonymous.extend(before.map(|before| (file, before)));
+                }
+            }
+        }
+        if let Some(store) = &self.store {
+            for tls in policies.iter().flat_map(|policy| store.users(policy)) {
+                errors.extend(configs.add_authenticated(world, store, tls, &known));
+            }
+        }
+        self.configs.store(Arc::new(configs));
+        errors
+    }
+
+    /// Returns the files of the client certificates that this node needs for `policy`.
+    pub fn client_certificate_files(&self, policy: &Policy) -> BTreeSet<PathBuf> {
+        self.store.as_ref().map(|store| store.files(policy)).unwrap_or_default()
+    }
+
+    /// Returns the configuration for connections to a pool's backends; `None` if its authorities or its
+    /// client certificate could not be read.
+    pub(super) fn config(&self, tls: &BackendTls, protocol: Protocol) -> Option<Arc<ClientConfig>> {
+        let configs = self.configs.load();
+        let config = match tls.client_certificate {
+            None => configs.anonymous.get(&tls.authorities)?,
+            Some(_) => configs.authenticated.get(tls)?,
+        };
+        Some(Arc::clone(match protocol {
+            Protocol::Http1 => &config.http1,
+            Protocol::Http2 => &config.http2,
+        }))
+    }
+}
+
+impl Configs {
+    /// Adds the configuration for `tls` if its files are usable, from `known` if they have not changed.
+    /// Returns the error of its client certificate when that is read for the first time.
+    fn add_authenticated(
+        &mut self,
+        world: &World,
+        store: &ClientCertificateStore,
+        tls: &BackendTls,
+        known: &Self,
+    ) -> Option<String> {
+        let id = tls.client_certificate.as_ref()?;
+        let mut error = None;
+        let pair = self.key_pairs.entry(Arc::clone(id)).or_insert_with(|| {
+            let (pair, found) = store.reload(world, id, known.key_pairs.get(id).and_then(Option::as_ref));
+            error = found;
+            pair
+        });
+        if let (Some(KeyPair { certified, .. }), Some(base)) = (&*pair, self.anonymous.get(&tls.authorities))
+        {
+            let unchanged = known.authenticated.get(tls).filter(|before| {
+                before.contents == base.contents
+                    && before.client_certificate.as_ref().is_some_and(|known| Arc::ptr_eq(known, certified))
+            });
+            let config = unchanged.cloned().unwrap_or_else(|| base.presenting(certified));
+            self.authenticated.insert(tls.clone(), config);
+        }
+        error
+    }
+}
+
+impl Config {
+    /// Returns a copy that presents a client certificate.
+    fn presenting(&self, certified: &Arc<CertifiedKey>) -> Self {
+        let copy = |base: &ClientConfig| {
+            let mut config = base.clone();
+            config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(Arc::clone(certified)));
+            // A resumed session keeps the identity that it began with, so each identity has its own.
+            config.resumption = Resumption::default();
+            Arc::new(config)
+        };
+        let client_certificate = Some(Arc::clone(certified));
+        Self {
+            http1: copy(&self.http1),
+            http2: copy(&self.http2),
+            contents: self.contents,
+            client_certificate,
+        }
+    }
+}
+
+/// Reads the authorities in the file at `path`, or the public ones without a path. Returns `before` if
+/// its contents are the same.
+fn read(world: &World, path: Option<&Path>, before: Option<&Config>) -> Result<Config, String> {
+    let unusable = |path: &Path, error: String| {
+        format!("{} {error}; fix the file, or name another one in `tls.ca`", path.display())
+    };
+    let contents = |path: &Path| {
+        let digest = world.disk.digest(path, CONTENTS_BYTES_MAX);
+        digest.map_err(|error| unusable(path, format!("cannot be read: {error}")))
+    };
+    let contents = path.map(contents).transpose()?;
+    if let Some(before) = before.filter(|before| before.contents == contents) {
+        return Ok(before.clone());
+    }
+    let roots = match path {
+        None => Roots::public(),
+        Some(path) => read_roots(&*world.disk, path).map_err(|error| unusable(path, error))?,
+    };
+    if let Some(path) = path {
+        log_warnings(world, path);
+    }
+    let verifier = Arc::new(CertificateVerifier::new(roots));
+    let client =
+        |protocol: &[u8]| config(&world.clock, &verifier, protocol).map_err(|error| error.to_string());
+    Ok(Config { http1: client(b"http/1.1")?, http2: client(b"h2")?, contents, client_certificate: None })
+}
+
+fn config(
+    clock: &Arc<dyn Clock>,
+    verifier: &Arc<CertificateVerifier>,
+    protocol: &[u8],
+) -> Result<Arc<ClientConfig>, rustls::Error> {
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let mut config = ClientConfig::builder_with_details(provider, Arc::new(WallClock(Arc::clone(clock))))
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::clone(verifier) as Arc<dyn ServerCertVerifier>)
+        .with_no_client_auth();
+    config.alpn_protocols = vec![protocol.to_vec()];
+    Ok(Arc::new(config))
+}
+
+/// Returns the CA files that the pools of a policy name, as paths in the directory `documents`.
+pub fn authority_files(documents: &Path, policy: &Policy) -> Vec<PathBuf> {
+    files(policy).iter().flatten().map(|file| documents.join(&**file)).collect()
+}
+
+/// Returns the CA files that a policy's pools name in all regions, so that a document is valid on all
+/// nodes or none.
+fn files(policy: &Policy) -> BTreeSet<Option<Box<str>>> {
+    policy.all_pools().filter_map(|(_, pool)| pool.tls.as_ref()).map(|tls| tls.authorities.clone()).collect()
+}
+
+/// Size limit for the digest of a file. Larger files are rejected when they are read, too.
+const CONTENTS_BYTES_MAX: usize = 1 << 20;
+
+#[cfg(test)]
+mod handshake_tests;
+#[cfg(test)]
+mod tests;
