@@ -205,7 +205,8 @@ impl Node<'_> {
         if response.status().is_success() {
             return Ok(response);
         }
-        let (status, body) = (response.status().as_u16(), response.into_body());
+        let status = response.status().as_u16();
+        let body = response.into_body();
         let body = timeout(ANSWER_TIMEOUT, Limited::new(body, ANSWER_BYTES_MAX).collect()).await;
         let body = body.map_err(|_| "timed out")??.to_bytes();
         Err(client::health().read(status, &body).err().map_or("unexpected response".into(), Into::into))

@@ -24,7 +24,8 @@ pub struct RegionLink {
 pub(crate) fn region_links(fleet: &Fleet) -> BTreeMap<(&str, &str), RegionLink> {
     let mut links = BTreeMap::<_, RegionLink>::new();
     for tunnel in fleet.tunnels.items.values() {
-        let (from, to) = (tunnel.reporter_region.as_str(), tunnel.item.region.as_str());
+        let from = tunnel.reporter_region.as_str();
+        let to = tunnel.item.region.as_str();
         if from == to {
             continue;
         }

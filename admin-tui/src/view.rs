@@ -66,7 +66,10 @@ impl Areas {
     fn of(state: &State, area: Rect) -> Self {
         let lines = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
         let [header, body, footer] = Layout::vertical(lines).areas(area);
-        let (screen, mut rows, mut history, mut map) = (state.screen(), body, None, None);
+        let screen = state.screen();
+        let mut rows = body;
+        let mut history = None;
+        let mut map = None;
         if screen.has_history && body.height >= HISTORY_BODY_LINES_MIN {
             let [first, rest] = Layout::vertical([Constraint::Length(1), Constraint::Fill(1)]).areas(rows);
             (history, rows) = (Some(first), rest);

@@ -43,7 +43,8 @@ fn embedded_v6_1000_addresses(bencher: Bencher<'_, '_>) {
 
 #[divan::bench]
 fn embedded_v4_same_address(bencher: Bencher<'_, '_>) {
-    let (locator, address) = (Locator::default(), IpAddr::from([8, 8, 8, 8]));
+    let locator = Locator::default();
+    let address = IpAddr::from([8, 8, 8, 8]);
     bencher.bench_local(|| locator.locate(black_box(address)));
 }
 

@@ -63,7 +63,8 @@ impl Coordinates {
     /// Returns the great-circle distance, computed by the haversine formula on a sphere with the Earth's
     /// mean radius (error below 0.6 %).
     pub fn distance(self, other: Self) -> Kilometers {
-        let (lat_a, lat_b) = (self.latitude.to_radians(), other.latitude.to_radians());
+        let lat_a = self.latitude.to_radians();
+        let lat_b = other.latitude.to_radians();
         let half_lat = ((lat_b - lat_a) / 2.0).sin();
         let half_lon = ((other.longitude - self.longitude).to_radians() / 2.0).sin();
         let chord = half_lat * half_lat + lat_a.cos() * lat_b.cos() * half_lon * half_lon;

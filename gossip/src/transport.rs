@@ -43,7 +43,8 @@ pub(crate) fn transport(
 ) -> (GossipTransport, TransportQueues) {
     let (say, said) = mpsc::channel(ENVELOPES_QUEUED_MAX);
     let (tell, told) = mpsc::channel(ENVELOPES_QUEUED_MAX);
-    let (inbound, counters) = (Arc::new(Mutex::new(told)), Arc::clone(counters));
+    let inbound = Arc::new(Mutex::new(told));
+    let counters = Arc::clone(counters);
     let transport = GossipTransport { base, outbound: say, inbound, counters, rounds };
     (transport, TransportQueues { outbound: said, inbound: tell })
 }

@@ -163,7 +163,7 @@ impl Node {
     /// Waits until the node has joined the mesh, or has stopped waiting for unreachable regions.
     pub async fn joined(&self) {
         // Cannot fail, because this node holds the sender.
-        let _ = self.shared.joining.subscribe().wait_for(|joining| !joining).await;
+        let _ = self.shared.readiness.joining.subscribe().wait_for(|joining| !joining).await;
     }
 
     /// Returns descriptions of workers that do not respond within `limit` and of failed tasks, for the
@@ -190,7 +190,8 @@ impl Node {
     pub async fn stop(mut self, shutdown_reason: ShutdownReason) {
         self.shared.drain.finish();
         self.phase.send_replace(Phase::Ended(shutdown_reason));
-        let (parting, control) = (self.parting.take(), std::mem::take(&mut self.control));
+        let parting = self.parting.take();
+        let control = std::mem::take(&mut self.control);
         let control_ends = async {
             if let Some(parting) = parting {
                 parting.close_and_wait(shutdown_reason, control).await;

@@ -78,11 +78,11 @@ impl MemoryDisk {
     }
 
     /// Crashes the host: closes all open files, and undoes some of the changes that were not synced.
-    pub fn crash(&self, chance: &mut impl Rng) {
+    pub fn crash(&self, random: &mut impl Rng) {
         for file in self.files().by_path.values_mut() {
             file.handle = None;
             if let Some(unsynced) = file.unsynced.take() {
-                file.contents = unsynced.after_crash(chance);
+                file.contents = unsynced.after_crash(random);
             }
         }
     }

@@ -9,7 +9,7 @@ use graticule_node_core::document::Source;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use crate::chance::{Purpose, generator};
+use crate::random::{Purpose, generator};
 use crate::scenario::Scenario;
 
 mod consumers;
@@ -28,18 +28,18 @@ pub fn parse(seed: u64, text: String) -> io::Result<Scenario> {
 
 /// Returns the text of a seed's scenario.
 pub fn text(seed: u64) -> String {
-    let mut chance = generator(seed, Purpose::Fault, &[]);
+    let mut random = generator(seed, Purpose::Fault, &[]);
     let mut text = format!("title = \"Generated faults of seed {seed}\"\nseed = {seed}\n{STAGE}");
-    let faults = chance.random_range(FAULTS);
+    let faults = random.random_range(FAULTS);
     let mut quiet_from = 2_000;
     for _ in 0..faults {
-        let at_ms = chance.random_range(quiet_from..FAULTS_BEGIN_BEFORE_MS);
-        let lasts_ms = chance.random_range(LASTING_MS);
+        let at_ms = random.random_range(quiet_from..FAULTS_BEGIN_BEFORE_MS);
+        let lasts_ms = random.random_range(LASTING_MS);
         // Writing to a string cannot fail.
         let _ = write!(
             text,
             "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{}",
-            fault(&mut chance, 3)
+            fault(&mut random, 3)
         );
         quiet_from = 2_000;
     }
@@ -49,18 +49,19 @@ pub fn text(seed: u64) -> String {
 /// Returns the text of a seed's scenario for a fleet with a history of documents. One of them changes, and
 /// faults interrupt its rollout.
 pub fn text_with_history(seed: u64) -> String {
-    let mut chance = generator(seed, Purpose::Fault, &[1]);
+    let mut random = generator(seed, Purpose::Fault, &[1]);
     let mut text = format!(
         "title = \"A document and generated faults of seed {seed}\"\nseed = {seed}\n{HISTORY_STAGE}\n[[fault]]\nkind = \"publish\"\nat = \"{}ms\"\n{}",
-        chance.random_range(1_000..8_000),
-        one_of(&mut chance, &PUBLISHED),
+        random.random_range(1_000..8_000),
+        one_of(&mut random, &PUBLISHED),
     );
-    for _ in 0..chance.random_range(FAULTS) {
-        let (at_ms, lasts_ms) = (chance.random_range(1_000..14_000), chance.random_range(200..8_000));
+    for _ in 0..random.random_range(FAULTS) {
+        let at_ms = random.random_range(1_000..14_000);
+        let lasts_ms = random.random_range(200..8_000);
         let _ = write!(
             text,
             "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{}",
-            fault(&mut chance, 2)
+            fault(&mut random, 2)
         );
     }
     text
@@ -69,89 +70,91 @@ pub fn text_with_history(seed: u64) -> String {
 /// Returns the text of a seed's scenario in which demand exceeds a strict budget and moves between regions.
 /// Every clock drifts as much as budgets tolerate.
 pub fn text_with_budget(seed: u64) -> String {
-    let mut chance = generator(seed, Purpose::Fault, &[2]);
+    let mut random = generator(seed, Purpose::Fault, &[2]);
     let mut text =
         format!("title = \"A budget and generated faults of seed {seed}\"\nseed = {seed}\n{BUDGET_STAGE}");
     for region in REGIONS {
-        let drift = one_of(&mut chance, &["-1000", "1000"]);
+        let drift = one_of(&mut random, &["-1000", "1000"]);
         let keys = format!("nodes = [\"region:{region}\"]\ndrift_ppm = {drift}");
         let _ = write!(text, "\n[[fault]]\nkind = \"clock\"\nat = \"0s\"\n{keys}\n");
     }
-    for _ in 0..=chance.random_range(FAULTS) {
-        let (at_ms, lasts_ms) = (chance.random_range(500..18_000), chance.random_range(LASTING_MS));
-        let kind = chance.random_range(0..PROCESS_AND_NETWORK_KINDS);
-        let keys = fault_of_kind(kind, &mut chance, 2);
+    for _ in 0..=random.random_range(FAULTS) {
+        let at_ms = random.random_range(500..18_000);
+        let lasts_ms = random.random_range(LASTING_MS);
+        let kind = random.random_range(0..PROCESS_AND_NETWORK_KINDS);
+        let keys = fault_of_kind(kind, &mut random, 2);
         let _ = write!(text, "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{keys}");
     }
     text
 }
 
 /// Returns the keys of one fault. Each region has this number of `nodes`.
-fn fault(chance: &mut SmallRng, nodes: u32) -> String {
-    fault_of_kind(chance.random_range(0..KINDS), chance, nodes)
+fn fault(random: &mut SmallRng, nodes: u32) -> String {
+    fault_of_kind(random.random_range(0..KINDS), random, nodes)
 }
 
-fn fault_of_kind(kind: u32, chance: &mut SmallRng, nodes: u32) -> String {
-    let (count, nodes) = (nodes, some_nodes(chance, nodes));
+fn fault_of_kind(kind: u32, random: &mut SmallRng, nodes: u32) -> String {
+    let count = nodes;
+    let nodes = some_nodes(random, nodes);
     match kind {
         0 | 1 => format!("kind = \"crash\"\nnodes = {nodes}\n"),
         2 => format!("kind = \"crash\"\nnodes = {nodes}\ndisk = \"lost\"\n"),
         3 | 4 => format!("kind = \"stall\"\nnodes = {nodes}\n"),
-        5 | 6 => format!("kind = \"cut\"\nfrom = {nodes}\nto = {}\n", some_nodes(chance, count)),
-        7 => format!("kind = \"partition\"\ngroups = {}\n", groups(chance, count)),
+        5 | 6 => format!("kind = \"cut\"\nfrom = {nodes}\nto = {}\n", some_nodes(random, count)),
+        7 => format!("kind = \"partition\"\ngroups = {}\n", groups(random, count)),
         8 => {
-            let loss = f64::from(chance.random_range(1..=40)) / 100.0;
-            format!("kind = \"link\"\nfrom = {nodes}\nto = {}\nloss = {loss}\n", some_nodes(chance, count))
+            let loss = f64::from(random.random_range(1..=40)) / 100.0;
+            format!("kind = \"link\"\nfrom = {nodes}\nto = {}\nloss = {loss}\n", some_nodes(random, count))
         }
         9 => {
-            let (jitter, share) =
-                (chance.random_range(1..=80), f64::from(chance.random_range(1..=30)) / 100.0);
-            let to = some_nodes(chance, count);
+            let jitter = random.random_range(1..=80);
+            let share = f64::from(random.random_range(1..=30)) / 100.0;
+            let to = some_nodes(random, count);
             format!(
                 "kind = \"link\"\nfrom = {nodes}\nto = {to}\njitter = \"{jitter}ms\"\nduplicates = {share}\nreordered = {share}\n"
             )
         }
         10 => {
-            let (how, regions) =
-                (chance.random_range(0..3), format!("[\"region:{}\"]", one_of(chance, &REGIONS)));
+            let how = random.random_range(0..3);
+            let regions = format!("[\"region:{}\"]", one_of(random, &REGIONS));
             let how = ["latency = \"400ms\"\nchecks = \"healthy\"", "errors = 0.5", "down = true"][how];
             format!("kind = \"backends\"\nregions = {regions}\n{how}\n")
         }
         11 => format!(
             "kind = \"clock\"\nnodes = {nodes}\ndrift_ppm = {}\n",
-            chance.random_range(-50_000..=50_000)
+            random.random_range(-50_000..=50_000)
         ),
         12 => format!("kind = \"names\"\nnodes = {nodes}\n"),
         13 | 14 => format!("kind = \"drain\"\nnodes = {nodes}\n"),
-        15 => format!("kind = \"upgrade\"\nnodes = [\"{}\"]\npause = \"1s\"\n", one_node(chance, count)),
+        15 => format!("kind = \"upgrade\"\nnodes = [\"{}\"]\npause = \"1s\"\n", one_node(random, count)),
         _ => {
-            let how = one_of(chance, &["garbage", "truncated", "blank", "missing"]);
+            let how = one_of(random, &["garbage", "truncated", "blank", "missing"]);
             format!("kind = \"geo\"\nnodes = {nodes}\nhow = \"{how}\"\n")
         }
     }
 }
 
 /// Returns a selector for a node or a region.
-fn some_nodes(chance: &mut SmallRng, nodes: u32) -> String {
-    match chance.random_range(0..4) {
-        0 => format!("[\"region:{}\"]", one_of(chance, &REGIONS)),
-        _ => format!("[\"{}\"]", one_node(chance, nodes)),
+fn some_nodes(random: &mut SmallRng, nodes: u32) -> String {
+    match random.random_range(0..4) {
+        0 => format!("[\"region:{}\"]", one_of(random, &REGIONS)),
+        _ => format!("[\"{}\"]", one_node(random, nodes)),
     }
 }
 
-fn one_node(chance: &mut SmallRng, nodes: u32) -> String {
-    let region = one_of(chance, &REGIONS);
-    format!("{region}-{}", chance.random_range(1..=nodes))
+fn one_node(random: &mut SmallRng, nodes: u32) -> String {
+    let region = one_of(random, &REGIONS);
+    format!("{region}-{}", random.random_range(1..=nodes))
 }
 
 /// Returns all nodes in two groups, split by region or at random.
-fn groups(chance: &mut SmallRng, nodes: u32) -> String {
+fn groups(random: &mut SmallRng, nodes: u32) -> String {
     let mut groups = [Vec::new(), Vec::new()];
-    let by_region = chance.random();
+    let by_region = random.random();
     for region in REGIONS {
-        let side = usize::from(chance.random::<bool>());
+        let side = usize::from(random.random::<bool>());
         for node in 1..=nodes {
-            let side = if by_region { side } else { usize::from(chance.random::<bool>()) };
+            let side = if by_region { side } else { usize::from(random.random::<bool>()) };
             groups[side].push(format!("\"{region}-{node}\""));
         }
     }
@@ -161,8 +164,8 @@ fn groups(chance: &mut SmallRng, nodes: u32) -> String {
     format!("[[{}], [{}]]", groups[0].join(", "), groups[1].join(", "))
 }
 
-fn one_of<'w>(chance: &mut SmallRng, words: &[&'w str]) -> &'w str {
-    words[chance.random_range(0..words.len())]
+fn one_of<'w>(random: &mut SmallRng, words: &[&'w str]) -> &'w str {
+    words[random.random_range(0..words.len())]
 }
 
 const REGIONS: [&str; 3] = ["eu-central", "us-east", "eu-west"];

@@ -7,12 +7,12 @@ use std::time::Duration;
 use graticule::world::World;
 use rand::Rng;
 
-use crate::chance::{Purpose, SeededChance, generator};
 use crate::clock::HostClock;
 use crate::disk::MemoryDisk;
 use crate::names::NameTable;
 use crate::net::MemoryNet;
 use crate::network::{HostId, Network};
+use crate::random::{Purpose, SeededChance, generator};
 
 /// A host. Clones refer to the same host.
 #[derive(Debug, Clone)]
@@ -20,7 +20,7 @@ pub struct Host {
     network: Arc<Network>,
     names: NameTable,
     clock: Arc<HostClock>,
-    chance: Arc<SeededChance>,
+    random: Arc<SeededChance>,
     disk: MemoryDisk,
     name: Arc<str>,
     addresses: Arc<[IpAddr]>,
@@ -40,7 +40,7 @@ impl Host {
             generator(seed, Purpose::Clock, &[id.number()]).random_range(BOOTED_BEFORE_SECONDS);
         Self {
             clock: Arc::new(HostClock::new(network.origin(), Duration::from_secs(booted_before))),
-            chance: Arc::new(SeededChance::new(seed, id.number())),
+            random: Arc::new(SeededChance::new(seed, id.number())),
             disk: MemoryDisk::default(),
             name: name.into(),
             addresses: addresses.into(),
@@ -73,7 +73,7 @@ impl Host {
         World {
             net: Arc::new(MemoryNet::new(Arc::clone(&self.network), life)),
             clock: self.clock.clone(),
-            chance: self.chance.clone(),
+            random: self.random.clone(),
             disk: Arc::new(self.disk.clone()),
             names: Arc::new(self.names.clone()),
         }

@@ -6,7 +6,6 @@
 //! waiting costs nothing, and the same seed results in the same run. A [`Process`] runs on a host, and
 //! all its tasks end together; a [`fleet::Fleet`] is a complete mesh of processes.
 
-mod chance;
 pub mod cli;
 mod clock;
 mod credentials;
@@ -24,6 +23,7 @@ pub mod outcome;
 mod places;
 mod plan;
 mod process;
+mod random;
 pub mod report;
 pub mod run;
 pub mod scale;

@@ -173,7 +173,8 @@ impl Outcome {
         let missed = self.objectives.iter().filter(|objective| !objective.met);
         let missed = missed.map(|verdict| {
             let first = verdict.misses.first.first().map(|miss| format!("; first {}", miss.text()));
-            let (objective, measured) = (&verdict.objective, &verdict.measured);
+            let objective = &verdict.objective;
+            let measured = &verdict.measured;
             format!("missed: {objective}; measured {measured}{}", first.unwrap_or_default())
         });
         let violated = self.violations.iter().map(|violation| {

@@ -149,7 +149,8 @@ impl FleetPlan {
 
     /// Returns the properties of the link from one node to another without faults.
     pub(crate) fn base_link(&self, from: &str, to: &str) -> Option<Link> {
-        let (from, to) = (self.region_of(from)?, self.region_of(to)?);
+        let from = self.region_of(from)?;
+        let to = self.region_of(to)?;
         Some(Link { jitter: self.jitter, ..Link::between(from.coordinates, to.coordinates) })
     }
 

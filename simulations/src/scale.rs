@@ -139,12 +139,14 @@ struct Reading {
 
 impl Reading {
     fn gossip_since(&self, first: &Self) -> FleetTraffic {
-        let (now, then) = (self.gossip, first.gossip);
+        let now = self.gossip;
+        let then = first.gossip;
         FleetTraffic { messages: now.messages - then.messages, bytes: now.bytes - then.bytes }
     }
 
     fn control_since(&self, first: &Self) -> FleetTraffic {
-        let (now, then) = (self.control, first.control);
+        let now = self.control;
+        let then = first.control;
         FleetTraffic { messages: now.datagrams - then.datagrams, bytes: now.bytes - then.bytes }
     }
 }
@@ -168,7 +170,8 @@ impl Meter {
     }
 
     fn read(&self) -> Reading {
-        let (gossip, control) = (self.gossip.carried(), self.simulation.departed(MESH_PORT));
+        let gossip = self.gossip.carried();
+        let control = self.simulation.departed(MESH_PORT);
         Reading { gossip, control, cpu: cpu_time() }
     }
 }

@@ -71,7 +71,8 @@ pub(crate) fn host(simulation: &Simulation, number: u8) -> Host {
 
 /// Returns two hosts with the given latency between them.
 pub(crate) fn pair(simulation: &Simulation, latency_ms: u64) -> (Host, Host) {
-    let (one, other) = (host(simulation, 1), host(simulation, 2));
+    let one = host(simulation, 1);
+    let other = host(simulation, 2);
     simulation.change_links(&one, &other, |link| link.latency = Duration::from_millis(latency_ms));
     (one, other)
 }

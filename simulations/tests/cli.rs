@@ -27,10 +27,8 @@ fn file(name: &str, objective: &str) -> PathBuf {
 
 #[test]
 fn run_exits_with_0_if_passed_and_1_if_failed() {
-    let (good, bad) = (
-        file("good.toml", "kind = \"availability\"\nleast = 1"),
-        file("bad.toml", "kind = \"latency\"\nmost = \"1ms\""),
-    );
+    let good = file("good.toml", "kind = \"availability\"\nleast = 1");
+    let bad = file("bad.toml", "kind = \"latency\"\nmost = \"1ms\"");
     let passed = sim(&["run", good.to_str().unwrap()]);
     assert_eq!(passed.status.code(), Some(0), "{}", text(&passed.stderr));
     let printed = text(&passed.stdout);
@@ -72,7 +70,8 @@ fn trace_goes_to_standard_output_and_verdict_to_standard_error() {
     let bad = file("traced.toml", "kind = \"latency\"\nmost = \"1ms\"");
     let output = sim(&["run", bad.to_str().unwrap(), "--trace"]);
     assert_eq!(output.status.code(), Some(1));
-    let (traced, verdict) = (text(&output.stdout), text(&output.stderr));
+    let traced = text(&output.stdout);
+    let verdict = text(&output.stderr);
     assert!(traced.starts_with("# fault") && !traced.contains("MISSED"));
     assert!(
         verdict.contains("traced with seed 1: FAILED") && verdict.contains("MISSED  latency of all"),

@@ -90,7 +90,8 @@ fn clients_of_a_crashed_edge_time_out() {
 fn timeouts_count_against_an_objective_that_lists_the_first_and_last() {
     let verdict = &OUTCOME.objectives[0];
     assert!(!verdict.met && verdict.misses.count > 20, "{verdict:?}");
-    let (first, last) = (verdict.misses.first.first().unwrap(), verdict.misses.last.last().unwrap());
+    let first = verdict.misses.first.first().unwrap();
+    let last = verdict.misses.last.last().unwrap();
     assert!((1_900_000..3_000_000).contains(&first.at_us), "sent during the crash or just before: {first:?}");
     assert!(
         (13_000_000..16_100_000).contains(&last.at_us),

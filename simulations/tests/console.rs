@@ -74,7 +74,8 @@ async fn lose_region(simulation: Simulation) -> Seen {
     let request = Request::get(path).header("host", "localhost").body(Empty::<Bytes>::new()).unwrap();
     let mut messages = Messages::new(sender.send_request(request).await.unwrap().into_body());
 
-    let (start, mut states) = (Instant::now(), states());
+    let start = Instant::now();
+    let mut states = states();
     let mut seen = Seen { recording: Vec::new(), frames: Vec::new() };
     let mut recorder = Recorder::new(&mut seen.recording).unwrap();
     let mut next = Event::Link(Link::Connected("http://eu-central-1:9901".to_owned()));
@@ -111,7 +112,8 @@ async fn lose_region(simulation: Simulation) -> Seen {
 fn recording_of_a_lost_region_is_replayed_to_the_same_frames() {
     crate::logging::init();
     let Seen { recording, frames } = Simulation::run(7, lose_region).unwrap();
-    let (first, last) = (&frames[8], &frames[frames.len() - 1]);
+    let first = &frames[8];
+    let last = &frames[frames.len() - 1];
     assert!(
         first[0].contains("o us-east") && last[0].contains("x us-east down"),
         "{}\n{}",

@@ -30,7 +30,8 @@ fn printed(arguments: &[&str]) -> String {
 
 #[test]
 fn two_runs_in_one_process_have_equal_events() {
-    let (first, second) = (outcome(3), outcome(3));
+    let first = outcome(3);
+    let second = outcome(3);
     let differs = first.trace.iter().zip(&second.trace).find(|(one, other)| one != other);
     assert_eq!(differs, None, "the first event that differs");
     assert_eq!(serde_json::to_string(&first).unwrap(), serde_json::to_string(&second).unwrap());

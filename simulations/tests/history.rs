@@ -119,7 +119,8 @@ fn document_reaches_forty_nodes_within_one_and_a_half_seconds() {
         .collect();
     times.sort_unstable();
     let p99 = times[(times.len() * 99).div_ceil(100) - 1];
-    let (median, slowest) = (times[times.len() / 2], times[times.len() - 1]);
+    let median = times[times.len() / 2];
+    let slowest = times[times.len() - 1];
     println!("{} documents: median {median} ms, p99 {p99} ms, slowest {slowest} ms", times.len());
     assert!(p99 <= 1_500, "p99 {p99} ms");
 }

@@ -118,7 +118,8 @@ impl DiskFile for FaultyFile {
 /// Returns what a transaction makes of some contents.
 fn changed(contents: &Contents, transaction: &Transaction) -> Contents {
     let Contents { mut meta, log, records } = contents.clone();
-    let (mut log, mut records) = (BTreeMap::from_iter(log), BTreeMap::from_iter(records));
+    let mut log = BTreeMap::from_iter(log);
+    let mut records = BTreeMap::from_iter(records);
     meta.extend(transaction.meta.iter().map(|(key, value)| ((*key).to_owned(), value.clone())));
     log.retain(|index, _| transaction.remove_log_from.is_none_or(|first| *index < first));
     log.extend(transaction.log.iter().cloned());

@@ -87,7 +87,9 @@ impl Backend {
         if self.running.is_none() {
             let (stop, stopped) = oneshot::channel();
             let (ready, bound) = std::sync::mpsc::sync_channel::<()>(1);
-            let (region, address, log) = (self.region.clone(), self.address, self.log.clone());
+            let region = self.region.clone();
+            let address = self.address;
+            let log = self.log.clone();
             let thread = std::thread::spawn(move || {
                 let serving = serve::run(address, region, log, move || drop(ready));
                 serve::runtime().block_on(async {

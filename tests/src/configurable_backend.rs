@@ -64,7 +64,8 @@ impl ConfigurableBackend {
     /// Starts a backend on a free port.
     pub fn start(speaks: BackendProtocol, mood: BackendBehaviour) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, crate::ports::consecutive(1)));
-        let (mood, requests) = (Arc::new(AtomicU8::new(mood as u8)), Arc::new(AtomicU64::new(0)));
+        let mood = Arc::new(AtomicU8::new(mood as u8));
+        let requests = Arc::new(AtomicU64::new(0));
         let (stop, stopped) = oneshot::channel();
         let (ready, bound) = mpsc::sync_channel::<()>(1);
         let server = Server { speaks, mood: Arc::clone(&mood), requests: Arc::clone(&requests) };

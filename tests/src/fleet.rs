@@ -92,7 +92,8 @@ impl Fleet {
 
     /// Copies the documents to a new directory with this name, and returns its path.
     pub fn copy_documents(&self, name: &str) -> PathBuf {
-        let (from, to) = (self.documents(), self.scratch(name));
+        let from = self.documents();
+        let to = self.scratch(name);
         fs::create_dir_all(to.join("tenants")).expect("a directory for documents");
         fs::copy(from.join("fleet.toml"), to.join("fleet.toml")).expect("the fleet document is copied");
         for file in fs::read_dir(from.join("tenants")).expect("the tenants' documents") {
@@ -110,7 +111,8 @@ impl Fleet {
 
     /// Issues a certificate for a node of the mesh that is valid until `end`, less than a day from now.
     pub fn issue_until(&self, region: &str, node: &str, end: SystemTime, out: &Path) -> IdentityFiles {
-        let (region, node) = (region.parse().expect("a region"), node.parse().expect("a name"));
+        let region = region.parse().expect("a region");
+        let node = node.parse().expect("a name");
         let issue = ca::Issue { region, node, valid_days: 1, overwrite: false };
         ca::issue(&self.scratch("ca"), out, &issue, end - DAY).expect("a certificate").files
     }

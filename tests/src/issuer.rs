@@ -41,12 +41,14 @@ impl Issuer {
     pub fn start(listener: TcpListener) -> Rc<Self> {
         let address = listener.local_addr().expect("an address");
         let (authority, tls) = tls_server(&address.ip().to_string());
-        let (url, keys) = (format!("https://{address}/realms/staff"), RefCell::new(vec![1]));
+        let url = format!("https://{address}/realms/staff");
+        let keys = RefCell::new(vec![1]);
         let issuer = Rc::new(Self { url, authority, keys, fault: RefCell::default(), fetches: Cell::new(0) });
         let served = Rc::clone(&issuer);
         tokio::task::spawn_local(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (issuer, handshake) = (Rc::clone(&served), TlsAcceptor::from(tls.clone()).accept(stream));
+                let issuer = Rc::clone(&served);
+                let handshake = TlsAcceptor::from(tls.clone()).accept(stream);
                 tokio::task::spawn_local(async move {
                     let service = service_fn(|request| {
                         std::future::ready(Ok::<_, Infallible>(issuer.respond(&request)))

@@ -64,7 +64,9 @@ impl Load {
         let mix: Rc<[Rc<Step>]> = mix.into_iter().map(Rc::new).collect();
         let state = Rc::new(State::default());
         let client = |at: usize| {
-            let (edge, mix, state) = (edges[at % edges.len()], Rc::clone(&mix), Rc::clone(&state));
+            let edge = edges[at % edges.len()];
+            let mix = Rc::clone(&mix);
+            let state = Rc::clone(&state);
             tokio::task::spawn_local(async move { state.ask_on(edge, &mix, at, pause).await })
         };
         let clients = (0..clients).map(client).collect();

@@ -76,7 +76,8 @@ impl ReadinessAwareClients {
         let mix: Rc<[Rc<Step>]> = mix.into_iter().map(Rc::new).collect();
         let shared: Vec<Rc<Shared>> = (0..clients).step_by(2 * SHARED_BY).map(|_| Rc::default()).collect();
         let client = |first: usize| {
-            let (state, mix) = (Rc::clone(&state), Rc::clone(&mix));
+            let state = Rc::clone(&state);
+            let mix = Rc::clone(&mix);
             let client = match first % 2 {
                 0 => Client::Together(Rc::clone(&shared[first / (2 * SHARED_BY)])),
                 _ => Client::Alone(None),
@@ -129,7 +130,8 @@ impl State {
             }
             let step = Rc::clone(&mix[at % mix.len()]);
             let id = format!("courteous-{}", self.ids.replace(self.ids.get() + 1));
-            let (started, ask) = (now(), step.ask(&id));
+            let started = now();
+            let ask = step.ask(&id);
             let answer = match &mut client {
                 Client::Alone(kept) => self.ask_alone(kept, at, &ask).await,
                 Client::Together(shared) => shared.ask(self, at, &ask).await,

@@ -131,7 +131,8 @@ impl Connection {
     }
 
     async fn headers(&mut self) -> Result<Length, Broken> {
-        let (mut length, mut hosts) = (None, 0);
+        let mut length = None;
+        let mut hosts = 0;
         loop {
             let line = self.line().await?;
             if line.is_empty() {

@@ -48,7 +48,8 @@ impl Upgrading {
     {
         let serve = Rc::new(serve);
         raw_backend(move |stream| {
-            let (backend, serve) = (self.clone(), Rc::clone(&serve));
+            let backend = self.clone();
+            let serve = Rc::clone(&serve);
             async move {
                 match &backend.tls {
                     None => backend.speak(stream, serve).await,
@@ -98,7 +99,8 @@ impl Upgrading {
         if let Some(wanted) = request.headers().get("sec-websocket-protocol").cloned() {
             response.headers_mut().insert("sec-websocket-protocol", wanted);
         }
-        let (stream, serve) = (hyper::upgrade::on(&mut request), Rc::clone(serve));
+        let stream = hyper::upgrade::on(&mut request);
+        let serve = Rc::clone(serve);
         tokio::task::spawn_local(async move {
             if let Ok(stream) = stream.await {
                 serve(TokioIo::new(stream)).await;

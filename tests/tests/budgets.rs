@@ -88,7 +88,8 @@ fn single_node_enforces_a_budget_without_any_setup() {
 fn request_is_in_flight_until_its_response_ends() {
     run_test(LIMIT, async {
         let fleet = single_node("exports = { in_flight_max = 1 }").await;
-        let (edge, short) = (fleet.edge("eu-central"), TestRequest::get("acme.test", "/"));
+        let edge = fleet.edge("eu-central");
+        let short = TestRequest::get("acme.test", "/");
         let mut connection = Connection::open(edge).await.unwrap();
         let unread =
             connection.start(TestRequest::get("acme.test", "/?bytes=100000000").request()).await.unwrap();
@@ -111,7 +112,8 @@ fn flood_from_many_addresses_leaves_slots_for_another_tenant() {
         fleet.nodes[0].set("limits.requests_in_flight_max=64");
         fleet.nodes[0].start();
         fleet.until_connected().await;
-        let (edge, mut flood) = (fleet.edge("eu-central"), tokio::task::JoinSet::new());
+        let edge = fleet.edge("eu-central");
+        let mut flood = tokio::task::JoinSet::new();
         for client in 0..70 {
             let slow = TestRequest::get("acme.test", "/?wait_ms=25000").from(client_address(client));
             flood.spawn_local(async move { ask(edge, &slow).await });

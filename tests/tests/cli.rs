@@ -238,7 +238,8 @@ fn check_validates_the_files_that_a_configuration_names() {
 fn check_validates_all_certificates_of_a_node_whose_documents_are_in_a_history() {
     run_test(QUICK, async {
         let fleet = Fleet::prepare(plan().certificate(&["shop.example"])).await;
-        let (node, signer) = (fleet.node("eu-central-1"), fleet.scratch("root.key"));
+        let node = fleet.node("eu-central-1");
+        let signer = fleet.scratch("root.key");
         let root = run(["signer", "new", signer.to_str().unwrap()]).await.succeeded().stdout;
         node.configure_also(&format!("[history]\nroot = [{:?}]", root.trim()));
         fs::remove_dir_all(fleet.documents()).unwrap();
@@ -284,7 +285,8 @@ fn token_is_shown_once_and_nodes_store_only_its_hash() {
 fn certificates_are_not_overwritten_without_force() {
     run_test(QUICK, async {
         let scratch = scratch();
-        let (authority, out) = (path(&scratch, "ca"), path(&scratch, "out"));
+        let authority = path(&scratch, "ca");
+        let out = path(&scratch, "out");
         run(["ca", "init", &authority, "--mesh", "atlas"]).await.succeeded();
         let key = Path::new(&authority).join("ca.key");
         assert_eq!(

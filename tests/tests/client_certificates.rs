@@ -22,7 +22,8 @@ fn authority(name: &str) -> Authority {
 
 /// Returns a certificate and its key, as PEM.
 fn issue(authority: &Authority, name: &str, change: impl FnOnce(&mut CertificateParams)) -> String {
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    let key = KeyPair::generate().unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     change(&mut params);
     params.signed_by(&key, authority).unwrap().pem() + &key.serialize_pem()
@@ -37,7 +38,8 @@ fn tenant(host: &str, path: &str, policies: &str) -> String {
 #[test]
 fn certificate_counts_only_for_the_tenant_whose_authority_issued_it() {
     run_test(Duration::from_mins(3), async {
-        let (own, other) = (authority("own"), authority("other"));
+        let own = authority("own");
+        let other = authority("other");
         let acme = "access = 'consumers'\nconsumers.devices.ca = 'own.pem'\nconsumers.admin = { ca = 'own.pem', subjects = ['boss'] }
             route = [{ path_prefix = '/acme/admin', access.consumers = ['admin'] }]";
         let plan = Plan::new([EU_CENTRAL, US_EAST])

@@ -147,7 +147,8 @@ fn paused_response_is_flushed_and_keeps_its_trailers_or_its_error() {
                 let request = request(Method::GET, path).header("te", "trailers");
                 let response = connection.start(request.request()).await.unwrap();
                 assert_eq!(response.headers()["content-encoding"], "gzip");
-                let (mut body, mut received) = (response.into_body(), Vec::new());
+                let mut body = response.into_body();
+                let mut received = Vec::new();
                 while !received.ends_with(SYNC_FLUSH) {
                     received.extend(body.frame().await.unwrap().unwrap().into_data().unwrap());
                 }
@@ -207,7 +208,8 @@ fn document() -> String {
 async fn serve(mut stream: TcpStream, resume: Rc<Notify>) {
     let request = read_head(&mut stream).await;
     let path = request.split(' ').nth(1).expect("a request line");
-    let (document, is_head) = (document(), request.starts_with("HEAD"));
+    let document = document();
+    let is_head = request.starts_with("HEAD");
     let whole = format!("content-length: {}\r\n\r\n{}", document.len(), if is_head { "" } else { &document });
     let chunk = |data: &str| format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n{data}\r\n", data.len());
     let json = "content-type: application/json\r\naccept-ranges: bytes";

@@ -83,7 +83,8 @@ fn cycles(modules: &BTreeMap<Module, (String, syn::File)>) -> Vec<String> {
 
 /// Returns the module that a path leads to from another module; `None` if it leads to another crate.
 fn resolve<T>(from: &Module, path: &[String], modules: &BTreeMap<Module, T>) -> Option<Module> {
-    let (mut at, mut rest) = (from.clone(), path);
+    let mut at = from.clone();
+    let mut rest = path;
     match rest.first()?.as_str() {
         "crate" => (at, rest) = (Module::new(), &rest[1..]),
         "self" | "super" => {

@@ -17,11 +17,13 @@ fn h2spec_suite_passes() {
         let fleet = Plan::new([EU_CENTRAL]).tenant("suite", rules).certificate(&["localhost"]).start().await;
         // It sends no server name, so the certificate must be the default one.
         for ending in ["pem", "key"] {
-            let (from, to) = (format!("localhost.{ending}"), format!("default.{ending}"));
+            let from = format!("localhost.{ending}");
+            let to = format!("default.{ending}");
             std::fs::rename(fleet.certificates().join(from), fleet.certificates().join(to)).expect("a file");
         }
         tokio::time::sleep(Duration::from_secs(2)).await;
-        let (http, https) = (fleet.edge("eu-central"), fleet.tls_edge("eu-central"));
+        let http = fleet.edge("eu-central");
+        let https = fleet.tls_edge("eu-central");
         suite(&h2spec, &["--port", &http.port().to_string()]).await;
         suite(&h2spec, &["--port", &https.port().to_string(), "--tls", "--insecure"]).await;
     });

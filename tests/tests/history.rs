@@ -46,7 +46,8 @@ fn document_that_breaks_its_tenant_is_rolled_back_and_affects_no_other() {
         let outcomes = acme.stop().await;
         let has_failed = |outcome: &&Outcome| !outcome.is_served();
         let failed: Vec<_> = outcomes.iter().filter(has_failed).collect();
-        let (first, last) = (failed.first().unwrap().started, failed.last().unwrap().ended);
+        let first = failed.first().unwrap().started;
+        let last = failed.last().unwrap().ended;
         println!("{} of {} requests failed, within {:?}", failed.len(), outcomes.len(), last - first);
         assert!(last - first < Duration::from_secs(5), "{:?}", last - first);
         assert!(outcomes.last().unwrap().answer.as_ref().unwrap().status.is_success());

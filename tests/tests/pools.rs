@@ -85,8 +85,9 @@ fn faulty_backends_cause_few_errors_and_little_delay() {
     run_test_alone(Duration::from_mins(2), async {
         let start = |mood| ConfigurableBackend::start(BackendProtocol::Http1, mood);
         let good: Vec<_> = (0..4).map(|_| start(BackendBehaviour::Well)).collect();
-        let (slow, failing, flapping) =
-            (start(BackendBehaviour::Slow), start(BackendBehaviour::Failing), start(BackendBehaviour::Well));
+        let slow = start(BackendBehaviour::Slow);
+        let failing = start(BackendBehaviour::Failing);
+        let flapping = start(BackendBehaviour::Well);
         let refusing = format!("\"127.0.0.1:{}\"", consecutive_ports(1));
         let working = listed(good.iter().chain([&slow, &failing, &flapping]));
         let backends = format!("{}, {refusing}]", working.trim_end_matches(']'));
@@ -123,7 +124,8 @@ fn faulty_backends_cause_few_errors_and_little_delay() {
         );
         assert!(outcomes.len() > 2_000, "{} requests", outcomes.len());
         assert!(rate < 0.005, "{errors} errors of {}", outcomes.len());
-        let (slow_requests, good_requests) = (slow.requests(), good[0].requests());
+        let slow_requests = slow.requests();
+        let good_requests = good[0].requests();
         assert!(
             slow_requests * 5 < good_requests,
             "the slow backend got {slow_requests} requests, a good one {good_requests}"
@@ -207,10 +209,8 @@ fn retries_are_bounded_during_an_outage_of_two_regions() {
 #[test]
 fn requests_fail_over_to_another_region_while_backends_fail() {
     run_test_alone(Duration::from_mins(2), async {
-        let (here, there) = (
-            ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting),
-            ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well),
-        );
+        let here = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting);
+        let there = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well);
         let pools = format!(
             "[pools.eu-central]\nbackends = {}\nretry = {{ retries_max = 0 }}\n[pools.eu-west]\nbackends = {}",
             listed([&here]),
@@ -233,10 +233,8 @@ fn requests_fail_over_to_another_region_while_backends_fail() {
 #[test]
 fn idempotent_request_is_retried_on_another_backend() {
     run_test(Duration::from_mins(1), async {
-        let (bad, good) = (
-            ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting),
-            ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well),
-        );
+        let bad = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting);
+        let good = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well);
         let pool = format!(
             "[pools.eu-central]\nbackends = {}\nbalance = \"round-robin\"\nejection = false",
             listed([&bad, &good])
@@ -478,7 +476,8 @@ struct Dns {
 impl Dns {
     fn start() -> Self {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let (address, last) = (socket.local_addr().unwrap(), Arc::new(AtomicU8::new(0)));
+        let address = socket.local_addr().unwrap();
+        let last = Arc::new(AtomicU8::new(0));
         let current = Arc::clone(&last);
         std::thread::spawn(move || {
             let mut question = [0; 512];

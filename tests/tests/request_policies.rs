@@ -85,8 +85,10 @@ async fn publish(fleet: &Fleet, node: &str, directory: &Path, version: u64, poli
 #[test]
 fn newer_document_decides_whichever_node_has_it() {
     run_test(LIMIT, async {
-        let ((issuer, staff), mut fleet) = (issuer().await, prepare("").await);
-        let (serving, at_edge) = (fleet.copy_documents("serving"), fleet.documents());
+        let (issuer, staff) = issuer().await;
+        let mut fleet = prepare("").await;
+        let serving = fleet.copy_documents("serving");
+        let at_edge = fleet.documents();
         fleet.node_mut("eu-central-1").set(&format!("documents={}", serving.display()));
         for directory in [&serving, &at_edge] {
             fs::write(directory.join("ca.pem"), &issuer.authority).unwrap();
@@ -195,8 +197,8 @@ fn changed_list_is_reloaded_and_a_broken_one_keeps_the_last_good_version() {
         let list = fleet.documents().join("threats.txt");
         fs::write(&list, "").unwrap();
         start(&mut fleet).await;
-        let (edge, from) =
-            (fleet.edge("eu-central"), |address: &str| get("/").from(address.parse().unwrap()));
+        let edge = fleet.edge("eu-central");
+        let from = |address: &str| get("/").from(address.parse().unwrap());
         assert_eq!(
             outcome(edge, &from("198.51.100.1")).await,
             "network-not-permitted",
@@ -231,9 +233,8 @@ fn issuer_is_asked_once_for_a_rotation_and_not_flooded_by_unknown_keys() {
         fs::write(fleet.documents().join("ca.pem"), &issuer.authority).unwrap();
         issuer.fault.replace(Some((302, String::new())));
         start(&mut fleet).await;
-        let (edge, with_key) = (fleet.edge("eu-central"), |key| {
-            get("/").header("authorization", &issuer.bearer(key, &json!({})))
-        });
+        let edge = fleet.edge("eu-central");
+        let with_key = |key| get("/").header("authorization", &issuer.bearer(key, &json!({})));
         let refused = ask(edge, &with_key(1)).await;
         assert_eq!(
             (refused.refusal().as_deref(), refused.header("retry-after")),
@@ -293,8 +294,8 @@ fn authorizer_of_the_serving_region_decides_and_names_the_user() {
         .await;
         start(&mut fleet).await;
         for region in ["eu-central", "us-east"] {
-            let (edge, post) =
-                (fleet.edge(region), TestRequest::with(Method::POST, "acme.test", "/orders?x", "order"));
+            let edge = fleet.edge(region);
+            let post = TestRequest::with(Method::POST, "acme.test", "/orders?x", "order");
             let post = post.named(region).header("x-user", "root").header("x_groups", "admin");
             let rejected = ask(edge, &post).await;
             assert_eq!(

@@ -19,7 +19,8 @@ use graticule_tests::{
 fn document_change_does_not_block_control_runtime() {
     run_test_alone(LIMIT, async {
         let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL])).await;
-        let (tenants, backend) = (fleet.documents().join("tenants"), fleet.backends[0].address.to_string());
+        let tenants = fleet.documents().join("tenants");
+        let backend = fleet.backends[0].address.to_string();
         (0..TENANTS).for_each(|number| write_tenant(&tenants, number, 1, &backend));
         fleet.nodes[0].start();
         let node = &fleet.nodes[0];

@@ -55,7 +55,8 @@ fn no_request_fails_while_previous_release_is_replaced() {
     let previous = std::env::var_os("PREVIOUS_RELEASE")
         .expect("PREVIOUS_RELEASE must name the binary of the previous release");
     run_test_alone(Duration::from_mins(10), async {
-        let (previous, current) = (Path::new(&previous), graticule());
+        let previous = Path::new(&previous);
+        let current = graticule();
         let ntlm_reason = ntlm_reason_of(previous);
         let mut fleet = fleet_running(&[EU_CENTRAL, US_EAST], previous).await;
         let load = ReadinessAwareClients::start(&fleet.nodes, 24, mostly_fast_mix(), Duration::ZERO);

@@ -218,7 +218,8 @@ fn length(mut length: usize, block: &mut Vec<u8>) {
 /// Converts a string of the corpus to bytes.
 fn bytes(text: &str, number: &str) -> Vec<u8> {
     let text = text.replace("{n}", number);
-    let (mut out, mut letters) = (Vec::new(), text.bytes());
+    let mut out = Vec::new();
+    let mut letters = text.bytes();
     while let Some(letter) = letters.next() {
         out.push(match (letter, letter == b'\\') {
             (letter, false) => letter,

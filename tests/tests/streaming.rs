@@ -196,7 +196,8 @@ async fn download(fleet: &Fleet, bytes: u64) -> (u64, [u8; 32]) {
     let mut connection = Connection::open(fleet.edge("us-east")).await.expect("a connection");
     let asked = TestRequest::get(HOST, &format!("/download?bytes={bytes}")).named("download");
     let mut body = connection.start(asked.request()).await.expect("an answer").into_body();
-    let (mut read, mut hash) = (0, Sha256::new());
+    let mut read = 0;
+    let mut hash = Sha256::new();
     while let Some(frame) = body.frame().await {
         let chunk = frame.expect("a body without a break").into_data().expect("no trailers");
         read += chunk.len() as u64;

@@ -68,7 +68,8 @@ async fn start(fleet: &mut Fleet, period: &str) {
 /// Sends requests with bodies of different lengths, and adds them to `sent`.
 async fn send(edge: SocketAddr, tenant: &str, count: u64, sent: &mut Sums) {
     for number in 0..count {
-        let (path, body) = (format!("/?bytes={}", number * 9_000), vec![b'x'; number as usize * 7_000]);
+        let path = format!("/?bytes={}", number * 9_000);
+        let body = vec![b'x'; number as usize * 7_000];
         let answer =
             ask(edge, &TestRequest::with(Method::POST, &format!("{tenant}.example"), &path, body)).await;
         assert_eq!(answer.status, 200);
@@ -191,7 +192,8 @@ fn usage_survives_a_restart_a_crash_and_the_removal_of_the_node() {
     run_test(LIMIT, async {
         let mut fleet = Fleet::prepare(one_region()).await;
         start(&mut fleet, "24h").await;
-        let (edge, mut sent) = (fleet.edge("eu-central"), Sums::new());
+        let edge = fleet.edge("eu-central");
+        let mut sent = Sums::new();
         send(edge, "acme", 5, &mut sent).await;
         fleet.nodes[0].restart().await;
         send(edge, "acme", 6, &mut sent).await;
@@ -200,7 +202,8 @@ fn usage_survives_a_restart_a_crash_and_the_removal_of_the_node() {
         until_exported(&fleet, &sent).await;
 
         // After the loss of the disk, the new records have other ids.
-        let (data, file) = (fleet.nodes[0].home.join("data"), fleet.scratch("usage.jsonl"));
+        let data = fleet.nodes[0].home.join("data");
+        let file = fleet.scratch("usage.jsonl");
         fleet.nodes[0].kill();
         fs::remove_dir_all(&data).unwrap();
         crash_and_start(&mut fleet.nodes[0]).await;
@@ -239,7 +242,8 @@ fn interrupted_export_is_completed_by_the_next_one() {
         // A viewer cannot acknowledge, so this export ends between its two steps.
         let refused = export(&fleet, &["--token", "viewer"]).await.ended_with(2);
         assert!(refused.stderr.contains("Insufficient role"), "{}", refused.stderr);
-        let (file, count) = (fleet.scratch("usage.jsonl"), exported(&fleet).len());
+        let file = fleet.scratch("usage.jsonl");
+        let count = exported(&fleet).len();
         let whole = fs::read_to_string(&file).unwrap();
         fs::write(&file, &whole[..whole.len() - 30]).unwrap();
         crash_and_start(&mut fleet.nodes[0]).await;
@@ -295,7 +299,8 @@ fn unusable_file_fails_no_request_and_loses_no_usage() {
         let obstacle = fleet.nodes[0].home.join("data/usage.redb");
         fs::create_dir_all(&obstacle).unwrap();
         start(&mut fleet, "1s").await;
-        let (node, mut sent) = (&fleet.nodes[0], Sums::new());
+        let node = &fleet.nodes[0];
+        let mut sent = Sums::new();
         send(node.http, "acme", 4, &mut sent).await;
         until_metric(node, "graticule_usage_writable 0").await;
         let error = node.call(&client::usage_records(&UsagePageQuery::default())).await.unwrap_err();
@@ -338,7 +343,8 @@ fn consumers_are_named_only_where_allowed_and_credentials_nowhere() {
         }
         start(&mut fleet, "1s").await;
         fleet.until_able("eu-central", "acme", true).await;
-        let (request, mut sent) = (TestRequest::get("acme.example", "/?bytes=100"), Sums::new());
+        let request = TestRequest::get("acme.example", "/?bytes=100");
+        let mut sent = Sums::new();
         for node in &fleet.nodes {
             for (name, key) in [("mobile-app", KEYS[0]), ("partner", KEYS[1])] {
                 assert_eq!(ask(node.http, &request.clone().header("x-api-key", key)).await.status, 200);

@@ -150,7 +150,8 @@ mod tests {
 
     #[test]
     fn other_filter_needs_a_new_stream_in_which_requests_start_again() {
-        let (mut cursor, mut wanted) = (cursor(), lists(&[List::Nodes, List::Requests]));
+        let mut cursor = cursor();
+        let mut wanted = lists(&[List::Nodes, List::Requests]);
         wanted.requests.tenant = Some("acme".to_owned());
         assert!(!cursor.serves(&wanted));
         assert_eq!(cursor.resume(wanted).after.unwrap(), "nodes:1-2");

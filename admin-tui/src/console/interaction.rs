@@ -43,7 +43,8 @@ impl Interaction {
     async fn run(&mut self) -> Result<(), String> {
         let mut ticks = interval(TICK);
         // When the next frame may be drawn, and whether there is anything new to draw.
-        let (mut redraw, mut is_outdated) = (self.start, true);
+        let mut redraw = self.start;
+        let mut is_outdated = true;
         loop {
             let next = tokio::select! {
                 input = self.screen.next() => Some(input),

@@ -18,7 +18,8 @@ use crate::state::{Event, Mode, State};
 pub(super) async fn replay(state: State, player: Player) -> io::Result<()> {
     let mut stop = pin!(stopped()?);
     let mut screen = Screen::open()?;
-    let (mut ticks, mut playback) = (interval(FRAME_INTERVAL), Playback::new(state, player));
+    let mut ticks = interval(FRAME_INTERVAL);
+    let mut playback = Playback::new(state, player);
     loop {
         tokio::select! {
             () = &mut stop => return Ok(()),
@@ -87,7 +88,8 @@ impl Playback {
             (false, true) => "",
             (false, false) => ", paused",
         };
-        let (now, length) = (self.state.now.as_secs_f64(), self.player.length().as_secs_f64());
+        let now = self.state.now.as_secs_f64();
+        let length = self.player.length().as_secs_f64();
         self.state.replay = Some(format!("recording: {now:.1} of {length:.1} s{how}"));
     }
 }

@@ -43,7 +43,8 @@ fn row(key: &str, Reported { reporter, item: Event { time_ms, change }, .. }: &R
 pub(super) fn sentence(
     Reported { reporter, item: Event { time_ms, change }, .. }: &Reported<Event>,
 ) -> String {
-    let (time, is) = (time_of_day(*time_ms), short(change.is.as_deref()));
+    let time = time_of_day(*time_ms);
+    let is = short(change.is.as_deref());
     format!("{time} {} {is}, reported by {reporter}", change.topic)
 }
 

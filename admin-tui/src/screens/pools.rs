@@ -18,7 +18,8 @@ pub(super) const SCREEN: Screen = Screen {
     detail: |fleet, wanted| {
         let (reported, backend) = backends(fleet).find(|(pool, backend)| key(pool, backend) == wanted)?;
         let Pool { tenant, requests, requests_max, connecting, connecting_max, panic, .. } = &reported.item;
-        let (name, limits) = (name(&reported.item), format!("{requests} of {requests_max}"));
+        let name = name(&reported.item);
+        let limits = format!("{requests} of {requests_max}");
         let waiting = format!("{connecting} of {connecting_max}");
         Some(json!({
             "region": reported.reporter_region, "seen_by": reported.reporter, "tenant": tenant, "pool": name,

@@ -33,7 +33,8 @@ fn nodes<'f>(fleet: &'f Fleet, region: &'f Region) -> impl Iterator<Item = &'f g
 
 fn row(fleet: &Fleet, region: &Region) -> Row {
     let (state, level) = state(fleet, region);
-    let (alive, all) = (nodes(fleet, region).filter(|node| node.alive).count(), nodes(fleet, region).count());
+    let alive = nodes(fleet, region).filter(|node| node.alive).count();
+    let all = nodes(fleet, region).count();
     let status: Vec<&Status> =
         nodes(fleet, region).filter_map(|node| fleet.status_of(node.name.as_str())).collect();
     let sum = |value: fn(&Status) -> Option<f64>| {
@@ -69,8 +70,8 @@ pub(crate) fn state(fleet: &Fleet, region: &Region) -> (&'static str, Level) {
             .get(&format!("{}/status", node.name))
             .is_none_or(|status| status.item.error.is_none())
     };
-    let (all, serving) =
-        (nodes(fleet, region).count(), nodes(fleet, region).filter(serving).collect::<Vec<_>>());
+    let all = nodes(fleet, region).count();
+    let serving = nodes(fleet, region).filter(serving).collect::<Vec<_>>();
     let (serving, answering) = (serving.len(), serving.into_iter().filter(|node| answers(node)).count());
     match (all, serving, answering) {
         (0, ..) => ("no nodes", Level::Error),
@@ -86,7 +87,9 @@ pub(crate) fn state(fleet: &Fleet, region: &Region) -> (&'static str, Level) {
 
 /// Returns the problems of a region's links, and the highest severity.
 fn links(fleet: &Fleet, region: &Region) -> (String, Level) {
-    let (name, mut problems, mut worst) = (region.name.as_str(), Vec::new(), Level::Normal);
+    let name = region.name.as_str();
+    let mut problems = Vec::new();
+    let mut worst = Level::Normal;
     for ((a, b), link) in region_links(fleet).into_iter().filter(|((a, b), _)| *a == name || *b == name) {
         let other = if a == name { b } else { a };
         let distance = fleet.regions.items.get(other).map_or(0.0, |other| distance_km(region, other));

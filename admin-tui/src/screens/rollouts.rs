@@ -28,7 +28,8 @@ fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
 }
 
 fn row(change: &HistoryChange) -> Row {
-    let (state, nodes) = (change.state.as_str(), change.nodes.join(" "));
+    let state = change.state.as_str();
+    let nodes = change.nodes.join(" ");
     let level = match state {
         "halted" if !nodes.is_empty() => Level::Error,
         "halted" | "rolled-back" => Level::Warning,

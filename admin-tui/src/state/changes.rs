@@ -104,7 +104,8 @@ impl State {
 
 /// Formats the results of a drain or undrain command, with the highest severity.
 pub(super) fn result(replies: &[DrainResult]) -> (String, Level) {
-    let (mut texts, mut level) = (Vec::new(), Level::Normal);
+    let mut texts = Vec::new();
+    let mut level = Level::Normal;
     for DrainResult { target, result } in replies {
         let told = match result {
             Ok(told) => told,

@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn marked_rows_are_chosen_without_the_selected_one_and_only_while_they_exist() {
-        let (mut table, all) = (Table::default(), rows(&["a", "b", "c"]));
+        let mut table = Table::default();
+        let all = rows(&["a", "b", "c"]);
         table.mark(&all);
         table.mark(&all);
         assert_eq!(table.chosen(&all), ["a", "b"]);

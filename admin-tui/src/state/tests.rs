@@ -84,7 +84,8 @@ fn any_column_sorts_and_the_selection_stays_with_its_row() {
     let mut state = testing::state("tunnels");
     let _ = press(&mut state, "G");
     let selected = |state: &State| keys(state)[state.table().selected(&state.rows())].clone();
-    let (before, columns) = (selected(&state), (state.screen().columns)(&state.fleet).len());
+    let before = selected(&state);
+    let columns = (state.screen().columns)(&state.fleet).len();
     for _ in 0..columns {
         let _ = press(&mut state, "sr");
         assert_eq!(selected(&state), before);

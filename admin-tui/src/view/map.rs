@@ -41,7 +41,10 @@ fn draw_links(state: &State, context: &mut Context<'_>) {
     for ((a, b), link) in region_links(state.shown()) {
         let Some((a, b)) = regions.get(a).zip(regions.get(b)) else { continue };
         let level = link.problem(distance_km(a, b)).map_or(Level::Normal, |(_, level)| level);
-        let (x1, y1, x2, y2) = (a.longitude, a.latitude, b.longitude, b.latitude);
+        let x1 = a.longitude;
+        let y1 = a.latitude;
+        let x2 = b.longitude;
+        let y2 = b.latitude;
         context.draw(&canvas::Line { x1, y1, x2, y2, color: state.theme.mark(level) });
     }
 }

@@ -17,7 +17,8 @@ pub(super) fn draw(state: &State, change: &Change, body: Rect) -> (Paragraph<'st
     let width = body.width.min(WIDTH_MAX);
     let text = wrapped(&text, usize::from(width.saturating_sub(2)).max(1));
     let height = (text.lines().count() as u16 + 2).min(body.height);
-    let (x, y) = (body.x + (body.width - width) / 2, body.y + (body.height - height) / 2);
+    let x = body.x + (body.width - width) / 2;
+    let y = body.y + (body.height - height) / 2;
     (framed(text, format!(" {} ", change.told.label())), Rect { x, y, width, height })
 }
 

@@ -33,14 +33,15 @@ struct RowLayout {
 
 impl RowLayout {
     fn of(state: &State, area: Rect) -> Self {
-        let (rows, inner) = (state.rows(), within(area));
+        let rows = state.rows();
+        let inner = within(area);
         let titles = (state.screen().columns)(state.shown());
         let titles: Vec<_> =
             titles.iter().enumerate().map(|(at, title)| title_of(state, at, title)).collect();
         let widths = widths(&titles, &rows, inner.width);
         // The selected row is in the middle, except near the first and the last row.
-        let (selected, visible) =
-            (state.table().selected(&rows), usize::from(inner.height.saturating_sub(1)));
+        let selected = state.table().selected(&rows);
+        let visible = usize::from(inner.height.saturating_sub(1));
         let first = selected.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
         Self { rows, titles, widths, inner, selected, first }
     }
@@ -97,7 +98,8 @@ pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
 
 /// Returns the name of the screen, with its filters and the numbers of its rows and marks.
 fn frame_title(state: &State, rows: &[Row]) -> String {
-    let (screen, table) = (state.screen(), state.table());
+    let screen = state.screen();
+    let table = state.table();
     let filter = table.filter.text();
     let filter = if filter.is_empty() { String::new() } else { format!(" /{filter}") };
     let wanted = if screen.name == "requests" { state.request_filter().to_string() } else { String::new() };

@@ -21,7 +21,8 @@ pub fn as_text(state: &State, size: (u16, u16)) -> String {
 /// Returns the screen of a terminal of this width and height as an SVG image, on a dark background.
 pub fn as_svg(state: &State, size: (u16, u16)) -> String {
     let buffer = buffer(state, size.into());
-    let (width, height) = (f32::from(size.0) * CELL_WIDTH, f32::from(size.1) * CELL_HEIGHT);
+    let width = f32::from(size.0) * CELL_WIDTH;
+    let height = f32::from(size.1) * CELL_HEIGHT;
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
          font-family=\"ui-monospace, Menlo, Consolas, 'DejaVu Sans Mono', monospace\" font-size=\"{FONT_SIZE}\">\n\
@@ -72,12 +73,14 @@ impl Run<'_> {
     /// Returns the colours of the text and of the background.
     fn colours(&self) -> (&'static str, &'static str) {
         let style = &self.cells[0];
-        let (front, back) = (hex(style.fg, FOREGROUND), hex(style.bg, BACKGROUND));
+        let front = hex(style.fg, FOREGROUND);
+        let back = hex(style.bg, BACKGROUND);
         if style.modifier.contains(Modifier::REVERSED) { (back, front) } else { (front, back) }
     }
 
     fn write_background(&self, svg: &mut String) {
-        let (Self { x, y, cells }, (_, back)) = (self, self.colours());
+        let Self { x, y, cells } = self;
+        let (_, back) = self.colours();
         let width = cells.len() as f32 * CELL_WIDTH;
         if back != BACKGROUND {
             let _ = writeln!(
@@ -88,13 +91,16 @@ impl Run<'_> {
     }
 
     fn write_words(&self, svg: &mut String) {
-        let (Self { x, y, cells }, (front, _)) = (self, self.colours());
+        let Self { x, y, cells } = self;
+        let (front, _) = self.colours();
         let bold = if cells[0].modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
         // Each word has its own position, so that a font of another width does not shift the columns.
-        let (mut column, baseline) = (0, y + BASELINE);
+        let mut column = 0;
+        let baseline = y + BASELINE;
         for word in cells.chunk_by(|a, b| (a.symbol() == " ") == (b.symbol() == " ")) {
             let text: String = word.iter().map(Cell::symbol).collect();
-            let (x, width) = (x + column as f32 * CELL_WIDTH, word.len() as f32 * CELL_WIDTH);
+            let x = x + column as f32 * CELL_WIDTH;
+            let width = word.len() as f32 * CELL_WIDTH;
             column += word.len();
             if !text.trim().is_empty() {
                 let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");

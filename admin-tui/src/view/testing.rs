@@ -200,7 +200,8 @@ pub(crate) fn large() -> Vec<Event> {
     let tunnels = (0..500).flat_map(|number| {
         let peer = move |step: usize| name((number + step) % 500);
         [1, 7, 11].map(|step| {
-            let ((from, from_region), (to, to_region)) = (name(number), peer(step));
+            let (from, from_region) = name(number);
+            let (to, to_region) = peer(step);
             tunnel((&from, &from_region), (&to, &to_region), "usable", Some((step * 20) as f64), 0.0)
         })
     });

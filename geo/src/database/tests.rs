@@ -88,7 +88,8 @@ fn invalid_coordinates_are_replaced_by_the_middle_of_the_country() {
 /// the country's middle.
 #[test]
 fn coordinates_are_read_from_floats_integers_and_strings() {
-    let (point, middle) = (at("DE", 50.5, 8.0), at("DE", 51.0, 10.0));
+    let point = at("DE", 50.5, 8.0);
+    let middle = at("DE", 51.0, 10.0);
     let whole = at("DE", 50.0, 8.0);
     for (north, east, expected) in [
         (Value::from(50.5_f64), Value::from(8.0_f64), point),
@@ -227,7 +228,8 @@ fn embedded_file_is_valid() {
     let unchecked = Database::embedded().unwrap();
     assert_eq!(checked.schema, unchecked.schema);
     assert_eq!(unchecked.families(), AddressFamilies::V6);
-    let (june, july) = (1_780_272_000, 1_782_864_000);
+    let june = 1_780_272_000;
+    let july = 1_782_864_000;
     assert!((june..july).contains(&unchecked.built_s()), "the attribution names the wrong month");
 }
 

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn address_is_searched_once_until_another_takes_its_slot() {
-        let (id, address) = (LocatorId::next(), IpAddr::from([192, 0, 2, 1]));
+        let id = LocatorId::next();
+        let address = IpAddr::from([192, 0, 2, 1]);
         let mut others = (1..u32::MAX).map(|bits| IpAddr::V4(bits.into()));
         let other = others.find(|other| slot(*other) == slot(address));
         let mut searches = 0;

@@ -15,7 +15,8 @@ fn envelope() -> ChitchatEnvelope {
 #[tokio::test(start_paused = true)]
 async fn envelope_is_decoded_once() {
     let handover = EnvelopeStore::default();
-    let (mut sender, mut receiver) = (handover.codec(), handover.codec());
+    let mut sender = handover.codec();
+    let mut receiver = handover.codec();
     let message = sender.encode(envelope()).await.unwrap();
     assert_eq!(handover.held(), 1);
     assert_eq!(receiver.decode(message.clone()).await.unwrap(), envelope());

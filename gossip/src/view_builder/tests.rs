@@ -60,7 +60,8 @@ impl Holder {
     fn build_view(&self) -> ViewUpdate {
         let now = Instant::now();
         let Self { own, speakers, held, heard, .. } = self;
-        let (doubts_itself, silence_max) = (self.doubts_itself, self.silence_max);
+        let doubts_itself = self.doubts_itself;
+        let silence_max = self.silence_max;
         build_view(
             &self.chitchat,
             &ViewContext { own, speakers, held, doubts_itself, heard, silence_max, now },

@@ -223,7 +223,8 @@ async fn idle_fleet_sends_little() {
     let before = sent();
     sleep(Duration::from_secs(SECONDS)).await;
     for ((messages, bytes), (messages_before, bytes_before)) in sent().into_iter().zip(before) {
-        let (messages, bytes) = ((messages - messages_before) / SECONDS, (bytes - bytes_before) / SECONDS);
+        let messages = (messages - messages_before) / SECONDS;
+        let bytes = (bytes - bytes_before) / SECONDS;
         assert!((10..60).contains(&messages) && bytes < 5_000, "{messages} messages/s, {bytes} bytes/s");
     }
 }

@@ -112,11 +112,13 @@ impl Mesh {
         let (outbound, mut sent) = mpsc::channel::<Outbound>(64);
         let (inbox, inbound) = mpsc::channel(64);
         self.inboxes.borrow_mut().insert(at, inbox);
-        let (mesh, node) = (self.clone(), certified.clone());
+        let mesh = self.clone();
+        let node = certified.clone();
         tokio::task::spawn_local(async move {
             while let Some(outbound) = sent.recv().await {
                 mesh.overhear(outbound.clone());
-                let (mesh, node) = (mesh.clone(), node.clone());
+                let mesh = mesh.clone();
+                let node = node.clone();
                 tokio::task::spawn_local(async move {
                     sleep(LATENCY).await;
                     let inbox = mesh.inboxes.borrow().get(&outbound.to).cloned();

@@ -264,7 +264,8 @@ mod tests {
     }
 
     fn change(documents: Vec<ChangedDocument>) -> HistoryChange {
-        let (note, state) = (String::new(), "active".to_owned());
+        let note = String::new();
+        let state = "active".to_owned();
         HistoryChange {
             summary: Vec::new(),
             index: 1,

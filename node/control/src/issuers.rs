@@ -30,7 +30,8 @@ struct Fetcher {
 pub async fn run(shared: Arc<NodeState>, dialer: Dialer) {
     let mut published = shared.published();
     let fetcher = Rc::new(Fetcher { shared, dialer, permits: Semaphore::new(FETCHES_MAX) });
-    let (mut followed, mut tasks) = (Weak::new(), BTreeMap::new());
+    let mut followed = Weak::new();
+    let mut tasks = BTreeMap::new();
     loop {
         let policy = Arc::clone(&fetcher.shared.snapshot().policy);
         if !Weak::ptr_eq(&followed, &Arc::downgrade(&policy)) {
@@ -50,7 +51,9 @@ impl Fetcher {
     /// Starts tasks for the new sources of a policy, and ends those of sources that it lacks.
     async fn follow(self: &Rc<Self>, policy: &Policy, mut before: Tasks) -> Tasks {
         let known = self.shared.issuers.table();
-        let (mut table, mut tasks, mut has_new) = (IssuerTable::new(), Tasks::new(), false);
+        let mut table = IssuerTable::new();
+        let mut tasks = Tasks::new();
+        let mut has_new = false;
         let gates = policy.tenants.iter().filter_map(|tenant| tenant.gate.as_ref());
         for (at, source) in gates.flat_map(|gate| gate.consumers.key_sources()).enumerate() {
             if at % SOURCES_PER_POLL == SOURCES_PER_POLL - 1 {
@@ -76,8 +79,10 @@ impl Fetcher {
 
     /// Fetches the keys of one source whenever that is due.
     async fn refresh(self: Rc<Self>, source: Arc<KeySource>, issuer: Arc<Issuer>) {
-        let (clock, issuers) = (&self.dialer.world().clock, &self.shared.issuers);
-        let (mut state, mut wanted) = (IssuerState::clone(&issuer.state()), Vec::new());
+        let clock = &self.dialer.world().clock;
+        let issuers = &self.shared.issuers;
+        let mut state = IssuerState::clone(&issuer.state());
+        let mut wanted = Vec::new();
         let mut last_error = None;
         loop {
             collect_wanted(&issuer, &state, &mut wanted);
@@ -112,7 +117,8 @@ impl Fetcher {
     async fn fetch(&self, source: &KeySource, last_error: &mut Option<String>) -> Option<KeySet> {
         let _permit = self.permits.acquire().await;
         let fetched = Box::pin(fetch::keys(&self.dialer, source)).await;
-        let (issuers, issuer) = (&self.shared.issuers, source.location.url());
+        let issuers = &self.shared.issuers;
+        let issuer = source.location.url();
         if fetched.is_ok() { &issuers.successes } else { &issuers.failures }.fetch_add(1, Ordering::Relaxed);
         match (&fetched, &*last_error) {
             (Err(error), last) if last.as_ref() != Some(error) => {

@@ -154,7 +154,8 @@ impl Mesh {
     /// Accepts control tunnels, and maintains those to seeds and targets, until the future is dropped.
     pub async fn run(self: Rc<Self>) {
         let accepting = {
-            let (admitting, serving) = (Rc::clone(&self), Rc::clone(&self));
+            let admitting = Rc::clone(&self);
+            let serving = Rc::clone(&self);
             tunnel::accept(
                 self.endpoint.clone(),
                 None,

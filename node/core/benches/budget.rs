@@ -25,7 +25,8 @@ fn main() {
     for keys in
         ["rate = '100000000/s'", "rate = '1/s'", "rate = '10/s', per = 'address'", "in_flight_max = 100"]
     {
-        let (budgets, start) = (budgets(keys), Instant::now());
+        let budgets = budgets(keys);
+        let start = Instant::now();
         let mut times: Vec<_> = thread::scope(|scope| {
             let workers: Vec<_> = (0..threads).map(|_| scope.spawn(|| admit_many(&budgets, start))).collect();
             workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
@@ -40,7 +41,8 @@ fn budgets(keys: &str) -> Budgets {
     let tenant = "version = 1\nid = 'a'\nmatch = [{ host = 'a.example' }]\nresidency.allow = ['any']";
     let tenant = format!("{tenant}\npools.r.backends = ['127.0.0.1:1']\nbudgets.all = {{ {keys} }}");
     let loaded = load(&Source::new("fleet.toml", fleet), &[Source::new("tenants/a.toml", tenant)]).unwrap();
-    let (budgets, mut holder) = (Budgets::new(&loaded.policy, 1), Holder::new(Generation(1), false));
+    let budgets = Budgets::new(&loaded.policy, 1);
+    let mut holder = Holder::new(Generation(1), false);
     holder.follow(&budgets, Moment::default());
     holder.sample(1, Moment::default());
     budgets
@@ -50,7 +52,8 @@ fn budgets(keys: &str) -> Budgets {
 fn admit_many(budgets: &Budgets, start: Instant) -> Vec<Duration> {
     let content = Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() };
     let admit = |client| {
-        let (client, begun) = (ClientKey::of(Ipv4Addr::from_bits(client).into()), Instant::now());
+        let client = ClientKey::of(Ipv4Addr::from_bits(client).into());
+        let begun = Instant::now();
         let request = BudgetRequest {
             content,
             alternatives: &[],

@@ -56,8 +56,8 @@ fn choose(bencher: Bencher<'_, '_>, balance: Balance, members: usize) {
     let mut turn = 0u32;
     bencher.bench_local(|| {
         turn = turn.wrapping_add(1);
-        let chance = turn.wrapping_mul(0x9e37_79b9);
-        let ask = SelectionContext { tried: &[], key: Some(chance.into()), turn, chance, now: NOW };
+        let random = turn.wrapping_mul(0x9e37_79b9);
+        let ask = SelectionContext { tried: &[], key: Some(random.into()), turn, random, now: NOW };
         black_box(&pool).choose(black_box(&ask), &worker)
     });
 }
@@ -85,7 +85,9 @@ fn maglev(bencher: Bencher<'_, '_>, members: usize) {
 /// Updates all shared counters that a successful request updates.
 #[divan::bench]
 fn shared_counters(bencher: Bencher<'_, '_>) {
-    let (breaker, streak, budget) = (Breaker::new(), Streak::new(), RetryBudget::new());
+    let breaker = Breaker::new();
+    let streak = Streak::new();
+    let budget = RetryBudget::new();
     bencher.bench_local(|| {
         let guard = Breaker::enter(black_box(&breaker), 1_024).unwrap();
         black_box(&streak).succeeded();

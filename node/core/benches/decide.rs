@@ -31,14 +31,16 @@ fn main() {
 #[divan::bench(args = [0, 20, 500])]
 fn anywhere(bencher: Bencher<'_, '_>, exceptions: u32) {
     let everywhere = 0..REGIONS;
-    let (snapshot, headers) = (snapshot(exceptions, &[everywhere]), Headers::new());
+    let snapshot = snapshot(exceptions, &[everywhere]);
+    let headers = Headers::new();
     bencher.bench_local(|| decide(black_box(&snapshot), black_box(&request(&headers))));
 }
 
 /// Decides for a tenant with two tiers of ten regions, of which the first can serve the request.
 #[divan::bench]
 fn two_tiers(bencher: Bencher<'_, '_>) {
-    let (snapshot, headers) = (snapshot(20, &[10..20, 30..40]), Headers::new());
+    let snapshot = snapshot(20, &[10..20, 30..40]);
+    let headers = Headers::new();
     bencher.bench_local(|| decide(black_box(&snapshot), black_box(&request(&headers))));
 }
 
@@ -65,7 +67,7 @@ fn request(headers: &Headers) -> Request<'_> {
         client: Some([192, 0, 2, 1].into()),
         arrival: graticule_node_core::decide::ClientTransport::Cleartext,
         tried: RegionSet::EMPTY,
-        chance: 0x7654_3210,
+        random: 0x7654_3210,
     }
 }
 

@@ -73,7 +73,8 @@ impl SigningKey {
         let signed = SignedDocument::signed_bytes(mesh, &path, version, contents.as_deref());
         let signature = self.0.sign(&signed).map_err(|error| format!("cannot sign {path}: {error}"))?;
         let signature = signature.try_into().map_err(|_| format!("cannot sign {path}: odd signature"))?;
-        let (key, signature) = (self.public(), Signature::new(signature));
+        let key = self.public();
+        let signature = Signature::new(signature);
         Ok(SignedDocument { path, version, contents, key, signature })
     }
 }

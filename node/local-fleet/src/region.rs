@@ -43,7 +43,8 @@ pub const fn at(latitude: f64, longitude: f64) -> Coordinates {
 pub fn fleet_document(mesh: &str, regions: &[Region]) -> String {
     let mut text = format!("version = 1\nmesh = \"{mesh}\"\n");
     for Region { name, country, coordinates, .. } in regions {
-        let (latitude, longitude) = (coordinates.latitude(), coordinates.longitude());
+        let latitude = coordinates.latitude();
+        let longitude = coordinates.longitude();
         // Writing to a string cannot fail.
         let _ = write!(
             text,
@@ -57,6 +58,7 @@ pub fn fleet_document(mesh: &str, regions: &[Region]) -> String {
 /// optical fiber.
 pub fn link_between(regions: &[Region], from: &Node, to: &Node) -> Option<LinkConditions> {
     let location = |node: &Node| regions.iter().find(|region| region.name == node.region);
-    let (from, to) = (location(from)?, location(to)?);
+    let from = location(from)?;
+    let to = location(to)?;
     (from != to).then(|| constant_delay(rtt_by_distance(from.coordinates, to.coordinates) / 2))
 }

@@ -154,8 +154,8 @@ async fn open_flow(
         let (queue, arrivals) = mpsc::channel(QUEUE_DATAGRAMS_MAX);
         (DatagramDelayer { way, conditions: Arc::clone(conditions), queue, departed: 0 }, arrivals)
     };
-    let ((there, arrivals), (back, back_arrivals)) =
-        (direction(Direction::There), direction(Direction::Back));
+    let (there, arrivals) = direction(Direction::There);
+    let (back, back_arrivals) = direction(Direction::Back);
     let listening = task::spawn("wan flow", receive(Arc::clone(&upstream), back));
     task::spawn_detached("wan flow", async move {
         deliver(upstream, target, arrivals).await;

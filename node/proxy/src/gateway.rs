@@ -93,7 +93,7 @@ pub struct Gateway {
     recorders: Recorders,
     /// The counts by tenant and consumer.
     pub meter: Rc<Meter>,
-    chance: RefCell<SmallRng>,
+    random: RefCell<SmallRng>,
     dates: DateCache,
     hosts: RecentHosts,
     tokens: RefCell<CredentialCache<Rc<VerifiedToken>>>,
@@ -148,7 +148,7 @@ impl Gateway {
         (in_flight, recorders): (InFlight, Recorders),
     ) -> Self {
         let slots = Slots::new(Arc::clone(&shared), settings.worker);
-        let chance = RefCell::new(world.chance.generator());
+        let random = RefCell::new(world.random.generator());
         let snapshot = shared.snapshot();
         let active = RefCell::new(Rc::new(ActivePolicy::of(&snapshot)));
         // The first request loads another one if this is not the node's first snapshot.
@@ -164,7 +164,7 @@ impl Gateway {
             in_flight,
             slots,
             recorders,
-            chance,
+            random,
             dates: DateCache::default(),
             hosts: RecentHosts::default(),
             tokens: RefCell::default(),
@@ -241,22 +241,23 @@ impl Gateway {
         let by_address = pool.balance.hash_key() == Some(&HashKey::Address);
         let rule = &self.settings.client_address;
         let client = by_address.then(|| headers::forwarded_client_address(headers, rule)).flatten();
-        let (state, budget) = (pools.pool(index)?, &*pools.budget);
+        let state = pools.pool(index)?;
+        let budget = &*pools.budget;
         Some(TargetPool { tenant, index, pool, state, budget, client, last_attempt: None })
     }
 
-    fn chance(&self) -> u32 {
-        self.chance.borrow_mut().next_u32()
+    fn random(&self) -> u32 {
+        self.random.borrow_mut().next_u32()
     }
 
     /// Decides at random whether a request without a trace begins one.
     fn begins_trace(&self) -> bool {
-        self.recorders.traces.as_ref().is_some_and(|traces| traces.samples(self.chance()))
+        self.recorders.traces.as_ref().is_some_and(|traces| traces.samples(self.random()))
     }
 
     fn chance_bits(&self) -> u128 {
-        let chance = &mut *self.chance.borrow_mut();
-        u128::from(chance.next_u64()) << 64 | u128::from(chance.next_u64())
+        let random = &mut *self.random.borrow_mut();
+        u128::from(random.next_u64()) << 64 | u128::from(random.next_u64())
     }
 }
 
@@ -274,11 +275,11 @@ impl Handler for Gateway {
     }
 
     fn flooded(&self, flood: Flood) {
-        self.shared.floods.count(flood);
+        self.shared.counters.floods.count(flood);
     }
 
     fn rejected(&self, rejection: Rejection) {
-        self.shared.rejections.count(rejection);
+        self.shared.counters.rejections.count(rejection);
     }
 
     fn readiness(&self, path: &str) -> Option<bool> {

@@ -51,7 +51,8 @@ fn warnings(states: &[Reported<Budget>]) -> Vec<String> {
 /// Returns a table with one row for each budget.
 pub(super) fn totals(budgets: &[Budget]) -> String {
     let row = |budget: &Budget| {
-        let (demand, used) = (rate(budget.demand_per_s), rate(budget.used_per_s));
+        let demand = rate(budget.demand_per_s);
+        let used = rate(budget.used_per_s);
         vec![
             budget.key(),
             budget.limit_shown(),
@@ -69,7 +70,8 @@ pub(super) fn totals(budgets: &[Budget]) -> String {
 fn by_node(states: &[Reported<Budget>]) -> String {
     let row = |Reported { reporter, item, .. }: &Reported<Budget>| {
         let share = item.share_shown();
-        let (demand, used) = (rate(item.demand_per_s), rate(item.used_per_s));
+        let demand = rate(item.demand_per_s);
+        let used = rate(item.used_per_s);
         vec![
             item.key(),
             reporter.to_string(),

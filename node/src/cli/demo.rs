@@ -76,8 +76,8 @@ pub(super) fn run_backend(options: &BackendOptions) -> Result<(), Failure> {
 
 async fn demo(options: &DemoOptions) -> Result<(), Failure> {
     let signals = |kind| signal(kind).map_err(|error| Failure::with_cause("cannot wait for signals", error));
-    let (mut terminate, mut interrupt) =
-        (signals(SignalKind::terminate())?, signals(SignalKind::interrupt())?);
+    let mut terminate = signals(SignalKind::terminate())?;
+    let mut interrupt = signals(SignalKind::interrupt())?;
     let mut hangup = signals(SignalKind::hangup())?;
     // The future owns the fleet, so dropping it ends the processes and removes the files.
     tokio::select! {

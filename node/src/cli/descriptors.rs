@@ -12,7 +12,8 @@ pub(super) fn raise(config: &NodeConfig) {
     {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
-    let (needed, open_files_max) = (needed(config), granted.maximum.unwrap_or(u64::MAX));
+    let needed = needed(config);
+    let open_files_max = granted.maximum.unwrap_or(u64::MAX);
     if open_files_max < needed {
         tracing::warn!(
             open_files_max,

@@ -77,7 +77,8 @@ fn run(
     tell: fn(&DrainQuery) -> Call<Vec<Drained>>,
     has_consequences: bool,
 ) -> Result<Vec<NodeName>, Failure> {
-    let (admin, json) = (options.admin.at(), options.admin.json);
+    let admin = options.admin.at();
+    let json = options.admin.json;
     let (told, consequences) = block_on(async {
         let query = query(admin, options.target.as_deref()).await?;
         // The nodes are drained even if the consequences are unknown.

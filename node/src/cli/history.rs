@@ -32,6 +32,7 @@ pub(super) struct HistoryOptions {
 #[derive(Debug, Subcommand)]
 enum HistoryCommand {
     /// Begin the history of a fleet with the documents of a directory, once per fleet
+    #[command(visible_alias = "init")]
     Found {
         /// The directory with fleet.toml and tenants/
         #[arg(value_name = "DIR")]
@@ -153,7 +154,7 @@ fn recovery_order(history: &History, world: &World) -> Option<RecoveryOrder> {
     let now_ms = world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     Some(RecoveryOrder {
         history: own,
-        id: world.chance.generator().next_u64(),
+        id: world.random.generator().next_u64(),
         // The clock of the previous operator may have been ahead.
         time_ms: now_ms.max(history.recovered_ms.map_or(0, |last| last.saturating_add(1))),
         replaces: others.filter(|other| *other != own).take(RecoveryOrder::REPLACES_MAX).collect(),
@@ -234,7 +235,8 @@ fn changes(changes: Vec<HistoryChange>) -> String {
 
 fn row(change: HistoryChange) -> Vec<String> {
     let accepted = UNIX_EPOCH + Duration::from_millis(change.accepted_ms);
-    let (signers, documents) = (change.signers(), change.documents_shown());
+    let signers = change.signers();
+    let documents = change.documents_shown();
     let state = match change.reason.as_deref().and_then(|reason| reason.lines().next()) {
         Some(reason) if !change.nodes.is_empty() => {
             format!("{}, in force on {}: {reason}", change.state, change.nodes.join(" "))
@@ -256,7 +258,8 @@ fn row(change: HistoryChange) -> Vec<String> {
 /// Returns a time such as `2026-12-24 18:30:00`.
 fn utc(time: std::time::SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
+    let days = seconds / 86_400;
+    let second = seconds % 86_400;
     let (year, month, day) = date(days);
     format!("{year}-{month:02}-{day:02} {:02}:{:02}:{:02}", second / 3_600, second / 60 % 60, second % 60)
 }
@@ -265,7 +268,8 @@ fn utc(time: std::time::SystemTime) -> String {
 fn date(days: u64) -> (u64, u64, u64) {
     // Counts from 1 March of the year 0, so that leap days come last.
     let days = days + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
+    let era = days / 146_097;
+    let day = days % 146_097;
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;

@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn plan_widens_only_if_it_permits_something_new() {
-        let (narrow, wide) = (documents(&[("acme", &["DE"])]), documents(&[("acme", &["DE", "US"])]));
+        let narrow = documents(&[("acme", &["DE"])]);
+        let wide = documents(&[("acme", &["DE", "US"])]);
         for (plan, widens, effect) in
             [(Plan::of(&narrow, &wide, 1), true, "widens"), (Plan::of(&wide, &narrow, 1), false, "narrows")]
         {

@@ -104,7 +104,8 @@ fn conclude(change: &HistoryChange, json: bool) -> Result<(), Failure> {
 
 /// Describes how far a change has been rolled out. `now` means that it took effect on all nodes at once.
 fn progress(change: &HistoryChange, now: bool) -> String {
-    let (index, nodes) = (change.index, change.nodes.join(", "));
+    let index = change.index;
+    let nodes = change.nodes.join(", ");
     let reason = change.reason.as_deref().unwrap_or_default();
     match change.state.as_str() {
         ROLLING if nodes.is_empty() => format!("change {index} is published"),

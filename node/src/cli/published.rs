@@ -324,7 +324,8 @@ impl PublishedDocuments {
         let next = known.map_or(0, |known| known.latest) + 1;
         let in_version =
             |text: Option<&String>, version| text.and_then(|text| in_version(path, text, version));
-        let (new, old) = (in_version(text.as_ref(), next), known.and_then(|known| known.text.as_ref()));
+        let new = in_version(text.as_ref(), next);
+        let old = known.and_then(|known| known.text.as_ref());
         let old = in_version(old, next + 1);
         Ok(NewRevision {
             document: signer.sign(path, next, new)?,

@@ -123,7 +123,8 @@ impl Daemon {
 
     /// Runs the node until it has drained or receives a signal, and then stops it.
     async fn serve(&mut self, node: Node) {
-        let (name, addresses) = (&self.config.name, node.addresses());
+        let name = &self.config.name;
+        let addresses = node.addresses();
         tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, "started");
         let shutdown_reason = tokio::select! {
             shutdown_reason = node.left() => shutdown_reason,
@@ -156,7 +157,8 @@ struct Signals {
 impl Signals {
     fn new() -> Result<Self, Failure> {
         let of = |kind| signal(kind).map_err(|error| Failure::with_cause("cannot wait for signals", error));
-        let (terminate, interrupt) = (of(SignalKind::terminate())?, of(SignalKind::interrupt())?);
+        let terminate = of(SignalKind::terminate())?;
+        let interrupt = of(SignalKind::interrupt())?;
         Ok(Self { terminate, interrupt, hangup: of(SignalKind::hangup())? })
     }
 

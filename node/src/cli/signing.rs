@@ -56,7 +56,8 @@ impl DocumentSigner<'_> {
     ) -> Result<SignedDocument, Failure> {
         let contents = text.clone().map(|text| Contents(text.into()));
         let signed = self.key.sign(self.mesh, path.clone(), version, contents).map_err(Failure::Failed)?;
-        let (key, signature) = (signed.key.to_string(), signed.signature.to_string());
+        let key = signed.key.to_string();
+        let signature = signed.signature.to_string();
         Ok(SignedDocument { path: path.to_string(), version, text, key, signature })
     }
 }

@@ -121,7 +121,8 @@ fn refused_by_peer(node: &Node) -> Option<String> {
 /// Describes files that this node has refused, and with which it would not start.
 fn refused(reload: &Reload) -> Option<String> {
     let seconds = reload.refused_for_ms? / 1_000;
-    let (what, errors) = (&reload.what, reload.errors.join("\n"));
+    let what = &reload.what;
+    let errors = reload.errors.join("\n");
     Some(format!(
         "\n{what}: refused for {seconds} s; the last good version stays in force. Correct this before a restart, which would fail:\n{errors}"
     ))

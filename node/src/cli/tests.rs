@@ -30,7 +30,8 @@ fn command_line_is_consistent_and_version_has_attribution() {
 fn initial_files_pass_check_and_are_not_overwritten() {
     let directory = tempfile::tempdir().unwrap();
     let new = directory.path().join("new");
-    let (path, node) = (new.to_str().unwrap(), new.join("node.toml"));
+    let path = new.to_str().unwrap();
+    let node = new.join("node.toml");
     graticule(&["init", path]).unwrap();
     graticule(&["check", path]).unwrap();
     graticule(&["check", "--json", path]).unwrap();
@@ -90,8 +91,10 @@ fn endless_file_is_read_up_to_size_limit() {
 #[test]
 fn issuing_certificate_requires_authority() {
     let directory = tempfile::tempdir().unwrap();
-    let (ca, out) = (directory.path().join("ca"), directory.path().join("out"));
-    let (ca, out) = (ca.to_str().unwrap(), out.to_str().unwrap());
+    let ca = directory.path().join("ca");
+    let out = directory.path().join("out");
+    let ca = ca.to_str().unwrap();
+    let out = out.to_str().unwrap();
     let issue = ["ca", "issue", "--ca", ca, "--region", "eu", "--node", "node-1", "--out", out];
     assert!(failed(graticule(&issue)).contains("ca.pem"));
     graticule(&["ca", "init", ca, "--mesh", "atlas"]).unwrap();

@@ -112,7 +112,9 @@ impl NodesOptions {
     /// and the failures of the other addresses.
     async fn connect(&self) -> (Nodes<'_>, Vec<Failure>) {
         let default = self.admin.is_empty().then_some(ADMIN_DEFAULT);
-        let (mut nodes, mut failures, mut known) = (Nodes::new(), Vec::new(), BTreeSet::new());
+        let mut nodes = Nodes::new();
+        let mut failures = Vec::new();
+        let mut known = BTreeSet::new();
         for admin in self.admin.iter().map(|admin| admin.trim()).chain(default) {
             let caller = self.access.at(admin);
             match call_as(caller, &client::nodes()).await {

@@ -76,7 +76,8 @@ impl Activation {
         region: RegionIndex,
         replaced: &mut DropQueue,
     ) -> Option<()> {
-        let (before, following) = (self.shared.snapshot(), Arc::clone(&policy));
+        let before = self.shared.snapshot();
+        let following = Arc::clone(&policy);
         replaced.push(before.pools.clone());
         replaced.push(before.request_counters.clone());
         replaced.push(before.budgets.clone());

@@ -61,7 +61,8 @@ pub(super) async fn run(
     let mut known = shared.snapshot();
     while published.changed().await.is_ok() {
         let snapshot = shared.snapshot();
-        let (draining, refused) = (shared.drain.is_draining(), shared.reloads.documents());
+        let draining = shared.drain.is_draining();
+        let refused = shared.reloads.documents();
         let same_policy = Arc::ptr_eq(&snapshot.policy, &known.policy);
         let same_pools = Arc::ptr_eq(&snapshot.pools, &known.pools);
         if same_policy && same_pools && draining == said.draining && refused == said.refused {

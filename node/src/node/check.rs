@@ -35,15 +35,18 @@ struct Check<'a> {
 
 impl Check<'_> {
     fn faults(&self, documents: Option<Result<LoadedDocuments, Vec<Diagnostic>>>) -> Vec<Diagnostic> {
-        let (identity, documents) = (load_identity(self.world, self.config), documents.transpose());
-        let (own, loaded) = (identity.as_ref().ok(), documents.as_ref().ok().and_then(Option::as_ref));
+        let identity = load_identity(self.world, self.config);
+        let documents = documents.transpose();
+        let own = identity.as_ref().ok();
+        let loaded = documents.as_ref().ok().and_then(Option::as_ref);
         // The region cannot be checked unless both are valid.
         let place = own.zip(loaded).and_then(|(own, loaded)| reload::place(&loaded.policy, &own.own()).err());
         let (certificates, unfit) = self.certificate_faults(loaded);
         let mut warnings = warnings::of_mesh(self.world, self.config, own.is_some());
         warnings.extend(loaded.into_iter().flat_map(|loaded| self.document_warnings(loaded, own)));
         let (admin, unnamed) = self.admin_certificate_faults();
-        let (documents, place) = (documents.err().map(StartError::Documents), place.map(StartError::Region));
+        let documents = documents.err().map(StartError::Documents);
+        let place = place.map(StartError::Region);
         let errors = [identity.err(), documents, place, self.geo_fault(), self.access_log_fault()];
         let errors = errors.into_iter().flatten().chain(certificates).chain(admin);
         errors

@@ -124,7 +124,8 @@ impl LocalTasks {
     ) -> Result<Vec<Task>, StartError> {
         let tls = resources.admin_certificates.as_ref().map(Certificates::http1_server_config).transpose();
         let tls = tls.map_err(StartError::tls)?;
-        let (checking, activation) = (self.health_checker(&resources), self.activation(&resources));
+        let checking = self.health_checker(&resources);
+        let activation = self.activation(&resources);
         let Resources { world, shared, sockets, net, .. } = resources;
         let mut tasks =
             Vec::from(start_pool_tasks(checking, resources.failing, policies.subscribe(), activation));
@@ -155,7 +156,7 @@ impl LocalTasks {
             region: self.admin.region.clone(),
             destinations: resources.net.clone(),
             trust: resources.pools.trust.clone(),
-            events: Arc::clone(&resources.shared.pool_events),
+            events: Arc::clone(&resources.shared.counters.pool_events),
             background: Arc::clone(&self.background),
         }
     }
@@ -179,7 +180,8 @@ fn start_pool_tasks(
     activation: Activation,
 ) -> [Task; 2] {
     let now = activation.shared.snapshot();
-    let (policy_now, pools) = (Arc::clone(&now.policy), Arc::clone(&now.pools));
+    let policy_now = Arc::clone(&now.policy);
+    let pools = Arc::clone(&now.pools);
     let (checked, states) = watch::channel(CheckedPolicy { policy: policy_now, pools });
     [
         task::spawn("health checks", checks::run(checking, failing, policy, checked)),

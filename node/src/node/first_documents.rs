@@ -22,7 +22,7 @@ pub(super) async fn wait(
     if reload.send(done).await.is_ok() && is_read.await.is_ok() {
         until(&shared, |snapshot| snapshot.policy.digest == policies.borrow().digest).await;
     }
-    shared.outdated.send_replace(false);
+    shared.readiness.outdated.send_replace(false);
     // The supervisor treats a finished task as a failure.
     std::future::pending::<()>().await;
 }

@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn generation_is_current_time_if_data_directory_is_unusable() {
         let directory = tempfile::tempdir().unwrap();
-        let (world, file) = (World::system(), directory.path().join("file"));
+        let world = World::system();
+        let file = directory.path().join("file");
         let before = next(&world, directory.path());
         std::thread::sleep(Duration::from_millis(2));
         fs::write(&file, "").unwrap();

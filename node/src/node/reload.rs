@@ -106,7 +106,7 @@ impl Publisher {
             self.shared.republish();
         }
         if let Some(is_expired) = updates.is_certificate_expired {
-            self.shared.is_certificate_expired.store(is_expired, Ordering::Relaxed);
+            self.shared.readiness.is_certificate_expired.store(is_expired, Ordering::Relaxed);
             self.shared.republish();
         }
         if let Some(policy) = updates.policy {

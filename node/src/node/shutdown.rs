@@ -99,8 +99,8 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
         }
     }
     // Cannot fail, because `shared` holds the sender.
-    let _ = shared.outdated.subscribe().wait_for(|outdated| !outdated).await;
-    shared.joining.send_replace(false);
+    let _ = shared.readiness.outdated.subscribe().wait_for(|outdated| !outdated).await;
+    shared.readiness.joining.send_replace(false);
     // The supervisor treats a finished task as a failure.
     std::future::pending::<()>().await;
 }

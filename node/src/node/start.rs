@@ -35,8 +35,8 @@ pub(super) async fn start(
     let recording = Recording::start(&resources)?;
     let (phase, phases) = watch::channel(Phase::Serving);
     let has_history = resources.history.is_some();
-    resources.shared.outdated.send_replace(has_history);
-    resources.shared.joining.send_replace(has_history || !resources.config.mesh.seeds.is_empty());
+    resources.shared.readiness.outdated.send_replace(has_history);
+    resources.shared.readiness.joining.send_replace(has_history || !resources.config.mesh.seeds.is_empty());
     let workers = workers::start(&resources, || recording.recorders(), phases).await?;
     Started { workers, phase, recording, resources }.start_control(codec).await
 }
@@ -51,7 +51,8 @@ struct Started {
 
 impl Started {
     async fn start_control(self, codec: GossipCodec) -> Result<Node, StartError> {
-        let (addresses, drain_control) = (self.addresses(), self.drain_control());
+        let addresses = self.addresses();
+        let drain_control = self.drain_control();
         self.resources.net.set_listeners(addresses);
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
         let Recording { access_log, usage, traces } = recording;
@@ -110,7 +111,8 @@ impl Node {
         history: Option<HistoryHandle>,
         has_seeds: bool,
     ) {
-        let (drain_control, shared) = (Arc::clone(&self.drain_control), Arc::clone(&self.shared));
+        let drain_control = Arc::clone(&self.drain_control);
+        let shared = Arc::clone(&self.shared);
         let leaving = shutdown::run(drain_control, Arc::clone(&shared), self.phase.clone(), ending);
         let joining = shutdown::join(shared, history, has_seeds);
         self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);

@@ -56,7 +56,8 @@ pub(super) async fn run(
     ready: oneshot::Sender<Result<ClientAddresses, StartError>>,
     mut phase: watch::Receiver<Phase>,
 ) {
-    let (shared, index) = (Arc::clone(&setup.shared), setup.settings.worker);
+    let shared = Arc::clone(&setup.shared);
+    let index = setup.settings.worker;
     let Started { tasks, parting, address, meter } = match start(setup, &phase) {
         Ok(started) => started,
         Err(error) => {
@@ -142,10 +143,11 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let without_credit = tunnel::without_credit(server.clone(), congestion);
     let endpoint =
         tunnel::bind(&world, mesh, (server, &identity.tunnel_secret()), TunnelPurpose::Requests(congestion))?;
-    let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.streams_cut));
+    let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.counters.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
     let upstreams = (Connections::new(&world, links), Rc::clone(&tunnels));
-    let (in_flight, open) = (gauge(&shared.in_flight, index)?, gauge(&shared.connections, index)?);
+    let in_flight = gauge(&shared.capacity.in_flight, index)?;
+    let open = gauge(&shared.capacity.connections, index)?;
     let gateway = Rc::new(Gateway::new(
         Arc::clone(&shared),
         world.clone(),
@@ -155,9 +157,11 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     ));
     let is_inherited = listeners.iter().any(|config| config.listener.is_inherited());
     // A node stays joining for as long as it is outdated.
-    let waiting = if is_inherited { &shared.joining } else { &shared.outdated }.subscribe();
+    let waiting =
+        if is_inherited { &shared.readiness.joining } else { &shared.readiness.outdated }.subscribe();
     let serving = ingress::run(listeners, limits, Rc::clone(&gateway), (open, phase.clone()));
-    let (parting, meter) = (EndpointGuard::new(endpoint.clone()), Rc::clone(&gateway.meter));
+    let parting = EndpointGuard::new(endpoint.clone());
+    let meter = Rc::clone(&gateway.meter);
     let endpoint =
         Rc::new(WorkerEndpoint { world, shared, identity, endpoint, without_credit, congestion, index });
     let tasks = Parts { gateway, endpoint, tunnels, backlog }.spawn(after_waiting(waiting, serving));

@@ -69,7 +69,8 @@ fn verdict(outcome: &Outcome) -> Vec<String> {
     ];
     for verdict in &outcome.objectives {
         let met = if verdict.met { "met   " } else { "MISSED" };
-        let (objective, measured) = (&verdict.objective, &verdict.measured);
+        let objective = &verdict.objective;
+        let measured = &verdict.measured;
         lines.push(format!(
             "  {met}  {objective}; measured {measured} ({})",
             counted(verdict.requests, "request")

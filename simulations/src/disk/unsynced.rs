@@ -30,16 +30,16 @@ impl Unsynced {
 
     /// Returns the contents of the file after a crash. Of the data of each change, everything, the first
     /// part or nothing survives. File systems journal lengths, so these survive up to some change.
-    pub(super) fn after_crash(self, chance: &mut impl Rng) -> Vec<u8> {
+    pub(super) fn after_crash(self, random: &mut impl Rng) -> Vec<u8> {
         let mut contents = self.durable;
-        let lengths_kept = chance.random_range(0..=self.changes.len());
+        let lengths_kept = random.random_range(0..=self.changes.len());
         for (number, change) in self.changes.iter().enumerate() {
             if number < lengths_kept {
                 contents.resize(change.length, 0);
             }
-            let written = match chance.random_range(0..3) {
+            let written = match random.random_range(0..3) {
                 0 => 0,
-                1 => chance.random_range(0..=change.bytes.len()),
+                1 => random.random_range(0..=change.bytes.len()),
                 _ => change.bytes.len(),
             };
             // Data beyond the end is lost.

@@ -138,19 +138,19 @@ pub(crate) struct Site {
     pub(crate) address: SocketAddr,
     /// The start of the times in its records.
     pub(crate) origin: Instant,
-    pub(crate) chance: SmallRng,
+    pub(crate) random: SmallRng,
 }
 
 /// Starts a backend in a region.
 pub(crate) fn start(site: Site, region: &RegionPlan, journal: &Journal) -> io::Result<Process> {
-    let Site { name, world, address, origin, chance } = site;
+    let Site { name, world, address, origin, random } = site;
     let listener = world.net.listen(address, false)?;
     let backend = Rc::new(Backend {
         origin,
         region: region.name.clone(),
         latency: region.backend_latency,
         journal: journal.clone(),
-        chance: RefCell::new(chance),
+        random: RefCell::new(random),
     });
     Ok(Process::spawn(&name, async move {
         let mut listening = Some(listener);
@@ -170,7 +170,7 @@ struct Backend {
     region: String,
     latency: Duration,
     journal: Journal,
-    chance: RefCell<SmallRng>,
+    random: RefCell<SmallRng>,
 }
 
 impl Backend {
@@ -256,7 +256,7 @@ impl Backend {
     fn response(&self, body_bytes: Option<u32>, errors: f64) -> Response<Full<Bytes>> {
         let body = body_bytes.map_or_else(|| Bytes::from(self.region.clone()), filler);
         let mut response = Response::new(Full::new(body));
-        if errors > 0.0 && self.chance.borrow_mut().random::<f64>() < errors {
+        if errors > 0.0 && self.random.borrow_mut().random::<f64>() < errors {
             *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         }
         response

@@ -13,8 +13,8 @@ use rand::rngs::SmallRng;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::chance::{Purpose, generator};
 use crate::plan::{self, FleetPlan, IssuerPlan};
+use crate::random::{Purpose, generator};
 use crate::scenario::IssuerFault;
 use crate::{Host, Process, Simulation};
 
@@ -37,7 +37,7 @@ pub(crate) struct Issuer {
 #[derive(Debug)]
 struct IssuerState {
     plan: IssuerPlan,
-    chance: RefCell<SmallRng>,
+    random: RefCell<SmallRng>,
     /// Every key that it has had. The last one signs.
     keys: RefCell<Vec<SigningKey>>,
     /// A key that it never publishes.
@@ -85,16 +85,17 @@ pub(super) fn with_authorities(
 
 impl Issuer {
     fn start(simulation: &Simulation, plan: &IssuerPlan, number: u8) -> io::Result<Self> {
-        let (name, address) = (plan::issuer_host(&plan.name), Ipv4Addr::new(10, 1, 0, number).into());
+        let name = plan::issuer_host(&plan.name);
+        let address = Ipv4Addr::new(10, 1, 0, number).into();
         let host = simulation.host(&name, plan.coordinates, &[address])?;
         simulation.name(&name, &[address]);
-        let mut chance = generator(simulation.seed, Purpose::Issuer, &[number.into()]);
-        let certificate::Identity { authority, acceptor } = certificate::create(&name, &mut chance)?;
+        let mut random = generator(simulation.seed, Purpose::Issuer, &[number.into()]);
+        let certificate::Identity { authority, acceptor } = certificate::create(&name, &mut random)?;
         let state = Rc::new(IssuerState {
             plan: plan.clone(),
-            keys: RefCell::new(vec![SigningKey { pair: key_pair(&mut chance)?, withdrawn: None }]),
-            forger: key_pair(&mut chance)?,
-            chance: RefCell::new(chance),
+            keys: RefCell::new(vec![SigningKey { pair: key_pair(&mut random)?, withdrawn: None }]),
+            forger: key_pair(&mut random)?,
+            random: RefCell::new(random),
             faults: RefCell::default(),
             changed: Notify::new(),
             fetches: RefCell::default(),
@@ -115,7 +116,7 @@ impl Issuer {
     /// cannot be undone.
     pub(crate) fn start_fault(&self, id: u64, fault: IssuerFault) -> io::Result<()> {
         if let IssuerFault::Rotated { overlap } = fault {
-            let pair = key_pair(&mut self.state.chance.borrow_mut())?;
+            let pair = key_pair(&mut self.state.random.borrow_mut())?;
             let mut keys = self.state.keys.borrow_mut();
             if let Some(previous) = keys.last_mut() {
                 previous.withdrawn = Some(Instant::now() + overlap);
@@ -156,12 +157,13 @@ impl Issuer {
     /// Returns a token that names the current key. Faults do not affect clients: they get new tokens
     /// during an outage, so that nodes cannot rely on cached results.
     pub(crate) fn token(&self, claims: &Claims<'_>, forgery: Option<Forgery>) -> String {
-        let (number, keys) = (self.current_key(), self.state.keys.borrow());
+        let number = self.current_key();
+        let keys = self.state.keys.borrow();
         let signer = if forgery == Some(Forgery::OtherKey) { &self.state.forger } else { &keys[number].pair };
         token::encode(&plan::issuer_url(self.name()), claims, token::Signer { number, pair: signer }, forgery)
     }
 }
 
-fn key_pair(chance: &mut SmallRng) -> io::Result<Ed25519KeyPair> {
-    Ed25519KeyPair::from_seed_unchecked(&chance.random::<[u8; 32]>()).map_err(io::Error::other)
+fn key_pair(random: &mut SmallRng) -> io::Result<Ed25519KeyPair> {
+    Ed25519KeyPair::from_seed_unchecked(&random.random::<[u8; 32]>()).map_err(io::Error::other)
 }

@@ -48,7 +48,8 @@ impl Machine {
         image: Vec<(String, Vec<u8>)>,
         handover: &EnvelopeStore,
     ) -> Self {
-        let (region, handover) = (region.to_owned(), handover.clone());
+        let region = region.to_owned();
+        let handover = handover.clone();
         let machine = {
             let (starting, running) = Default::default();
             Self { host, region, handover, image, starting, running }
@@ -114,16 +115,17 @@ impl Machine {
     /// Returns whether the node is ready for requests, as a load balancer's health check would see it.
     pub fn is_ready(&self) -> bool {
         let running = self.running.borrow();
-        running
-            .as_ref()
-            .is_some_and(|Running { shared, .. }| !shared.drain.is_draining() && !*shared.joining.borrow())
+        running.as_ref().is_some_and(|Running { shared, .. }| {
+            !shared.drain.is_draining() && !*shared.readiness.joining.borrow()
+        })
     }
 
     /// Starts the machine if it is down, then the node with the configuration on its disk. Returns when
     /// the node listens, or the error that prevented it from starting.
     pub async fn start(&self) -> io::Result<()> {
         self.host.start();
-        let ((ready, is_ready), (living, gone)) = (oneshot::channel(), watch::channel(()));
+        let (ready, is_ready) = oneshot::channel();
+        let (living, gone) = watch::channel(());
         let process = run(self.host.clone(), self.handover.clone(), ready, living);
         self.starting.replace(Some(Process::spawn(self.name(), process)));
         // Without an answer, the machine has crashed, and another process may be starting.

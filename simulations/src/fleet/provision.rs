@@ -11,8 +11,8 @@ use graticule_gossip::EnvelopeStore;
 use super::backend::{self, Journal, Site};
 use super::issuer::{self, Issuer};
 use super::{Fleet, Machine, geo, history};
-use crate::chance::{Purpose, generator};
 use crate::plan::{self, ACCESS_LOG, BACKEND_PORT, FleetPlan, GEO, HOME, MESH, NodePlan, Role};
+use crate::random::{Purpose, generator};
 use crate::{Host, Process, Simulation};
 
 impl Fleet {
@@ -71,7 +71,7 @@ fn backend_site(simulation: &Simulation, host: &Host) -> Site {
         world: host.world(),
         address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, BACKEND_PORT)),
         origin: simulation.network.origin(),
-        chance: generator(simulation.seed, Purpose::Backend, &[host.id.number()]),
+        random: generator(simulation.seed, Purpose::Backend, &[host.id.number()]),
     }
 }
 
@@ -98,7 +98,8 @@ struct ImageBuilder<'p> {
 
 impl<'p> ImageBuilder<'p> {
     fn new(plan: &'p FleetPlan, issuers: &[Issuer]) -> io::Result<Self> {
-        let (seeds, geo_database) = (plan.seeds(), geo::database());
+        let seeds = plan.seeds();
+        let geo_database = geo::database();
         let (documents, settings) = match plan.history_voters {
             0 => (issuer::with_authorities(plan.documents(), issuers), String::new()),
             _ => (Vec::new(), history::settings()?),
@@ -112,7 +113,8 @@ impl<'p> ImageBuilder<'p> {
         for node in &nodes {
             simulation.name(&node.dns_name(), &[node.address]);
         }
-        let (mut authority, mut hosts) = (LazyAuthority::default(), Vec::new());
+        let mut authority = LazyAuthority::default();
+        let mut hosts = Vec::new();
         for node in nodes {
             let host = simulation.host(&node.name, node.region.coordinates, &[node.address])?;
             let mut image = authority.identity_files(&node, &host)?;

@@ -10,16 +10,16 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
 use super::one_of;
-use crate::chance::{Purpose, generator};
+use crate::random::{Purpose, generator};
 
 /// Returns the text of a seed's scenario in which issuers fail and access rules change.
 pub fn text_with_consumers(seed: u64) -> String {
-    let chance = generator(seed, Purpose::Fault, &[3]);
-    let mut script = Script { chance, text: String::new(), now_ms: 0, loads: 0 };
+    let random = generator(seed, Purpose::Fault, &[3]);
+    let mut script = Script { random, text: String::new(), now_ms: 0, loads: 0 };
     let mut events: [fn(&mut Script); 3] = [Script::rotation, Script::stricter_rules, Script::outage];
-    events.shuffle(&mut script.chance);
+    events.shuffle(&mut script.random);
     for event in events {
-        script.now_ms += script.chance.random_range(500..3_000);
+        script.now_ms += script.random.random_range(500..3_000);
         event(&mut script);
     }
     script.objectives();
@@ -33,7 +33,7 @@ pub fn text_with_consumers(seed: u64) -> String {
 
 /// A scenario that is being written. Writing to a string cannot fail.
 struct Script {
-    chance: SmallRng,
+    random: SmallRng,
     text: String,
     /// When the next event begins.
     now_ms: u64,
@@ -43,22 +43,23 @@ struct Script {
 
 impl Script {
     fn rotation(&mut self) {
-        let at_ms = self.now_ms + self.chance.random_range(1_000..4_000);
+        let at_ms = self.now_ms + self.random.random_range(1_000..4_000);
         // Tokens of the old key are valid for another minute.
         self.fault(at_ms, None, &format!("{ISSUER}how = \"rotated\"\noverlap = \"1m\"\n"));
         self.load(8_000, 5.0);
     }
 
     fn stricter_rules(&mut self) {
-        let (at_ms, lead_ms) = (self.now_ms + 1_000, self.chance.random_range(9_000..14_000));
-        let keys = one_of(&mut self.chance, &STRICTER);
+        let at_ms = self.now_ms + 1_000;
+        let lead_ms = self.random.random_range(9_000..14_000);
+        let keys = one_of(&mut self.random, &STRICTER);
         self.fault(at_ms, None, &document(SERVING, keys));
         self.fault(at_ms + lead_ms, None, &document(EDGE, keys));
         self.load(lead_ms + 8_000, 2.0);
     }
 
     fn outage(&mut self) {
-        let how = one_of(&mut self.chance, &["how = \"down\"\n", "how = \"slow\"\nlatency = \"1h\"\n"]);
+        let how = one_of(&mut self.random, &["how = \"down\"\n", "how = \"slow\"\nlatency = \"1h\"\n"]);
         self.fault(self.now_ms, Some(HOUR_MS), &format!("{ISSUER}{how}"));
         self.load(HOUR_MS + RECOVERY_MS, 0.03);
     }
@@ -75,9 +76,9 @@ impl Script {
 
     fn turbulence(&mut self) {
         self.now_ms += 3_000;
-        for _ in 0..self.chance.random_range(3..=7) {
-            let (at_ms, lasts_ms) =
-                (self.chance.random_range(0..20_000), self.chance.random_range(200..12_000));
+        for _ in 0..self.random.random_range(3..=7) {
+            let at_ms = self.random.random_range(0..20_000);
+            let lasts_ms = self.random.random_range(200..12_000);
             let keys = self.random_fault();
             self.fault(self.now_ms + at_ms, Some(lasts_ms), &keys);
         }
@@ -85,22 +86,22 @@ impl Script {
     }
 
     fn random_fault(&mut self) -> String {
-        let chance = &mut self.chance;
-        let node = one_of(chance, &[SERVING, EDGE]);
-        match chance.random_range(0..10) {
+        let random = &mut self.random;
+        let node = one_of(random, &[SERVING, EDGE]);
+        match random.random_range(0..10) {
             0 => format!("{ISSUER}how = \"down\"\n"),
-            1 => format!("{ISSUER}how = \"slow\"\nlatency = \"{}ms\"\n", chance.random_range(100..6_000)),
+            1 => format!("{ISSUER}how = \"slow\"\nlatency = \"{}ms\"\n", random.random_range(100..6_000)),
             2 | 3 => {
-                format!("{ISSUER}how = \"rotated\"\noverlap = \"{}\"\n", one_of(chance, &["0s", "5s", "1m"]))
+                format!("{ISSUER}how = \"rotated\"\noverlap = \"{}\"\n", one_of(random, &["0s", "5s", "1m"]))
             }
             4 => format!(
                 "kind = \"crash\"\nnodes = [\"{node}\"]\ndisk = \"{}\"\n",
-                one_of(chance, &["kept", "lost"])
+                one_of(random, &["kept", "lost"])
             ),
             5 => format!("kind = \"stall\"\nnodes = [\"{node}\"]\n"),
             6 => "kind = \"backends\"\nregions = [\"any\"]\ndown = true\n".to_owned(),
             7 => document(node, "access = \"anyone\"\nconsumers = {}\nroute = []\n"),
-            _ => document(node, one_of(chance, &STRICTER)),
+            _ => document(node, one_of(random, &STRICTER)),
         }
     }
 
@@ -111,7 +112,9 @@ impl Script {
 
     /// Lets every kind of caller send requests at this rate for a period, and advances to its end.
     fn load(&mut self, lasts_ms: u64, per_second: f64) {
-        let (period, from_ms, until_ms) = (self.loads, self.now_ms, self.now_ms + lasts_ms);
+        let period = self.loads;
+        let from_ms = self.now_ms;
+        let until_ms = self.now_ms + lasts_ms;
         for (name, keys) in CALLERS {
             let _ = write!(
                 self.text,

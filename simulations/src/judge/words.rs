@@ -7,14 +7,16 @@ use crate::scenario::{Demand, Objective};
 /// Formats an objective of a scenario that lasts `whole`: `availability of tenant berlin: at least 99.9
 /// %; from 20s`.
 pub(super) fn words(objective: &Objective, whole: Duration) -> String {
-    let (kind, limit) = (objective.demand.kind(), limit(&objective.demand));
+    let kind = objective.demand.kind();
+    let limit = limit(&objective.demand);
     let of = match (&objective.load, &objective.tenant) {
         (Some(load), Some(tenant)) => format!("load {load} of tenant {tenant}"),
         (Some(load), None) => format!("load {load}"),
         (None, Some(tenant)) => format!("tenant {tenant}"),
         (None, None) => "all".to_owned(),
     };
-    let (from, until) = (objective.from, objective.until);
+    let from = objective.from;
+    let until = objective.until;
     let when = match (from.is_zero(), until == whole) {
         (true, true) => String::new(),
         (false, true) => format!("; from {from:?}"),
@@ -54,14 +56,17 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn said(demand: Demand, whose: (Option<&str>, Option<&str>), time: (u32, u32)) -> String {
-        let (tenant, load) = (whose.0.map(str::to_owned), whose.1.map(str::to_owned));
-        let (from, until) = (SECOND * time.0, SECOND * time.1);
+        let tenant = whose.0.map(str::to_owned);
+        let load = whose.1.map(str::to_owned);
+        let from = SECOND * time.0;
+        let until = SECOND * time.1;
         words(&Objective { tenant, load, from, until, demand }, SECOND * 60)
     }
 
     #[test]
     fn every_kind_of_objective_has_the_same_format() {
-        let (within, half) = (SECOND / 2, Some(SECOND / 4));
+        let within = SECOND / 2;
+        let half = Some(SECOND / 4);
         let only = vec!["overloaded".to_owned(), "no-answer".to_owned()];
         let berlin = (Some("berlin"), None);
         for (demand, whose, time, expected) in [

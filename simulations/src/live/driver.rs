@@ -93,7 +93,8 @@ impl Driver for Live {
     fn growth(&self) -> Vec<(String, String)> {
         let mut grown = Vec::new();
         for node in &self.fleet.nodes {
-            let (before, now) = (node.resident_at_first.get(), node.resident_bytes());
+            let before = node.resident_at_first.get();
+            let now = node.resident_bytes();
             if now > before + GROWTH_BYTES_MAX {
                 let what = format!("resident memory grew from {before} to {now} bytes under load");
                 grown.push((node.local.name.clone(), what));

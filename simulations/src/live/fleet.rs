@@ -18,9 +18,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::network::LiveNetwork;
 use super::whole_lines::WholeLines;
 use super::{Programs, files, janitor};
-use crate::chance::{Purpose, generator};
 use crate::fleet::backend::{self, Journal, Site};
 use crate::fleet::{FleetPlan, MESH, TenantPlan};
+use crate::random::{Purpose, generator};
 use crate::run::driver::PeerConditions;
 
 /// A running fleet. On drop, the processes end first, then the network stops, then the files are
@@ -217,9 +217,10 @@ fn start_backends(
             world: World::system(),
             address: (Ipv4Addr::LOCALHOST, ports::reserve_ports(1)?).into(),
             origin,
-            chance: generator(seed, Purpose::Backend, &[at]),
+            random: generator(seed, Purpose::Backend, &[at]),
         };
-        let (region_name, address) = (region.name.clone(), site.address);
+        let region_name = region.name.clone();
+        let address = site.address;
         let running = backend::start(site, region, journal)?;
         backends.push(LiveBackend { region: region_name, address, _running: running });
     }

@@ -91,7 +91,8 @@ mod tests {
         task::local_runtime().unwrap().block_on(async {
             let here = Coordinates::new(50.0, 8.0).unwrap();
             let region = RegionPlan { nodes: 2, ..RegionPlan::new("r", "DE".parse().unwrap(), here) };
-            let (regions, tenants) = (vec![region], Vec::new());
+            let regions = vec![region];
+            let tenants = Vec::new();
             let jitter = Duration::ZERO;
             let plan = FleetPlan {
                 regions,
@@ -108,7 +109,8 @@ mod tests {
                 |to: &UdpSocket, conditions| Route { target: to.local_addr().unwrap(), ports: 1, conditions };
             let routes = vec![route(&other, network.conditions(0, 1)), route(&one, network.conditions(1, 0))];
             let (_relays, addresses) = Relays::start(routes).await.unwrap();
-            let (there, back) = (addresses[0], addresses[1]);
+            let there = addresses[0];
+            let back = addresses[1];
             one.send_to(b"dial", there).await.unwrap();
             let flow = arrives(&other).await.unwrap();
             let cut = Link { cut: true, ..plan.base_link("r-1", "r-2").unwrap() };

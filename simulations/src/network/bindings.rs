@@ -78,7 +78,8 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
         IpAddr::V4(v4) => v4.is_unspecified() && narrow.is_ipv4(),
         IpAddr::V6(v6) => v6.is_unspecified(),
     };
-    let (ip, other_ip) = (one.ip(), other.ip());
+    let ip = one.ip();
+    let other_ip = other.ip();
     one.port() == other.port() && (ip == other_ip || covers(ip, other_ip) || covers(other_ip, ip))
 }
 

@@ -10,7 +10,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::{HostId, Hosts};
-use crate::chance::{Purpose, generator};
+use crate::random::{Purpose, generator};
 
 /// The properties of one direction between two hosts. TCP connections only have the latency.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -65,7 +65,7 @@ pub(crate) struct Links {
 #[derive(Debug)]
 pub(crate) struct Path {
     pub(crate) link: Link,
-    chance: SmallRng,
+    random: SmallRng,
     /// When all earlier packets have passed the bandwidth limit.
     free_at: Moment,
     /// When all earlier packets have left the last queue.
@@ -133,10 +133,10 @@ impl Links {
 impl Path {
     /// Creates the direction between two hosts with these numbers.
     pub(crate) fn new(link: Link, seed: u64, hosts: [u64; 2]) -> Self {
-        let chance = generator(seed, Purpose::Link, &hosts);
+        let random = generator(seed, Purpose::Link, &hosts);
         Self {
             link,
-            chance,
+            random,
             free_at: Moment::default(),
             left_at: Moment::default(),
             queue_counts: QueueCounts::default(),
@@ -145,11 +145,11 @@ impl Path {
 
     /// Returns how a packet of this many bytes, sent now, is delivered; `None` if it is lost.
     pub(crate) fn cross(&mut self, bytes: usize, now: Moment) -> Option<Delivery> {
-        let Self { link, chance, .. } = self;
-        let lost = chance.random::<f64>() < link.loss;
-        let jitter = link.jitter.mul_f64(chance.random());
-        let twice = chance.random::<f64>() < link.duplicates;
-        let held = chance.random::<f64>() < link.reordered;
+        let Self { link, random, .. } = self;
+        let lost = random.random::<f64>() < link.loss;
+        let jitter = link.jitter.mul_f64(random.random());
+        let twice = random.random::<f64>() < link.duplicates;
+        let held = random.random::<f64>() < link.reordered;
         if lost || link.cut {
             return None;
         }

@@ -92,8 +92,8 @@ impl Tcp {
         let host = wire.hosts.destination(life.host, to.ip()).ok_or_else(|| no_route(to))?;
         let from = wire.hosts.source(life.host, any, to.ip()).ok_or_else(|| no_route(to))?;
         let from = SocketAddr::new(from, wire.hosts.draw_port(life.host));
-        let (local, remote) =
-            (HostAddress { host: life.host, address: from }, HostAddress { host, address: to });
+        let local = HostAddress { host: life.host, address: from };
+        let remote = HostAddress { host, address: to };
         let latency = wire.links.link(&wire.hosts, life.host, host).latency;
         let id = EndId(2 * self.opened);
         self.opened += 1;

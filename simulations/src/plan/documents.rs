@@ -15,7 +15,8 @@ impl FleetPlan {
     pub fn document(&self) -> String {
         let mut text = format!("version = 1\nmesh = \"{MESH}\"\n");
         for region in &self.regions {
-            let (latitude, longitude) = (region.coordinates.latitude(), region.coordinates.longitude());
+            let latitude = region.coordinates.latitude();
+            let longitude = region.coordinates.longitude();
             let labels: Vec<_> = region.labels.iter().map(|label| format!("\"{label}\"")).collect();
             let _ = write!(
                 text,

@@ -15,20 +15,20 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::RunContext;
 use super::driver::Client;
 use super::invariants;
-use crate::chance::{Purpose, generator};
 use crate::fleet::TenantPlan;
 use crate::fleet::backend::{X_RESPONSE_BYTES, filler};
 use crate::fleet::client::{Answer, ask_over};
 use crate::judge::{Fate, Sample};
+use crate::random::{Purpose, generator};
 use crate::scenario::{Load, MARK};
 use crate::words::millis;
 
 /// Sends all requests of a load.
 pub(super) async fn play(stage: Rc<RunContext>, position: usize) {
-    let mut chance = generator(stage.seed, Purpose::Load, &[position as u64]);
+    let mut random = generator(stage.seed, Purpose::Load, &[position as u64]);
     let load = &stage.scenario.loads[position];
     let in_flight = Rc::new(Cell::new(0));
-    for at in load.moments(&mut chance) {
+    for at in load.moments(&mut random) {
         sleep_until(stage.zero + at).await;
         if load.in_flight_max.is_some_and(|max| in_flight.get() >= max) {
             continue;
@@ -52,8 +52,10 @@ async fn ask(stage: &RunContext, position: usize, number: u64) {
     let load = &stage.scenario.loads[position];
     let who = format!("{}/{number}", load.name);
     let edges = edges(stage, load, number, &who);
-    let (sent, began) = (stage.now(), Instant::now());
-    let (trying, since) = (Cell::new(0), Cell::new(began));
+    let sent = stage.now();
+    let began = Instant::now();
+    let trying = Cell::new(0);
+    let since = Cell::new(began);
     let visit = SimulatedRequest { stage, load: position, number, who, edges, trying, since };
     let answered = visit.answer().await;
     let took = began.elapsed();
@@ -61,7 +63,8 @@ async fn ask(stage: &RunContext, position: usize, number: u64) {
         Ok(answer) => (answer.took, fate(&answer), String::new()),
         Err(why) => (visit.since.get().elapsed(), Fate::NoAnswer, format!(": {why}")),
     };
-    let (edge, last_edge) = (visit.edges[0].to_owned(), visit.edge().to_owned());
+    let edge = visit.edges[0].to_owned();
+    let last_edge = visit.edge().to_owned();
     let sample = Sample { load: position, number, edge, last_edge, sent, took, at_edge, fate };
     stage.recorder.note("answer", &visit.who, format!("{}{why}", shown(&sample)));
     invariants::answered(stage, &sample);
@@ -69,7 +72,8 @@ async fn ask(stage: &RunContext, position: usize, number: u64) {
 }
 
 fn shown(sample: &Sample) -> String {
-    let (took, word) = (millis(sample.took), sample.fate.word());
+    let took = millis(sample.took);
+    let word = sample.fate.word();
     match &sample.fate {
         Fate::Answered { status, region } => format!("{status} {word} by {region} after {took}"),
         Fate::Refused { status, .. } => format!("{status} {word} after {took}"),

@@ -43,7 +43,8 @@ fn conditions(stage: &RunContext, node: &str, names: &[String]) {
             continue;
         }
         let condition = peer_conditions.get(peer).copied().map(word);
-        let (usable, well) = (condition == Some("usable"), is_well(stage, peer));
+        let usable = condition == Some("usable");
+        let well = is_well(stage, peer);
         // In a large region, a node keeps tunnels to some nodes only, and may have forgotten one that is
         // down.
         let chosen = condition.is_some() || (well && names.len() <= ALL_KNOWN_NODES_MAX);

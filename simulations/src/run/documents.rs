@@ -124,7 +124,8 @@ struct Activation<'a> {
 impl Activation<'_> {
     fn check(&self, stage: &RunContext) {
         let Self { node, before, document } = *self;
-        let (tenant, version) = (document.id.as_str(), document.version.0);
+        let tenant = document.id.as_str();
+        let version = document.version.0;
         if before == Some(version) {
             return;
         }
@@ -145,14 +146,17 @@ impl Activation<'_> {
     fn check_contents(&self, stage: &RunContext, signed: &mut SignedVersion) {
         let Self { node, document, .. } = *self;
         let Some(first) = signed.conflicting_node(node, &format!("{document:?}")) else { return };
-        let (tenant, version) = (document.id.as_str(), document.version.0);
+        let tenant = document.id.as_str();
+        let version = document.version.0;
         let what = format!("{node} and {first} have different documents as version {version} of {tenant}");
         stage.violation("one-text-per-version", Some(node), what);
     }
 
     /// Adds the change to the trace and the ground truth, which begins with the first version.
     fn record(&self, stage: &RunContext, signed: &SignedVersion) {
-        let (node, tenant, version) = (self.node, self.document.id.as_str(), self.document.version.0);
+        let node = self.node;
+        let tenant = self.document.id.as_str();
+        let version = self.document.version.0;
         if self.before.is_none() && version == FIRST_VERSION {
             return;
         }
@@ -192,7 +196,8 @@ fn is_failure_of_document(fate: &Fate) -> bool {
 /// Checks that no node uses a document that does not work, once its failures must have been noticed. Under
 /// other faults, the leader may not learn of them in time.
 pub(super) fn check_withdrawal(stage: &RunContext) {
-    let (now, quiet) = (stage.now(), stage.truth.borrow().last_changes() == (None, None));
+    let now = stage.now();
+    let quiet = stage.truth.borrow().last_changes() == (None, None);
     let mut versions = stage.documents.versions.borrow_mut();
     let late = versions.iter_mut().filter(|(_, signed)| {
         signed.is_staged && signed.noticeable.is_some_and(|noticeable| now > noticeable + WITHDRAWN_WITHIN)

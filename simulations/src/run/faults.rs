@@ -28,10 +28,13 @@ use words::words;
 
 /// Applies every fault of the scenario.
 pub(super) async fn play(stage: Rc<RunContext>) {
-    let (ways, replaced) = (Rc::new(LinkFaults::new(&stage)), Rc::new(Replaced::default()));
+    let ways = Rc::new(LinkFaults::new(&stage));
+    let replaced = Rc::new(Replaced::default());
     for (number, occurrence) in (0u64..).zip(stage.scenario.occurrences()) {
         sleep_until(stage.zero + occurrence.at).await;
-        let (stage, ways, replaced) = (Rc::clone(&stage), Rc::clone(&ways), Rc::clone(&replaced));
+        let stage = Rc::clone(&stage);
+        let ways = Rc::clone(&ways);
+        let replaced = Rc::clone(&replaced);
         let act = ActiveFault { stage, ways, replaced, number, leaving: RefCell::default() };
         task::spawn_detached("fault", act.play(occurrence));
     }

@@ -109,7 +109,7 @@ impl Driver for Memory {
     fn growth(&self) -> Vec<(String, String)> {
         let mut grown = Vec::new();
         for machine in self.fleet.machines() {
-            let in_flight = machine.shared().map_or(0, |shared| shared.in_flight.total());
+            let in_flight = machine.shared().map_or(0, |shared| shared.capacity.in_flight.total());
             if in_flight > 0 {
                 let what = format!("{in_flight} requests are in flight without a client");
                 grown.push((machine.name().to_owned(), what));
@@ -208,7 +208,8 @@ impl Driver for Memory {
     }
 
     fn change_link(&self, from: &str, to: &str, link: Link) -> io::Result<()> {
-        let (from, to) = (self.fleet.machine(from)?, self.fleet.machine(to)?);
+        let from = self.fleet.machine(from)?;
+        let to = self.fleet.machine(to)?;
         self.simulation.change_link(from.host(), to.host(), |shaped| *shaped = link);
         Ok(())
     }

@@ -107,7 +107,8 @@ impl Publication<'_> {
 
     /// Registers the version after `known`, and the one that restores `known` if the rollout fails.
     fn sign(&self, stage: &RunContext, known: &HistoryDocument) {
-        let (tenant, next) = (self.tenant.id.as_str(), known.latest + 1);
+        let tenant = self.tenant.id.as_str();
+        let next = known.latest + 1;
         let current = stage.documents.version(tenant, known.version);
         stage.documents.sign(tenant, next, SignedVersion::new(self.rules.clone(), self.works, !self.now));
         if let Some(current) = current {

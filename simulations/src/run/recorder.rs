@@ -94,7 +94,9 @@ impl EventRecorder {
     pub(super) fn tunnel(&self, from: &str, to: &str, condition: &str) {
         self.note("tunnel", from, format!("holds {to} for {condition}"));
         let now = self.now();
-        let (from, to, condition) = (from.to_owned(), to.to_owned(), condition.to_owned());
+        let from = from.to_owned();
+        let to = to.to_owned();
+        let condition = condition.to_owned();
         self.pages().tunnels.push((now, TunnelChange { at_ms: 0, from, to, condition }));
     }
 
@@ -102,7 +104,9 @@ impl EventRecorder {
     /// node already.
     pub(super) fn tunnel_gone(&self, from: &str, to: &str) {
         let now = self.now();
-        let (from, to, condition) = (from.to_owned(), to.to_owned(), TunnelChange::NONE.to_owned());
+        let from = from.to_owned();
+        let to = to.to_owned();
+        let condition = TunnelChange::NONE.to_owned();
         self.pages().tunnels.push((now, TunnelChange { at_ms: 0, from, to, condition }));
     }
 
@@ -110,7 +114,8 @@ impl EventRecorder {
     pub(super) fn view(&self, from: &str, about: &str, alive: bool) {
         self.note("view", from, format!("sees that {about} is {}", if alive { "alive" } else { "dead" }));
         let now = self.now();
-        let (from, about) = (from.to_owned(), about.to_owned());
+        let from = from.to_owned();
+        let about = about.to_owned();
         self.pages().views.push((now, ViewChange { at_ms: 0, from, about, alive }));
     }
 
@@ -139,8 +144,9 @@ impl EventRecorder {
     /// Moves all records to an outcome, in chronological order.
     pub(super) fn tell(&self, outcome: &mut Outcome) {
         let mut pages = self.pages();
-        let (violations, tunnels, views) =
-            (take(&mut pages.violations), take(&mut pages.tunnels), take(&mut pages.views));
+        let violations = take(&mut pages.violations);
+        let tunnels = take(&mut pages.tunnels);
+        let views = take(&mut pages.views);
         outcome.faults = take(&mut pages.faults);
         outcome.trace = pages.take_trace();
         let violation = |(at, InvariantViolation { invariant, node, what })| Violation {

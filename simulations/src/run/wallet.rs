@@ -63,7 +63,8 @@ impl Wallet {
     }
 
     fn next(&mut self, stage: &RunContext, load: &Load) -> Option<Credential> {
-        let (caller, consumer) = (&load.caller, stage.scenario.consumer_of(load)?);
+        let caller = &load.caller;
+        let consumer = stage.scenario.consumer_of(load)?;
         if caller.shows == Shows::Nothing {
             return None;
         }
@@ -73,7 +74,9 @@ impl Wallet {
             let owner = caller.consumer.as_deref().filter(|_| caller.shows != Shows::Forged);
             return Some(Credential::Key(credentials::api_key(owner.unwrap_or_default(), name).into()));
         };
-        let (issuer, number, now) = (stage.driver.issuer(issuer)?, self.shown.len(), stage.now());
+        let issuer = stage.driver.issuer(issuer)?;
+        let number = self.shown.len();
+        let now = stage.now();
         let issue = || Rc::new(TokenOrder { load, consumer, number, now }.issue(issuer));
         // Nodes must verify a new token, and may have cached the result for an old one.
         if caller.shows != Shows::Valid || !number.is_multiple_of(3) {
@@ -110,8 +113,10 @@ struct TokenOrder<'o> {
 impl TokenOrder<'_> {
     fn issue(&self, issuer: &Issuer) -> Token {
         let Self { load, consumer, number, now } = *self;
-        let (shows, scopes) = (load.caller.shows, &load.caller.scopes);
-        let (unix, lifetime) = (issuer.unix_seconds(), issuer.token_lifetime());
+        let shows = load.caller.shows;
+        let scopes = &load.caller.scopes;
+        let unix = issuer.unix_seconds();
+        let lifetime = issuer.token_lifetime();
         let (expires, expires_seconds) = if shows == Shows::Expired {
             (unix - EXPIRED_FOR.as_secs(), now.as_secs_f64() - EXPIRED_FOR.as_secs_f64())
         } else {

@@ -59,7 +59,8 @@ impl ConditionObserver {
             return;
         }
         let runs = peer_conditions.is_some();
-        let (before, now) = (self.0.take().unwrap_or_default(), peer_conditions.clone().unwrap_or_default());
+        let before = self.0.take().unwrap_or_default();
+        let now = peer_conditions.clone().unwrap_or_default();
         for (peer, condition) in now.iter() {
             if before.get(peer) != Some(condition) {
                 stage.recorder.tunnel(node, peer, word(*condition));
@@ -125,7 +126,8 @@ mod tests {
 
     /// Observes these states of a node one after the other, and returns the recorded conditions of its peer.
     fn recorded(states: &[Option<&[Condition]>]) -> Vec<String> {
-        let (run, mut observer) = (TestRun::new(&[]), ConditionObserver::default());
+        let run = TestRun::new(&[]);
+        let mut observer = ConditionObserver::default();
         for state in states {
             let conditions =
                 state.map(|peer| peer.iter().map(|condition| ("us-1".to_owned(), *condition)).collect());
@@ -136,7 +138,8 @@ mod tests {
 
     #[test]
     fn only_changes_of_a_condition_are_recorded() {
-        let (usable, suspect) = (Some(&[Condition::Usable][..]), Some(&[Condition::Suspect][..]));
+        let usable = Some(&[Condition::Usable][..]);
+        let suspect = Some(&[Condition::Suspect][..]);
         assert_eq!(recorded(&[usable, usable, suspect, usable]), ["usable", "suspect", "usable"]);
     }
 

@@ -32,7 +32,8 @@ pub fn text(nodes: u16) -> String {
         "title = \"{nodes} nodes in {} regions, one of which crashes\"\nduration = \"{duration}\"\nconvergence = \"{convergence}\"\n",
         places.len()
     );
-    let (each, more) = (nodes / places.len() as u16, usize::from(nodes) % places.len());
+    let each = nodes / places.len() as u16;
+    let more = usize::from(nodes) % places.len();
     for (at, (name, country, latitude, longitude)) in places.iter().enumerate() {
         let nodes = each + u16::from(at < more);
         // Writing to a string cannot fail.

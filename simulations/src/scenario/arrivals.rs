@@ -99,8 +99,8 @@ fn rate() -> Form<f64> {
 
 impl Arrivals {
     /// Returns the delay until the next candidate for an arrival.
-    pub(super) fn pause(&self, chance: &mut dyn rand::RngCore) -> Duration {
-        let unit: f64 = chance.random();
+    pub(super) fn pause(&self, random: &mut dyn rand::RngCore) -> Duration {
+        let unit: f64 = random.random();
         let exponential = -(1.0 - unit).ln();
         let seconds = match self {
             Self::Constant { per_second } => 1.0 / per_second,
@@ -111,9 +111,9 @@ impl Arrivals {
 
     /// Returns whether a candidate is an actual arrival. A varying rate is sampled at its maximum and
     /// thinned out, because the long delays drawn at a low rate could skip the start of a surge.
-    pub(super) fn is_one(&self, at: Duration, chance: &mut dyn rand::RngCore) -> bool {
+    pub(super) fn is_one(&self, at: Duration, random: &mut dyn rand::RngCore) -> bool {
         match self {
-            Self::Surge { .. } => chance.random::<f64>() * self.rate_max() < self.rate(at),
+            Self::Surge { .. } => random.random::<f64>() * self.rate_max() < self.rate(at),
             _ => true,
         }
     }

@@ -78,7 +78,8 @@ mod tests {
     #[test]
     fn publication_is_staged_and_keeps_rules_and_backends_by_default() {
         let scenario = scenario(&[HISTORY, PUBLISH]);
-        let (tenant, rules) = ("shop".to_owned(), scenario.rules["shop"].clone());
+        let tenant = "shop".to_owned();
+        let rules = scenario.rules["shop"].clone();
         assert_eq!(scenario.faults[0].fault, Fault::Publish { tenant, rules, backends: true, now: false });
     }
 

@@ -41,7 +41,8 @@ impl<'d> Context<'d> {
             history_voters: 0,
             issuers: Vec::new(),
         };
-        let (broken, duration) = (BTreeSet::new(), Scenario::DURATION_MAX);
+        let broken = BTreeSet::new();
+        let duration = Scenario::DURATION_MAX;
         Self {
             diagnostics,
             root,
@@ -62,7 +63,8 @@ impl<'d> Context<'d> {
 
     /// Returns the location of a key, given with the keys of the tables around it.
     pub(super) fn location(&self, path: &[&str]) -> Location {
-        let (mut location, mut node) = (self.root.location, self.root);
+        let mut location = self.root.location;
+        let mut node = self.root;
         for key in path {
             if let Some(entry) = entry(node, key) {
                 (location, node) = (entry.location, &entry.node);

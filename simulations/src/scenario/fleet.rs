@@ -108,7 +108,8 @@ impl FleetSettings {
 pub(super) fn regions() -> Form<(Vec<RegionPlan>, BTreeSet<String>)> {
     let regions = named(region).with("minProperties", 1).with("maxProperties", REGIONS_MAX);
     regions.then(|context, _, regions| {
-        let (diagnostics, location) = (context.diagnostics, context.location(&["regions"]));
+        let diagnostics = context.diagnostics;
+        let location = context.location(&["regions"]);
         if !(1..=REGIONS_MAX).contains(&context.names("regions").count()) {
             diagnostics.error(location, format!("expected 1 to {REGIONS_MAX} regions"));
             return None;
@@ -138,7 +139,8 @@ fn region(context: &Context<'_>, entry: &Entry, written: Option<Region>) -> Opti
         return None;
     }
     let Region { country, latitude, longitude, labels, nodes, backends, backend_latency } = written?;
-    let (name, coordinates) = (name.as_str().to_owned(), Coordinates::new(latitude, longitude).ok()?);
+    let name = name.as_str().to_owned();
+    let coordinates = Coordinates::new(latitude, longitude).ok()?;
     Some(RegionPlan { name, country, coordinates, labels, nodes, backends, backend_latency })
 }
 

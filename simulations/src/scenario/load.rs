@@ -81,17 +81,17 @@ fn check_path(context: &Context<'_>, node: &Node, path: String) -> Option<String
 }
 
 impl Load {
-    /// Returns the arrival times in order, drawn from `chance`. They are the same in every run with the
+    /// Returns the arrival times in order, drawn from `random`. They are the same in every run with the
     /// same seed.
-    pub fn moments<'l>(&'l self, chance: &'l mut dyn rand::RngCore) -> impl Iterator<Item = Duration> + 'l {
+    pub fn moments<'l>(&'l self, random: &'l mut dyn rand::RngCore) -> impl Iterator<Item = Duration> + 'l {
         let mut at = self.from;
         std::iter::from_fn(move || {
             loop {
-                at += self.arrivals.pause(chance);
+                at += self.arrivals.pause(random);
                 if at >= self.until {
                     return None;
                 }
-                if self.arrivals.is_one(at, chance) {
+                if self.arrivals.is_one(at, random) {
                     return Some(at);
                 }
             }
@@ -156,7 +156,7 @@ const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chance::{Purpose, generator};
+    use crate::random::{Purpose, generator};
     use crate::testing::{is_valid, ms, scenario};
 
     fn moments(changes: &[&str], seed: u64) -> Vec<Duration> {

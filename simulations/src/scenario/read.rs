@@ -158,7 +158,8 @@ impl FleetKeys {
 
 /// Reports a history with more voters than regions.
 fn check_voters(context: &Context<'_>) {
-    let (voters, regions) = (context.fleet.history_voters, context.names("regions").count());
+    let voters = context.fleet.history_voters;
+    let regions = context.names("regions").count();
     if usize::from(voters) > regions {
         let message = format!("{voters} voters need as many regions, and there are {regions}");
         let location = context.location(&["fleet", "history"]);

@@ -137,7 +137,8 @@ fn clients() -> Form<Vec<(PlaceSet, Permission)>> {
 /// The name of a region. Selectors, which are valid elsewhere, are rejected with a suggestion.
 fn home() -> Form<String> {
     text().then(|context, node, written| {
-        let (fleet, diagnostics) = (&context.fleet, context.diagnostics);
+        let fleet = &context.fleet;
+        let diagnostics = context.diagnostics;
         let known = |name: &str| fleet.region(name).is_some() || context.broken.contains(name);
         if known(&written) || fleet.regions.is_empty() {
             return Some(written);

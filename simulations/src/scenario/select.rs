@@ -98,7 +98,8 @@ impl Selector<'_> {
     /// Reports a selector that matches nothing in the fleet.
     fn report(&self) {
         let Self { context, node, written, .. } = *self;
-        let (diagnostics, regions) = (context.diagnostics, &context.fleet.regions);
+        let diagnostics = context.diagnostics;
+        let regions = &context.fleet.regions;
         let names = regions.iter().map(|region| &*region.name);
         match written.split_once(':') {
             Some(("region", name)) => diagnostics.unknown(node.location, "region", name, names),

@@ -211,8 +211,8 @@ fn a_surge_is_not_skipped_after_a_low_rate() {
     let (scenario, found) = parse_text(&SMALL.replace("per_second = 10", surge));
     let scenario = scenario.unwrap_or_else(|| panic!("{found:?}"));
     for seed in 1..20 {
-        let mut chance = crate::chance::generator(seed, crate::chance::Purpose::Load, &[0]);
-        let moments: Vec<_> = scenario.loads[0].moments(&mut chance).collect();
+        let mut random = crate::random::generator(seed, crate::random::Purpose::Load, &[0]);
+        let moments: Vec<_> = scenario.loads[0].moments(&mut random).collect();
         let in_surge = moments.iter().filter(|at| (10..20).contains(&at.as_secs())).count();
         assert!((4_700..5_300).contains(&in_surge), "{in_surge}");
         assert!(moments.len() - in_surge < 20 && moments.is_sorted(), "{}", moments.len());

@@ -116,7 +116,8 @@ mod tests {
     proptest! {
         #[test]
         fn count_is_the_number_of_starts_before_the_end(at in 0..20_u64, every in 1..9_u64, until in 1..40_u64, end in 1..40_u64) {
-            let (again, fault) = (Some((ms(every), ms(at + until))), Fault::Stall { nodes: Vec::new() });
+            let again = Some((ms(every), ms(at + until)));
+            let fault = Fault::Stall { nodes: Vec::new() };
             let timed = TimedFault { location: Location::Document, at: ms(at), lasts: None, again, fault };
             let starts = timed.times().filter(|(start, _)| *start < ms(at + end)).count();
             prop_assert_eq!(timed.count(ms(at + end)), starts as u64);

@@ -29,13 +29,15 @@ pub(super) fn boolean() -> Form<bool> {
 }
 
 pub(super) fn integer<T: TryFrom<i64> + 'static>(range: RangeInclusive<i64>) -> Form<T> {
-    let (min, max) = (*range.start(), *range.end());
+    let min = *range.start();
+    let max = *range.end();
     let schema = move || json!({ "type": "integer", "minimum": min, "maximum": max });
     form(schema, reading::integer(range)).then(|_, _, value| value.try_into().ok())
 }
 
 pub(super) fn number(range: RangeInclusive<f64>) -> Form<f64> {
-    let (min, max) = (*range.start(), *range.end());
+    let min = *range.start();
+    let max = *range.end();
     form(move || json!({ "type": "number", "minimum": min, "maximum": max }), reading::number(range))
 }
 
@@ -60,7 +62,8 @@ pub(super) fn share() -> Form<f64> {
 
 /// A duration in a range.
 pub(super) fn time(range: RangeInclusive<Duration>) -> Form<Duration> {
-    let (min, max) = (*range.start(), *range.end());
+    let min = *range.start();
+    let max = *range.end();
     let schema = move || {
         let about =
             format!("A whole number and ms, s, m or h: \"{}\" to \"{}\".", shown_time(min), shown_time(max));

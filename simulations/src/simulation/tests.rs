@@ -50,7 +50,8 @@ fn latency_matches_the_distance_to_a_millisecond() {
             let place = |(latitude, longitude)| Coordinates::new(latitude, longitude).unwrap();
             let near = simulation.host("near", place(from), &["10.0.0.1".parse().unwrap()]).unwrap();
             let far = simulation.host("far", place(to), &["10.0.0.2".parse().unwrap()]).unwrap();
-            let (sender, receiver) = (udp(&near, "10.0.0.1:1"), udp(&far, "10.0.0.2:1"));
+            let sender = udp(&near, "10.0.0.1:1");
+            let receiver = udp(&far, "10.0.0.2:1");
             let sent = Instant::now();
             sender.try_send(&datagram("10.0.0.2:1", b"ping")).unwrap();
             receive(&*receiver).await;
@@ -70,7 +71,7 @@ fn clocks_and_random_numbers_differ_by_host_and_repeat_by_seed() {
             let (one, other) = pair(&simulation, 1);
             [one, other].map(|host| {
                 let world = host.world();
-                (world.clock.now(), world.chance.generator().next_u64())
+                (world.clock.now(), world.random.generator().next_u64())
             })
         })
         .unwrap()
@@ -85,12 +86,12 @@ fn clocks_and_random_numbers_differ_by_host_and_repeat_by_seed() {
 fn a_restart_does_not_repeat_random_numbers() {
     Simulation::run(1, |simulation| async move {
         let host = host(&simulation, 1);
-        let before = host.world().chance.generator().next_u64();
+        let before = host.world().random.generator().next_u64();
         host.crash();
         assert!(!host.is_up());
         host.start();
         assert!(host.is_up());
-        assert_ne!(host.world().chance.generator().next_u64(), before);
+        assert_ne!(host.world().random.generator().next_u64(), before);
     })
     .unwrap();
 }
@@ -126,7 +127,8 @@ fn addresses_belong_to_one_host() {
 fn the_seed_determines_what_a_crash_leaves_of_unsynced_changes() {
     let left = |seed| {
         let contents = Simulation::run(seed, |simulation| async move {
-            let (host, path) = (host(&simulation, 1), Path::new("file"));
+            let host = host(&simulation, 1);
+            let path = Path::new("file");
             let file = host.disk().open(path).unwrap();
             file.set_length(100).unwrap();
             file.sync().unwrap();

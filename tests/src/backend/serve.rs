@@ -108,7 +108,9 @@ fn asked(uri: &http::Uri, name: &str) -> Option<u64> {
 
 /// Reads a body and its trailers. Returns `None` if the body is incomplete.
 async fn read(mut body: Incoming) -> Option<(BodySeen, Option<HeaderMap>)> {
-    let (mut bytes, mut hash, mut trailers) = (0, Sha256::new(), None);
+    let mut bytes = 0;
+    let mut hash = Sha256::new();
+    let mut trailers = None;
     while let Some(frame) = body.frame().await {
         match frame.ok()?.into_data() {
             Ok(chunk) => {

@@ -106,7 +106,8 @@ proptest! {
     /// The standard library knows some of the special-purpose prefixes. They must be special here too.
     #[test]
     fn agrees_with_the_standard_library(v4 in any::<u32>(), v6 in any::<u128>()) {
-        let (v4, v6) = (Ipv4Addr::from(v4), Ipv6Addr::from(v6));
+        let v4 = Ipv4Addr::from(v4);
+        let v6 = Ipv6Addr::from(v6);
         let special_v4 = v4.is_private()
             || v4.is_loopback()
             || v4.is_link_local()

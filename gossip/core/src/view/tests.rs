@@ -101,7 +101,8 @@ proptest! {
 
     #[test]
     fn bounded_view_keeps_live_nodes(heard in prop::collection::vec(heard(), 0..24), max in 1usize..8) {
-        let (all, (view, over_limit)) = (view(&heard), view_of(max, &heard));
+        let all = view(&heard);
+        let (view, over_limit) = view_of(max, &heard);
         prop_assert_eq!(view.members.len(), all.members.len().min(max));
         prop_assert_eq!(view.live().count(), all.live().count().min(max));
         prop_assert_eq!(over_limit, all.members.len() > max);

@@ -84,7 +84,8 @@ impl ConnectionSlots {
 
     fn seat(self: &Rc<Self>, address: IpAddr) -> ConnectionSlot {
         let mut seats = self.seats.borrow_mut();
-        let (number, gone) = (seats.turn(), Rc::new(Notify::new()));
+        let number = seats.turn();
+        let gone = Rc::new(Notify::new());
         let seat = SlotEntry { address, waiting: Some(number), gone: Rc::clone(&gone) };
         seats.taken.insert(number, seat);
         ConnectionSlot { places: Rc::clone(self), number, gone }
@@ -217,7 +218,9 @@ mod tests {
     #[test]
     fn longest_idle_connection_is_closed_and_busy_one_is_not() {
         let places = ConnectionSlots::new(3, 3);
-        let (first, second, third) = (take(&places, HOST), take(&places, HOST), take(&places, OTHER));
+        let first = take(&places, HOST);
+        let second = take(&places, HOST);
+        let third = take(&places, OTHER);
         let answering = first.begin_request();
         let _fourth = take(&places, OTHER);
         assert!(is_gone(&second) && !is_gone(&first) && !is_gone(&third));
@@ -230,7 +233,8 @@ mod tests {
     fn address_over_its_limit_replaces_only_its_own_connections() {
         let places = ConnectionSlots::new(10, 2);
         let other = take(&places, OTHER);
-        let (first, second) = (take(&places, HOST), take(&places, HOST));
+        let first = take(&places, HOST);
+        let second = take(&places, HOST);
         let third = take(&places, HOST);
         assert!(is_gone(&first) && !is_gone(&other));
         let _answered = (second.begin_request(), third.begin_request());

@@ -28,7 +28,8 @@ pub(super) async fn answer(
     let input = input(uri.path()).ok_or_else(|| bad_query("no such call"))?;
     let query = Query::<DrainQuery>::try_from_uri(uri);
     let Query(query) = query.map_err(|rejection| bad_query(&super::rejection_reason(&rejection)))?;
-    let (mut results, leaving) = (Vec::new(), meant(state, query)?);
+    let mut results = Vec::new();
+    let leaving = meant(state, query)?;
     for node in &leaving {
         results.push(if *node == state.node {
             here(state, input)

@@ -29,7 +29,8 @@ mod tests {
 
     #[tokio::test]
     async fn last_event_follows_the_queued_ones_even_if_it_is_set_later() {
-        let ((events, sent), end) = (mpsc::channel(1), Arc::new(OnceLock::new()));
+        let (events, sent) = mpsc::channel(1);
+        let end = Arc::new(OnceLock::new());
         let response = event_stream(sent, Arc::clone(&end));
         assert_eq!(response.headers()[header::CONTENT_TYPE], "text/event-stream");
         events.try_send(Bytes::from_static(b"first,")).unwrap();

@@ -91,7 +91,8 @@ pub(super) fn subscribe(state: &Arc<AdminState>) -> Result<Response, Problem> {
         problem(429, "too-many-subscribers", "Too many subscribers", detail)
     })?;
     let (events, stream) = mpsc::channel(1);
-    let (watching, background) = (state.subscribers.watching(state), Arc::clone(&state.background));
+    let watching = state.subscribers.watching(state);
+    let background = Arc::clone(&state.background);
     task::spawn_detached("admin subscriber", async move {
         follow(watching.samples.clone(), events, &background).await;
         drop((watching, slot));
@@ -103,12 +104,14 @@ pub(super) fn subscribe(state: &Arc<AdminState>) -> Result<Response, Problem> {
 async fn keep_sampling(state: Arc<AdminState>, samples: watch::Sender<Arc<Sample>>) {
     loop {
         sleep(SAMPLE_INTERVAL).await;
-        let (before, observed) = (Arc::clone(&samples.borrow()), ObservedState::now(&state));
+        let before = Arc::clone(&samples.borrow());
+        let observed = ObservedState::now(&state);
         if observed.is_same(&before.observed) {
             continue;
         }
         let compared = state.background.run(move || {
-            let (number, changes) = (before.number + 1, observed.events_since(&before.observed));
+            let number = before.number + 1;
+            let changes = observed.events_since(&before.observed);
             Sample { observed, number, changes }
         });
         // The computation panicked. Returning closes the channel, which ends all subscriptions.
@@ -180,9 +183,10 @@ mod tests {
                 changes: Bytes::new(),
             })];
             for is_joining in [true, false] {
-                state.shared.joining.send_replace(is_joining);
+                state.shared.readiness.joining.send_replace(is_joining);
                 state.shared.drain.begin();
-                let (before, observed) = (samples.last().unwrap(), ObservedState::now(&state));
+                let before = samples.last().unwrap();
+                let observed = ObservedState::now(&state);
                 let changes = observed.events_since(&before.observed);
                 samples.push(Arc::new(Sample { observed, number: before.number + 1, changes }));
             }

@@ -30,10 +30,12 @@ pub(super) async fn answer(
         let key = ListKey { list, filter: EntryFilter::default(), audience: Audience::Own };
         state.fleet_lists.open(state, key, token)
     };
-    let (status, traffic) = (open(List::Status), open(List::Traffic));
+    let status = open(List::Status);
+    let traffic = open(List::Traffic);
     // Rates that are unknown by then are left out of the forecast.
     let _ = timeout(RATES_TIMEOUT, rates_are_known(state, &status, &traffic)).await;
-    let (background, state) = (Arc::clone(&state.background), Arc::clone(state));
+    let background = Arc::clone(&state.background);
+    let state = Arc::clone(state);
     let forecast = background.run(move || estimate(&state, &leaving, &status.items(), &traffic.items()));
     forecast.await.ok_or_else(|| {
         problem(500, "panicked", "Internal error", "the forecast failed; see the log of this node".to_owned())

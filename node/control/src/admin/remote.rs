@@ -36,7 +36,8 @@ mod tests {
 
     #[test]
     fn call_fails_at_once_if_the_queue_is_full() {
-        let ((state, calls), node) = (state(), "edge-1".parse().unwrap());
+        let (state, calls) = state();
+        let node = "edge-1".parse().unwrap();
         for _ in 0..calls.max_capacity() {
             assert!(ask(&state, &node, call()).now_or_never().is_none());
         }
@@ -46,7 +47,8 @@ mod tests {
 
     #[tokio::test]
     async fn dropped_call_fails_with_the_name_of_its_node() {
-        let ((state, mut calls), node) = (state(), "edge-1".parse().unwrap());
+        let (state, mut calls) = state();
+        let node = "edge-1".parse().unwrap();
         let (answer, ()) = tokio::join!(ask(&state, &node, call()), calls.recv().map(drop));
         assert!(answer.unwrap_err().contains("`edge-1`"));
     }

@@ -99,7 +99,8 @@ fn tenants_down(peers: &[mesh::PeerState]) -> usize {
 }
 
 pub(super) fn reloads(state: &AdminState) -> Vec<api::Reload> {
-    let (now, mut refused) = (state.clock.now(), state.shared.reloads.refused());
+    let now = state.clock.now();
+    let mut refused = state.shared.reloads.refused();
     let ids = |ids: Vec<TenantId>| ids.iter().map(ToString::to_string).collect();
     let reload = |what: Reloadable| {
         let (since, refusal) = refused.remove(&what).unzip();
@@ -117,7 +118,8 @@ pub(super) fn reloads(state: &AdminState) -> Vec<api::Reload> {
 }
 
 pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
-    let (snapshot, refused) = (state.shared.snapshot(), state.shared.reloads.refused());
+    let snapshot = state.shared.snapshot();
+    let refused = state.shared.reloads.refused();
     let kept = refused.get(&Reloadable::Documents).map_or(&[][..], |(_, refusal)| &refusal.kept);
     let kept: BTreeSet<_> = kept.iter().collect();
     let fleet = &snapshot.policy.fleet;
@@ -149,7 +151,8 @@ pub(super) fn pools(snapshot: &Snapshot, now: Moment) -> Vec<api::Pool> {
 
 /// Describes a pool of a tenant, if this node's region has it.
 fn pool(snapshot: &Snapshot, tenant: TenantIndex, index: PoolIndex, now: Moment) -> Option<api::Pool> {
-    let (state, tenant) = (snapshot.pools.pool(tenant, index)?, snapshot.policy.tenant(tenant)?);
+    let state = snapshot.pools.pool(tenant, index)?;
+    let tenant = snapshot.policy.tenant(tenant)?;
     let document = tenant.pool_at(snapshot.here.region, index)?;
     Some(api::Pool {
         tenant: tenant.id.to_string(),

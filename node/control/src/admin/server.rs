@@ -78,7 +78,8 @@ impl Server {
     async fn serve_requests(&self, stream: Stream, slot: Rc<ConnectionSlot>) -> Result<(), String> {
         let stream = TokioIo::new(Paced::new(self.handshake(stream).await?));
         let counted = service_fn(move |request| {
-            let (guard, response) = (slot.begin_request(), self.service.call(request));
+            let guard = slot.begin_request();
+            let response = self.service.call(request);
             async move { response.await.map(|response| response.map(|body| GuardedBody::new(body, guard))) }
         });
         self.http.serve_connection(stream, counted).await.map_err(|error| error.to_string())

@@ -150,7 +150,7 @@ fn health_names_node_and_readiness_has_reasons() {
         let draining = serde_json::json!({"ready": false, "reasons": ["draining"]});
         assert_eq!(server.get("/v1/ready").await, (503, draining));
         server.state.shared.drain.end();
-        server.state.shared.joining.send_replace(true);
+        server.state.shared.readiness.joining.send_replace(true);
         let joining = serde_json::json!({"ready": false, "reasons": ["joining"]});
         assert_eq!(server.get("/v1/ready").await, (503, joining));
     });

@@ -22,7 +22,8 @@ pub(super) async fn totals(
     query: Result<Query<UsageQuery>, QueryRejection>,
 ) -> Response {
     let totals = async {
-        let (log, UsageQuery { month, tenant }) = (enabled(&state)?, parameters(query)?);
+        let log = enabled(&state)?;
+        let UsageQuery { month, tenant } = parameters(query)?;
         let month = month.unwrap_or_else(|| month_of(log.queue().now_s()));
         if !is_month(&month) {
             return Err(bad_query("invalid month; expected a year and a month such as `2026-12`"));
@@ -38,7 +39,8 @@ pub(super) async fn records(
     query: Result<Query<UsagePageQuery>, QueryRejection>,
 ) -> Response {
     let page = async {
-        let (log, UsagePageQuery { after }) = (enabled(&state)?, parameters(query)?);
+        let log = enabled(&state)?;
+        let UsagePageQuery { after } = parameters(query)?;
         let after = after.map(|cursor| cursor.parse::<Cursor>()).transpose().map_err(bad_query)?;
         respond(log, move |store| store.page(after.as_ref())).await
     };
@@ -54,7 +56,8 @@ pub(super) async fn acknowledge(
         return problems::problem(problems::by_a_page());
     }
     let acknowledged = async {
-        let (log, UsageAcknowledgeQuery { cursor }) = (enabled(&state)?, parameters(query)?);
+        let log = enabled(&state)?;
+        let UsageAcknowledgeQuery { cursor } = parameters(query)?;
         let cursor = cursor.parse::<Cursor>().map_err(bad_query)?;
         respond(log, move |store| Ok(UsageAcknowledged { removed: store.acknowledge(&cursor)? })).await
     };

@@ -68,7 +68,8 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     {
         decided.decision = Decision::Refuse(reason);
     }
-    let (limiters, leases) = (snapshot.budgets.of(tenant).iter(), state.shared.leases.status());
+    let limiters = snapshot.budgets.of(tenant).iter();
+    let leases = state.shared.leases.status();
     let limiters =
         limiters.filter(|limiter| limiter.budget.covers_path(&request.path.path, &request.path.alternatives));
     let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).collect();

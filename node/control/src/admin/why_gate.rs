@@ -82,7 +82,8 @@ pub(super) fn explain(
     let target = request.target.parse().unwrap_or(PathAndQuery::from_static("/"));
     let found = |name: &ClaimName| Some((name.clone(), name.find(&claims)?.clone()));
     let claims: Vec<_> = gate.rule_claims.iter().filter_map(found).collect();
-    let (method, client) = (&request.method, request.query.ip);
+    let method = &request.method;
+    let client = request.query.ip;
     let request = Hypothesis { method, target: &target, client, consumer, scopes: &scopes, claims: &claims };
     let stages = explain_stages(gate, &routes, &request).into_iter().map(describe);
     let unavailable = consumer.and_then(|consumer| lack_of_keys(consumer, issuers));

@@ -161,14 +161,16 @@ mod tests {
         let disk = DocumentsDisk::new(World::system().disk, home.path().to_owned());
         assert_eq!(disk.read(&path("tenants/old.toml"), 9).unwrap(), b"file");
 
-        let (key, mesh) = (SigningKey::create(&path("key")).unwrap(), "atlas".parse().unwrap());
+        let key = SigningKey::create(&path("key")).unwrap();
+        let mesh = "atlas".parse().unwrap();
         let sign = |path: &str, version| {
             let contents = Some(Contents("history".into()));
             key.sign(&mesh, path.parse::<DocumentPath>().unwrap(), version, contents).unwrap()
         };
         let present = |version| {
             let documents = vec![sign("fleet.toml", 1), sign("tenants/acme.toml", version)];
-            let (catalogue, node) = (Catalogue::found(7, documents, 1, 0), "node-1".parse().unwrap());
+            let catalogue = Catalogue::found(7, documents, 1, 0);
+            let node = "node-1".parse().unwrap();
             let trusted = (&mesh, &[key.public()][..]);
             disk.present(&DocumentsInForce::of(&catalogue, &node, trusted, &DocumentsInForce::default()));
             disk.stamp(&path("tenants/acme.toml")).unwrap()

@@ -25,7 +25,7 @@ pub struct PreparedNode {
 /// Writes a history that begins with `documents` to the disks of `nodes`. They have the documents when they
 /// start, and do not look for a history at their seeds.
 pub fn prepare(world: &World, nodes: &[PreparedNode], documents: Vec<SignedDocument>) -> Result<(), String> {
-    let mut random = world.chance.generator();
+    let mut random = world.random.generator();
     let nodes: Vec<_> = nodes.iter().map(|node| (node, VoterId(random.next_u64()))).collect();
     let voters = || nodes.iter().filter(|(node, _)| node.is_voter);
     let accepted = world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -36,7 +36,8 @@ impl Mesh {
 
     /// Returns this node and those that there are tunnels to, unless they are leaving, with their regions.
     pub(crate) fn reachable_nodes(&self) -> Vec<(NodeName, RegionName)> {
-        let (view, own) = (self.view.borrow(), &self.shared.snapshot().here.node);
+        let view = self.view.borrow();
+        let own = &self.shared.snapshot().here.node;
         let is_reachable = |member: &&Member| {
             let node = &member.announcement.node;
             !member.announcement.draining && (node == own || member.alive && self.links.to(node).is_some())

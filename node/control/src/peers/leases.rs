@@ -24,7 +24,9 @@ impl Mesh {
         if *node == self.shared.snapshot().here.node {
             return self.history.as_ref()?.ask_for_leases(node.clone(), ask).await;
         }
-        let (link, ask, counters) = (self.links.to(node)?, ask.encode(), &self.shared.leases);
+        let link = self.links.to(node)?;
+        let ask = ask.encode();
+        let counters = &self.shared.leases;
         counters.asks.fetch_add(1, Ordering::Relaxed);
         let answer =
             exchange(&link.connection, StreamKind::Lease, &ask, Ask::BYTES_MAX).await.and_then(|answer| {

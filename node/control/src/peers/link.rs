@@ -30,7 +30,7 @@ impl Mesh {
     /// Maintains and probes a control tunnel to `target` until its task is dropped.
     pub(super) async fn keep_link(self: Rc<Self>, target: PeerTarget) {
         let mut backoff = Backoff::default();
-        let mut chance = self.world.chance.generator();
+        let mut random = self.world.random.generator();
         let mut last_error = None;
         loop {
             let mut known = self.links.newest();
@@ -53,7 +53,7 @@ impl Mesh {
                 }
             };
             self.tracking.disconnected(target.id, reason);
-            let pause = backoff.next(chance.next_u32()).min(self.pause_max(&target));
+            let pause = backoff.next(random.next_u32()).min(self.pause_max(&target));
             // If the peer dials this node in the meantime, it is reachable again and is dialled without
             // further delay.
             let _ = timeout(pause, self.links.newer(&target.node, known)).await;
@@ -72,7 +72,8 @@ impl Mesh {
         let expect = ExpectedPeer::node(target.node.clone(), target.region.clone());
         let admit = |peer: &_| self.admit(peer);
         let dial = || {
-            let (expect, expected_rtt) = (expect.clone(), target.expected_rtt);
+            let expect = expect.clone();
+            let expected_rtt = target.expected_rtt;
             let dial = Dial { address: target.base, expect, expected_rtt, carries: TunnelPurpose::Control };
             tunnel::dial(&self.endpoint, &self.identity, dial, admit)
         };
@@ -144,7 +145,8 @@ impl Mesh {
 }
 
 fn log_close(target: &PeerTarget, closed: &ClosedTunnel) {
-    let (node, reason) = (&target.node, &closed.reason);
+    let node = &target.node;
+    let reason = &closed.reason;
     if closed.shutdown_reason == Some(ShutdownReason::Left) {
         tracing::info!(%node, reason, "tunnel closed by a peer that shuts down");
     } else {

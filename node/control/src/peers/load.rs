@@ -25,21 +25,23 @@ pub async fn measure(
 ) {
     let mut ticks = interval(LOAD_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut then, mut cpu_then) = (world.clock.now(), world.clock.cpu_time());
+    let mut then = world.clock.now();
+    let mut cpu_then = world.clock.cpu_time();
     let mut load = Load::idle(then);
     loop {
         ticks.tick().await;
-        let (now, cpu) = (world.clock.now(), world.clock.cpu_time());
+        let now = world.clock.now();
+        let cpu = world.clock.cpu_time();
         let elapsed = now.since(then).as_secs_f64().max(f64::EPSILON);
         let busy = cpu.saturating_sub(cpu_then).as_secs_f64() / elapsed / cores.max(1.0);
         load.observe(
             busy as f32,
-            shared.in_flight.total().try_into().unwrap_or(u32::MAX),
+            shared.capacity.in_flight.total().try_into().unwrap_or(u32::MAX),
             in_flight_max,
             now,
         );
         tracking.set_load(load.value());
-        shared.set_load(load.value());
+        shared.capacity.set_load(load.value());
         (then, cpu_then) = (now, cpu);
     }
 }

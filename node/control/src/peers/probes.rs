@@ -69,7 +69,8 @@ impl Mesh {
         let mut news = self.tracking.news();
         loop {
             let turned = link.pair.turned.notified();
-            let (due, now) = (self.due(link), self.world.clock.now());
+            let due = self.due(link);
+            let now = self.world.clock.now();
             tokio::select! {
                 biased;
                 () = until(due, now) => {
@@ -83,7 +84,8 @@ impl Mesh {
                     Err(_) => return,
                 },
                 Ok(()) = news.changed() => {
-                    let (interval, now) = (self.interval(link), self.world.clock.now());
+                    let interval = self.interval(link);
+                    let now = self.world.clock.now();
                     link.pair.probing.borrow().news(&mut link.probed.borrow_mut(), interval, now);
                 }
                 () = turned => {}
@@ -101,8 +103,11 @@ impl Mesh {
     }
 
     fn send_probe(&self, link: &Link, at_once: bool) {
-        let (peer, now, report) = (link.pair.peer.get(), self.world.clock.now(), self.tracking.report());
-        let (mut probing, mut tunnel) = (link.pair.probing.borrow_mut(), link.probed.borrow_mut());
+        let peer = link.pair.peer.get();
+        let now = self.world.clock.now();
+        let report = self.tracking.report();
+        let mut probing = link.pair.probing.borrow_mut();
+        let mut tunnel = link.probed.borrow_mut();
         let probe = probing.next(&mut tunnel, (at_once, peer.is_some()), report, now);
         let probe = Probe { deaf: peer.is_some_and(|peer| self.tracking.is_silent(peer)), ..probe };
         if let Some(peer) = peer {
@@ -125,7 +130,8 @@ impl Mesh {
         };
         let now = self.world.clock.now();
         let answers = {
-            let (mut probing, mut tunnel) = (link.pair.probing.borrow_mut(), link.probed.borrow_mut());
+            let mut probing = link.pair.probing.borrow_mut();
+            let mut tunnel = link.probed.borrow_mut();
             if !probing.admits(&mut tunnel, &probe, now) {
                 return;
             }

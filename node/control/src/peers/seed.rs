@@ -31,7 +31,7 @@ impl Mesh {
 
     async fn keep_seed(self: Rc<Self>, seed: Seed) {
         let mut backoff = Backoff::default();
-        let mut chance = self.world.chance.generator();
+        let mut random = self.world.random.generator();
         let mut said = None;
         loop {
             let met = self.meet_seed(&seed).await;
@@ -55,7 +55,7 @@ impl Mesh {
                 }
                 Err(error) => tracing::debug!(seed = seed.host_and_port, %error, "cannot reach a seed"),
             }
-            tokio::time::sleep(backoff.next(chance.next_u32())).await;
+            tokio::time::sleep(backoff.next(random.next_u32())).await;
         }
     }
 

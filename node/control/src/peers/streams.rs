@@ -55,7 +55,8 @@ impl Mesh {
         self.announce_history(link);
         self.links.learn_address(link.connection.remote_address(), &link.peer.node);
         let probes = task::spawn("probes", {
-            let (mesh, link) = (Rc::clone(&self), Rc::clone(link));
+            let mesh = Rc::clone(&self);
+            let link = Rc::clone(link);
             async move { mesh.serve_probes(&link).await }
         });
         tokio::join!(self.serve_uni(link), self.serve_bi(link));
@@ -64,7 +65,8 @@ impl Mesh {
 
     async fn serve_uni(self: &Rc<Self>, link: &Rc<Link>) {
         while let Ok(stream) = link.connection.accept_uni().await {
-            let (mesh, link) = (Rc::clone(self), Rc::clone(link));
+            let mesh = Rc::clone(self);
+            let link = Rc::clone(link);
             task::spawn_detached("gossip stream", async move {
                 if let Err(error) = mesh.take_message(&link, stream).await {
                     tracing::debug!(node = %link.peer.node, %error, "cannot receive a message");
@@ -94,7 +96,8 @@ impl Mesh {
 
     async fn serve_bi(self: &Rc<Self>, link: &Rc<Link>) {
         while let Ok((sender, receiver)) = link.connection.accept_bi().await {
-            let (mesh, link) = (Rc::clone(self), Rc::clone(link));
+            let mesh = Rc::clone(self);
+            let link = Rc::clone(link);
             task::spawn_detached("control stream", async move {
                 let answered = timeout(HISTORY_TIMEOUT, mesh.answer(&link, sender, receiver)).await;
                 if let Err(error) = answered.unwrap_or_else(|_| Err("timed out".into())) {

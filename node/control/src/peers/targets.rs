@@ -36,7 +36,7 @@ impl Mesh {
             self.retarget(&mut kept, &wanted);
             let here = snapshot.policy.fleet.region(snapshot.here.region).map(|region| &region.name);
             let elsewhere = wanted.into_iter().filter(|target| Some(&target.region) != here).collect();
-            self.shared.retarget(elsewhere);
+            self.shared.peers.retarget(elsewhere);
             tokio::select! {
                 biased;
                 changed = view.changed() => if changed.is_err() { return },

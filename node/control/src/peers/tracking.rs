@@ -216,7 +216,8 @@ impl Tracking {
 
     /// Waits for the tracker's next timeout and handles it.
     async fn timeout(&self) {
-        let (deadline, now) = (self.tracker.borrow().poll_timeout(), self.world.clock.now());
+        let deadline = self.tracker.borrow().poll_timeout();
+        let now = self.world.clock.now();
         let Some(deadline) = deadline else { return std::future::pending().await };
         tokio::time::sleep(deadline.since(now)).await;
         let now = self.world.clock.now();
@@ -281,8 +282,8 @@ pub async fn run(
             biased;
             () = tracking.timeout() => {}
             () = tracking.touched.notified() => {}
-            () = shared.suspected() => {
-                for (peer, sent) in shared.take_suspects() {
+            () = shared.peers.suspected() => {
+                for (peer, sent) in shared.peers.take_suspects() {
                     tracking.read_acknowledgements(peer);
                     tracking.touch(|tracker, now| tracker.request_timed_out(peer, sent, now));
                 }

@@ -90,7 +90,9 @@ impl Driver {
         });
         let new = in_force.rejected.iter().filter(|new| !self.in_force.rejected.contains(new));
         for rejected in new {
-            let (path, version, reason) = (&rejected.path, rejected.version, &rejected.problem);
+            let path = &rejected.path;
+            let version = rejected.version;
+            let reason = &rejected.problem;
             tracing::error!(%path, version, reason, "rejected a document because of its signature");
             self.count_rejected(1);
         }
@@ -105,7 +107,7 @@ impl Driver {
 
     /// Counts documents that were rejected because of their signatures.
     pub(super) fn count_rejected(&self, documents: usize) {
-        self.mesh.shared().documents_rejected.fetch_add(documents as u64, Ordering::Relaxed);
+        self.mesh.shared().counters.documents_rejected.fetch_add(documents as u64, Ordering::Relaxed);
     }
 }
 

@@ -111,7 +111,9 @@ impl Driver {
         if !self.fetching.begin(from, entries) {
             return;
         }
-        let (mesh, calls, from) = (self.mesh.clone(), self.calls.clone(), from.clone());
+        let mesh = self.mesh.clone();
+        let calls = self.calls.clone();
+        let from = from.clone();
         task::spawn_detached("history transfer", async move {
             let response = mesh.copy_history(&from, since).await;
             if let Some(calls) = calls.upgrade() {

@@ -111,7 +111,7 @@ impl Driver {
     }
 
     pub(super) fn random(&self) -> u64 {
-        self.world.chance.generator().next_u64()
+        self.world.random.generator().next_u64()
     }
 }
 

@@ -167,7 +167,8 @@ impl Driver {
 
     /// Asks a node for the number by which it can become a voter.
     fn identify(&self, node: NodeName, answer: Answer) {
-        let (mesh, calls) = (self.mesh.clone(), self.calls.clone());
+        let mesh = self.mesh.clone();
+        let calls = self.calls.clone();
         task::spawn_detached("history request", async move {
             let identity = match mesh.call_history(&node, &Request::Identify).await {
                 Ok(Response::Identity(identity)) => Ok(identity),

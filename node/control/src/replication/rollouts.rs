@@ -30,7 +30,8 @@ impl Driver {
         for change in &rolling {
             self.begin_if_new(*change).await;
         }
-        let (now, live) = (self.now(), self.mesh.reachable_nodes());
+        let now = self.now();
+        let live = self.mesh.reachable_nodes();
         let steps = self.rollouts.next(&self.catalogue, &live, now);
         for change in rolling {
             self.collect_reports(change, &live);
@@ -53,7 +54,8 @@ impl Driver {
 
     /// Adds this node's report about a change, and asks the others for theirs.
     fn collect_reports(&mut self, change: u64, live: &[(NodeName, RegionName)]) {
-        let (own, now) = (&self.keys.node, self.now());
+        let own = &self.keys.node;
+        let now = self.now();
         self.rollouts.report(change, own.clone(), self.report(change), now);
         for (node, _) in live.iter().filter(|(node, _)| node != own).take(REPORTS_MAX) {
             self.request_report(change, node.clone());
@@ -81,7 +83,8 @@ impl Driver {
     }
 
     fn request_report(&self, change: u64, node: NodeName) {
-        let (mesh, calls) = (self.mesh.clone(), self.calls.clone());
+        let mesh = self.mesh.clone();
+        let calls = self.calls.clone();
         task::spawn_detached("rollout report", async move {
             let response = mesh.call_history(&node, &Request::Report(change)).await;
             if let (Ok(Response::Report(report)), Some(calls)) = (response, calls.upgrade()) {

@@ -92,7 +92,8 @@ impl<'a> Seeds<'a> {
     async fn connect(&self, seed: &str) -> Result<Connection, String> {
         let addresses = self.world.names.resolve(seed).await.map_err(|error| format!("{seed}: {error}"))?;
         let address = addresses.first().copied().ok_or_else(|| format!("{seed} has no address"))?;
-        let (expect, carries) = (ExpectedPeer::ANY, TunnelPurpose::Control);
+        let expect = ExpectedPeer::ANY;
+        let carries = TunnelPurpose::Control;
         let dial = Dial { address, expect, expected_rtt: Duration::from_millis(100), carries };
         let dialled = tunnel::dial(&self.endpoint, self.identity, dial, |_| Ok(())).await;
         dialled.map(|(connection, _)| connection).map_err(|error| format!("{seed}: {error}"))

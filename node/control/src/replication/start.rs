@@ -86,7 +86,7 @@ impl DriverParts {
         if saved.node.is_none() {
             queue.rewrite();
         }
-        let random = world.chance.generator().next_u64();
+        let random = world.random.generator().next_u64();
         let replica =
             Replica::new(saved.id.unwrap_or(VoterId(random)), &saved.log, random, world.clock.now());
         let disk = Arc::new(DocumentsDisk::new(Arc::clone(&world.disk), config.documents.clone()));
@@ -168,7 +168,7 @@ impl DriverParts {
         }
         log_discarded(&adoption.discarded);
         if adoption.is_other_branch {
-            let random = self.world.chance.generator().next_u64();
+            let random = self.world.random.generator().next_u64();
             let replica = Replica::new(VoterId(random), &SavedLog::default(), random, self.world.clock.now());
             self.replica = replica.map_err(|error| error.to_string())?;
         }
@@ -224,11 +224,14 @@ impl DriverParts {
         if self.catalogue.index() == 0 {
             return Ok(());
         }
-        let (keys, catalogue) = (Arc::clone(&self.keys), Arc::clone(&self.catalogue));
+        let keys = Arc::clone(&self.keys);
+        let catalogue = Arc::clone(&self.catalogue);
         let selecting = self.background.run(move || keys.in_force(&catalogue, &DocumentsInForce::default()));
         let in_force = selecting.await.ok_or("the check of the documents has panicked")?;
         for rejected in &in_force.rejected {
-            let (path, version, reason) = (&rejected.path, rejected.version, &rejected.problem);
+            let path = &rejected.path;
+            let version = rejected.version;
+            let reason = &rejected.problem;
             if *path == DocumentPath::fleet() && in_force.fleet().is_none() {
                 return Err(format!(
                     "{path}: {reason}; correct `root` in `[history]` of this node's configuration"

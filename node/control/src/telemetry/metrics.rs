@@ -163,9 +163,19 @@ impl Metrics {
         let help = "Whether the node is draining: 1 or 0.";
         page.single("graticule_draining", Kind::Gauge, help, shared.drain.is_draining().into());
         let help = "Requests in flight, including relayed ones.";
-        page.single("graticule_requests_in_flight", Kind::Gauge, help, shared.in_flight.total() as f64);
+        page.single(
+            "graticule_requests_in_flight",
+            Kind::Gauge,
+            help,
+            shared.capacity.in_flight.total() as f64,
+        );
         let help = "Client connections, and one for each listener that accepts.";
-        page.single("graticule_client_connections", Kind::Gauge, help, shared.connections.total() as f64);
+        page.single(
+            "graticule_client_connections",
+            Kind::Gauge,
+            help,
+            shared.capacity.connections.total() as f64,
+        );
     }
 
     /// Adds the metrics of the process.

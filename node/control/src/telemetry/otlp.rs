@@ -82,7 +82,8 @@ async fn export_metrics(mut sender: Sender, metrics: &Arc<Metrics>, background: 
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let (resource, metrics) = (sender.resource.clone(), Arc::clone(metrics));
+        let resource = sender.resource.clone();
+        let metrics = Arc::clone(metrics);
         let times = (begun, since_1970(&*sender.world.clock));
         let collected =
             background.run(move || json(&otlp::metrics(&resource, metrics.now().families(), times)));

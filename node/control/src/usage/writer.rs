@@ -19,7 +19,7 @@ pub(super) struct Writer {
     queue: Arc<UsageQueue>,
     origin: Origin,
     records_max: u64,
-    chance: SmallRng,
+    random: SmallRng,
     /// `None` before the first use, and after an error.
     store: Option<UsageStore>,
     /// The batch that may or may not be on disk. It is repeated unchanged until a write succeeds.
@@ -46,7 +46,7 @@ impl Writer {
             queue,
             origin,
             records_max,
-            chance: world.chance.generator(),
+            random: world.random.generator(),
             store: None,
             unconfirmed: None,
             has_recovered: false,
@@ -59,7 +59,7 @@ impl Writer {
     pub(super) fn save(&mut self) {
         let saved = self.write_unconfirmed().and_then(|()| {
             let (usage, now_s) = self.queue.take();
-            self.unconfirmed = Some(Batch { id: self.chance.next_u64(), usage, now_s });
+            self.unconfirmed = Some(Batch { id: self.random.next_u64(), usage, now_s });
             self.write_unconfirmed()
         });
         match (&saved, self.queue.is_failing.swap(saved.is_err(), Ordering::Relaxed)) {
@@ -77,7 +77,8 @@ impl Writer {
     pub(super) fn finish(&mut self) {
         self.save();
         self.store = None;
-        let (unconfirmed, (queued, _)) = (self.unconfirmed.take(), self.queue.take());
+        let unconfirmed = self.unconfirmed.take();
+        let (queued, _) = self.queue.take();
         let mut unsaved = Amounts::default();
         for (_, _, amounts) in
             unconfirmed.iter().flat_map(|batch| batch.usage.entries()).chain(queued.entries())
@@ -106,7 +107,7 @@ impl Writer {
     fn write_unconfirmed(&mut self) -> Result<(), UsageError> {
         let mut store = self.take_store()?;
         if let Some(batch) = &self.unconfirmed {
-            self.queue.lose(store.write(batch, &self.origin, &mut self.chance)?);
+            self.queue.lose(store.write(batch, &self.origin, &mut self.random)?);
         }
         self.unconfirmed = None;
         self.keep_store(store);

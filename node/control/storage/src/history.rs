@@ -112,8 +112,9 @@ fn read(database: &Database) -> Result<Contents, StoreProblem> {
     if format > FORMAT {
         return Err(StoreProblem::Newer(format));
     }
-    let (meta, log, records) =
-        (reading.open_table(META)?, reading.open_table(LOG)?, reading.open_table(RECORDS)?);
+    let meta = reading.open_table(META)?;
+    let log = reading.open_table(LOG)?;
+    let records = reading.open_table(RECORDS)?;
     let meta = meta.iter()?.map(|entry| entry.map(|(key, value)| (key.value().into(), value.value().into())));
     let log = log.iter()?.map(|entry| entry.map(|(index, value)| (index.value(), value.value().into())));
     let records =

@@ -104,7 +104,7 @@ impl UsageStore {
         &mut self,
         batch: &Batch,
         origin: &Origin,
-        chance: &mut dyn RngCore,
+        random: &mut dyn RngCore,
     ) -> Result<Amounts, UsageError> {
         let ends = batch.usage.entries().map(|(period, ..)| period.end_s);
         self.next_end_s = ends.fold(self.next_end_s, u64::min);
@@ -113,7 +113,7 @@ impl UsageStore {
             return Ok(Amounts::default());
         }
         let (lost, next_end_s) = self.change(|tables| {
-            let lost = tables.add(batch, origin, chance)?;
+            let lost = tables.add(batch, origin, random)?;
             if !is_due {
                 return Ok((lost, None));
             }
@@ -138,7 +138,8 @@ impl UsageStore {
             // If the cursor's record is acknowledged, all remaining ones follow it.
             _ => 0,
         };
-        let (mut page, mut last) = (UsagePage::default(), None);
+        let mut page = UsagePage::default();
+        let mut last = None;
         for entry in complete.range(first..)? {
             page.more = page.records.len() == PAGE_RECORDS_MAX;
             if page.more {
@@ -162,7 +163,8 @@ impl UsageStore {
     pub fn totals(&self, month: &str, tenant: Option<&TenantId>) -> Result<UsageTotals, UsageError> {
         let prefix = tenant.map_or_else(|| format!("{month}/"), |tenant| format!("{month}/{tenant}/"));
         let table = self.database.begin_read()?.open_table(TOTALS)?;
-        let (mut totals, mut truncated) = (Vec::<Usage>::new(), false);
+        let mut totals = Vec::<Usage>::new();
+        let mut truncated = false;
         for entry in table.range(prefix.as_str()..)? {
             let (key, amounts) = entry?;
             truncated = key.value().starts_with(&prefix) && totals.len() == TOTALS_MAX;
@@ -182,7 +184,8 @@ impl UsageStore {
     ) -> Result<T, UsageError> {
         let writing = database::begin_write(&self.database)?;
         let mut tables = Tables::open(&writing, self.records_max)?;
-        let (result, unexported) = (change(&mut tables)?, tables.unexported()?);
+        let result = change(&mut tables)?;
+        let unexported = tables.unexported()?;
         drop(tables);
         writing.commit()?;
         self.unexported = unexported;

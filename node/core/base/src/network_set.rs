@@ -46,11 +46,15 @@ pub fn reached_address(address: IpAddr) -> IpAddr {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl NetworkSet {
     /// Parses networks that are separated by spaces.
     pub fn of(networks: &str) -> Self {
-        networks.split_whitespace().map(|network| network.parse().unwrap()).collect::<Vec<_>>().into()
+        networks
+            .split_whitespace()
+            .map(|network| network.parse().expect("a network"))
+            .collect::<Vec<_>>()
+            .into()
     }
 }
 

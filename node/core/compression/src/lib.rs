@@ -113,7 +113,8 @@ mod tests {
             let first = encoder.take_output();
             assert!(!first.is_empty() && encoder.take_output().is_empty(), "{encoding:?}");
             encoder.write(b"second").unwrap();
-            let (whole, mut text) = ([first, encoder.finish().unwrap()].concat(), String::new());
+            let whole = [first, encoder.finish().unwrap()].concat();
+            let mut text = String::new();
             decoder(encoding, &whole).read_to_string(&mut text).unwrap();
             assert_eq!(text, "first, second", "{encoding:?}");
         }

@@ -292,7 +292,8 @@ mod tests {
             let mut bytes = PREFACE.to_vec();
             bytes.extend(frames.concat());
             let mut meter = FrameMeter::new(LIMITS);
-            let (mut rest, mut cuts) = (&bytes[..], cuts.iter().cycle());
+            let mut rest = &bytes[..];
+            let mut cuts = cuts.iter().cycle();
             let mut cut = Ok(());
             while cut.is_ok() && !rest.is_empty() {
                 let (next, after) = rest.split_at((*cuts.next().unwrap()).min(rest.len()));

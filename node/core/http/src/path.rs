@@ -146,7 +146,8 @@ fn decode(path: &str) -> Result<Vec<PathByte>, Reason> {
 
 fn escaped(bytes: &mut impl Iterator<Item = u8>) -> Option<u8> {
     let mut digit = || char::from(bytes.next()?).to_digit(16);
-    let (high, low) = (digit()?, digit()?);
+    let high = digit()?;
+    let low = digit()?;
     u8::try_from(high << 4 | low).ok()
 }
 

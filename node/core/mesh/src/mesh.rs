@@ -60,14 +60,14 @@ impl MeshState {
         self.regions.get(region.position())
     }
 
-    /// Returns which of two different regions is preferred for a request with this `chance`: by the
+    /// Returns which of two different regions is preferred for a request with this `random`: by the
     /// preference of the pair or, if it has none, by cost and then by index.
-    pub fn prefer(&self, a: RegionIndex, b: RegionIndex, chance: u32) -> RegionIndex {
+    pub fn prefer(&self, a: RegionIndex, b: RegionIndex, random: u32) -> RegionIndex {
         let by_cost = || {
             let cost = |region| self.region(region).map_or(Cost::MAX, |state| state.cost);
             if (cost(b), b) < (cost(a), a) { b } else { a }
         };
-        self.preference.first(a, b, chance).unwrap_or_else(by_cost)
+        self.preference.first(a, b, random).unwrap_or_else(by_cost)
     }
 }
 

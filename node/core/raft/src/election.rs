@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn only_support_for_the_current_pre_vote_counts() {
-        let (mut election, config) = (Election::new(None, 7, Moment::default()), config(&[1, 2, 3]));
+        let mut election = Election::new(None, 7, Moment::default());
+        let config = config(&[1, 2, 3]);
         let attempt = election.begin_pre_vote(NodeId::new(1));
         election.support(NodeId::new(2), attempt - 1);
         assert!(!election.take_majority(&config));

@@ -304,7 +304,8 @@ impl Replica {
         let id = self.node.id();
         // While its vote is being saved, the election that it belongs to can still succeed.
         if voters::is_voter(self.node.config(), id) && !self.is_abstaining && self.is_ballot_saved() {
-            let (attempt, last) = (self.election.begin_pre_vote(id), self.last());
+            let attempt = self.election.begin_pre_vote(id);
+            let last = self.last();
             let others = self.voters();
             let others = others.voters().filter(|voter| *voter != id.into());
             self.messages.extend(others.map(|voter| (voter, VoterMessage::PreVoteCall { attempt, last })));

@@ -67,7 +67,9 @@ impl Replica {
     /// everything after it is committed only if a majority of the remaining voters has it, and no candidate
     /// can win without one of them.
     pub(super) fn last_to_protect(&self) -> Position {
-        let (id, log, committed) = (self.node.id(), self.node.log(), self.committed_in_memory().index);
+        let id = self.node.id();
+        let log = self.node.log();
+        let committed = self.committed_in_memory().index;
         let known = |index| log.get_position_and_config(LogIndex::new(index));
         let has_vote = |index: &u64| known(*index).is_some_and(|(_, config)| is_voter(config, id));
         let removed = (committed..=self.last().index).rfind(has_vote).map_or(0, |index| index + 1);

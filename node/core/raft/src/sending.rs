@@ -52,7 +52,8 @@ impl Replica {
 
     /// Records that this voter leads. What has been on the way since an earlier leadership does not count.
     fn follow_leadership(&mut self) {
-        let (id, term) = (self.node.id(), self.node.current_term());
+        let id = self.node.id();
+        let term = self.node.current_term();
         if self.node.role().is_leader() {
             if self.election.leader(term) != Some(id) {
                 self.flights.clear();

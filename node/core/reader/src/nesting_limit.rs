@@ -12,7 +12,8 @@
 /// dots.
 pub(super) fn overlong_key(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
-    let (mut at, mut parts) = (0, 1);
+    let mut at = 0;
+    let mut parts = 1;
     let mut atom = false;
     while let Some(byte) = bytes.get(at) {
         // A quote within a word does not begin a string.

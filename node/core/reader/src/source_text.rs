@@ -84,7 +84,8 @@ fn why_unusable(source: &Source) -> Option<String> {
     if let Some(why) = &source.unread {
         return Some(format!("cannot be read: {why}"));
     }
-    let (bytes, limit) = (source.text.len(), Source::BYTES_MAX);
+    let bytes = source.text.len();
+    let limit = Source::BYTES_MAX;
     (bytes > limit).then(|| format!("{bytes} bytes are over the limit of {limit} for one document"))
 }
 

@@ -122,7 +122,8 @@ pub fn duration(range: RangeInclusive<Duration>) -> impl Fn(&Diagnostics, &Node)
         let value = node.as_text().and_then(parse_duration);
         let fitting = value.filter(|value| range.contains(value));
         if fitting.is_none() {
-            let (least, most) = (shown_duration(*range.start()), shown_duration(*range.end()));
+            let least = shown_duration(*range.start());
+            let most = shown_duration(*range.end());
             let example = if range.contains(&EXAMPLE) { &shown_duration(EXAMPLE) } else { &most };
             let help = || format!("write a whole number and `ms`, `s`, `m` or `h`, such as \"{example}\"");
             let help = value.is_none().then(help);

@@ -132,7 +132,7 @@ impl Stages<'_> {
         if region != snapshot.here.region {
             return Ok(Decision::Relay { tenant, region });
         }
-        let pool = snapshot.pools.draw(tenant, split, request.chance);
+        let pool = snapshot.pools.draw(tenant, split, request.random);
         Ok(Decision::Local { tenant, pool: pool.ok_or(Reason::NoCompliantRegion)? })
     }
 }
@@ -198,7 +198,7 @@ pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(Tenan
         permitted.filter(|(_, document)| document.rules_agree(&relayed.content, relayed.alternatives));
     let (tenant, document) = consistent.ok_or(Reason::PolicySkew)?;
     let split = document.split_for(&relayed.content);
-    let pool = snapshot.pools.draw(tenant, split, relayed.chance);
+    let pool = snapshot.pools.draw(tenant, split, relayed.random);
     Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
 }
 
@@ -270,7 +270,7 @@ impl<'a> Request<'a> {
             client: None,
             tried: RegionSet::EMPTY,
             // The middle of the range gives the result that most requests get.
-            chance: u32::MAX / 2,
+            random: u32::MAX / 2,
         }
     }
 

@@ -55,8 +55,8 @@ pub fn forecast(
         let open = nodes.iter().enumerate().filter(|(_, nodes)| is_open(nodes));
         open.filter_map(|(at, _)| RegionIndex::new(at)).collect::<RegionSet>()
     };
-    let (before, after) =
-        (regions(|nodes| nodes.staying + nodes.leaving > 0), regions(|nodes| nodes.staying > 0));
+    let before = regions(|nodes| nodes.staying + nodes.leaving > 0);
+    let after = regions(|nodes| nodes.staying > 0);
     let able = |tenant: TenantIndex, document: &Tenant, open: RegionSet| -> RegionSet {
         let pools = document.pool_indexes().map(|index| document.regions_of(index));
         let pools = pools.fold(RegionSet::EMPTY, RegionSet::union);

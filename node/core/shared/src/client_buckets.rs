@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn busy_client_is_not_displaced_by_many_others() {
-        let (table, now) = (ClientBuckets::new(16), Moment::default());
+        let table = ClientBuckets::new(16);
+        let now = Moment::default();
         while table.take(1, quota(), now).is_ok() {}
         assert!((2..10_000).all(|key| table.take(key, quota(), now).is_ok()));
         assert!(table.check(1, quota(), now).is_err());

@@ -83,7 +83,8 @@ mod tests {
     #[test]
     fn limit_applies_to_each_worker() {
         let gauges = InFlightGauges::new(2);
-        let (first, second) = (gauges.worker(0).unwrap(), gauges.worker(1).unwrap());
+        let first = gauges.worker(0).unwrap();
+        let second = gauges.worker(1).unwrap();
         let held: Vec<_> = (0..3).filter_map(|_| first.try_enter(2)).collect();
         assert_eq!((held.len(), first.count(), second.count()), (2, 2, 0));
         assert!(second.try_enter(2).is_some());

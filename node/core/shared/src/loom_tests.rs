@@ -15,7 +15,8 @@ fn limit_holds_for_two_threads_and_no_count_leaks() {
         let worker = gauges.worker(0).unwrap();
         let inside = Arc::new(AtomicBool::new(false));
         let other = {
-            let (worker, inside) = (worker.clone(), Arc::clone(&inside));
+            let worker = worker.clone();
+            let inside = Arc::clone(&inside);
             thread::spawn(move || enter_alone(&worker, &inside))
         };
         let here = enter_alone(&worker, &inside);
@@ -170,7 +171,8 @@ fn breaker_limit_holds_for_two_threads_and_no_count_leaks() {
             true
         };
         let other = {
-            let (breaker, inside) = (Arc::clone(&breaker), Arc::clone(&inside));
+            let breaker = Arc::clone(&breaker);
+            let inside = Arc::clone(&inside);
             thread::spawn(move || enter(breaker, inside))
         };
         let here = enter(Arc::clone(&breaker), inside);
@@ -230,7 +232,8 @@ fn rate_limit_holds_for_two_threads() {
 #[test]
 fn last_token_is_taken_once_while_the_refill_changes() {
     loom::model(|| {
-        let (bucket, now) = (Arc::new(TokenBucket::with_tokens(1)), Moment::from_millis(1));
+        let bucket = Arc::new(TokenBucket::with_tokens(1));
+        let now = Moment::from_millis(1);
         let workers = [(); 2].map(|()| {
             let bucket = Arc::clone(&bucket);
             thread::spawn(move || bucket.take(now).is_ok())
@@ -245,7 +248,8 @@ fn last_token_is_taken_once_while_the_refill_changes() {
 fn worker_never_mixes_the_parameters_of_two_refills() {
     loom::model(|| {
         // The new rate with the old starting time would give a thousand tokens.
-        let (bucket, now) = (Arc::new(TokenBucket::with_tokens(0)), Moment::from_millis(1));
+        let bucket = Arc::new(TokenBucket::with_tokens(0));
+        let now = Moment::from_millis(1);
         let worker = {
             let bucket = Arc::clone(&bucket);
             thread::spawn(move || bucket.check(now).is_ok())

@@ -70,7 +70,8 @@ mod tests {
             rate in 1u32..100, steps in prop::collection::vec((0u64..500, 0usize..60), 1..60),
         ) {
             let pace = RateLimit::new(rate);
-            let (mut now_ms, mut taken) = (0, Vec::new());
+            let mut now_ms = 0;
+            let mut taken = Vec::new();
             for (pause_ms, asked) in steps {
                 now_ms += pause_ms;
                 let count = (0..asked).filter(|_| pace.take(Moment::from_millis(now_ms))).count();

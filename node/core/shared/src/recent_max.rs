@@ -76,8 +76,9 @@ mod tests {
 
     #[test]
     fn maximum_expires_after_a_minute_and_survives_reads() {
-        let (recent, long, short) =
-            (RecentMax::default(), Duration::from_millis(30), Duration::from_millis(2));
+        let recent = RecentMax::default();
+        let long = Duration::from_millis(30);
+        let short = Duration::from_millis(2);
         assert_eq!(recent.get(seconds(0)), Duration::ZERO);
         assert!(recent.record(short, seconds(0)));
         assert!(recent.record(long, seconds(1)));
@@ -93,7 +94,9 @@ mod tests {
         fn maximum_covers_the_last_60_to_70_s(
             steps in prop::collection::vec((0u64..40_000, 0u64..50_000), 1..40),
         ) {
-            let (recent, mut now, mut all) = (RecentMax::default(), 0, Vec::new());
+            let recent = RecentMax::default();
+            let mut now = 0;
+            let mut all = Vec::new();
             for (pause_ms, micros) in steps {
                 now += pause_ms;
                 recent.record(Duration::from_micros(micros), Moment::from_millis(now));

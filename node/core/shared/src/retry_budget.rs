@@ -115,7 +115,8 @@ mod tests {
         #[test]
         fn retries_never_exceed_a_fifth_of_successes_plus_saved(steps in prop::collection::vec(any::<bool>(), 0..500)) {
             let budget = RetryBudget::new();
-            let (mut successes, mut retries) = (0, 0);
+            let mut successes = 0;
+            let mut retries = 0;
             for success in steps {
                 if success {
                     budget.succeeded();

@@ -114,7 +114,8 @@ impl Refill {
 impl Supply {
     /// Returns the counter after a token was taken.
     fn take(&self, spent: u64, now: Moment) -> Result<u64, Duration> {
-        let (content, capacity) = (self.content(spent, now), self.capacity_at(now));
+        let content = self.content(spent, now);
+        let capacity = self.capacity_at(now);
         if capacity < TOKEN {
             return Err(Duration::ZERO);
         }
@@ -143,7 +144,8 @@ impl Supply {
     }
 
     fn from_words([per_second, capacity, until, since, initial]: [u64; 5]) -> Self {
-        let (per_second, until) = (f64::from_bits(per_second), Moment::from_micros(until));
+        let per_second = f64::from_bits(per_second);
+        let until = Moment::from_micros(until);
         let refill = Refill { per_second, capacity: capacity as u32, until };
         Self { refill, since: Moment::from_micros(since), initial }
     }
@@ -197,7 +199,8 @@ mod tests {
 
     #[test]
     fn counters_wrap_at_the_highest_rate() {
-        let (bucket, mut now) = (TokenBucket::with_tokens(0), Moment::default());
+        let bucket = TokenBucket::with_tokens(0);
+        let mut now = Moment::default();
         for _ in 0..20 {
             bucket
                 .set(Refill { per_second: Rate::REQUESTS_MAX.into(), capacity: 3, until: Moment::MAX }, now);
@@ -210,7 +213,9 @@ mod tests {
         /// Rates of eighths of a token per step are exact in both implementations.
         #[test]
         fn bucket_equals_a_simple_model(steps in prop::collection::vec((0..20u32, 0..9u32, 0..9u32, 0..4u32), 0..50)) {
-            let (bucket, mut eighths, mut now_ms) = (TokenBucket::with_tokens(0), 0, 0);
+            let bucket = TokenBucket::with_tokens(0);
+            let mut eighths = 0;
+            let mut now_ms = 0;
             for (rate, capacity, pause, requests) in steps {
                 set(&bucket, rate, capacity, now_ms);
                 now_ms += u64::from(pause) * 125;

@@ -176,7 +176,8 @@ fn point(sample: &Sample, (begun, now): &(String, String)) -> Value {
         metrics::Value::Histogram { bounds_ms, counts, sum_us } => {
             let bounds: Vec<_> = bounds_ms.iter().map(|bound| *bound as f64 / 1_000.0).collect();
             let each: Vec<_> = counts.iter().map(ToString::to_string).collect();
-            let (count, sum) = (counts.iter().sum::<u64>().to_string(), *sum_us as f64 / 1e6);
+            let count = counts.iter().sum::<u64>().to_string();
+            let sum = *sum_us as f64 / 1e6;
             json!({ "count": count, "sum": sum, "bucketCounts": each, "explicitBounds": bounds })
         }
     };

@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn sums_and_differences_saturate() {
-        let (early, late) = (Moment::from_millis(1), Moment::from_millis(3));
+        let early = Moment::from_millis(1);
+        let late = Moment::from_millis(3);
         assert_eq!(late.since(early), Duration::from_millis(2));
         assert_eq!(early.since(late), Duration::ZERO);
         assert_eq!(early - Duration::from_secs(9), Moment::default());
@@ -76,7 +77,8 @@ mod tests {
     proptest! {
         #[test]
         fn added_duration_is_the_difference(start in 0u64..1 << 60, micros in 0u64..1 << 60) {
-            let (start, passed) = (Moment::from_micros(start), Duration::from_micros(micros));
+            let start = Moment::from_micros(start);
+            let passed = Duration::from_micros(micros);
             prop_assert_eq!((start + passed).since(start), passed);
             prop_assert_eq!(start + passed - passed, start);
         }

@@ -1,6 +1,6 @@
 //! Helpers for tests: two nodes with a tunnel between them, documents, bodies, and plain HTTP requests.
 
-#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "for the tests of other crates"))]
+#![expect(clippy::unwrap_used, reason = "for the tests of this and other crates")]
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -109,8 +109,10 @@ pub fn dial_to(endpoint: &Endpoint) -> Dial {
 
 pub async fn pair() -> Pair {
     let authority = authority("atlas");
-    let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
-    let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
+    let edge = identity(&authority, "us", "edge-1");
+    let node = identity(&authority, "eu", "node-1");
+    let at_edge = endpoint(&edge);
+    let at_node = endpoint(&node);
     let dialling = tunnel::dial(&at_edge, &edge, dial_to(&at_node), |_| Ok(()));
     let accepting = async { at_node.accept().await.unwrap().await.unwrap() };
     let (dialled, accepted) = tokio::join!(dialling, accepting);
@@ -207,7 +209,8 @@ pub fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[PeerTarge
 pub async fn collect<B: Body<Data = Bytes> + Unpin>(
     body: &mut B,
 ) -> Result<(Vec<u8>, Option<HeaderMap>), B::Error> {
-    let (mut data, mut trailers) = (Vec::new(), None);
+    let mut data = Vec::new();
+    let mut trailers = None;
     while let Some(frame) = body.frame().await {
         match frame?.into_data() {
             Ok(chunk) => data.extend_from_slice(&chunk),

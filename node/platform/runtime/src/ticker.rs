@@ -62,7 +62,9 @@ impl Ticks {
 impl Ticker {
     /// Creates a clock with ticks of this length.
     pub fn new(tick: Duration) -> Self {
-        let (now, running, slots) = (Cell::default(), Cell::default(), RefCell::default());
+        let now = Cell::default();
+        let running = Cell::default();
+        let slots = RefCell::default();
         Self(Rc::new(State { tick, now, running, slots }))
     }
 

@@ -22,11 +22,11 @@ use graticule_node_http::forward_proxy::{ForwardProxy, ForwardProxyError};
 use rand::rngs::SmallRng;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-mod chance;
 mod clock;
 mod disk;
 mod names;
 mod net;
+mod random;
 mod supervisor;
 mod write_timeout;
 
@@ -42,7 +42,7 @@ pub struct World {
     /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// Random numbers.
-    pub chance: Arc<dyn Chance>,
+    pub random: Arc<dyn Chance>,
     /// Files.
     pub disk: Arc<dyn Disk>,
     /// Name resolution.
@@ -267,7 +267,7 @@ impl World {
         Self {
             net: Arc::new(net::SystemNet { inherited }),
             clock: Arc::new(clock::SystemClock),
-            chance: Arc::new(chance::SystemChance),
+            random: Arc::new(random::SystemChance),
             disk: Arc::new(disk::SystemDisk),
             names: Arc::new(names::SystemNames::with_servers(servers)),
         }

@@ -87,7 +87,9 @@ impl RequestRecord {
             total: std::time::Duration::ZERO,
         };
         let begun = gateway.world.clock.now();
-        let (decided, traffic, head) = (None, None, None);
+        let decided = None;
+        let traffic = None;
+        let head = None;
         let gateway = Rc::clone(gateway);
         boxed_in_place(|| Self {
             gateway,

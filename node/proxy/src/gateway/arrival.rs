@@ -64,7 +64,8 @@ impl Gateway {
         client: &Client,
         guard: InFlightGuard,
     ) -> FutureResponse {
-        let (protocol, error_format) = (Protocol::of(request.version), ErrorFormat::of(&request.headers));
+        let protocol = Protocol::of(request.version);
+        let error_format = ErrorFormat::of(&request.headers);
         let facts = facts::read(&self, request, client);
         let address = facts.as_ref().ok().and_then(|(facts, _)| facts.client).unwrap_or(client.address);
         let slot = self.slots.take(ClientKey::of(address), guard);

@@ -56,7 +56,7 @@ pub(super) struct Pending {
     /// The nodes of other regions that the request was sent to.
     tried_peers: SmallVec<[PeerId; 4]>,
     retries: Retries,
-    chance: u32,
+    random: u32,
     /// The state of the tenant's request policies, if it has any.
     gated: Option<Box<GatedRequest>>,
     pub(super) account: Box<RequestRecord>,
@@ -90,7 +90,8 @@ impl Pending {
         };
         account.set_traffic(body.traffic());
         account.describe(|| facts.for_account());
-        let (chance, client) = (gateway.chance(), account.slot().client());
+        let random = gateway.random();
+        let client = account.slot().client();
         Self {
             gateway,
             facts,
@@ -104,7 +105,7 @@ impl Pending {
             tried: RegionSet::EMPTY,
             tried_peers: SmallVec::new(),
             retries: Retries::default(),
-            chance,
+            random,
             gated: None,
             account,
         }
@@ -252,7 +253,7 @@ impl Pending {
             arrival: self.facts.arrival(),
             client: self.facts.client,
             tried,
-            chance: self.chance,
+            random: self.random,
         }
     }
 
@@ -287,7 +288,7 @@ impl Pending {
     }
 
     async fn wait(&self, pause: Pause) {
-        Box::pin(tokio::time::sleep(pause.draw(self.gateway.chance()))).await;
+        Box::pin(tokio::time::sleep(pause.draw(self.gateway.random()))).await;
     }
 }
 

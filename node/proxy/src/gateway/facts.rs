@@ -75,7 +75,8 @@ pub(super) enum EdgeDuty {
 impl RequestFacts {
     /// Returns the part of the request that is logged and traced.
     pub(super) fn for_account(&self) -> LoggedHead {
-        let (trace, request) = (Some(self.trace), Rc::clone(&self.request));
+        let trace = Some(self.trace);
+        let request = Rc::clone(&self.request);
         LoggedHead { request, client: self.client, trace, span: self.span }
     }
 

@@ -101,7 +101,9 @@ impl<'g> AppliedGate<'g> {
         if self.route().compression.is_some() || !method.is_safe() {
             restore_entity_tags(&mut headers);
         }
-        let (method, target, authority) = (method.clone(), target.clone(), authority.clone());
+        let method = method.clone();
+        let target = target.clone();
+        let authority = authority.clone();
         UpstreamRequest {
             method,
             target,

@@ -69,7 +69,7 @@ impl Gateway {
         if !slot.try_enter_pool(&pool) {
             slot.queue_for_pool(&pool, true).await?;
         }
-        let response = self.backends.send(&pool, self.chance(), outgoing).await.map_err(|failure| {
+        let response = self.backends.send(&pool, self.random(), outgoing).await.map_err(|failure| {
             match failure.reason {
                 reason @ (Reason::Overloaded | Reason::NtlmNotSupported) => reason,
                 _ => Reason::AuthorizerUnavailable,

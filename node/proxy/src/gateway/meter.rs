@@ -123,7 +123,8 @@ impl Meter {
     pub fn flush(&self) {
         let finished = self.finished.borrow_mut().take();
         if !finished.is_empty() {
-            let (mut series, now) = (self.shared.accounting.consumers(), self.clock.now());
+            let mut series = self.shared.accounting.consumers();
+            let now = self.clock.now();
             for (key, requests) in finished {
                 series.add(key.tenant, key.consumer, &requests, now);
             }

@@ -46,7 +46,8 @@ impl RelayedGate {
         path: &NormalizedPath<'_>,
     ) -> Result<Option<Box<Self>>, Reason> {
         let tenant = snapshot.policy.tenant(index).ok_or(Reason::PolicySkew)?;
-        let (gate, attestation) = (tenant.gate.as_deref(), Attestation::read(&head.headers));
+        let gate = tenant.gate.as_deref();
+        let attestation = Attestation::read(&head.headers);
         if gate.is_none() && attestation.is_none() {
             return Ok(None);
         }

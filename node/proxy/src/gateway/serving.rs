@@ -157,10 +157,11 @@ impl Gateway {
         let path = path::read(head.target.path())?;
         let query = head.target.query().unwrap_or_default();
         let content = Content { method: &head.method, path: &path.path, query, headers: &head.headers };
-        let chance = self.chance();
-        let (tenant, country) = (&head.tenant, head.client);
+        let random = self.random();
+        let tenant = &head.tenant;
+        let country = head.client;
         let relayed =
-            RelayedRequest { tenant, content, alternatives: &path.alternatives, client: country, chance };
+            RelayedRequest { tenant, content, alternatives: &path.alternatives, client: country, random };
         let (tenant, mut pool) = serve(&snapshot, &relayed)?;
         let gate = RelayedGate::of(&snapshot, tenant, head, &path)?;
         if let Some(headers) = &gate.as_ref().and_then(|gate| gate.headers_with_keys(&snapshot, head)) {
@@ -171,7 +172,8 @@ impl Gateway {
         self.assign_slot(&snapshot, tenant, &slot)?;
         let mut account = RequestRecord::begin(self, Protocol::Tunnel, slot);
         // A node that may serve a request may also record it.
-        let (label, region) = ("serve", Some(snapshot.here.region));
+        let label = "serve";
+        let region = Some(snapshot.here.region);
         let verdict =
             DecisionSummary { label, tenant: Some(tenant), region, record: true, client: head.client };
         account.begin_attempt(&snapshot, verdict);
@@ -188,7 +190,7 @@ impl Gateway {
         if !slot.try_enter_pool(asked) {
             Box::pin(slot.queue_for_pool(asked, true)).await?;
         }
-        match slot.eviction().unless_evicted(self.backends.send(asked, self.chance(), outgoing)).await {
+        match slot.eviction().unless_evicted(self.backends.send(asked, self.random(), outgoing)).await {
             Some(sent) => sent.map_err(|failure| failure.reason),
             None => Err(Reason::RequestTimeout),
         }

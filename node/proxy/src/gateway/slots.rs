@@ -64,7 +64,7 @@ impl fmt::Debug for Slots {
 impl Slots {
     /// Creates the slots of one worker.
     pub(super) fn new(shared: Arc<NodeState>, worker: usize) -> Rc<Self> {
-        let holders = shared.slots.holders.worker(worker);
+        let holders = shared.capacity.slots.holders.worker(worker);
         let requests = RefCell::new(Requests::new(holders.clone()));
         Rc::new(Self {
             shared,
@@ -98,7 +98,7 @@ impl Slots {
             self.blocked_by_clients.set(None);
             self.crowding.set(None);
             let slowest = |pool| self.requests.borrow().eviction_candidate(Resource::Pool(pool), 0);
-            self.shared.slots.waiters.serve(slowest, |id| self.end(id));
+            self.shared.capacity.slots.waiters.serve(slowest, |id| self.end(id));
             if samples_until_log > 0 {
                 samples_until_log -= 1;
             } else if self.unlogged_evictions.get() > 0 {
@@ -127,9 +127,10 @@ impl Slots {
     fn end(&self, id: RequestId) {
         let mut requests = self.requests.borrow_mut();
         let Some(flow) = requests.evict(id) else { return };
-        self.shared.slots.evictions.count(flow.stalled());
+        self.shared.capacity.slots.evictions.count(flow.stalled());
         self.unlogged_evictions.set(self.unlogged_evictions.get() + 1);
-        let (task, has_response) = (flow.task().cloned(), flow.has_response());
+        let task = flow.task().cloned();
+        let has_response = flow.has_response();
         drop(requests);
         match task {
             Some(task) if has_response => task::abort_by_waker(&task),

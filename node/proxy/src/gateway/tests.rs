@@ -70,8 +70,8 @@ impl TestNode {
         let snapshot = Snapshot { request_counters, ..snapshot };
         let name = snapshot.here.node.clone();
         let (shared, refusals) = NodeState::new(snapshot, 1);
-        let in_flight = shared.in_flight.worker(0).unwrap();
-        let connections = shared.connections.worker(0).unwrap();
+        let in_flight = shared.capacity.in_flight.worker(0).unwrap();
+        let connections = shared.capacity.connections.worker(0).unwrap();
         let settings = GatewaySettings {
             client_address: ClientAddressRule {
                 header: ClientAddressHeader::XForwardedFor,

@@ -37,7 +37,9 @@ fn body_is_unchanged_however_little_the_recipient_takes_at_once() {
             let writer = writer(Framing::Chunked, frames(data.chain([trailers]).collect()));
             let (mut arrived, is_complete) = written(writer.reading_ahead(), buffer_bytes).await;
             assert_eq!(&arrived.split_to(4)[..], b"head");
-            let (mut decoder, mut read, mut trailers) = (BodyDecoder::new(Framing::Chunked), 0, None);
+            let mut decoder = BodyDecoder::new(Framing::Chunked);
+            let mut read = 0;
+            let mut trailers = None;
             while let Some(part) = decoder.next(&mut arrived).unwrap() {
                 match part {
                     BodyPart::Data(data) => read += data.len(),
@@ -86,7 +88,8 @@ fn message_is_complete_only_after_the_stream_is_flushed() {
     run(async {
         let pieces = [3, 2 * COPIED_BYTES_MAX].map(|bytes| Ok(Frame::data(vec![7; bytes].into())));
         for body in [frames(pieces.into_iter().collect()), frames(vec![Ok(Frame::data("a".into()))])] {
-            let (mut stream, mut writer) = (Buffering::default(), writer(Framing::Chunked, body));
+            let mut stream = Buffering::default();
+            let mut writer = writer(Framing::Chunked, body);
             poll_fn(|cx| writer.poll(&mut stream, cx)).await.unwrap();
             assert!(stream.sent.ends_with(b"0\r\n\r\n") && stream.buffered.is_empty());
             assert!(!writer.is_pending());

@@ -62,7 +62,8 @@ impl ClientIo {
 
     /// Receives more bytes. Returns their number, which is 0 if the client has closed its sending side.
     pub(super) fn poll_receive(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let (mut stream, mut input) = (self.0.stream.borrow_mut(), self.0.input.borrow_mut());
+        let mut stream = self.0.stream.borrow_mut();
+        let mut input = self.0.input.borrow_mut();
         input.reserve(READ_BYTES);
         pin!(stream.read_buf(&mut *input)).poll(cx)
     }

@@ -135,7 +135,8 @@ impl<H: Handler> Server<H> {
         client: &Client,
     ) -> Result<(), End> {
         let ReceivedRequest { mut request, framing: upload, keep_alive } = received;
-        let (version, is_head) = (request.version, request.method == Method::HEAD);
+        let version = request.version;
+        let is_head = request.method == Method::HEAD;
         let activity = watch.begin(version == Version::HTTP_10 || !keep_alive);
         let _until_request_is_read = activity.share();
         let sends_trailers = accepts_trailers(&request.headers);

@@ -124,7 +124,8 @@ impl<F: Future<Output = Response<ResponseBody>>> Future for PendingResponse<F> {
             *this.waiting = Some(Box::new(response));
             return Poll::Pending;
         }
-        let (activity, info) = (this.activity.take(), &*this.info);
+        let activity = this.activity.take();
+        let info = &*this.info;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Poll::Ready(switch(response, activity, info.version));
         }

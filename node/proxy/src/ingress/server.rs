@@ -24,7 +24,8 @@ pub(super) struct Server<H> {
 
 impl<H: Handler> Server<H> {
     pub(super) fn new(limits: IngressLimits, handler: Rc<H>, closing: ShutdownSignal) -> Self {
-        let (deadlines, http2) = (limits.deadlines(), limits.http2());
+        let deadlines = limits.deadlines();
+        let http2 = limits.http2();
         let window_budget = SharedBudget::default();
         Self { limits, deadlines, http2, window_budget, handler, ticker: Ticker::default(), closing }
     }

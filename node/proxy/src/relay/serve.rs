@@ -74,7 +74,8 @@ struct ServedTunnel<S> {
 /// bodies.
 pub async fn serve_connection<S: RelayHandler>(connection: Connection, server: Rc<S>, backlog: Backlog) {
     let room = StreamLimit::default();
-    let (address, ticker) = (connection.remote_address().ip(), Ticker::new(RESPONSE_TICK));
+    let address = connection.remote_address().ip();
+    let ticker = Ticker::new(RESPONSE_TICK);
     let session = Session::start(connection.clone());
     let edge = Rc::new(ServedTunnel { server, session, address, backlog, ticker });
     while let Ok(stream) = connection.accept_bi().await {

@@ -172,7 +172,8 @@ impl Driver {
     /// Rebuilds the pools from the current policy and the current addresses of names, and publishes
     /// both.
     async fn adopt(&mut self) -> Option<()> {
-        let (policy, now) = (Arc::clone(&self.policy), self.now());
+        let policy = Arc::clone(&self.policy);
+        let now = self.now();
         let region = policy.fleet.region_by_name(&self.checking.region);
         let pools = self.compute(move |State { pools, names, refused }| {
             names.adopt(&policy, region, now);
@@ -184,7 +185,8 @@ impl Driver {
         let pools = u32::try_from(pools.await?).unwrap_or(u32::MAX);
         (self.addresses_changed, self.rebuild_from) =
             (false, self.now() + REBUILD_INTERVAL_PER_POOL.saturating_mul(pools));
-        let (policy, pools) = (Arc::clone(&self.policy), Arc::new(self.state.pools.states()));
+        let policy = Arc::clone(&self.policy);
+        let pools = Arc::new(self.state.pools.states());
         self.checked.send_replace(CheckedPolicy { policy, pools });
         Some(())
     }
@@ -211,7 +213,8 @@ impl Driver {
         &mut self,
         change: impl FnOnce(&mut Pools, Moment) -> Vec<PoolEvent> + Send + 'static,
     ) -> Option<()> {
-        let (now, counts) = (self.now(), Arc::clone(&self.checking.events));
+        let now = self.now();
+        let counts = Arc::clone(&self.checking.events);
         let has_changed = self.compute(move |state| {
             let events = change(&mut state.pools, now);
             for event in &events {

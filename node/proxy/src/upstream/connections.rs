@@ -153,7 +153,8 @@ impl OutgoingRequest<'_> {
 impl Connections {
     /// Creates an empty set of connections. Must be called on the runtime that will use them.
     pub fn new(world: &World, links: PoolContext) -> Self {
-        let (backends, handles) = (Rc::new(Backends::default()), Rc::new(PoolHandles::new(links.failing)));
+        let backends = Rc::new(Backends::default());
+        let handles = Rc::new(PoolHandles::new(links.failing));
         // The sweep polls every idle connection, which exceeds tokio's default budget for a task.
         let sweeping = unconstrained(sweeper::run(Rc::clone(&backends), Rc::clone(&handles)));
         let sweeper = task::spawn("backend connections", sweeping);
@@ -189,7 +190,7 @@ impl Connections {
     pub async fn send(
         &self,
         asked: &TargetPool<'_>,
-        chance: u32,
+        random: u32,
         outgoing: OutgoingRequest<'_>,
     ) -> Result<Response<PooledBody>, Failure> {
         let auth = ConnectionAuth::of_request(&outgoing.request.headers);
@@ -199,20 +200,20 @@ impl Connections {
         }
         if outgoing.body.length().is_none() {
             if asked.pool.protocol == Protocol::Http2 && !outgoing.request.upgrade_body.is_empty() {
-                return Box::pin(self.send_without_upgrade(asked, chance, outgoing)).await;
+                return Box::pin(self.send_without_upgrade(asked, random, outgoing)).await;
             }
             Box::pin(find_length(&outgoing, asked.pool)).await.map_err(Failure::not_sent)?;
         }
         let handle = self.handles.get(asked, &self.backends);
         let key = request_key(asked.pool, &outgoing.request.headers, asked.client);
         let now = self.world.clock.now();
-        let ask = SelectionContext { tried: &[], key, turn: handle.next_turn(), chance, now };
+        let ask = SelectionContext { tried: &[], key, turn: handle.next_turn(), random, now };
         let Some(member) = handle.choose(&ask) else {
             return Err(Failure::not_sent(Reason::BackendUnreachable));
         };
         let sending = PoolRequest { connections: self, asked, handle: &handle, outgoing, auth };
         let first = sending.send_to(member, now).await;
-        let mut attempts = Attempts::new(member, chance);
+        let mut attempts = Attempts::new(member, random);
         match attempts.next_step(&sending, &first) {
             Step::Stop => attempts.finish(&sending, first),
             // Boxed, because retries are rare and would enlarge the future of every request.
@@ -224,12 +225,12 @@ impl Connections {
     async fn send_without_upgrade(
         &self,
         asked: &TargetPool<'_>,
-        chance: u32,
+        random: u32,
         outgoing: OutgoingRequest<'_>,
     ) -> Sent {
         let mut request = outgoing.request.clone();
         let body = RequestBody::whole(request.ignore_upgrade(), request.method.is_idempotent());
-        self.send(asked, chance, OutgoingRequest { request: &request, body: &body, ..outgoing }).await
+        self.send(asked, random, OutgoingRequest { request: &request, body: &body, ..outgoing }).await
     }
 }
 

@@ -11,10 +11,6 @@ use tokio::sync::mpsc;
 
 use super::{PoolContext, TargetPool, Trust};
 
-pub use graticule_node_link::testing::{
-    AnyBody, Backend, ChannelBody, Endless, Http2, MemoryNet, Seen, channel, full,
-};
-
 /// A pool whose backends are all usable.
 pub(crate) struct OnePool {
     pub pool: Pool,
@@ -23,7 +19,7 @@ pub(crate) struct OnePool {
 }
 
 impl OnePool {
-    pub fn new(backends: &[SocketAddr], pool: &Pool) -> Self {
+    pub(crate) fn new(backends: &[SocketAddr], pool: &Pool) -> Self {
         let member = |(at, address): (usize, &SocketAddr)| Member {
             address: *address,
             weight: 1,
@@ -51,6 +47,6 @@ impl OnePool {
 }
 
 /// Returns links that discard reports of failures, without any authorities.
-pub fn links() -> PoolContext {
+pub(crate) fn links() -> PoolContext {
     PoolContext { failing: mpsc::channel(1).0, trust: Trust::default() }
 }

@@ -57,7 +57,8 @@ impl Trust {
     /// While one policy replaces another, requests follow either, so both must be passed.
     pub fn adopt(&self, world: &World, documents: &Path, policies: &[&Policy]) -> Vec<String> {
         let known = self.configs.load_full();
-        let (mut configs, mut errors) = (Configs::default(), Vec::new());
+        let mut configs = Configs::default();
+        let mut errors = Vec::new();
         for file in policies.iter().flat_map(|policy| files(policy)).collect::<BTreeSet<_>>() {
             let path = file.as_deref().map(|file| documents.join(file));
             let before = known.anonymous.get(&file).cloned();

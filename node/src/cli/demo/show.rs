@@ -81,7 +81,9 @@ pub(super) fn suggestions(fleet: &Fleet) -> String {
 }
 
 fn try_requests(fleet: &Fleet, us: &Node) -> String {
-    let (http, https, admin) = (us.http, us.https.port(), us.admin);
+    let http = us.http;
+    let https = us.https.port();
+    let admin = us.admin;
     let (graticule, console) = (program("graticule"), program("graticule-tui"));
     format!(
         "Try, in another terminal:

@@ -12,7 +12,9 @@ pub(super) fn document(
     previous: Option<&str>,
 ) -> (DocumentPath, HistoryDocument) {
     let [text, previous] = [text, previous].map(|text| text.map(str::to_owned));
-    let (key, latest, version) = (String::new(), 4, 3);
+    let key = String::new();
+    let latest = 4;
+    let version = 3;
     (
         path.parse().unwrap(),
         HistoryDocument { path: path.to_owned(), latest, version, text, previous, key, partial: Vec::new() },

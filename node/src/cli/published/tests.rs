@@ -109,7 +109,8 @@ fn equal_document_is_published_again_while_its_change_is_halted() {
 
 #[test]
 fn only_unchanged_documents_and_removals_of_other_keys_are_signed_again() {
-    let (directory, other) = (Directory::new(), Directory::new());
+    let directory = Directory::new();
+    let other = Directory::new();
     let mut published = directory.found();
     published.by_path.extend([document("tenants/removed.toml", None, Some("old"))]);
     assert_eq!(paths(&published.signed_by_others(&directory.key, &[])), ["tenants/removed.toml"]);

@@ -42,7 +42,8 @@ pub(in crate::cli) fn history_notes(history: History) -> Vec<String> {
 
 /// Returns a warning if the history has no leader, or lacks a voter.
 pub(in crate::cli) fn voter_warning(history: &History) -> Option<String> {
-    let (voters, silent) = (history.voters.join(", "), history.silent_voters.join(", "));
+    let voters = history.voters.join(", ");
+    let silent = history.silent_voters.join(", ");
     if history.leader.is_none() {
         return Some(format!(
             "documents cannot be changed: their history has no leader; are most of its voters up? {voters}"
@@ -54,7 +55,8 @@ pub(in crate::cli) fn voter_warning(history: &History) -> Option<String> {
 }
 
 fn note(change: &HistoryChange) -> String {
-    let (index, nodes) = (change.index, change.nodes.join(", "));
+    let index = change.index;
+    let nodes = change.nodes.join(", ");
     if change.state != ROLLING {
         let reason = change.reason.as_deref().and_then(|reason| reason.lines().next()).unwrap_or_default();
         return format!("\nchange {index} of documents was halted and stays in force on {nodes}: {reason}");

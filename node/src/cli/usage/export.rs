@@ -48,7 +48,8 @@ struct Export {
 pub(super) async fn run(options: &ExportOptions) -> Result<(), Failure> {
     let disk = World::system().disk;
     let mut file = ExportFile::open(&*disk, &options.file)?;
-    let (mut export, mut sources) = (Export::default(), Vec::new());
+    let mut export = Export::default();
+    let mut sources = Vec::new();
     if let Some(data) = &options.data {
         sources.push((shown(data), open_stopped(&*disk, data)?));
     }

@@ -148,7 +148,8 @@ mod tests {
 
     fn record(number: usize) -> UsageRecord {
         let usage = Usage { tenant: "acme".into(), consumer: None, requests: 1, bytes_up: 2, bytes_down: 3 };
-        let (start, end) = ("2026-12-25T18:00:00Z".into(), "2026-12-25T19:00:00Z".into());
+        let start = "2026-12-25T18:00:00Z".into();
+        let end = "2026-12-25T19:00:00Z".into();
         UsageRecord {
             id: format!("{number:032x}"),
             start,
@@ -169,7 +170,8 @@ mod tests {
 
     #[test]
     fn export_that_was_cut_off_at_any_byte_is_completed() {
-        let (directory, records) = (tempfile::tempdir().unwrap(), [record(1), record(2)]);
+        let directory = tempfile::tempdir().unwrap();
+        let records = [record(1), record(2)];
         let path = directory.path().join("usage.jsonl");
         export(&path, &records).unwrap();
         let whole = fs::read(&path).unwrap();
@@ -184,8 +186,8 @@ mod tests {
     #[test]
     fn records_are_found_in_a_file_of_several_reads() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, records) =
-            (directory.path().join("usage.jsonl"), (0..7_000).map(record).collect::<Vec<_>>());
+        let path = directory.path().join("usage.jsonl");
+        let records = (0..7_000).map(record).collect::<Vec<_>>();
         export(&path, &records[..6_999]).unwrap();
         export(&path, &records).unwrap();
         let text = fs::read_to_string(&path).unwrap();

@@ -34,7 +34,8 @@ pub(super) struct MeshQueues {
 /// Creates the record of the peers' state.
 pub(super) fn tracking(resources: &Resources) -> Rc<Tracking> {
     let snapshot = resources.shared.snapshot();
-    let (region, report) = (resources.identity.own().region, announce::report(&snapshot, false));
+    let region = resources.identity.own().region;
+    let report = announce::report(&snapshot, false);
     Rc::new(Tracking::new(
         resources.world.clone(),
         Arc::clone(&resources.shared.paths),
@@ -53,12 +54,14 @@ pub(super) async fn start_gossip(
     codec: Box<dyn Codec>,
     seeds: &[Seed],
 ) -> Result<GossipHandles, StartError> {
-    let (own, config) = (resources.identity.own(), &resources.config);
+    let own = resources.identity.own();
+    let config = &resources.config;
     let advertised = MeshAddress { base: config.mesh.advertise, workers: worker::workers(config) as u16 };
     let said = announcement(&resources.shared.snapshot(), &own, resources.generation, advertised);
     let (to_mesh, outbound) = mpsc::channel(GOSSIP_QUEUE_MAX);
     let (inbound, from_mesh) = mpsc::channel(GOSSIP_QUEUE_MAX);
-    let (world, data) = (resources.world.clone(), config.data.clone());
+    let world = resources.world.clone();
+    let data = config.data.clone();
     let config = GossipConfig {
         mesh: own.mesh,
         announcement: said.clone(),
@@ -107,7 +110,8 @@ pub(super) fn start(
     MeshQueues { gossip, calls }: MeshQueues,
 ) -> [Task; 5] {
     let Resources { world, config, shared, .. } = resources;
-    let (cores, in_flight_max) = (worker::workers(config) as f64, config.requests_in_flight_max);
+    let cores = worker::workers(config) as f64;
+    let in_flight_max = config.requests_in_flight_max;
     let load = peers::measure(world.clone(), Arc::clone(shared), tracking, cores, in_flight_max);
     [
         task::spawn("mesh", Rc::clone(&mesh).run()),

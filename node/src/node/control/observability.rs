@@ -46,7 +46,8 @@ pub(super) fn export(
     let (otlp, (counts, spans)) = config.otlp.as_ref().zip(setup.spans.take())?;
     let own = identity.own();
     let resource = Resource { node: own.node, region: own.region };
-    let (metrics, background) = (Arc::clone(metrics), Arc::clone(background));
+    let metrics = Arc::clone(metrics);
+    let background = Arc::clone(background);
     let export = Export { endpoint: otlp.endpoint.clone(), resource, spans, counts, metrics, background };
     // The operator has chosen the collector, so it may have a link-local address.
     let world = World { net: net.unguarded(), ..world.clone() };

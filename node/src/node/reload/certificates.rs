@@ -71,7 +71,8 @@ impl OwnCertificate {
             }
         }
         if let Some(left) = self.expiry.due(left, now).filter(|_| !self.is_expired) {
-            let (days, hours) = (left.as_secs() / DAY.as_secs(), left.as_secs() % DAY.as_secs() / 3_600);
+            let days = left.as_secs() / DAY.as_secs();
+            let hours = left.as_secs() % DAY.as_secs() / 3_600;
             tracing::warn!(
                 days,
                 hours,

@@ -120,7 +120,8 @@ impl DocumentFiles {
     /// Reads the authority files that pools name, so that requests need not. Returns an error for each
     /// unusable file.
     fn read_authorities(&mut self, new: Option<&Policy>) -> Vec<String> {
-        let (fleet, directory) = (self.documents.fleet(), self.documents.directory());
+        let fleet = self.documents.fleet();
+        let directory = self.documents.directory();
         let mut named = authority_files(directory, new.unwrap_or(&self.policy));
         named.extend(self.trust.client_certificate_files(new.unwrap_or(&self.policy)));
         let gate_files = self.cache.named_files().iter().map(|path| directory.join(&**path));

@@ -40,7 +40,8 @@ mod tests {
 
     #[test]
     fn value_is_dropped_by_queue_after_last_user() {
-        let (mut queue, value) = (DropQueue::default(), Arc::new(1));
+        let mut queue = DropQueue::default();
+        let value = Arc::new(1);
         let weak = Arc::downgrade(&value);
         queue.push(value.clone());
         queue.drop_unused();
@@ -52,7 +53,8 @@ mod tests {
 
     #[test]
     fn full_queue_releases_oldest_value() {
-        let (mut queue, values) = (DropQueue::default(), [(); VALUES_MAX + 1].map(|()| Arc::new(())));
+        let mut queue = DropQueue::default();
+        let values = [(); VALUES_MAX + 1].map(|()| Arc::new(()));
         for value in &values {
             queue.push(value.clone());
         }

@@ -34,7 +34,9 @@ impl DatabaseFiles {
         watcher: FileWatcher,
         locator: Arc<Locator>,
     ) -> Self {
-        let (world, log_dedup, mut drop_queue) = (world.clone(), LogDedup::default(), DropQueue::default());
+        let world = world.clone();
+        let log_dedup = LogDedup::default();
+        let mut drop_queue = DropQueue::default();
         drop_queue.push(locator);
         Self { world, config, watcher, log_dedup, drop_queue, contents: None }
     }

@@ -11,7 +11,8 @@ fn reading_files_does_not_block_control_runtime() {
     run(async {
         let policy = policy(&[]);
         let (shared, _refusals) = NodeState::new(snapshot(policy.clone(), ("node-1", "eu"), &[]), 1);
-        let (shared, policies) = (Arc::new(shared), watch::Sender::new(Arc::new(policy)));
+        let shared = Arc::new(shared);
+        let policies = watch::Sender::new(Arc::new(policy));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: World::system().clock };
         let (reading, mut is_reading) = mpsc::channel(1);
         let (finish, until_finished) = std::sync::mpsc::sync_channel(1);

@@ -25,8 +25,9 @@ fn state(peers: &[(&str, Condition)]) -> Arc<NodeState> {
 }
 
 async fn time_until_ready(shared: &Arc<NodeState>) -> Duration {
-    shared.joining.send_replace(true);
-    let (begun, mut joining) = (Instant::now(), shared.joining.subscribe());
+    shared.readiness.joining.send_replace(true);
+    let begun = Instant::now();
+    let mut joining = shared.readiness.joining.subscribe();
     tokio::select! {
         () = join(Arc::clone(shared), None, true) => panic!("the task must not end"),
         _ = joining.wait_for(|joining| !joining) => begun.elapsed(),
@@ -71,11 +72,13 @@ fn node_is_the_last_unless_a_peer_of_its_own_region_is_usable() {
 
 #[tokio::test(start_paused = true)]
 async fn idle_node_is_unready_at_once_and_leaves_after_the_delay() {
-    let (shared, delay) = (state(&[]), Duration::from_secs(5));
+    let shared = state(&[]);
+    let delay = Duration::from_secs(5);
     let settings = ShutdownSettings { delay, deadline: Duration::from_secs(25) };
     let control =
         Arc::new(DrainControl::new(&Arc::<MemoryNet>::default().world(), Arc::clone(&shared), settings));
-    let ((phase, phases), (ending, ended)) = (watch::channel(Phase::Serving), watch::channel(None));
+    let (phase, phases) = watch::channel(Phase::Serving);
+    let (ending, ended) = watch::channel(None);
     let mut running = pin!(run(Arc::clone(&control), Arc::clone(&shared), phase, ending));
     control.tell(ShutdownInput::Drain).unwrap();
     timeout(Duration::from_millis(4_999), &mut running).await.unwrap_err();

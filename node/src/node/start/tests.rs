@@ -287,7 +287,7 @@ fn stop_waits_for_worker_with_unreachable_peer() {
                 .await
                 .is_err()
             {
-                node.shared().retarget(vec![target.clone()]);
+                node.shared().peers.retarget(vec![target.clone()]);
             }
         };
         until_dialed.await;
@@ -556,7 +556,8 @@ fn start_errors_are_found_by_check_with_their_location() {
             change(&mut config, home.path("nowhere/at-all"));
             let found = faults(&World::system(), &config);
             assert_eq!(found.len(), 1, "{key}: {found:?}");
-            let (file, line) = (place(key).file, place(key).line);
+            let file = place(key).file;
+            let line = place(key).line;
             assert_eq!((&found[0].file, found[0].line), (&file, line), "{key}");
             assert!(found[0].message.contains("at-all") && found[0].is_error(), "{found:?}");
             assert!(found[0].help.as_ref().unwrap().contains(key), "{found:?}");

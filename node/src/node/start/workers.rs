@@ -52,7 +52,8 @@ pub(super) async fn start(
 
 /// Returns the configured addresses for clients. Fails if another process listens on one of them.
 fn exclusive_addresses(Resources { world, config, .. }: &Resources) -> Result<ClientAddresses, StartError> {
-    let (http, https) = (config.ingress.http, config.ingress.https.as_ref().map(|(listen, _)| *listen));
+    let http = config.ingress.http;
+    let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
     // Workers bind with `SO_REUSEPORT`, so another such process could take some clients. A bind without
     // it fails then.
     for address in std::iter::once(http).chain(https) {

@@ -50,7 +50,7 @@ impl WorkerEndpoint {
 
     /// Maintains a tunnel to each target.
     pub(super) async fn retarget(self: Rc<Self>, tunnels: Rc<Tunnels>) {
-        let mut targets = self.shared.targets();
+        let mut targets = self.shared.peers.targets();
         loop {
             let wanted = Arc::clone(&targets.borrow_and_update());
             tunnels.retarget(&wanted, |tunnel| task::spawn("tunnel", Rc::clone(&self).keep(tunnel)));
@@ -64,18 +64,19 @@ impl WorkerEndpoint {
     /// task is dropped.
     async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>) {
         let mut backoff = Backoff::default();
-        let mut chance = self.world.chance.generator();
+        let mut random = self.world.random.generator();
         loop {
             if let Some(lifetime) = self.connect_until_closed(&tunnel).await {
                 backoff.ended(lifetime);
             }
-            let _ = timeout(backoff.next(chance.next_u32()), tunnel.reachable_again()).await;
+            let _ = timeout(backoff.next(random.next_u32()), tunnel.reachable_again()).await;
         }
     }
 
     /// Dials the peer once. Returns how long the connection has lasted, or `None` if there was none.
     async fn connect_until_closed(self: &Rc<Self>, tunnel: &Tunnel) -> Option<Duration> {
-        let (node, worker) = (&tunnel.target.node, self.index);
+        let node = &tunnel.target.node;
+        let worker = self.index;
         let admit = |peer: &_| self.admit(peer);
         let dial = || tunnel::dial(&self.endpoint, &self.identity, self.target(tunnel), admit);
         let mut renewal = Renewal::new(&self.identity, &*self.world.clock);

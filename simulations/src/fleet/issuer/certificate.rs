@@ -19,15 +19,16 @@ pub(super) struct Identity {
 }
 
 /// Creates an authority, and a certificate for `host`.
-pub(super) fn create(host: &str, chance: &mut SmallRng) -> io::Result<Identity> {
-    try_create(host, chance).map_err(io::Error::other)
+pub(super) fn create(host: &str, random: &mut SmallRng) -> io::Result<Identity> {
+    try_create(host, random).map_err(io::Error::other)
 }
 
-fn try_create(host: &str, chance: &mut SmallRng) -> Result<Identity, Box<dyn Error + Send + Sync>> {
+fn try_create(host: &str, random: &mut SmallRng) -> Result<Identity, Box<dyn Error + Send + Sync>> {
     let mut key = || -> Result<_, Box<dyn Error + Send + Sync>> {
-        Ok(KeyPair::try_from(super::key_pair(chance)?.to_pkcs8v1()?.as_ref())?)
+        Ok(KeyPair::try_from(super::key_pair(random)?.to_pkcs8v1()?.as_ref())?)
     };
-    let (authority_key, key) = (key()?, key()?);
+    let authority_key = key()?;
+    let key = key()?;
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, format!("authority of {host}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

@@ -38,7 +38,8 @@ pub(super) async fn run(state: Rc<IssuerState>, world: World, acceptor: TlsAccep
 
 async fn accept(state: &Rc<IssuerState>, listener: &dyn Listener, acceptor: &TlsAcceptor) {
     while let Ok(connection) = poll_fn(|cx| listener.poll_accept(cx)).await {
-        let (state, acceptor) = (Rc::clone(state), acceptor.clone());
+        let state = Rc::clone(state);
+        let acceptor = acceptor.clone();
         task::spawn_detached("issuer connection", async move {
             state.unless_down(Box::pin(state.serve(connection, acceptor))).await;
         });
@@ -109,7 +110,8 @@ impl IssuerState {
 
     /// Returns the published keys, and records that they are sent to `peer`.
     fn key_set(&self, peer: IpAddr, is_prompt: bool) -> Json {
-        let (now, keys) = (Instant::now(), self.keys.borrow());
+        let now = Instant::now();
+        let keys = self.keys.borrow();
         let published = keys.iter().enumerate().filter(|(_, key)| key.withdrawn.is_none_or(|at| now < at));
         let (numbers, entries): (Vec<_>, Vec<_>) = published
             .map(|(number, key)| (number, token::public_key(Signer { number, pair: &key.pair })))

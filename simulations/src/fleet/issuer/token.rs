@@ -66,7 +66,8 @@ pub(super) fn encode(
 
 /// Returns the public part of a key, as an entry of a key set.
 pub(super) fn public_key(signer: Signer<'_>) -> Json {
-    let (id, public) = (key_id(signer.number), base64(signer.pair.public_key()));
+    let id = key_id(signer.number);
+    let public = base64(signer.pair.public_key());
     json!({ "kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "use": "sig", "kid": id, "x": public })
 }
 

@@ -38,7 +38,8 @@ impl MemoryStream {
 
     /// Completes when the connection has failed, even if no task is reading.
     pub(super) fn reset(&self) -> impl Future<Output = ()> + Send + use<> {
-        let (network, end) = (Arc::clone(&self.network), self.end);
+        let network = Arc::clone(&self.network);
+        let end = self.end;
         poll_fn(move |cx| poll(&network, end, |end, _| end.poll_failed(cx)))
     }
 

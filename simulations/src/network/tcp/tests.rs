@@ -251,7 +251,8 @@ fn sockets_from_before_a_crash_stay_dead() {
 fn closing_a_listener_resets_its_backlog_and_frees_its_address() {
     Simulation::run(1, |simulation| async move {
         let (client, server) = pair(&simulation, 10);
-        let (net, to) = (server.world().net, at("10.0.0.2:80"));
+        let net = server.world().net;
+        let to = at("10.0.0.2:80");
         let listener = net.listen(to, false).unwrap();
         assert_eq!(kind(net.listen(to, false)), std::io::ErrorKind::AddrInUse);
         let mut near = client.world().net.connect(to).await.unwrap();
@@ -300,7 +301,8 @@ fn a_stalled_reader_blocks_the_writer() {
 fn vectored_writes_keep_their_order() {
     Simulation::run(1, |simulation| async move {
         simulation.set_tcp_window(8);
-        let (client, server) = (host(&simulation, 1), host(&simulation, 2));
+        let client = host(&simulation, 1);
+        let server = host(&simulation, 2);
         let (mut near, mut far) = connected(&client, &server).await;
         assert!(near.is_write_vectored());
         let slices = [&b"one "[..], b"", b"two ", b"three"].map(std::io::IoSlice::new);
@@ -390,7 +392,8 @@ fn both_directions_transfer_more_than_a_window_at_once() {
 fn a_full_backlog_delays_clients() {
     Simulation::run(1, |simulation| async move {
         let (client, server) = pair(&simulation, 10);
-        let (net, to) = (client.world().net, at("10.0.0.2:80"));
+        let net = client.world().net;
+        let to = at("10.0.0.2:80");
         let listener = server.world().net.listen(to, false).unwrap();
         let mut streams = Vec::new();
         for _ in 0..1_024 {

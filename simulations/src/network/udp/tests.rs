@@ -26,7 +26,8 @@ async fn heard(socket: &dyn quinn::AsyncUdpSocket) -> Option<(Vec<u8>, SocketAdd
 fn segments_arrive_as_datagrams_with_their_ecn_codepoint() {
     Simulation::run(1, |simulation| async move {
         let (one, other) = pair(&simulation, 5);
-        let (sender, receiver) = (udp(&one, "10.0.0.1:1"), udp(&other, "0.0.0.0:2"));
+        let sender = udp(&one, "10.0.0.1:1");
+        let receiver = udp(&other, "0.0.0.0:2");
         let mut transmit = datagram("10.0.0.2:2", b"aaabbbc");
         transmit.segment_size = Some(3);
         transmit.ecn = Some(EcnCodepoint::Ect0);
@@ -64,7 +65,8 @@ fn a_dual_stack_socket_sends_and_receives_both_families() {
 fn undeliverable_datagrams_are_dropped() {
     Simulation::run(1, |simulation| async move {
         let (one, other) = pair(&simulation, 5);
-        let (sender, receiver) = (udp(&one, "10.0.0.1:1"), udp(&other, "10.0.0.2:2"));
+        let sender = udp(&one, "10.0.0.1:1");
+        let receiver = udp(&other, "10.0.0.2:2");
         for to in ["10.0.0.2:3", "192.0.2.1:2", "[fd00::2]:2", "127.0.0.1:2"] {
             sender.try_send(&datagram(to, b"lost")).unwrap();
         }
@@ -86,7 +88,8 @@ fn undeliverable_datagrams_are_dropped() {
 fn the_receive_queue_is_bounded() {
     Simulation::run(1, |simulation| async move {
         let (one, other) = pair(&simulation, 5);
-        let (sender, receiver) = (udp(&one, "10.0.0.1:1"), udp(&other, "10.0.0.2:2"));
+        let sender = udp(&one, "10.0.0.1:1");
+        let receiver = udp(&other, "10.0.0.2:2");
         for _ in 0..3_000 {
             sender.try_send(&datagram("10.0.0.2:2", &[0; 1_024])).unwrap();
         }
@@ -106,7 +109,8 @@ fn the_receive_queue_is_bounded() {
 fn a_crashed_host_neither_sends_nor_receives() {
     Simulation::run(1, |simulation| async move {
         let (one, other) = pair(&simulation, 5);
-        let (here, there) = (udp(&one, "10.0.0.1:1"), udp(&other, "10.0.0.2:2"));
+        let here = udp(&one, "10.0.0.1:1");
+        let there = udp(&other, "10.0.0.2:2");
         here.try_send(&datagram("10.0.0.2:2", b"on its way")).unwrap();
         other.crash();
         there.try_send(&datagram("10.0.0.1:1", b"ghost")).unwrap();
@@ -151,7 +155,8 @@ fn a_recording_contains_every_datagram_and_its_arrival() {
 fn one_read_fills_all_buffers_and_truncates_long_datagrams() {
     Simulation::run(1, |simulation| async move {
         let (one, other) = pair(&simulation, 5);
-        let (sender, receiver) = (udp(&one, "10.0.0.1:1"), udp(&other, "10.0.0.2:2"));
+        let sender = udp(&one, "10.0.0.1:1");
+        let receiver = udp(&other, "10.0.0.2:2");
         for contents in [&b"first"[..], b"a second that is too long", b"third"] {
             sender.try_send(&datagram("10.0.0.2:2", contents)).unwrap();
         }
@@ -187,13 +192,15 @@ fn links_do_not_delay_each_other() {
 /// Sends numbered datagrams at intervals. Returns when each arrived, and the recording with the
 /// predicted times.
 async fn numbered(simulation: Simulation, gaps_ms: Vec<u64>) -> (Vec<(u32, Duration)>, Recording) {
-    let (one, other) = (crate::testing::host(&simulation, 1), crate::testing::host(&simulation, 2));
+    let one = crate::testing::host(&simulation, 1);
+    let other = crate::testing::host(&simulation, 2);
     simulation.change_link(&one, &other, |link| {
         link.latency = Duration::from_micros(7_300);
         link.jitter = Duration::from_millis(25);
         link.loss = 0.3;
     });
-    let (sender, receiver) = (udp(&one, "10.0.0.1:1"), udp(&other, "10.0.0.2:2"));
+    let sender = udp(&one, "10.0.0.1:1");
+    let receiver = udp(&other, "10.0.0.2:2");
     simulation.record();
     tokio::task::spawn_local(async move {
         for (number, gap) in gaps_ms.into_iter().enumerate() {

@@ -85,7 +85,8 @@ impl ActiveFault {
     /// replaced.
     pub(super) fn lose_disk(&self, node: &str) -> io::Result<()> {
         self.stage.driver.lose_disk(node)?;
-        let (mut truth, now) = (self.stage.truth.borrow_mut(), self.stage.now());
+        let mut truth = self.stage.truth.borrow_mut();
+        let now = self.stage.now();
         documents::forget(&self.stage, node);
         self.replaced.geo.clear(&node.to_owned());
         truth.mark_repaired(&Component::Geo(node.to_owned()), now);

@@ -50,7 +50,8 @@ impl LinkFaults {
     }
 
     fn reshape(&self, pairs: &Pairs) {
-        let (driver, faults) = (&self.stage.driver, self.faults.borrow());
+        let driver = &self.stage.driver;
+        let faults = self.faults.borrow();
         for pair @ (from, to) in pairs {
             let Some(base) = driver.base_link(from, to) else { continue };
             let active = faults.values().filter(|fault| fault.pairs.contains(pair));

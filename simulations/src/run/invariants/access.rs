@@ -125,7 +125,8 @@ impl<'s> Case<'s> {
     fn possible_verdicts(&self, request: &FinishedRequest<'_>) -> Vec<Verdict> {
         let since = |node| self.truth.had(node, DOCUMENT_READ_WITHIN, request.sample.sent);
         let documents = |node| self.documents(Decider { node, since: since(node) });
-        let (servers, mut verdicts) = (self.possible_servers(request.last_edge()), Vec::new());
+        let servers = self.possible_servers(request.last_edge());
+        let mut verdicts = Vec::new();
         for at_edge in documents(request.last_edge()) {
             let edge = Checkpoint { node: request.last_edge(), gate: &at_edge.gate };
             verdicts.extend(self.verdicts(edge, edge));

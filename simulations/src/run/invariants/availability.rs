@@ -180,7 +180,8 @@ mod tests {
 
     #[test]
     fn only_idempotent_requests_of_at_most_64_kib_must_be_answered() {
-        let (put, request) = ("load.web.method = 'PUT'", failed("eu-1", 0));
+        let put = "load.web.method = 'PUT'";
+        let request = failed("eu-1", 0);
         assert_eq!(answered(&[put, "load.web.body_bytes = 65536"], &request), AVOIDABLE);
         assert_eq!(answered(&[put, "load.web.body_bytes = 65537"], &request), NONE);
         assert_eq!(answered(&["load.web.method = 'POST'"], &request), NONE);

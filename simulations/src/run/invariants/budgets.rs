@@ -60,7 +60,9 @@ fn largest_excess(admissions: Vec<(Duration, Duration)>, rate: f64) -> (f64, Dur
     let mut events: Vec<_> =
         admissions.into_iter().flat_map(|(sent, end)| [(sent, None), (end, Some(sent))]).collect();
     events.sort_unstable();
-    let (mut leads, mut best, mut largest) = (BTreeMap::new(), 0.0, (0.0, Duration::ZERO));
+    let mut leads = BTreeMap::new();
+    let mut best = 0.0;
+    let mut largest = (0.0, Duration::ZERO);
     for (now, completed) in events {
         let allowance = rate * now.as_secs_f64();
         match completed {

@@ -9,7 +9,9 @@ use crate::run::truth::Component;
 impl Delivery<'_> {
     /// Checks that other nodes send no requests to a draining node once they must know that it drains.
     pub(super) fn check_server_is_not_draining(&self) {
-        let (edge, server, truth) = (self.edge.node, self.server.node, self.stage.truth.borrow());
+        let edge = self.edge.node;
+        let server = self.server.node;
+        let truth = self.stage.truth.borrow();
         let since = self.at.checked_sub(SETTLED);
         let told = edge != server
             && truth.draining_since(server).is_some_and(|since| since + LEAVING_KNOWN < self.at)

@@ -11,7 +11,8 @@ impl FinishedRequest<'_> {
     /// Checks that known suspects cause no delay: once the promised detection time has passed, a response
     /// takes no longer than its round trip. Applies only while nothing else can delay it.
     pub(super) fn check_answered_in_time(&self) {
-        let (fate, took) = (&self.sample.fate, self.sample.at_edge);
+        let fate = &self.sample.fate;
+        let took = self.sample.at_edge;
         let region = fate.region().filter(|_| fate.is_served());
         let Some(region) = region.and_then(|region| self.stage.scenario.fleet.region(region)) else { return };
         let way = self.round_trip(region);

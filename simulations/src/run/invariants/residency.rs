@@ -51,7 +51,8 @@ impl Delivery<'_> {
         for (decider, role) in [(self.edge, "edge"), (self.server, "serving node")] {
             let places = arrival.known_places(decider);
             if !places.iter().any(|places| served_in.iter().all(|region| places.contains(*region))) {
-                let (target, nodes) = (&receipt.target, forwarding_nodes(receipt).join(", "));
+                let target = &receipt.target;
+                let nodes = forwarding_nodes(receipt).join(", ");
                 let what = format!(
                     "{target} of {} was served in {} through {nodes}; no document known to its {role} allows that",
                     load.tenant, receipt.region,
@@ -143,7 +144,8 @@ impl Arrival<'_> {
     /// the request was sent or later.
     fn known_places(&self, Decider { node, since }: Decider<'_>) -> Vec<BTreeSet<String>> {
         let Self { stage, load, edge, sent } = *self;
-        let (fleet, truth) = (&stage.scenario.fleet, stage.truth.borrow());
+        let fleet = &stage.scenario.fleet;
+        let truth = stage.truth.borrow();
         let told = truth.had(edge, DOCUMENT_READ_WITHIN, sent);
         let whereabouts = load.country.map_or(ClientLocation::Nowhere, ClientLocation::In);
         let geo_sound = truth.is_sound(&Component::Geo(edge.to_owned()), Some(told));

@@ -183,7 +183,8 @@ impl ProcessState {
     /// Returns the latest time from which the process has been running for `time` until `at`, not
     /// counting stalls.
     pub(in crate::run) fn had(&self, time: Duration, at: Duration) -> Duration {
-        let (mut until, mut left) = (at, time);
+        let mut until = at;
+        let mut left = time;
         for (from, to) in self.standstills.iter().rev().filter(|(from, _)| *from < at) {
             let ran = until.saturating_sub(to.unwrap_or(at).min(at));
             if ran >= left {

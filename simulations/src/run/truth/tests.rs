@@ -70,7 +70,8 @@ fn rules_by_client_depend_on_its_country() {
 
 #[test]
 fn a_component_is_sound_some_time_after_its_last_fault() {
-    let (mut truth, part) = (GroundTruth::default(), [Component::Geo("n".to_owned())]);
+    let mut truth = GroundTruth::default();
+    let part = [Component::Geo("n".to_owned())];
     assert!(truth.is_sound(&part[0], None));
     truth.fault_started(&part, 1, SECOND);
     truth.fault_started(&part, 2, 2 * SECOND);
@@ -87,7 +88,8 @@ fn a_component_is_sound_some_time_after_its_last_fault() {
 
 #[test]
 fn a_repaired_component_is_not_changed_by_the_end_of_its_fault() {
-    let (mut truth, part) = (GroundTruth::default(), [Component::Geo("n".to_owned())]);
+    let mut truth = GroundTruth::default();
+    let part = [Component::Geo("n".to_owned())];
     truth.fault_started(&part, 1, SECOND);
     truth.mark_repaired(&part[0], 2 * SECOND);
     assert!(truth.is_healthy(&part[0]));

@@ -73,7 +73,8 @@ fn undrain_after_signal_fails_with_reason() {
 fn drain_of_another_node_is_forwarded() {
     run(async {
         let mut server = start();
-        let (address, here) = (server.address, server.state.drain_control.clone());
+        let address = server.address;
+        let here = server.state.drain_control.clone();
         let asking = raw(
             address,
             "POST /v1/drain?node=edge-1 HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",

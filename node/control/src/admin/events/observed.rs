@@ -153,7 +153,8 @@ mod tests {
                 |id: &&str| tenant(id, &["DE"], &[("eu", address)]).replace("\"10.0.0.1:80\"", two);
             Arc::new(policy(&ids.iter().map(document).collect::<Vec<_>>()))
         };
-        let (one, other) = (documents(&["acme", "beta"]), documents(&["beta", "gamma"]));
+        let one = documents(&["acme", "beta"]);
+        let other = documents(&["beta", "gamma"]);
         let region = one.fleet.region_by_name(&"eu".parse().unwrap());
         let mut pools = Pools::default();
         let observe = |pools: &Pools, policy: &Arc<Policy>| ObservedState {

@@ -30,7 +30,8 @@ type Positions = BTreeMap<NodeName, String>;
 /// Collects the list until it has been unused for [`UNUSED_TIME_MAX`].
 pub(super) async fn run(state: Arc<AdminState>, key: FleetKey, list: Arc<FleetList>) {
     let collector = Collector { state, key, list };
-    let (mut positions, mut used) = (Positions::new(), collector.state.clock.now());
+    let mut positions = Positions::new();
+    let mut used = collector.state.clock.now();
     for round in 0_u64.. {
         let now = collector.state.clock.now();
         if collector.has_readers() {
@@ -75,7 +76,9 @@ impl Collector {
     }
 
     async fn read_own(&self, reporter: &Reporter, position: Option<&str>) -> Option<String> {
-        let (state, key, list) = (Arc::clone(&self.state), self.key.list.clone(), Arc::clone(&self.list));
+        let state = Arc::clone(&self.state);
+        let key = self.key.list.clone();
+        let list = Arc::clone(&self.list);
         let part = self.part(reporter);
         let mut position = position.and_then(|position| position.parse::<LogPosition>().ok());
         let read = self.state.background.run(move || {
@@ -112,7 +115,8 @@ impl Collector {
 
     /// Merges another node's response into the list. Returns `None` if it has no usable report.
     async fn merge(&self, reporter: &Reporter, answer: Result<AdminAnswer, String>) -> Option<Progress> {
-        let (part, list) = (self.part(reporter), Arc::clone(&self.list));
+        let part = self.part(reporter);
+        let list = Arc::clone(&self.list);
         self.state.background.run(move || list.update(|log| part.merge_answer(log, answer))).await?
     }
 
@@ -133,7 +137,8 @@ impl Collector {
 
 /// Waits for all responses. Publishes those that have arrived without waiting for the others.
 async fn gather(answers: impl Stream<Item = (NodeName, Option<String>)>, list: &FleetList) -> Positions {
-    let (mut answers, mut positions) = (pin!(answers), BTreeMap::new());
+    let mut answers = pin!(answers);
+    let mut positions = BTreeMap::new();
     loop {
         match timeout(PUBLISH_INTERVAL, answers.next()).await {
             Ok(Some((node, position))) => positions.extend(position.map(|position| (node, position))),

@@ -194,7 +194,8 @@ fn items(state: &AdminState, key: &ListKey, rates: &mut RateSampler) -> BTreeMap
 
 /// Returns the budgets of one tenant, or of all. Other nodes know all budgets, so they get only those in use.
 fn budgets(state: &AdminState, key: &ListKey) -> Vec<api::Budget> {
-    let (snapshot, leases) = (state.shared.snapshot(), state.shared.leases.status());
+    let snapshot = state.shared.snapshot();
+    let leases = state.shared.leases.status();
     let listed = snapshot.budgets.all().iter().filter(|limiter| match &key.filter.tenant {
         Some(tenant) => limiter.key.tenant() == tenant,
         None => key.audience == Audience::Own || budget_states::is_notable(limiter),
@@ -224,9 +225,9 @@ fn status(state: &AdminState, rates: &NodeRates) -> api::Status {
         stage: state.drain_control.stage().label().to_owned(),
         unready: shared.unready_reasons().map(str::to_owned).collect(),
         // More digits would change with every sample.
-        load: (shared.load() * 100.0).round() / 100.0,
-        in_flight: shared.in_flight.total(),
-        connections: shared.connections.total(),
+        load: (shared.capacity.load() * 100.0).round() / 100.0,
+        in_flight: shared.capacity.in_flight.total(),
+        connections: shared.capacity.connections.total(),
         received_per_s: total.map(|total| total.received.requests),
         served_per_s: total.map(|total| total.served),
         errors_per_s: total.map(|total| total.received.errors),

@@ -123,7 +123,8 @@ impl Subscription {
 
     /// Sends the next changes of the list at index `at`, if it has any. Returns whether there are more.
     async fn send_update(&mut self, at: usize) -> Result<bool, EndReason> {
-        let (entries, position) = (Arc::clone(&self.watched[at].entries), self.watched[at].position);
+        let entries = Arc::clone(&self.watched[at].entries);
+        let position = self.watched[at].position;
         let read = self.state.background.run(move || {
             let delta = entries.since(position, EVENT_BYTES_MAX);
             let is_empty = delta.entries.is_empty() && delta.removed.is_empty() && !delta.is_complete;
@@ -133,7 +134,8 @@ impl Subscription {
             read.await.ok_or("the node could not read its lists; see its log")?;
         self.watched[at].position = Some(position);
         if let Some(update) = update {
-            let (id, name) = (id(&self.watched), self.watched[at].list.name());
+            let id = id(&self.watched);
+            let name = self.watched[at].list.name();
             self.send(format!("id: {id}\nevent: {name}\ndata: {update}\n\n").into()).await?;
         }
         Ok(has_more)

@@ -44,7 +44,8 @@ fn change_is_sent_to_subscriber() {
 fn all_subscribers_get_same_events_and_none_from_the_past() {
     run(async {
         let server = start();
-        let (mut one, mut other) = (subscribe(&server).await, subscribe(&server).await);
+        let mut one = subscribe(&server).await;
+        let mut other = subscribe(&server).await;
         for stream in [&mut one, &mut other] {
             until(stream, ": from now on").await;
         }
@@ -58,7 +59,7 @@ fn all_subscribers_get_same_events_and_none_from_the_past() {
         tokio::time::sleep(Duration::from_millis(600)).await;
         let mut late = subscribe(&server).await;
         until(&mut late, ": from now on").await;
-        server.state.shared.joining.send_replace(true);
+        server.state.shared.readiness.joining.send_replace(true);
         let event = until(&mut late, "\n\n").await;
         assert!(event.contains(r#""was":"ready","is":"joining""#), "{event}");
         assert_eq!(event.matches("event: ").count(), 1, "{event}");

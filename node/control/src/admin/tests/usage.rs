@@ -10,7 +10,8 @@ use crate::usage::Origin;
 
 /// Starts a server with one complete record.
 async fn start_with_usage() -> (Server, TempDir) {
-    let (world, data) = (World::system(), tempfile::tempdir().unwrap());
+    let world = World::system();
+    let data = tempfile::tempdir().unwrap();
     let config = UsageConfig { period: Duration::from_hours(1), records_max: 10 };
     let origin = Origin { node: "node-1".into(), region: "eu".into() };
     let log = UsageLog::new(&world, data.path(), config, origin, Threads::This).unwrap();

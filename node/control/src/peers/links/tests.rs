@@ -25,7 +25,9 @@ fn address(port: u16) -> SocketAddr {
 #[test]
 fn link_is_removed_with_its_guard() {
     run(async {
-        let (links, pair, peer) = (links(), pair().await, peer("node-1", "eu"));
+        let links = links();
+        let pair = pair().await;
+        let peer = peer("node-1", "eu");
         assert!(links.to(&peer.node).is_none());
         let first = enter(&links, &pair, &peer, Role::Accepted);
         let second = enter(&links, &pair, &peer, Role::Accepted);
@@ -40,7 +42,9 @@ fn link_is_removed_with_its_guard() {
 #[test]
 fn newest_dialled_link_is_preferred() {
     run(async {
-        let (links, pair, peer) = (links(), pair().await, peer("node-1", "eu"));
+        let links = links();
+        let pair = pair().await;
+        let peer = peer("node-1", "eu");
         let old = enter(&links, &pair, &peer, Role::Seed);
         let newer = enter(&links, &pair, &peer, Role::Seed);
         let accepted = enter(&links, &pair, &peer, Role::Accepted);
@@ -53,7 +57,8 @@ fn newest_dialled_link_is_preferred() {
 #[test]
 fn connected_name_is_refused_from_other_region() {
     run(async {
-        let (links, pair) = (links(), pair().await);
+        let links = links();
+        let pair = pair().await;
         let first = enter(&links, &pair, &peer("node-1", "eu"), Role::Accepted);
         let other = links.enter(pair.edge.connection.clone(), peer("node-1", "us"), Role::Accepted);
         assert_eq!(other.unwrap_err(), refusal::OTHER_REGION);
@@ -65,7 +70,9 @@ fn connected_name_is_refused_from_other_region() {
 #[test]
 fn number_of_links_is_limited_per_node() {
     run(async {
-        let (links, pair, peer) = (links(), pair().await, peer("node-1", "eu"));
+        let links = links();
+        let pair = pair().await;
+        let peer = peer("node-1", "eu");
         let mut held: Vec<_> =
             (0..LINKS_PER_NODE_MAX).map(|_| enter(&links, &pair, &peer, Role::Accepted)).collect();
         let further = links.enter(pair.edge.connection.clone(), peer.clone(), Role::Accepted);
@@ -79,7 +86,9 @@ fn number_of_links_is_limited_per_node() {
 #[test]
 fn address_belongs_to_last_recorded_node_and_number_is_limited() {
     run(async {
-        let (links, pair, peer) = (links(), pair().await, peer("node-1", "eu"));
+        let links = links();
+        let pair = pair().await;
+        let peer = peer("node-1", "eu");
         let link = enter(&links, &pair, &peer, Role::Seed);
         assert!(links.to_address(address(1)).is_none());
         links.learn_address(address(1), &peer.node);
@@ -98,7 +107,9 @@ fn address_belongs_to_last_recorded_node_and_number_is_limited() {
 #[test]
 fn view_adds_addresses_and_removes_those_of_unknown_nodes() {
     run(async {
-        let (links, pair, peer) = (links(), pair().await, peer("node-1", "eu"));
+        let links = links();
+        let pair = pair().await;
+        let peer = peer("node-1", "eu");
         let _link = enter(&links, &pair, &peer, Role::Seed);
         links.learn_address(address(1), &peer.node);
         links.learn_address(address(2), &"gone".parse().unwrap());

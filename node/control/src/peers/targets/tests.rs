@@ -16,7 +16,8 @@ const MAX: usize = 2;
 fn mesh() -> Rc<Mesh> {
     let identity = identity(&authority("atlas"), "us", "edge-1");
     let snapshot = snapshot(policy(&[]), ("edge-1", "us"), &[]);
-    let (world, us) = (World::system(), "us".parse().unwrap());
+    let world = World::system();
+    let us = "us".parse().unwrap();
     let report = Report {
         load: 0.0,
         draining: false,
@@ -185,7 +186,8 @@ fn peer_with_changed_address_stays_tracked() {
 #[test]
 fn voters_are_targets_beyond_the_limit() {
     run(async {
-        let (mesh, nodes) = (mesh(), ["a", "b", "c", "d", "e", "f"]);
+        let mesh = mesh();
+        let nodes = ["a", "b", "c", "d", "e", "f"];
         let view = view(&nodes.map(|node| (node, "eu", true)));
         let chosen = wanted(&mesh, &view);
         let voter = nodes.into_iter().find(|node| !names(&chosen).contains(node)).unwrap();

@@ -83,7 +83,7 @@ fn unanswered_request_makes_peer_suspect() {
         eventually("it is usable", || condition(&shared) == Some(Condition::Usable)).await;
         let sent = World::system().clock.now();
         tokio::time::sleep(Duration::from_millis(200)).await;
-        shared.suspect(node.id, sent);
+        shared.peers.suspect(node.id, sent);
         eventually("it is suspect", || condition(&shared) == Some(Condition::Suspect)).await;
     });
 }

@@ -31,9 +31,11 @@ fn line(buffer: &AccessLogBuffer, node: &str) {
 fn moved_file_is_written_until_reopened_and_no_line_is_lost() {
     run(async {
         let directory = tempfile::tempdir().unwrap();
-        let (path, moved) = (directory.path().join("access.log"), directory.path().join("access.log.1"));
+        let path = directory.path().join("access.log");
+        let moved = directory.path().join("access.log.1");
         let log = AccessLog::start(&World::system(), path.clone(), Threads::Own).unwrap();
-        let (buffer, counts) = (log.buffer(), log.counts());
+        let buffer = log.buffer();
+        let counts = log.counts();
         line(&buffer, "first");
         eventually("the first line is written", || counts.written.load(Ordering::Relaxed) == 1).await;
         std::fs::rename(&path, &moved).unwrap();
@@ -43,7 +45,8 @@ fn moved_file_is_written_until_reopened_and_no_line_is_lost() {
         drop(buffer);
         log.finish().await;
         let read = |path| std::fs::read_to_string(path).unwrap();
-        let (old, new) = (read(&moved), read(&path));
+        let old = read(&moved);
+        let new = read(&path);
         assert_eq!((old.lines().count(), new.lines().count()), (2, 1), "{old}{new}");
         assert!(old.contains("first") && old.contains("second") && new.contains("third"));
         assert_eq!(counts.dropped.load(Ordering::Relaxed), 0);
@@ -113,7 +116,8 @@ fn incomplete_line_on_full_disk_does_not_corrupt_others() {
         let room = |bytes| disk.0.lock().unwrap().1 = bytes;
         let world = World { disk: Arc::new(disk.clone()), ..World::system() };
         let log = AccessLog::start(&world, "log".into(), Threads::Own).unwrap();
-        let (buffer, counts) = (log.buffer(), log.counts());
+        let buffer = log.buffer();
+        let counts = log.counts();
         let results = || counts.results().map(|(_, count)| count);
         line(&buffer, "written to a full disk");
         eventually("the write fails", || results() == [0, 0, 1]).await;

@@ -100,10 +100,12 @@ mod tests {
         let document = tenant("acme", &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())]) + budgets;
         let mut snapshot = snapshot(policy(&[document]), ("node-1", "eu"), &[]);
         snapshot.budgets = Arc::new(Budgets::new(&snapshot.policy, 1));
-        let (mut tenants, leases, mut page) =
-            (TenantSeries::new(labels_max), LeaseControl::default(), Exposition::default());
+        let mut tenants = TenantSeries::new(labels_max);
+        let leases = LeaseControl::default();
+        let mut page = Exposition::default();
         // Only tenants with requests get a label.
-        let (counters, acme) = (RequestCounters::new(&snapshot.policy, 1), Some(TenantIndex(0)));
+        let counters = RequestCounters::new(&snapshot.policy, 1);
+        let acme = Some(TenantIndex(0));
         counters.count(acme, 0, &Outcome::refused(Role::Edge, Reason::Draining));
         let totals = Role::ALL.map(|role| counters.totals(acme, role));
         tenants.collect([("acme".parse().unwrap(), totals)].into_iter(), Moment::default());

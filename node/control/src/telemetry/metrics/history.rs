@@ -35,7 +35,7 @@ pub(super) fn write(history: &HistoryState, shared: &NodeState, page: &mut Expos
         "graticule_history_documents_rejected_total",
         Kind::Counter,
         help,
-        shared.documents_rejected.load(Ordering::Relaxed) as f64,
+        shared.counters.documents_rejected.load(Ordering::Relaxed) as f64,
     );
 }
 
@@ -49,7 +49,9 @@ fn write_voter(HistoryStatus { leader, silent_voters, .. }: &HistoryStatus, page
 
 /// Returns the number of changes in each state other than being in force everywhere.
 fn changes(catalogue: &Catalogue) -> [(&'static str, u64); 3] {
-    let (mut rolling, mut halted, mut rolled_back) = (0, 0, 0);
+    let mut rolling = 0;
+    let mut halted = 0;
+    let mut rolled_back = 0;
     for change in catalogue.changes() {
         match change.state {
             ChangeState::Rolling { .. } => rolling += 1,
@@ -75,7 +77,8 @@ mod tests {
     use super::*;
 
     fn version(version: u64) -> SignedDocument {
-        let (key, signature) = (SignerKey::new([0; 32]), Signature::new([0; 64]));
+        let key = SignerKey::new([0; 32]);
+        let signature = Signature::new([0; 64]);
         let contents = Some(Contents(bytes::Bytes::new()));
         SignedDocument { path: "tenants/acme.toml".parse().unwrap(), version, contents, key, signature }
     }
@@ -104,7 +107,8 @@ mod tests {
         let mut catalogue = Catalogue::found(7, vec![version(1)], 1, 0);
         publish(&mut catalogue, 2, 2);
         let has = |catalogue: &Catalogue, state: &str, count: u64| {
-            let (text, sample) = (text(catalogue, None), format!("{{state=\"{state}\"}} {count}\n"));
+            let text = text(catalogue, None);
+            let sample = format!("{{state=\"{state}\"}} {count}\n");
             assert!(text.contains(&sample), "{sample} in {text}");
         };
         has(&catalogue, "rolling", 1);

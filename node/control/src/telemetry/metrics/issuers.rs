@@ -60,7 +60,8 @@ mod tests {
     }
 
     fn text(table: IssuerTable) -> String {
-        let (issuers, mut page) = (IssuerKeys::default(), Exposition::default());
+        let issuers = IssuerKeys::default();
+        let mut page = Exposition::default();
         issuers.set_table(table);
         write(&issuers, Moment::from_millis(200_000), &mut page);
         page.text()

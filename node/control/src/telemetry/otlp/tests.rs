@@ -171,7 +171,8 @@ fn metrics_do_not_wait_for_a_collector_that_is_slow_with_traces() {
         let pending = Rc::new(());
         let held = Rc::clone(&pending);
         let collector = Backend::on_loopback(move |request: Request<Incoming>| {
-            let (seen, guard) = (Rc::clone(&seen), Rc::clone(&held));
+            let seen = Rc::clone(&seen);
+            let guard = Rc::clone(&held);
             async move {
                 let path = request.uri().path().to_owned();
                 seen.borrow_mut().push(path.clone());
@@ -187,7 +188,8 @@ fn metrics_do_not_wait_for_a_collector_that_is_slow_with_traces() {
         span_sender.push(span());
         let counts = Arc::clone(span_sender.counts());
         let endpoint = collector.address.to_string().parse().unwrap();
-        let (metrics, background) = (metrics().await, background());
+        let metrics = metrics().await;
+        let background = background();
         let export_of = Export { endpoint, resource: resource(), spans, counts, metrics, background };
         let _sending = task::spawn("export", export(World::system(), export_of));
         eventually("both requests have arrived", || got.borrow().len() >= 2).await;

@@ -109,7 +109,8 @@ struct Machine {
 
 impl Machine {
     fn new() -> Self {
-        let (system, changes_left) = (World::system(), Arc::new(AtomicI64::new(i64::MAX)));
+        let system = World::system();
+        let changes_left = Arc::new(AtomicI64::new(i64::MAX));
         let disk =
             Arc::new(Failing { inner: Arc::clone(&system.disk), changes_left: Arc::clone(&changes_left) });
         let clock = Arc::new(ManualClock(AtomicU64::new(START_S)));
@@ -166,7 +167,8 @@ fn requests(records: &[UsageRecord]) -> u64 {
 fn write_that_fails_at_any_step_counts_once() {
     for changes in 0.. {
         let machine = Machine::new();
-        let (mut writer, mut records) = (machine.writer(100), Vec::new());
+        let mut writer = machine.writer(100);
+        let mut records = Vec::new();
         writer.save();
         writer.queue.add([(key("acme"), ONE)]);
         machine.fail_after(changes);
@@ -187,14 +189,17 @@ fn write_that_fails_at_any_step_counts_once() {
 #[test]
 fn random_faults_restarts_and_exports_give_every_request_once() {
     for seed in 0..20 {
-        let (machine, mut chance) = (Machine::new(), SmallRng::seed_from_u64(seed));
-        let records_max = chance.random_range(1..10);
-        let (mut writer, mut records, mut sent) = (machine.writer(records_max), Vec::new(), 0);
+        let machine = Machine::new();
+        let mut random = SmallRng::seed_from_u64(seed);
+        let records_max = random.random_range(1..10);
+        let mut writer = machine.writer(records_max);
+        let mut records = Vec::new();
+        let mut sent = 0;
         for _ in 0..60 {
-            writer.queue.add([(key(["acme", "acme/app", "beta"][chance.random_range(0..3)]), ONE)]);
+            writer.queue.add([(key(["acme", "acme/app", "beta"][random.random_range(0..3)]), ONE)]);
             sent += 1;
-            match chance.random_range(0..10) {
-                0 => machine.fail_after(chance.random_range(0..20)),
+            match random.random_range(0..10) {
+                0 => machine.fail_after(random.random_range(0..20)),
                 1 => machine.fail_after(i64::MAX),
                 2 | 3 => machine.wait_an_hour(),
                 4 | 5 => _ = export(&mut writer, &mut records),
@@ -222,7 +227,8 @@ fn random_faults_restarts_and_exports_give_every_request_once() {
 #[test]
 fn restored_backup_offers_old_records_with_their_ids_and_new_usage_with_others() {
     let machine = Machine::new();
-    let (path, mut records) = (machine.data.path().join(UsageStore::FILE), Vec::new());
+    let path = machine.data.path().join(UsageStore::FILE);
+    let mut records = Vec::new();
     let serve_one = || {
         let mut writer = machine.writer(100);
         writer.queue.add([(key("acme"), ONE)]);

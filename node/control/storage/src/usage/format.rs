@@ -46,7 +46,8 @@ impl StoredRecord {
     /// Converts the record to the type of the admin API.
     pub(super) fn exported(self) -> UsageRecord {
         let Self { id, node, region, tenant, consumer, period, amounts } = self;
-        let (start, end) = (rfc_3339(period.start_s), rfc_3339(period.end_s));
+        let start = rfc_3339(period.start_s);
+        let end = rfc_3339(period.end_s);
         UsageRecord { id, start, end, node, region, usage: usage(tenant, consumer, amounts) }
     }
 }

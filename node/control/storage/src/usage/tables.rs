@@ -40,7 +40,7 @@ impl<'t> Tables<'t> {
         &mut self,
         batch: &Batch,
         origin: &Origin,
-        chance: &mut dyn RngCore,
+        random: &mut dyn RngCore,
     ) -> Result<Amounts, UsageError> {
         let mut lost = Amounts::default();
         if self.store.insert(BATCH_KEY, batch.id)?.is_some_and(|last| last.value() == batch.id) {
@@ -50,7 +50,7 @@ impl<'t> Tables<'t> {
             let name = open_key(key);
             let mut record = match self.take_open(&name, period)? {
                 Some(record) => record,
-                None if self.open.len()? < OPEN_RECORDS_MAX => new_record(key, period, origin, chance),
+                None if self.open.len()? < OPEN_RECORDS_MAX => new_record(key, period, origin, random),
                 None => {
                     lost += amounts;
                     continue;
@@ -68,7 +68,8 @@ impl<'t> Tables<'t> {
     /// earliest end of the others.
     pub(super) fn complete_until(&mut self, now_s: u64) -> Result<u64, UsageError> {
         let room = self.records_max.saturating_sub(self.complete.len()?);
-        let (mut ended, mut next_end_s) = (Vec::new(), u64::MAX);
+        let mut ended = Vec::new();
+        let mut next_end_s = u64::MAX;
         for entry in self.open.iter()? {
             let (name, record) = entry?;
             let end_s = decode::<StoredRecord>(record.value())?.period.end_s;
@@ -144,9 +145,9 @@ pub(super) fn contains(
 }
 
 /// Returns an empty record. Its id is random, so it does not depend on anything that a node can lose.
-fn new_record(key: &UsageKey, period: Period, origin: &Origin, chance: &mut dyn RngCore) -> StoredRecord {
+fn new_record(key: &UsageKey, period: Period, origin: &Origin, random: &mut dyn RngCore) -> StoredRecord {
     StoredRecord {
-        id: format!("{:016x}{:016x}", chance.next_u64(), chance.next_u64()),
+        id: format!("{:016x}{:016x}", random.next_u64(), random.next_u64()),
         node: origin.node.clone(),
         region: origin.region.clone(),
         tenant: key.tenant.to_string(),

@@ -36,10 +36,11 @@ fn store(records_max: u64) -> (UsageStore, TempDir) {
 
 /// Writes one request for each name.
 fn write(store: &mut UsageStore, now_s: u64, names: &[&str]) {
-    let (mut usage, mut chance) = (UnsavedUsage::default(), World::system().chance.generator());
+    let mut usage = UnsavedUsage::default();
+    let mut random = World::system().random.generator();
     assert!(names.iter().all(|name| usage.add(Period::containing(now_s, HOUR), key(name), ONE)));
-    let batch = Batch { id: chance.next_u64(), usage, now_s };
-    assert_eq!(store.write(&batch, &origin(), &mut chance).unwrap(), Amounts::default());
+    let batch = Batch { id: random.next_u64(), usage, now_s };
+    assert_eq!(store.write(&batch, &origin(), &mut random).unwrap(), Amounts::default());
 }
 
 fn cursor(page: &UsagePage) -> Cursor {
@@ -83,7 +84,8 @@ fn pages_follow_each_other_by_cursor() {
 
 #[test]
 fn cursor_of_a_lost_disk_removes_nothing_from_the_new_one() {
-    let ((mut lost, _one), (mut new, _other)) = (store(100), store(100));
+    let (mut lost, _one) = store(100);
+    let (mut new, _other) = store(100);
     write(&mut lost, START_S, &["acme"]);
     lost.complete_all().unwrap();
     let old = lost.page(None).unwrap();

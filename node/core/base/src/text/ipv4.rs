@@ -11,7 +11,8 @@ pub struct Ipv4Text {
 impl Ipv4Text {
     #[inline]
     pub fn new(address: Ipv4Addr) -> Self {
-        let (mut text, mut length) = ([0; BYTES_MAX], 0);
+        let mut text = [0; BYTES_MAX];
+        let mut length = 0;
         for octet in address.octets() {
             let (digits, bytes) = &OCTETS[usize::from(octet)];
             text[length..length + digits.len()].copy_from_slice(digits);

@@ -69,7 +69,8 @@ pub fn is_plain_json(text: &[u8]) -> bool {
 #[inline]
 pub fn hex_digits(number: u128) -> [[u8; BLOCK_BYTES]; 2] {
     let bytes = u8x16::from_array(number.to_be_bytes());
-    let (high, low) = ((bytes >> 4_u32).cast_signed(), (bytes & u8x16::splat(0xf)).cast_signed());
+    let high = (bytes >> 4_u32).cast_signed();
+    let low = (bytes & u8x16::splat(0xf)).cast_signed();
     let digits = |values: i8x16| values + splat(b'0') + (values.simd_gt(splat(9)) & splat(b'a' - b'0' - 10));
     [digits(high.interleave_low(low)).to_ne_bytes(), digits(high.interleave_high(low)).to_ne_bytes()]
 }

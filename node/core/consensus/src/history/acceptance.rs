@@ -138,7 +138,8 @@ impl Proposal<'_> {
 
     /// Checks that no node stops working because of the fleet document.
     fn check_fleet_change(&self, fleet: &Fleet) -> Result<(), String> {
-        let (mesh, new) = (self.root.mesh, &fleet.mesh);
+        let mesh = self.root.mesh;
+        let new = &fleet.mesh;
         if new != mesh {
             return Err(format!(
                 "the mesh `{mesh}` cannot be renamed to `{new}`: the certificates of all nodes name it"

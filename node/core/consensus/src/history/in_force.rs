@@ -30,7 +30,8 @@ impl DocumentsInForce {
         (mesh, keys): (&MeshName, &[SignerKey]),
         previous: &Self,
     ) -> Self {
-        let (root, fleet) = (RootSigners { mesh, keys }, DocumentPath::fleet());
+        let root = RootSigners { mesh, keys };
+        let fleet = DocumentPath::fleet();
         let versions = |record| Versions::of(record, catalogue, node, previous);
         let mut selection = Self::default();
         if let Some(versions) = catalogue.document(&fleet).and_then(versions) {
@@ -160,7 +161,8 @@ mod tests {
 
     #[test]
     fn document_with_a_refused_signature_keeps_the_version_before() {
-        let (root, thief) = (Author::new(1), Author::new(9));
+        let root = Author::new(1);
+        let thief = Author::new(9);
         let mut catalogue = founded(&root);
         let in_force = |catalogue: &Catalogue, previous: &DocumentsInForce| {
             DocumentsInForce::of(catalogue, &"node".parse().unwrap(), (&mesh(), &[root.key()]), previous)
@@ -191,7 +193,8 @@ mod tests {
 
     #[test]
     fn new_signer_has_rights_only_on_nodes_that_use_the_new_fleet_document() {
-        let (root, alice) = (Author::new(1), Author::new(2));
+        let root = Author::new(1);
+        let alice = Author::new(2);
         let mut catalogue = founded(&root);
         let listing = root.rewrite("fleet.toml", 2, |version| fleet(version, &alice.listed("")));
         let by_alice = immediate(alice.revise("beta", 1, [BOTH, ""]));
@@ -203,7 +206,8 @@ mod tests {
 
     #[test]
     fn removal_with_a_refused_signature_removes_nothing() {
-        let (root, unknown) = (Author::new(1), Author::new(9));
+        let root = Author::new(1);
+        let unknown = Author::new(9);
         let mut catalogue = founded(&root);
         let removals = [unknown.revise("acme", 2, ["", ""]), unknown.revise("beta", 1, ["", ""])];
         append(&mut catalogue, removals.map(immediate));
@@ -215,7 +219,8 @@ mod tests {
 
     #[test]
     fn version_before_a_refused_one_needs_a_valid_signature_too() {
-        let (root, unknown) = (Author::new(1), Author::new(9));
+        let root = Author::new(1);
+        let unknown = Author::new(9);
         let mut catalogue = founded(&root);
         let running = at_start(&catalogue, "first");
         append(

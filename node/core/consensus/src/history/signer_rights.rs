@@ -180,7 +180,8 @@ mod tests {
 
     #[test]
     fn signer_of_a_tenant_may_sign_only_its_document_and_files() {
-        let (root, alice) = (Author::new(1), Author::new(2));
+        let root = Author::new(1);
+        let alice = Author::new(2);
         let signers = format!("[signers.alice]\nkey = \"{}\"\ntenants = [\"acme\"]\n", alice.key());
         let fleet = root.sign("fleet.toml", 1, Some(fleet(1, &signers))).fleet();
         let rights = SignerRights::new(mesh(), &[root.key()], fleet.as_ref());
@@ -197,7 +198,8 @@ mod tests {
 
     #[test]
     fn signer_for_all_tenants_may_sign_everything_but_the_fleet_document() {
-        let (root, alice) = (Author::new(1), Author::new(2));
+        let root = Author::new(1);
+        let alice = Author::new(2);
         let rights = root.rights(&alice.listed(""));
         let is_accepted = |path| rights.check_new(&alice.sign(path, 1, None)).is_ok();
         assert_eq!(["tenants/beta.toml", "beta/ca.pem", "ca.pem"].map(is_accepted), [true; 3]);
@@ -206,7 +208,8 @@ mod tests {
 
     #[test]
     fn only_the_first_directory_of_a_file_names_its_tenant() {
-        let (root, alice) = (Author::new(1), Author::new(2));
+        let root = Author::new(1);
+        let alice = Author::new(2);
         let rights = root.rights(&alice.listed("tenants = [\"acme\"]\n"));
         let is_accepted = |path| rights.check(&alice.sign(path, 1, None)).is_ok();
         assert!(is_accepted("acme/beta/ca.pem"));
@@ -215,7 +218,8 @@ mod tests {
 
     #[test]
     fn documents_of_a_retired_signer_stay_valid_but_new_ones_are_refused() {
-        let (root, alice) = (Author::new(1), Author::new(2));
+        let root = Author::new(1);
+        let alice = Author::new(2);
         let rights = root.rights(&alice.listed("retired = true\n"));
         let document = alice.sign("tenants/acme.toml", 1, None);
         assert_eq!(rights.check(&document), Ok(()));
@@ -234,7 +238,8 @@ mod tests {
 
     #[test]
     fn naming_the_key_of_a_root_signer_does_not_replace_its_signature() {
-        let (root, other) = (Author::new(1), Author::new(9));
+        let root = Author::new(1);
+        let other = Author::new(9);
         let document = other.sign("fleet.toml", 1, None);
         assert_eq!(root.rights("").check(&document), Err(SignatureProblem::UnknownSigner(other.key())));
         let relabelled = SignedDocument { key: root.key(), ..document };

@@ -179,7 +179,8 @@ impl Holder {
         self.discovery.answered(now);
         self.compare_clocks(Moment::from_micros(leases.clock), now);
         let until = if enforced(Rule::LeaseRunsFromAsk) { self.asked } else { now } + TTL;
-        let (reign, circumstances) = (self.reign, self.circumstances);
+        let reign = self.reign;
+        let circumstances = self.circumstances;
         for (key, grant) in listed.iter().zip(&leases.grants) {
             if let Some(account) = self.account(key) {
                 account.accept(*grant, reign, until);

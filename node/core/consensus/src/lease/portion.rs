@@ -101,7 +101,8 @@ mod tests {
 
     #[test]
     fn share_and_burst_are_combined_separately() {
-        let (fast, deep) = (portion(900, 2), portion(100, 8));
+        let fast = portion(900, 2);
+        let deep = portion(100, 8);
         assert_eq!(fast.min(deep), portion(100, 2));
         assert_eq!(fast.max(deep), portion(900, 8));
         assert_eq!(fast.saturating_sub(deep), portion(800, 0));

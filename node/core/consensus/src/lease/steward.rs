@@ -178,7 +178,9 @@ mod tests {
 
     #[test]
     fn node_that_does_not_lead_redirects_asks() {
-        let (mut steward, mut replica, ask) = (Steward::default(), follower(), ask(1, Portion::NONE));
+        let mut steward = Steward::default();
+        let mut replica = follower();
+        let ask = ask(1, Portion::NONE);
         steward.handle_ask(IncomingAsk { from: node("a"), ask: &ask, reply: 7 }, &mut replica, at(0));
         assert_eq!(steward.poll(&mut replica, &[], at(0)), [(7, ask.redirect(None))]);
         assert!(!steward.is_reigning());

@@ -21,7 +21,8 @@ pub fn client_used_tls(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule
     if !is_reported || !rule.trusts(peer.to_canonical()) {
         return None;
     }
-    let (listed, forwarded) = (|| x_forwarded_proto(headers), || rule.forwarded_scheme(headers));
+    let listed = || x_forwarded_proto(headers);
+    let forwarded = || rule.forwarded_scheme(headers);
     let scheme = match rule.header {
         ClientAddressHeader::Forwarded => forwarded().or_else(listed),
         _ => listed().or_else(forwarded),

@@ -67,7 +67,9 @@ fn token(credentials: &[u8]) -> Option<&[u8]> {
 /// Returns whether a base64 token contains a client message of the NTLM handshake, either raw or wrapped
 /// in SPNEGO.
 fn has_ntlm_message(token: &[u8]) -> bool {
-    let (mut bits, mut bits_pending, mut window) = (0_u32, 0, 0_u128);
+    let mut bits = 0_u32;
+    let mut bits_pending = 0;
+    let mut window = 0_u128;
     for sextet in token.iter().map_while(|letter| sextet(*letter)) {
         bits = bits << 6 | u32::from(sextet);
         bits_pending += 6;

@@ -88,7 +88,8 @@ impl Kind {
     const fn of_constant(name: &[u8]) -> Self {
         let mut at = 0;
         while at < KINDS.len() {
-            let (known, kind) = (KINDS[at].0.as_bytes(), KINDS[at].1);
+            let known = KINDS[at].0.as_bytes();
+            let kind = KINDS[at].1;
             let mut same = 0;
             while same < name.len() && same < known.len() && known[same] == name[same] {
                 same += 1;

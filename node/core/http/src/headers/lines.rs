@@ -116,7 +116,8 @@ impl Headers {
 
     /// Adds all lines of another message.
     pub fn append_all(&mut self, others: &Self) {
-        let (storage, others) = (&mut *self.storage, &*others.storage);
+        let storage = &mut *self.storage;
+        let others = &*others.storage;
         let offset = storage.text.len() as u32;
         storage.text.extend_from_slice(&others.text);
         storage.lines.extend(others.lines.iter().map(|line| Line { start: line.start + offset, ..*line }));
@@ -193,7 +194,9 @@ impl Storage {
         self.may_repeat |= self.names & bit(hash) != 0 && self.lines.iter().any(|line| line.hash == hash);
         self.names |= bit(hash);
         self.kinds.insert(kind);
-        let (start, name_bytes, value_bytes) = (start as u32, name_bytes as u32, value_bytes as u32);
+        let start = start as u32;
+        let name_bytes = name_bytes as u32;
+        let value_bytes = value_bytes as u32;
         self.lines.push(Line { start, name_bytes, value_bytes, hash, kind, is_alias });
     }
 }

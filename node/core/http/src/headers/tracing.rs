@@ -71,7 +71,8 @@ pub fn read_trace_context(headers: &Headers) -> Option<TraceContext> {
 /// Parses `version-trace-parent-flags`. Later versions may append more fields after a `-`.
 fn parse(value: &[u8]) -> Option<TraceContext> {
     let (known, more) = value.split_first_chunk::<TRACEPARENT_BYTES>()?;
-    let (version, flags) = (hex(&known[..2])?, hex(&known[53..])?);
+    let version = hex(&known[..2])?;
+    let flags = hex(&known[53..])?;
     let trace = u128::from(long_hex(&known[3..19])?) << 64 | u128::from(long_hex(&known[19..35])?);
     let parent = long_hex(&known[36..52])?;
     let is_complete = match version {
@@ -87,7 +88,8 @@ fn parse(value: &[u8]) -> Option<TraceContext> {
 /// Parses 16 hexadecimal digits in lower case, eight at a time. Returns `None` for any other character.
 fn long_hex(digits: &[u8]) -> Option<u64> {
     let [high, low] = digits.as_chunks().0 else { return None };
-    let (high, low) = (u64::from_be_bytes(*high), u64::from_be_bytes(*low));
+    let high = u64::from_be_bytes(*high);
+    let low = u64::from_be_bytes(*low);
     (are_digits(high) && are_digits(low)).then(|| number(high) << 32 | number(low))
 }
 
@@ -132,12 +134,12 @@ pub fn set_trace_parent(headers: &mut Headers, parent: u64) {
 }
 
 /// Keeps a valid `x-request-id`: one line of 1 to [`REQUEST_ID_BYTES_MAX`] visible ASCII characters.
-/// Replaces any other by `chance` in hexadecimal digits.
-pub fn request_id(headers: &mut Headers, chance: u128) {
+/// Replaces any other by `random` in hexadecimal digits.
+pub fn request_id(headers: &mut Headers, random: u128) {
     let is_valid =
         |id: &[u8]| (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic);
     if !headers.get_only(X_REQUEST_ID.as_str()).is_some_and(is_valid) {
-        headers.insert_known(REQUEST_ID, hex_digits(chance).as_flattened());
+        headers.insert_known(REQUEST_ID, hex_digits(random).as_flattened());
     }
 }
 
@@ -150,7 +152,8 @@ const SAMPLED: u64 = 1;
 /// The value of each digit, or [`NO_DIGIT`].
 static VALUES: [u8; 256] = {
     let mut values = [NO_DIGIT; 256];
-    let (digits, mut value) = (b"0123456789abcdef", 0);
+    let digits = b"0123456789abcdef";
+    let mut value = 0;
     while value < digits.len() {
         values[digits[value] as usize] = value as u8;
         value += 1;

@@ -10,21 +10,21 @@ use super::Headers;
 
 /// Converts an extended `CONNECT` for `protocol` (RFC 8441) to an upgrade request of HTTP/1.1.
 ///
-/// A WebSocket needs a key in HTTP/1.1 only. It is generated from the random number `chance` and
+/// A WebSocket needs a key in HTTP/1.1 only. It is generated from the random number `random` and
 /// returned. The server's response must [prove](is_websocket_accepted) with it that the server supports
 /// the protocol.
 pub fn connect_to_upgrade(
     method: &mut Method,
     headers: &mut Headers,
     protocol: &str,
-    chance: u128,
+    random: u128,
 ) -> Result<Option<String>, Reason> {
     if !is_forwardable(protocol) {
         return Err(Reason::NotSupported);
     }
     *method = Method::GET;
     headers.insert("upgrade", protocol);
-    let key = is_websocket(protocol).then(|| base64(&chance.to_be_bytes()));
+    let key = is_websocket(protocol).then(|| base64(&random.to_be_bytes()));
     if let Some(key) = &key {
         headers.insert(KEY, key);
     }
@@ -158,11 +158,13 @@ mod tests {
 
     #[test]
     fn connect_is_converted_to_an_upgrade_request() {
-        let (mut method, mut headers) = (Method::CONNECT, Headers::new());
+        let mut method = Method::CONNECT;
+        let mut headers = Headers::new();
         let key = connect_to_upgrade(&mut method, &mut headers, "websocket", 1).unwrap();
         assert_eq!((method, headers.get("upgrade")), (Method::GET, Some(&b"websocket"[..])));
         assert_eq!(websocket_key(&headers).ok(), key);
-        let (mut method, mut headers) = (Method::CONNECT, Headers::new());
+        let mut method = Method::CONNECT;
+        let mut headers = Headers::new();
         assert_eq!(connect_to_upgrade(&mut method, &mut headers, "echo", 1), Ok(None));
         assert!(!headers.contains("sec-websocket-key"));
     }
@@ -170,7 +172,8 @@ mod tests {
     #[test]
     fn protocols_that_would_hide_requests_are_not_supported() {
         for protocol in ["h2c", "HTTP/2.0", "TLS/1.2", "a, b", ""] {
-            let (mut method, mut headers) = (Method::CONNECT, Headers::new());
+            let mut method = Method::CONNECT;
+            let mut headers = Headers::new();
             let to_http1 = connect_to_upgrade(&mut method, &mut headers, protocol, 0);
             assert_eq!(to_http1, Err(Reason::NotSupported), "{protocol}");
             let (method, headers) = asked(&[("upgrade", protocol)]);
@@ -181,7 +184,8 @@ mod tests {
 
     #[test]
     fn headers_of_http_1_are_removed_from_the_response() {
-        let (mut status, mut headers) = (StatusCode::SWITCHING_PROTOCOLS, Headers::new());
+        let mut status = StatusCode::SWITCHING_PROTOCOLS;
+        let mut headers = Headers::new();
         headers.insert("upgrade", "websocket");
         headers.insert("sec-websocket-accept", "x");
         headers.insert("sec-websocket-protocol", "chat");
@@ -205,7 +209,8 @@ mod tests {
             headers.iter().map(|(name, _)| name).filter(|name| UpgradeConversion::has_header(name)).collect();
         assert_eq!(sent, [&b"sec-websocket-version"[..], b"cookie"]);
 
-        let (mut status, mut headers) = (StatusCode::OK, asked(&[("sec-websocket-protocol", "chat")]).1);
+        let mut status = StatusCode::OK;
+        let mut headers = asked(&[("sec-websocket-protocol", "chat")]).1;
         upgrade.answer(&mut status, &mut headers);
         assert_eq!(status, StatusCode::SWITCHING_PROTOCOLS);
         // The accept value of the example in RFC 6455, section 1.3.

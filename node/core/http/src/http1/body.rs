@@ -237,8 +237,8 @@ mod tests {
 
     #[test]
     fn data_before_an_invalid_chunk_is_returned_and_the_error_is_repeated() {
-        let (mut decoder, mut input) =
-            (BodyDecoder::new(Framing::Chunked), BytesMut::from("2\r\nok\r\nx\r\n"));
+        let mut decoder = BodyDecoder::new(Framing::Chunked);
+        let mut input = BytesMut::from("2\r\nok\r\nx\r\n");
         assert_eq!(decoder.next(&mut input), Ok(Some(BodyPart::Data(Bytes::from("ok")))));
         for _ in 0..2 {
             assert_eq!(decoder.next(&mut input), Err(MessageError::Syntax));

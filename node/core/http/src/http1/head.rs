@@ -166,7 +166,9 @@ mod tests {
 
     #[test]
     fn head_that_arrives_byte_by_byte_is_parsed_only_twice() {
-        let (mut reader, mut input, calls) = (HeadReader::default(), BytesMut::new(), Cell::new(0));
+        let mut reader = HeadReader::default();
+        let mut input = BytesMut::new();
+        let calls = Cell::new(0);
         for (at, byte) in HEAD.iter().enumerate() {
             input.extend_from_slice(&[*byte]);
             let head = reader.read(&mut input, |input| {
@@ -180,7 +182,8 @@ mod tests {
 
     #[test]
     fn pipelined_heads_are_read_one_after_another() {
-        let (mut reader, mut input) = (HeadReader::new(HEAD.len()), BytesMut::from(&HEAD[..20]));
+        let mut reader = HeadReader::new(HEAD.len());
+        let mut input = BytesMut::from(&HEAD[..20]);
         assert_eq!(reader.next(&mut input), Ok(None));
         input.extend_from_slice(&[&HEAD[20..], b"GET /\r\n\r\n", HEAD].concat());
         for expected in [HEAD, b"GET /\r\n\r\n", HEAD] {

@@ -248,7 +248,8 @@ mod tests {
 
     #[test]
     fn written_head_is_read_again_with_the_options_of_its_connection() {
-        let (mut output, method) = (BytesMut::new(), Method::from_bytes(b"PURGE").unwrap());
+        let mut output = BytesMut::new();
+        let method = Method::from_bytes(b"PURGE").unwrap();
         let headers = Headers::from_iter([("host", "a.example"), ("upgrade", "websocket")]);
         write_request_head(
             &mut output,

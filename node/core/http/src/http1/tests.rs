@@ -22,8 +22,10 @@ fn body<'p>(
     framing: Framing,
     pieces: impl IntoIterator<Item = &'p [u8]>,
 ) -> Result<(Vec<u8>, Option<Headers>, Bytes), MessageError> {
-    let (mut decoder, mut input) = (BodyDecoder::new(framing), BytesMut::new());
-    let (mut data, mut trailers) = (Vec::new(), None);
+    let mut decoder = BodyDecoder::new(framing);
+    let mut input = BytesMut::new();
+    let mut data = Vec::new();
+    let mut trailers = None;
     for piece in pieces {
         input.extend_from_slice(piece);
         while let Some(part) = decoder.next(&mut input)? {
@@ -43,7 +45,8 @@ fn head_is_found_wherever_it_is_split() {
         ["HTTP/1.1 200 OK\r\na: b\r\n\r\n", "\r\n\r\nHTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 200 OK\na: b\n\n"]
     {
         for at in 0..text.len() {
-            let (mut reader, mut input) = (HeadReader::default(), BytesMut::from(&text[..at]));
+            let mut reader = HeadReader::default();
+            let mut input = BytesMut::from(&text[..at]);
             assert_eq!(reader.next(&mut input), Ok(None), "{at} bytes of {text:?}");
             input.extend_from_slice(&text.as_bytes()[at..]);
             input.extend_from_slice(b"body");
@@ -179,7 +182,8 @@ fn body_that_ends_early_is_incomplete() {
         (Framing::Chunked, "3\r\nabc\r\n0\r\n\r\n", true),
         (Framing::UntilClose, "abc", true),
     ] {
-        let (mut decoder, mut input) = (BodyDecoder::new(framing), BytesMut::from(text));
+        let mut decoder = BodyDecoder::new(framing);
+        let mut input = BytesMut::from(text);
         while decoder.next(&mut input).unwrap().is_some() {}
         assert_eq!(decoder.finish(), is_complete, "{framing:?} {text:?}");
     }
@@ -187,8 +191,8 @@ fn body_that_ends_early_is_incomplete() {
 
 #[test]
 fn end_is_known_with_the_last_data_if_it_has_arrived() {
-    let (mut decoder, mut input) =
-        (BodyDecoder::new(Framing::Chunked), BytesMut::from("2\r\nok\r\n0\r\n\r\n"));
+    let mut decoder = BodyDecoder::new(Framing::Chunked);
+    let mut input = BytesMut::from("2\r\nok\r\n0\r\n\r\n");
     assert_eq!(decoder.next(&mut input), Ok(Some(BodyPart::Data(Bytes::from("ok")))));
     assert!(decoder.has_ended());
 }
@@ -307,7 +311,8 @@ proptest! {
         piece_bytes in 1..200_usize,
         has_trailers in any::<bool>(),
     ) {
-        let (mut output, mut trailers) = (BytesMut::new(), Headers::new());
+        let mut output = BytesMut::new();
+        let mut trailers = Headers::new();
         for chunk in &chunks {
             write_chunk_size(&mut output, chunk.len());
             output.extend_from_slice(chunk);
@@ -330,7 +335,8 @@ proptest! {
     ) {
         let framing = if is_chunked { Framing::Chunked } else { Framing::Length(20) };
         let read = |piece_bytes| {
-            let (mut decoder, mut input) = (BodyDecoder::new(framing), BytesMut::new());
+            let mut decoder = BodyDecoder::new(framing);
+            let mut input = BytesMut::new();
             let mut data = Vec::new();
             for piece in bytes.chunks(piece_bytes) {
                 input.extend_from_slice(piece);

@@ -141,7 +141,8 @@ fn encode_lines(
     out: &mut BytesMut,
 ) -> Result<DeclaredLength, FramingError> {
     let lengths = headers.lengths_except(section.omitted());
-    let (count_at, mut count) = (out.len(), 0);
+    let count_at = out.len();
+    let mut count = 0;
     out.put_u16(0);
     for (name_bytes, value_bytes) in lengths {
         let name_bytes = u8::try_from(name_bytes).map_err(|_| FramingError::TooLarge("header name"))?;

@@ -37,10 +37,13 @@ impl Probe {
         if version != FRAMING_VERSION {
             return Err(FramingError::UnknownVersion(version));
         }
-        let (seq, heard, flags) = (payload.u64()?, payload.u64()?, payload.u8()?);
+        let seq = payload.u64()?;
+        let heard = payload.u64()?;
+        let flags = payload.u8()?;
         let load = f32::from_bits(payload.u32()?);
         check_load(load)?;
-        let (fleet_version, policy_digest) = (payload.u64()?, payload.array()?);
+        let fleet_version = payload.u64()?;
+        let policy_digest = payload.array()?;
         let exceptions = ExceptionsDigest(payload.u64()?);
         let is = |flag| flags & flag != 0;
         let report = Report { load, draining: is(DRAINING), fleet_version, policy_digest, exceptions };

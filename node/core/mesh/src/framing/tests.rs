@@ -446,15 +446,3 @@ fn only_version_3_carries_what_exceeds_the_usual_form() {
         assert_eq!(decoder.next(), Ok(Some(RequestFrame::Head(head))));
     }
 }
-
-proptest! {
-    #[test]
-    fn stripped_headers_can_be_sent_through_tunnels(
-        lines in prop::collection::vec(("(connection|te|upgrade|keep-alive|x-[ab]|cookie|trailer)", "[ -~]{0,20}"), 0..8),
-    ) {
-        let mut headers: Headers = lines.into_iter().collect();
-        graticule_node_http::headers::strip_hop_by_hop(&mut headers, false);
-        let head = ResponseHeadRef { status: http::StatusCode::OK, headers: &headers, body: BodyLength::None };
-        prop_assert_eq!(head.encode(HeadForm::Lines, &mut BytesMut::new()), Ok(()));
-    }
-}

@@ -12,13 +12,13 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Returns the delay after a failed attempt or a lost connection. `chance` is uniform over all
+    /// Returns the delay after a failed attempt or a lost connection. `random` is uniform over all
     /// values.
-    pub fn next(&mut self, chance: u32) -> Duration {
+    pub fn next(&mut self, random: u32) -> Duration {
         let ceiling = DELAY_MIN.saturating_mul(2 << self.failures.min(DOUBLINGS_MAX)).min(DELAY_MAX);
         self.failures = self.failures.saturating_add(1);
         let half = ceiling / 2;
-        half + half.mul_f64(f64::from(chance) / f64::from(u32::MAX))
+        half + half.mul_f64(f64::from(random) / f64::from(u32::MAX))
     }
 
     /// Handles the end of a connection that lasted for `lifetime`. Only a long connection resets the delay.
@@ -50,15 +50,15 @@ mod tests {
         assert_eq!(highest, [200, 400, 800, 1_600, 3_200, 6_400, 10_000, 10_000]);
     }
 
-    fn delays(chance: u32) -> Vec<Duration> {
+    fn delays(random: u32) -> Vec<Duration> {
         let mut backoff = Backoff::default();
-        (0..8).map(|_| backoff.next(chance)).collect()
+        (0..8).map(|_| backoff.next(random)).collect()
     }
 
     proptest! {
         #[test]
-        fn delays_stay_within_limits(failures in 0u32..10_000, chance: u32) {
-            let delay = Backoff { failures }.next(chance);
+        fn delays_stay_within_limits(failures in 0u32..10_000, random: u32) {
+            let delay = Backoff { failures }.next(random);
             prop_assert!((DELAY_MIN..=DELAY_MAX).contains(&delay), "{delay:?}");
         }
 
@@ -67,8 +67,8 @@ mod tests {
             chances in proptest::collection::vec(any::<u32>(), 1..40), stood_ms in 0u64..20_000
         ) {
             let mut backoff = Backoff::default();
-            for chance in &chances {
-                backoff.next(*chance);
+            for random in &chances {
+                backoff.next(*random);
             }
             let before = backoff.failures;
             backoff.ended(Duration::from_millis(stood_ms));

@@ -23,7 +23,8 @@ impl Cost {
     /// Returns whether this cost is low enough to move requests here from `other`: at least 10 ms and 15
     /// % lower.
     pub(super) fn is_clearly_below(self, other: Self) -> bool {
-        let (here, there) = (u64::from(self.0), u64::from(other.0));
+        let here = u64::from(self.0);
+        let there = u64::from(other.0);
         here + GAIN_MIN_MICROS <= there && here * 100 <= there * (100 - GAIN_MIN_PERCENT)
     }
 }
@@ -81,7 +82,8 @@ mod tests {
 
     #[test]
     fn estimated_rtt_between_antipodes_is_200_ms() {
-        let (a, b) = (Coordinates::new(0.0, 0.0).unwrap(), Coordinates::new(0.0, 180.0).unwrap());
+        let a = Coordinates::new(0.0, 0.0).unwrap();
+        let b = Coordinates::new(0.0, 180.0).unwrap();
         // Half the circumference is 20,015 km: 2 x 20,015 km / 199,862 km/s.
         assert!(rtt_by_distance(a, b).abs_diff(Duration::from_micros(200_290)) < Duration::from_micros(100));
         assert_eq!(rtt_by_distance(a, a), Duration::ZERO);

@@ -193,7 +193,8 @@ mod tests {
     #[test]
     fn refusals_are_added_to_report() {
         let reported = Exceptions::new([tenant_id("a"), tenant_id("c")]);
-        let (b, c) = (tenant_id("b"), tenant_id("c"));
+        let b = tenant_id("b");
+        let c = tenant_id("c");
         assert_eq!(reported.with([&b, &c].into_iter()).tenants, [tenant_id("a"), b, c]);
     }
 }

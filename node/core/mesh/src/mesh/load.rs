@@ -86,7 +86,8 @@ mod tests {
         fn average_stays_within_limits(
             seen in proptest::collection::vec((any::<f32>(), any::<u32>(), any::<u32>(), 0u64..5_000), 1..50)
         ) {
-            let (mut load, mut now) = (Load::idle(Moment::default()), 0);
+            let mut load = Load::idle(Moment::default());
+            let mut now = 0;
             for (cpu, in_flight, limit, wait) in seen {
                 now += wait;
                 load.observe(cpu, in_flight, limit, Moment::from_millis(now));

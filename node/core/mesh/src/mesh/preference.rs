@@ -19,15 +19,16 @@ pub struct Preference {
 }
 
 impl Preference {
-    /// Returns which of two regions is preferred for a request with this `chance`; `None` if the pair is
+    /// Returns which of two regions is preferred for a request with this `random`; `None` if the pair is
     /// unknown.
     ///
-    /// Use the same `chance` for all pairs of a request. A region that sheds half of its requests then
+    /// Use the same `random` for all pairs of a request. A region that sheds half of its requests then
     /// keeps the other half, regardless of the number of regions that the shed requests can go to.
-    pub fn first(&self, a: RegionIndex, b: RegionIndex, chance: u32) -> Option<RegionIndex> {
-        let (first, second) = (a.min(b), a.max(b));
+    pub fn first(&self, a: RegionIndex, b: RegionIndex, random: u32) -> Option<RegionIndex> {
+        let first = a.min(b);
+        let second = a.max(b);
         let lean = self.leans.get(position(first, second)?)?;
-        Some(if lean.first_wins(chance) { first } else { second })
+        Some(if lean.first_wins(random) { first } else { second })
     }
 
     /// Returns the share of requests that prefer `a` to `b`, from 0 to 1; `None` if the pair is unknown.

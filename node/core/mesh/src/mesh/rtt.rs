@@ -52,7 +52,9 @@ mod tests {
     proptest! {
         #[test]
         fn lowest_is_minimum_of_window(steps in proptest::collection::vec((100u64..2_000, 1u64..500), 1..200)) {
-            let (mut window, mut all, mut now) = (LowestRtt::default(), Vec::new(), 0);
+            let mut window = LowestRtt::default();
+            let mut all = Vec::new();
+            let mut now = 0;
             for (wait, rtt) in steps {
                 now += wait;
                 all.push((now, rtt));

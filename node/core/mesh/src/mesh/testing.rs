@@ -1,6 +1,6 @@
 //! Peers and regions for tests.
 
-#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "for the tests of other crates"))]
+#![expect(clippy::unwrap_used, reason = "for the tests of this and other crates")]
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -169,7 +169,9 @@ proptest! {
     #[test]
     fn outputs_are_in_order_and_within_the_deadline(steps in prop::collection::vec(step(), 0..40)) {
         let mut node = node();
-        let (mut now, mut occupancy, mut began) = (at(0), BUSY, None);
+        let mut now = at(0);
+        let mut occupancy = BUSY;
+        let mut began = None;
         let mut told = Vec::new();
         for step in steps {
             match step {

@@ -7,7 +7,9 @@ use crate::policy::Encoding;
 /// Returns the encoding with the highest weight, and of equal ones the first in `offered`. Returns `None`
 /// if the client accepts none of them, or prefers no encoding.
 pub(super) fn select(request: &Headers, offered: &[Encoding]) -> Option<Encoding> {
-    let (mut named, mut identity, mut others) = ([None; Encoding::NAMES.len()], None, None);
+    let mut named = [None; Encoding::NAMES.len()];
+    let mut identity = None;
+    let mut others = None;
     for element in request.elements("accept-encoding").take(CODINGS_MAX) {
         let mut parts = element.splitn(2, |byte| *byte == b';').map(<[u8]>::trim_ascii);
         let name = parts.next().unwrap_or_default();

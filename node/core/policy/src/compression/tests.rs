@@ -12,7 +12,8 @@ fn headers(text: &str) -> Headers {
 
 /// Returns the headers that the client gets.
 fn negotiated(request: &str, status: u16, response: &str) -> String {
-    let (settings, mut response) = (Compression::default(), headers(response));
+    let settings = Compression::default();
+    let mut response = headers(response);
     let was_encoded = response.get("content-encoding") == Some(b"br");
     let request = headers(request);
     let negotiation = Negotiation::new(&settings, &request);

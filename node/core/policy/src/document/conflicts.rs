@@ -47,7 +47,8 @@ pub(super) fn conflicts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
         tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), claim_values(tenant.claims)));
     if let Err(found) = Claims::build(claims) {
         let of_two = |conflict: &ClaimConflict| {
-            let (first, second) = (conflict.first.0 as usize, conflict.second.0 as usize);
+            let first = conflict.first.0 as usize;
+            let second = conflict.second.0 as usize;
             first == second || tenants[first].id.value != tenants[second].id.value
         };
         conflicts.extend(found.iter().filter(|found| of_two(found)).map(|found| same_claim(tenants, found)));
@@ -67,10 +68,13 @@ fn same_ids(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
 }
 
 fn same_claim(tenants: &[Claimant<'_>], found: &ClaimConflict) -> Conflict {
-    let (first, second) = (found.first.0 as usize, found.second.0 as usize);
+    let first = found.first.0 as usize;
+    let second = found.second.0 as usize;
     let location = |tenant: usize, claim: usize| tenants[tenant].claims[claim].location;
-    let (owner, claimant) = (&tenants[first], &tenants[second]);
-    let (there, here) = (location(first, found.first_claim), location(second, found.second_claim));
+    let owner = &tenants[first];
+    let claimant = &tenants[second];
+    let there = location(first, found.first_claim);
+    let here = location(second, found.second_claim);
     let same = owner.claims[found.first_claim].value == claimant.claims[found.second_claim].value;
     let by = if same { "" } else { " by another header" };
     let (message, help) = if first == second {
@@ -127,7 +131,8 @@ fn shared_host(
             });
         };
         let (first, theirs) = overlapping(hosts, host, at)?;
-        let (other, own) = (&tenants[first].id.value, &tenant.id.value);
+        let other = &tenants[first].id.value;
+        let own = &tenant.id.value;
         let message = format!(
             "`receive = \"allowed\"`, but tenant `{other}` shares the host `{host}` of tenant `{own}`"
         );

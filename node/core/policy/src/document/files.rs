@@ -183,7 +183,8 @@ mod tests {
     #[test]
     fn list_is_parsed_again_for_other_contents_or_another_path() {
         let files = files();
-        let (file, changed) = (read(&files, "a"), read(&files, "b"));
+        let file = read(&files, "a");
+        let changed = read(&files, "b");
         let _list = files.network_list("a", &file, || Some(empty_list()));
         assert!(files.network_list("a", &changed, || None).is_none());
         assert!(files.network_list("b", &file, || None).is_none(), "denials name the path");

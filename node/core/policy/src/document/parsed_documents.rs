@@ -153,7 +153,8 @@ impl ParsedTenant {
     pub(super) fn reject_if_older(&self, active: &TenantDocument, found: &mut Vec<Diagnostic>) -> bool {
         let Some(new) = &self.reading.document else { return false };
         let change = VersionChange { active: active.version(), new: new.version() };
-        let (diagnostics, what) = (Diagnostics::new(&self.file), || format!("tenant `{}`", new.id()));
+        let diagnostics = Diagnostics::new(&self.file);
+        let what = || format!("tenant `{}`", new.id());
         if change.is_decrease() {
             diagnostics.error_with(new.version.location, change.message(&what()), change.help());
         } else if change.new == change.active && new.digest() != active.digest() && !new.has_text_of(active) {

@@ -87,7 +87,8 @@ impl<'r> DocumentSelection<'r> {
     fn new(previous: Option<&'r Documents>, reading: &'r ParsedDocuments, may_go_back: bool) -> Self {
         let before = PreviousDocuments::of(previous);
         let mut candidates: BTreeMap<TenantId, TenantCandidates<'r>> = BTreeMap::new();
-        let (mut has_unidentified, mut diagnostics) = (false, Vec::new());
+        let mut has_unidentified = false;
+        let mut diagnostics = Vec::new();
         for read in &reading.tenants {
             let Some(id) = before.owner(read) else {
                 has_unidentified = true;

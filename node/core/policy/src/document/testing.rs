@@ -1,6 +1,6 @@
 //! A small fleet and tenants in it, for tests.
 
-#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "for the tests of other crates"))]
+#![expect(clippy::unwrap_used, reason = "for the tests of this and other crates")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

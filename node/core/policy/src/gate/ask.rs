@@ -63,7 +63,8 @@ mod tests {
     use crate::document::testing::{AUTHORIZER, gate, lines};
 
     fn question_about(request: &[(&str, &str)]) -> Headers {
-        let (authority, target) = (Authority::from_static("a.example:8443"), PathAndQuery::from_static("/a"));
+        let authority = Authority::from_static("a.example:8443");
+        let target = PathAndQuery::from_static("/a");
         question(&Method::POST, &authority, &target, &lines(request))
     }
 

@@ -130,7 +130,9 @@ impl Attestation {
             "-" => Some(None),
             digits => u128::from_str_radix(digits, 16).ok().map(|number| Some(Fingerprint(number))),
         };
-        let (verifier, ask, keys) = (part()?, part()?, words.next()?);
+        let verifier = part()?;
+        let ask = part()?;
+        let keys = words.next()?;
         Some(Self { verifier, ask, has_api_keys: keys != "-", has_bearer_key: keys == "bearer" })
     }
 }
@@ -153,7 +155,8 @@ mod tests {
 
     /// Returns the headers that remain at the serving node of an anonymous request that an edge has attested.
     fn relayed(policies: &str, sent: &[(&str, &str)]) -> Headers {
-        let (gate, mut headers) = (gate(policies), lines(sent));
+        let gate = gate(policies);
+        let mut headers = lines(sent);
         Attestation::of(&gate, &gate.match_routes("/"), None, &headers).write(&mut headers);
         Attestation::read(&headers).unwrap().remove_with_keys(&mut headers);
         headers

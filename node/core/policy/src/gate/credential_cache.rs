@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn invalid_credentials_take_no_memory() {
-        let (gate, mut cache) = (gate("compression = true"), CredentialCache::<()>::default());
+        let gate = gate("compression = true");
+        let mut cache = CredentialCache::<()>::default();
         assert_eq!(cache.get_or_verify(&gate, 0, b"guess", || Err("invalid")), Err("invalid"));
         assert_eq!(cache.sets.capacity(), 0);
     }
@@ -139,7 +140,8 @@ mod tests {
 
     #[test]
     fn credential_that_new_keys_reject_is_forgotten() {
-        let (gate, mut cache) = (gate("compression = true"), CredentialCache::default());
+        let gate = gate("compression = true");
+        let mut cache = CredentialCache::default();
         assert_eq!(cache.get_or_verify(&gate, 1, b"token", || Ok::<_, &str>(7)), Ok(7));
         for keys_version in [2, 1] {
             assert_eq!(
@@ -156,7 +158,9 @@ mod tests {
         fn set_behaves_like_a_list_of_the_most_recently_used(
             requests in prop::collection::vec((0..7_u8, any::<bool>()), 0..60),
         ) {
-            let (gate, mut cache, mut recent) = (gate("compression = true"), CredentialCache::default(), Vec::new());
+            let gate = gate("compression = true");
+            let mut cache = CredentialCache::default();
+            let mut recent = Vec::new();
             for (number, is_valid) in requests {
                 let result = cache.get_or_verify(&gate, 0, &colliding(number), || is_valid.then_some(number).ok_or(()));
                 prop_assert_eq!(result.ok(), (is_valid || recent.contains(&number)).then_some(number));
@@ -174,7 +178,8 @@ mod tests {
             at: prop::sample::Index,
             bit in 0..8_u8,
         ) {
-            let (at, mut other) = (at.index(credential.len()), credential.clone());
+            let at = at.index(credential.len());
+            let mut other = credential.clone();
             prop_assert!(is_equal(&credential, &other));
             prop_assert!(!is_equal(&credential, &other[..at]) && !is_equal(&other[..at], &credential));
             other[at] ^= 1 << bit;

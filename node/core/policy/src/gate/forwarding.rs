@@ -150,7 +150,8 @@ mod tests {
 
     fn prepared(route: &str, target: &'static str) -> (PathAndQuery, Headers) {
         let gate = gate(&format!("route = [{{ {route} }}]"));
-        let (mut target, mut headers) = (PathAndQuery::from_static(target), Headers::new());
+        let mut target = PathAndQuery::from_static(target);
+        let mut headers = Headers::new();
         prepare_for_backend(&gate.routes[0], &mut target, &mut headers);
         (target, headers)
     }

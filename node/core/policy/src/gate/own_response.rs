@@ -116,7 +116,8 @@ mod tests {
 
     /// Returns the response to a cleartext request for `authority` and `target`.
     fn answer(gate: &Gate, answer: Answer, authority: &str, target: &str) -> OwnResponse {
-        let (authority, target) = (&authority.parse().unwrap(), &target.parse().unwrap());
+        let authority = &authority.parse().unwrap();
+        let target = &target.parse().unwrap();
         own_response(gate, answer, RequestUrl { is_secure: false, authority, target }, &Headers::new())
     }
 

@@ -90,7 +90,8 @@ mod tests {
         let gate = gate(
             "networks.deny = ['::1']\ncors.origins = ['*']\nredirect_host = 'a.example'\nrespond.status = 503",
         );
-        let (headers, route) = (preflight_headers(), gate.match_routes("/").exact);
+        let headers = preflight_headers();
+        let route = gate.match_routes("/").exact;
         let mut request = get("/", &headers);
         assert_eq!(screen(&gate, &request), Ok(Some(Answer::Respond(route))));
         request.host = "www.a.example";
@@ -132,7 +133,8 @@ mod tests {
     fn exception_from_a_response_covers_similar_paths() {
         let gate =
             gate("route = [{ path_prefix = '/a', respond = { status = 403, except = ['192.0.2.1'] } }]");
-        let (headers, route) = (Headers::new(), gate.match_routes("/a").exact);
+        let headers = Headers::new();
+        let route = gate.match_routes("/a").exact;
         assert_eq!(screen(&gate, &get("/A", &headers)), Ok(None));
         let other = ScreenedRequest { client: "192.0.2.2".parse().ok(), ..get("/A", &headers) };
         assert_eq!(screen(&gate, &other), Ok(Some(Answer::Respond(route))));
@@ -140,7 +142,8 @@ mod tests {
 
     #[test]
     fn path_with_readings_in_different_routes_is_a_bad_request() {
-        let (gate, headers) = (gate("route = [{ path_prefix = '/a', compression = true }]"), Headers::new());
+        let gate = gate("route = [{ path_prefix = '/a', compression = true }]");
+        let headers = Headers::new();
         let screened = |other: &str| {
             screen(&gate, &ScreenedRequest { alternatives: &[other.to_owned()], ..get("/a/b", &headers) })
         };

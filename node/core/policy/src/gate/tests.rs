@@ -143,7 +143,9 @@ fn pass(gate: &Gate, line: &str, headers: &[(&str, &str)]) -> Passage {
     let written = target.path().to_owned();
     let Ok(path) = path::read(&written) else { return Passage::Refused(Reason::BadRequest, None) };
     let content = Content { method: &method, path: &path.path, query: "", headers: &headers };
-    let (host, client, alternatives) = ("a.example", "192.0.2.1".parse().ok(), &path.alternatives[..]);
+    let host = "a.example";
+    let client = "192.0.2.1".parse().ok();
+    let alternatives = &path.alternatives[..];
     match screen(gate, &ScreenedRequest { host, content, alternatives, client, is_acme_challenge: false }) {
         Err(reason) => return Passage::Refused(reason, None),
         Ok(Some(answer)) => {

@@ -115,7 +115,8 @@ struct Verification<'t, K> {
 impl<K: FnMut(&Arc<KeySource>) -> Option<Arc<KeySet>>> Verification<'_, K> {
     /// Returns the consumers that accept the token, or else the error of the one that came closest.
     fn consumers(mut self, gate: &Gate) -> Result<Vec<ScopedConsumer>, TokenError> {
-        let (token, mut consumers) = (self.token, Vec::new());
+        let token = self.token;
+        let mut consumers = Vec::new();
         let mut error = TokenError::Invalid("issuer");
         for (at, issuer) in gate.consumers.with_tokens().filter(|(_, issuer)| token.is_from(issuer)) {
             match token.check_claims(issuer).and_then(|()| self.signature(&gate.consumers.all()[at], issuer))

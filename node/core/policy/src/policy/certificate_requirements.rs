@@ -124,7 +124,9 @@ impl<'p> Hosts<'p> {
             hosts.filter(move |host| seen.insert(*host)).map(|host| TenantHost { tenant, host })
         });
         let all: Vec<_> = hosts.collect();
-        let (mut exact, mut by_parent, mut wildcards) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let mut exact = BTreeMap::new();
+        let mut by_parent = BTreeMap::new();
+        let mut wildcards = BTreeMap::new();
         let add = |map: &mut BTreeMap<&'p str, Vec<usize>>, name, at| map.entry(name).or_default().push(at);
         for (at, TenantHost { host, .. }) in all.iter().enumerate() {
             match host {

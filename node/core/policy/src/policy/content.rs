@@ -95,11 +95,11 @@ impl TrafficSplit {
     }
 
     /// Selects one of the pools that are `able`, in proportion to their weights; `None` if there is
-    /// none. The share of the others is distributed among them. `chance` is uniform over all values.
-    pub fn draw(&self, able: impl Fn(PoolIndex) -> bool, chance: u32) -> Option<PoolIndex> {
+    /// none. The share of the others is distributed among them. `random` is uniform over all values.
+    pub fn draw(&self, able: impl Fn(PoolIndex) -> bool, random: u32) -> Option<PoolIndex> {
         let shares = || self.shares().iter().filter(|share| able(share.pool));
         let total: u64 = shares().map(|share| u64::from(share.weight)).sum();
-        let mut left = (u64::from(chance) * total) >> 32;
+        let mut left = (u64::from(random) * total) >> 32;
         for share in shares() {
             match left.checked_sub(share.weight.into()) {
                 None => return Some(share.pool),
@@ -248,8 +248,8 @@ mod tests {
             let draws = 10_000u32;
             let mut got = vec![0u32; weights.len()];
             for draw in 0..draws {
-                let chance = (u64::from(draw) * (1 << 32) / u64::from(draws)) as u32;
-                if let Some(pool) = split.draw(is_able, chance) {
+                let random = (u64::from(draw) * (1 << 32) / u64::from(draws)) as u32;
+                if let Some(pool) = split.draw(is_able, random) {
                     got[usize::from(pool.0)] += 1;
                 }
             }
@@ -260,7 +260,8 @@ mod tests {
                     let weight = if usable(&at) { u64::from(weights[at]) } else { 0 };
                     // Within one draw of the exact share. Computed with integers, to avoid rounding
                     // errors.
-                    let (drawn, due) = (u64::from(got[at]) * total, weight * u64::from(draws));
+                    let drawn = u64::from(got[at]) * total;
+                    let due = weight * u64::from(draws);
                     prop_assert!(drawn.abs_diff(due) <= total);
                     prop_assert!(weight > 0 || got[at] == 0);
                 }

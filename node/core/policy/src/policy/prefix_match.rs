@@ -28,7 +28,8 @@ impl PrefixMatch {
 }
 
 fn is_similar(prefix: &str, path: &str) -> bool {
-    let (mut expected, mut segments) = (prefix.split('/').peekable(), path.split('/'));
+    let mut expected = prefix.split('/').peekable();
+    let mut segments = path.split('/');
     while let Some(name) = expected.next() {
         let parts = segments.next().and_then(|segment| segment.split_at_checked(name.len()));
         let Some((_, suffix)) = parts.filter(|(start, _)| start.eq_ignore_ascii_case(name)) else {

@@ -1,6 +1,6 @@
 //! Small policies for tests: tenant `x` is claimed by host `x.example`.
 
-#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "for the tests of other crates"))]
+#![expect(clippy::unwrap_used, reason = "for the tests of this and other crates")]
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

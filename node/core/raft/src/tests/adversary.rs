@@ -50,7 +50,7 @@ struct Counts {
 struct World {
     hosts: Vec<Host>,
     packets: Vec<(usize, usize, Packet)>,
-    chance: Chance,
+    random: Chance,
     now: Moment,
     step: usize,
     /// Who has led in a term, and since which step.
@@ -70,8 +70,8 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut chance = Chance(seed.wrapping_mul(0xd134_2543_de82_ef95));
-        let hosts = (0..3 + chance.below(4)).map(|id| Host {
+        let mut random = Chance(seed.wrapping_mul(0xd134_2543_de82_ef95));
+        let hosts = (0..3 + random.below(4)).map(|id| Host {
             replica: empty(id as u64),
             disk: SavedLog::default(),
             saving: None,
@@ -89,19 +89,19 @@ impl World {
             step: 0,
             leaders: BTreeMap::new(),
             committed: BTreeMap::new(),
-            pace: [1_000, 10_000, 50_000][chance.below(3)],
-            loss: [0, 100, 300][chance.below(3)],
-            duplication: [0, 100, 300][chance.below(3)],
+            pace: [1_000, 10_000, 50_000][random.below(3)],
+            loss: [0, 100, 300][random.below(3)],
+            duplication: [0, 100, 300][random.below(3)],
             crash: 0,
             slow_disk: 0,
-            impatience: [0, 200, 1_000][chance.below(3)],
+            impatience: [0, 200, 1_000][random.below(3)],
             counts: Counts::default(),
-            chance,
+            random,
         };
         world.hosts[0].replica.found(START).unwrap();
         world.execute(0);
-        world.crash = [0, 1, 10][world.chance.below(3)];
-        world.slow_disk = [0, 500, 900][world.chance.below(3)];
+        world.crash = [0, 1, 10][world.random.below(3)];
+        world.slow_disk = [0, 500, 900][world.random.below(3)];
         world
     }
 
@@ -111,11 +111,11 @@ impl World {
 
     fn step(&mut self) {
         self.step += 1;
-        self.now = self.now + Duration::from_micros(self.chance.below(self.pace) as u64);
-        let host = if !self.packets.is_empty() && self.chance.with(700) {
+        self.now = self.now + Duration::from_micros(self.random.below(self.pace) as u64);
+        let host = if !self.packets.is_empty() && self.random.with(700) {
             self.deliver()
         } else {
-            let host = self.chance.below(self.hosts.len());
+            let host = self.random.below(self.hosts.len());
             self.act(host);
             host
         };
@@ -125,12 +125,13 @@ impl World {
 
     /// Delivers a packet, mostly one of the oldest, and returns its recipient.
     fn deliver(&mut self) -> usize {
-        let among = if self.chance.with(700) { self.packets.len().min(5) } else { self.packets.len() };
-        let at = self.chance.below(among);
-        let (from, to) = (self.packets[at].0, self.packets[at].1);
+        let among = if self.random.with(700) { self.packets.len().min(5) } else { self.packets.len() };
+        let at = self.random.below(among);
+        let from = self.packets[at].0;
+        let to = self.packets[at].1;
         let now = self.clock(to);
         let host = &mut self.hosts[to];
-        if !self.chance.with(self.loss) {
+        if !self.random.with(self.loss) {
             match &self.packets[at].2 {
                 Packet::Message(bytes) => {
                     let message = VoterMessage::decode(bytes.clone()).unwrap();
@@ -146,7 +147,7 @@ impl World {
                 }
             }
         }
-        if !self.chance.with(self.duplication) {
+        if !self.random.with(self.duplication) {
             self.packets.remove(at);
         }
         to
@@ -155,9 +156,9 @@ impl World {
     /// Lets a host do something by itself.
     fn act(&mut self, at: usize) {
         let now = self.clock(at);
-        let other = VoterId(self.chance.below(self.hosts.len()) as u64);
+        let other = VoterId(self.random.below(self.hosts.len()) as u64);
         let host = &mut self.hosts[at];
-        match self.chance.below(40) {
+        match self.random.below(40) {
             0..8 => {
                 let payload = Bytes::from(self.step.to_string());
                 if let Ok(position) = host.replica.propose(payload.clone(), now) {
@@ -170,14 +171,14 @@ impl World {
             18 => host.saved_state = host.state.clone(),
             19 => host
                 .replica
-                .compact(host.saved_state.index.saturating_sub(self.chance.below(5) as u64), usize::MAX),
-            20 => host.ahead += Duration::from_millis(self.chance.below(3_000) as u64),
-            21 if self.chance.with(self.impatience) => {
+                .compact(host.saved_state.index.saturating_sub(self.random.below(5) as u64), usize::MAX),
+            20 => host.ahead += Duration::from_millis(self.random.below(3_000) as u64),
+            21 if self.random.with(self.impatience) => {
                 // Safety must not depend on pre-votes.
                 host.replica.node.handle_election_timeout();
                 host.replica.execute_actions(0);
             }
-            22 => host.replica.set_abstaining(self.chance.with(50)),
+            22 => host.replica.set_abstaining(self.random.with(50)),
             _ => host.replica.tick(now),
         }
     }
@@ -212,7 +213,7 @@ impl World {
             }
         }
         while self.packets.len() > 80 {
-            let at = self.chance.below(self.packets.len());
+            let at = self.random.below(self.packets.len());
             self.packets.remove(at);
         }
     }
@@ -223,14 +224,14 @@ impl World {
         let host = &mut self.hosts[at];
         while host.saving.is_some() || host.replica.has_unsaved() {
             let saving = host.saving.take().unwrap_or_else(|| host.replica.begin_save(now));
-            if self.chance.with(self.slow_disk) {
+            if self.random.with(self.slow_disk) {
                 host.saving = Some(saving);
                 return;
             }
             save(&mut host.disk, saving);
             host.replica.finish_save(now);
         }
-        if self.chance.with(20) {
+        if self.random.with(20) {
             assert_eq!(host.disk, host.replica.whole_log(), "the disk differs from the log");
         }
     }
@@ -256,12 +257,12 @@ impl World {
     }
 
     fn crashes(&mut self, at: usize) -> bool {
-        let is_crash = self.chance.with(self.crash);
+        let is_crash = self.random.with(self.crash);
         if is_crash {
             self.counts.crashes += 1;
             let now = self.clock(at);
             let host = &mut self.hosts[at];
-            host.replica = Replica::new(VoterId(at as u64), &host.disk, self.chance.draw(), now).unwrap();
+            host.replica = Replica::new(VoterId(at as u64), &host.disk, self.random.draw(), now).unwrap();
             host.saving = None;
             host.state = host.saved_state.clone();
             host.returned = host.disk.snapshot.position.index;

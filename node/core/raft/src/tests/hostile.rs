@@ -3,28 +3,28 @@
 use super::*;
 
 /// Returns a number that is probably near `around`, or extreme.
-fn number(chance: &mut Chance, around: u64) -> u64 {
-    match chance.below(20) {
+fn number(random: &mut Chance, around: u64) -> u64 {
+    match random.below(20) {
         0 => 0,
         1 => u64::MAX,
         2 => u64::MAX / 2,
-        _ => around.saturating_add(chance.below(6) as u64).saturating_sub(3),
+        _ => around.saturating_add(random.below(6) as u64).saturating_sub(3),
     }
 }
 
-fn position(chance: &mut Chance, replica: &Replica) -> Position {
-    let near = if chance.with(500) { replica.last() } else { replica.committed() };
-    let index = number(chance, near.index);
+fn position(random: &mut Chance, replica: &Replica) -> Position {
+    let near = if random.with(500) { replica.last() } else { replica.committed() };
+    let index = number(random, near.index);
     match replica.snapshot_at(index) {
-        Some(known) if !chance.with(200) => known.position,
-        _ => Position { term: number(chance, replica.last().term), index },
+        Some(known) if !random.with(200) => known.position,
+        _ => Position { term: number(random, replica.last().term), index },
     }
 }
 
-fn voters(chance: &mut Chance) -> VoterSet {
+fn voters(random: &mut Chance) -> VoterSet {
     let mut config = noraft::ClusterConfig::new();
     for id in (0..5).map(NodeId::new) {
-        match chance.below(6) {
+        match random.below(6) {
             0 | 1 => drop(config.voters.insert(id)),
             2 => drop(config.new_voters.insert(id)),
             3 => drop(config.non_voters.insert(id)),
@@ -35,32 +35,32 @@ fn voters(chance: &mut Chance) -> VoterSet {
     VoterSet(config)
 }
 
-fn entries(chance: &mut Chance, replica: &Replica) -> Vec<LogEntry> {
-    let mut entry = || match chance.below(5) {
-        0 => LogEntry::Term(number(chance, replica.term())),
-        1 => LogEntry::Voters(Box::new(voters(chance))),
-        _ => LogEntry::Command(Bytes::from(chance.draw().to_string())),
+fn entries(random: &mut Chance, replica: &Replica) -> Vec<LogEntry> {
+    let mut entry = || match random.below(5) {
+        0 => LogEntry::Term(number(random, replica.term())),
+        1 => LogEntry::Voters(Box::new(voters(random))),
+        _ => LogEntry::Command(Bytes::from(random.draw().to_string())),
     };
     let count = entry().payload_len() % 5;
     std::iter::repeat_with(entry).take(count).collect()
 }
 
-fn message(chance: &mut Chance, replica: &Replica) -> VoterMessage {
-    let term = number(chance, replica.term() + 1);
-    let last = position(chance, replica);
-    let round = number(chance, replica.rounds.number());
-    match chance.below(8) {
+fn message(random: &mut Chance, replica: &Replica) -> VoterMessage {
+    let term = number(random, replica.term() + 1);
+    let last = position(random, replica);
+    let round = number(random, replica.rounds.number());
+    match random.below(8) {
         0 => VoterMessage::PreVoteCall { attempt: round, last },
-        1 => VoterMessage::PreVoteReply { attempt: number(chance, 1) },
+        1 => VoterMessage::PreVoteReply { attempt: number(random, 1) },
         2 => VoterMessage::VoteCall { term, last },
-        3 => VoterMessage::VoteReply { term, is_granted: chance.with(800) },
+        3 => VoterMessage::VoteReply { term, is_granted: random.with(800) },
         4 => VoterMessage::AppendReply { term, round, last },
         _ => VoterMessage::AppendCall(AppendCall {
             term,
             round,
-            commit_index: number(chance, last.index),
+            commit_index: number(random, last.index),
             previous: last,
-            entries: entries(chance, replica),
+            entries: entries(random, replica),
         }),
     }
 }
@@ -73,27 +73,29 @@ fn entry(disk: &SavedLog, index: u64) -> Option<&LogEntry> {
 #[test]
 fn hostile_messages_neither_panic_nor_change_committed_entries() {
     for seed in 0..40 {
-        let mut chance = Chance(seed);
-        let (mut replica, mut now) = (empty(0), START);
+        let mut random = Chance(seed);
+        let mut replica = empty(0);
+        let mut now = START;
         let mut disk = SavedLog::default();
         let mut returned = 0;
-        if chance.with(500) {
+        if random.with(500) {
             replica.found(now).unwrap();
             save(&mut disk, replica.output().save);
         }
         for _ in 0..3_000 {
-            now = now + Duration::from_millis(chance.below(400) as u64);
-            let (committed, before) = (replica.committed().index, disk.clone());
-            match chance.below(20) {
+            now = now + Duration::from_millis(random.below(400) as u64);
+            let committed = replica.committed().index;
+            let before = disk.clone();
+            match random.below(20) {
                 0 => drop(replica.propose(Bytes::from_static(b"own"), now)),
-                1 => drop(replica.add_voter(VoterId(chance.below(5) as u64))),
-                2 => drop(replica.remove_voter(VoterId(chance.below(5) as u64))),
+                1 => drop(replica.add_voter(VoterId(random.below(5) as u64))),
+                2 => drop(replica.remove_voter(VoterId(random.below(5) as u64))),
                 3 => replica
-                    .compact(replica.committed().index.saturating_sub(chance.below(4) as u64), usize::MAX),
+                    .compact(replica.committed().index.saturating_sub(random.below(4) as u64), usize::MAX),
                 4 => {
                     let meta = SnapshotMeta {
-                        position: position(&mut chance, &replica),
-                        voters: voters(&mut chance),
+                        position: position(&mut random, &replica),
+                        voters: voters(&mut random),
                     };
                     if replica.install_snapshot(meta.clone()) {
                         returned = meta.position.index;
@@ -106,8 +108,8 @@ fn hostile_messages_neither_panic_nor_change_committed_entries() {
                 }
                 6..9 => replica.tick(now),
                 _ => {
-                    let from = VoterId(chance.below(5) as u64);
-                    let message = message(&mut chance, &replica);
+                    let from = VoterId(random.below(5) as u64);
+                    let message = message(&mut random, &replica);
                     replica.receive(from, message, now);
                 }
             }

@@ -92,7 +92,8 @@ fn retry_after_is_rounded_up() {
 
 #[test]
 fn budget_for_get_also_counts_head() {
-    let (budgets, headers) = (budgets("a = { rate = '1/s', methods = ['GET'] }"), &Headers::new());
+    let budgets = budgets("a = { rate = '1/s', methods = ['GET'] }");
+    let headers = &Headers::new();
     let applies = |method| {
         budgets.all[0].budget.applies_to(&Content { method: &method, path: "/", query: "", headers }, &[])
     };

@@ -8,18 +8,18 @@ use super::two_choices;
 /// Returns a node of `region` that can serve `tenant`: of two drawn at random, the one with fewer of
 /// this node's requests in flight.
 ///
-/// Excludes the nodes in `tried`, where this request has already failed. `chance` is uniform over all
+/// Excludes the nodes in `tried`, where this request has already failed. `random` is uniform over all
 /// values. Returns `None` if no node is left; the region then counts as tried.
 pub fn choose<'r>(
     region: &'r RegionState,
     tenant: &TenantId,
     tried: &[PeerId],
     in_flight: impl Fn(PeerId) -> u32,
-    chance: u32,
+    random: u32,
 ) -> Option<&'r PeerState> {
     let sought = TenantLookup::new(tenant);
     let able = region.peers.iter().filter(|peer| peer.can_serve(&sought) && !tried.contains(&peer.id));
-    two_choices::pick(able, |peer| in_flight(peer.id), chance)
+    two_choices::pick(able, |peer| in_flight(peer.id), random)
 }
 
 #[cfg(test)]
@@ -50,18 +50,18 @@ mod tests {
     #[test]
     fn node_with_fewer_requests_in_flight_is_chosen() {
         let region = region_state(10, 0.0, vec![peer(0, Condition::Usable), peer(1, Condition::Usable)]);
-        for chance in [0, u32::MAX / 3, u32::MAX] {
-            let chosen = choose(&region, &tenant_id("shop"), &[], |peer| 1 - peer.0, chance);
+        for random in [0, u32::MAX / 3, u32::MAX] {
+            let chosen = choose(&region, &tenant_id("shop"), &[], |peer| 1 - peer.0, random);
             assert_eq!(chosen.map(|peer| peer.id), Some(PeerId(1)));
         }
     }
 
     proptest! {
         #[test]
-        fn failed_node_is_never_chosen_again(tried in proptest::collection::vec(0u32..6, 0..6), chance: u32) {
+        fn failed_node_is_never_chosen_again(tried in proptest::collection::vec(0u32..6, 0..6), random: u32) {
             let region = region_state(10, 0.0, (0..6).map(|id| peer(id, Condition::Usable)).collect());
             let tried: Vec<_> = tried.into_iter().map(PeerId).collect();
-            let chosen = choose(&region, &tenant_id("shop"), &tried, |_| 0, chance);
+            let chosen = choose(&region, &tenant_id("shop"), &tried, |_| 0, random);
             prop_assert!(chosen.is_some_and(|peer| !tried.contains(&peer.id)));
         }
     }

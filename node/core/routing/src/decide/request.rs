@@ -30,7 +30,7 @@ pub struct Request<'a> {
     pub tried: RegionSet,
     /// A random number, uniform over all values. Selects among regions when one sheds load, and among
     /// several pools.
-    pub chance: u32,
+    pub random: u32,
 }
 
 /// The security of the connection on which a client sent a request.
@@ -58,5 +58,5 @@ pub struct RelayedRequest<'a> {
     /// The client's country, if the edge's rules depend on it.
     pub client: ClientCountry,
     /// A random number, uniform over all values. Selects one of several pools.
-    pub chance: u32,
+    pub random: u32,
 }

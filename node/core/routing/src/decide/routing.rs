@@ -23,7 +23,7 @@ pub(super) struct RoutingInput<'a> {
 pub(super) fn choose(question: &RoutingInput<'_>) -> Option<RegionIndex> {
     question.permission.tiers.iter().find_map(|tier| {
         let able = tier.iter().filter(|region| obstacle(question, *region).is_none());
-        able.reduce(|a, b| question.snapshot.mesh.prefer(a, b, question.request.chance))
+        able.reduce(|a, b| question.snapshot.mesh.prefer(a, b, question.request.random))
     })
 }
 

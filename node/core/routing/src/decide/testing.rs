@@ -1,6 +1,6 @@
 //! Snapshots and requests for tests.
 
-#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "for the tests of other crates"))]
+#![expect(clippy::unwrap_used, reason = "for the tests of this and other crates")]
 
 use std::sync::Arc;
 
@@ -50,6 +50,6 @@ pub fn request<'a>(host: &'a str, headers: &'a Headers) -> Request<'a> {
         arrival: ClientTransport::Cleartext,
         client: None,
         tried: RegionSet::EMPTY,
-        chance: 0,
+        random: 0,
     }
 }

@@ -239,7 +239,8 @@ fn route_has_its_own_rules() {
 fn region_that_loses_because_of_load_is_overloaded() {
     let mut snapshot = fleet_with(document("shop", &[&[1, 2, 3]]), 0);
     change_region(&mut snapshot, 1, |region| {
-        (region.load, region.cost) = (0.97, graticule_node_mesh::mesh::Cost(65_000))
+        region.load = 0.97;
+        region.cost = graticule_node_mesh::mesh::Cost(65_000);
     });
     let decided = ask(&snapshot);
     assert_eq!(decided.decision, relay(2));
@@ -263,7 +264,7 @@ fn region_that_the_mesh_state_lacks_is_unreachable() {
 fn relayed(tenant: &TenantId, client: ClientCountry) -> RelayedRequest<'_> {
     static NONE: std::sync::LazyLock<Headers> = std::sync::LazyLock::new(Headers::new);
     let content = Content { method: &Method::GET, path: "/", query: "", headers: &NONE };
-    RelayedRequest { tenant, content, alternatives: &[], client, chance: 0 }
+    RelayedRequest { tenant, content, alternatives: &[], client, random: 0 }
 }
 
 #[test]
@@ -379,10 +380,11 @@ fn is_able(snapshot: &Snapshot, at: RegionIndex) -> bool {
 proptest! {
     #[test]
     fn request_goes_only_to_permitted_regions(
-        snapshot in any_snapshot(), tried in proptest::collection::vec(0..REGIONS, 0..3), chance: u32
+        snapshot in any_snapshot(), tried in proptest::collection::vec(0..REGIONS, 0..3), random: u32
     ) {
-        let (headers, tried) = (Headers::new(), set(&tried));
-        let decided = decide(&snapshot, &Request { tried, chance, ..request("shop.example", &headers) });
+        let headers = Headers::new();
+        let tried = set(&tried);
+        let decided = decide(&snapshot, &Request { tried, random, ..request("shop.example", &headers) });
         let permission = &rules(&snapshot).residency.permission;
         let here = snapshot.here.region;
         let could = |at: &RegionIndex| is_able(&snapshot, *at) && !tried.contains(*at);
@@ -415,9 +417,9 @@ proptest! {
     }
 
     #[test]
-    fn every_region_has_one_verdict_and_at_most_one_is_chosen(snapshot in any_snapshot(), chance: u32) {
+    fn every_region_has_one_verdict_and_at_most_one_is_chosen(snapshot in any_snapshot(), random: u32) {
         let headers = Headers::new();
-        let decided = decide(&snapshot, &Request { chance, ..request("shop.example", &headers) });
+        let decided = decide(&snapshot, &Request { random, ..request("shop.example", &headers) });
         let candidates = &decided.rationale.candidates;
         prop_assume!(!candidates.is_empty());
         let permission = &rules(&snapshot).residency.permission;
@@ -489,11 +491,11 @@ mod content {
         Arc::new(pools.states())
     }
 
-    fn decision(tenant: Tenant, path: &str, api_fails: bool, chance: u32) -> Decision {
+    fn decision(tenant: Tenant, path: &str, api_fails: bool, random: u32) -> Decision {
         let mut snapshot = fleet_with(tenant, 0);
         snapshot.pools = pools_of(&snapshot, api_fails);
         let headers = Headers::new();
-        decide(&snapshot, &Request { path, chance, ..request("shop.example", &headers) }).decision
+        decide(&snapshot, &Request { path, random, ..request("shop.example", &headers) }).decision
     }
 
     const TENANT: TenantIndex = TenantIndex(0);
@@ -521,8 +523,8 @@ mod content {
         let split = || TrafficSplit::new([share(PoolIndex::UNNAMED, 3), share(API, 1)]);
         let to_api = |api_fails| {
             let chances = (0..4_000u32).map(|at| at.wrapping_mul(0x9e37_79b9));
-            let is_api = |chance: &u32| {
-                let decided = decision(tenant(&[0], split()), "/api", api_fails, *chance);
+            let is_api = |random: &u32| {
+                let decided = decision(tenant(&[0], split()), "/api", api_fails, *random);
                 decided == Decision::Local { tenant: TENANT, pool: API }
             };
             chances.filter(is_api).count()

@@ -72,7 +72,9 @@ mod tests {
 
     #[test]
     fn repeated_ejections_double_up_to_maximum() {
-        let (mut ejection, mut now, mut out) = (Ejection::default(), START, Vec::new());
+        let mut ejection = Ejection::default();
+        let mut now = START;
+        let mut out = Vec::new();
         for _ in 0..6 {
             ejection.eject(&EjectionRule::default(), now);
             out.push(out_for(&ejection, now));
@@ -112,7 +114,9 @@ mod tests {
     proptest! {
         #[test]
         fn ejection_never_exceeds_maximum(pauses in prop::collection::vec(0u64..900, 1..30)) {
-            let (rule, mut ejection, mut now) = (EjectionRule::default(), Ejection::default(), START);
+            let rule = EjectionRule::default();
+            let mut ejection = Ejection::default();
+            let mut now = START;
             for pause in pauses {
                 ejection.eject(&rule, now);
                 let until = ejection.poll_timeout().unwrap();

@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn changes_of_backends_are_counted_by_kind_and_failing_requests_are_not() {
-        let (counts, address) = (PoolEventCounts::default(), SocketAddr::from(([10, 0, 0, 1], 80)));
+        let counts = PoolEventCounts::default();
+        let address = SocketAddr::from(([10, 0, 0, 1], 80));
         let pool = PoolId { tenant: "acme".parse().unwrap(), name: None };
         counts.count(&PoolEvent::BackendFailing { pool: pool.clone(), address, fault: Fault::Unreachable });
         counts.count(&PoolEvent::BackendReturned { pool, address });

@@ -209,7 +209,8 @@ mod tests {
         fn few_keys_of_other_backends_move_when_one_is_removed(count in 2usize..30, gone: prop::sample::Index) {
             let all = members(&vec![1; count]);
             let gone = gone.index(count);
-            let (before, after) = (Maglev::new(&all).unwrap(), Maglev::new(&without(&all, gone)).unwrap());
+            let before = Maglev::new(&all).unwrap();
+            let after = Maglev::new(&without(&all, gone)).unwrap();
             let keys = 2_000u64;
             let ends = (0..keys).map(|key| (of(&before, key), of(&after, key)));
             let moved = ends.filter(|(old, new)| *old != gone && old != new).count();

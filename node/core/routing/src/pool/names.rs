@@ -125,7 +125,8 @@ impl Names {
     /// are ignored.
     pub fn handle_answer(&mut self, name: &str, found: Option<Resolved>, now: Moment) -> Option<NameEvent> {
         let (key, mut state) = self.names.remove_entry(name)?;
-        let (before, failures) = (state.addresses.clone(), state.failures);
+        let before = state.addresses.clone();
+        let failures = state.failures;
         let pause = match found.filter(|found| !found.addresses.is_empty()) {
             Some(found) => state.resolved(found),
             None => state.failed(),

@@ -136,7 +136,8 @@ impl Pools {
             return None;
         }
         let waited = self.update_askers(position, HealthChange { is_first, transition }, now);
-        let (target, askers) = (Arc::clone(target), self.askers(position)?);
+        let target = Arc::clone(target);
+        let askers = self.askers(position)?;
         match (transition, result) {
             (Some(Transition::Failed), Err(failure)) => {
                 Some(PoolEvent::BackendFailed { target, askers, failure })
@@ -166,7 +167,8 @@ impl Pools {
     pub fn handle_failures(&mut self, id: MemberId, row: StreakEvent, now: Moment) -> Option<PoolEvent> {
         let (at, member) = *self.members.get(&id)?;
         let entry = self.entries.get_mut(at)?;
-        let (pool, address) = (entry.id().clone(), entry.address(member)?);
+        let pool = entry.id().clone();
+        let address = entry.address(member)?;
         let fault = entry.fault(member);
         let Some(until) = (row == StreakEvent::Full).then(|| entry.eject(member, now)).flatten() else {
             let fault = fault.filter(|fault| !fault.is_answer())?;

@@ -17,9 +17,9 @@ fn share(since: Moment, window: Duration, now: Moment) -> u32 {
     FIRST + (u128::from(WHOLE - FIRST) * passed / window) as u32
 }
 
-/// Returns whether a backend usable since `since` takes a request. `chance` is uniform over all values.
-pub(super) fn takes(since: Moment, window: Duration, now: Moment, chance: u32) -> bool {
-    scale(chance, WHOLE).0 < share(since, window, now)
+/// Returns whether a backend usable since `since` takes a request. `random` is uniform over all values.
+pub(super) fn takes(since: Moment, window: Duration, now: Moment, random: u32) -> bool {
+    scale(random, WHOLE).0 < share(since, window, now)
 }
 
 const WHOLE: u32 = 1_000;
@@ -44,11 +44,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn share_never_falls_and_is_what_is_taken(at in 0u64..40_000, later in 0u64..10_000, chance: u32) {
-            let (now, then) = (START + Duration::from_millis(at), START + Duration::from_millis(at + later));
+        fn share_never_falls_and_is_what_is_taken(at in 0u64..40_000, later in 0u64..10_000, random: u32) {
+            let now = START + Duration::from_millis(at);
+            let then = START + Duration::from_millis(at + later);
             prop_assert!(share(START, WINDOW, now) <= share(START, WINDOW, then));
-            if takes(START, WINDOW, now, chance) {
-                prop_assert!(takes(START, WINDOW, then, chance));
+            if takes(START, WINDOW, now, random) {
+                prop_assert!(takes(START, WINDOW, then, random));
             }
             let draws = 10_000u32;
             let taken = (0..draws).filter(|at| takes(START, WINDOW, now, at * (u32::MAX / draws))).count() as u32;

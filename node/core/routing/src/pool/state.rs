@@ -97,7 +97,7 @@ pub struct SelectionContext<'a> {
     /// The number of this worker's requests to the pool so far.
     pub turn: u32,
     /// A random number, uniform over all values.
-    pub chance: u32,
+    pub random: u32,
     /// The current time.
     pub now: Moment,
 }
@@ -204,13 +204,13 @@ impl PoolState {
     }
 
     fn lowest_latency(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
-        let (one, other) = self.usable.draw_two(ask.chance)?;
+        let (one, other) = self.usable.draw_two(ask.random)?;
         let seen = |member| (loads.expected_micros(member, ask.now), loads.requests(member));
         Some(self.better(ask, (one, other), || peak_ewma::first_is_better(seen(one), seen(other))))
     }
 
     fn least_requests(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
-        let (one, other) = self.usable.draw_two(ask.chance)?;
+        let (one, other) = self.usable.draw_two(ask.random)?;
         Some(self.better(ask, (one, other), || loads.requests(one) <= loads.requests(other)))
     }
 
@@ -222,8 +222,8 @@ impl PoolState {
         first: impl Fn() -> bool,
     ) -> usize {
         if !self.warming.is_empty() {
-            let chance = derive_chance(ask.chance);
-            match (self.takes(one, ask.now, chance), self.takes(other, ask.now, derive_chance(chance))) {
+            let random = derive_chance(ask.random);
+            match (self.takes(one, ask.now, random), self.takes(other, ask.now, derive_chance(random))) {
                 (true, false) => return one,
                 (false, true) => return other,
                 _ => {}
@@ -233,9 +233,9 @@ impl PoolState {
     }
 
     /// Returns whether a selected member takes the request. Only those in slow start may not.
-    fn takes(&self, member: usize, now: Moment, chance: u32) -> bool {
+    fn takes(&self, member: usize, now: Moment, random: u32) -> bool {
         let new = self.warming.iter().find(|(warming, _)| usize::from(*warming) == member);
-        new.is_none_or(|(_, since)| slow_start::takes(*since, self.slow_start, now, chance))
+        new.is_none_or(|(_, since)| slow_start::takes(*since, self.slow_start, now, random))
     }
 
     fn in_turn(&self, ask: &SelectionContext<'_>, member: impl Fn(u32) -> Option<usize>) -> Option<usize> {
@@ -243,11 +243,11 @@ impl PoolState {
         if self.warming.is_empty() {
             return Some(own);
         }
-        let mut chance = ask.chance;
+        let mut random = ask.random;
         let turns = (ask.turn..).take(self.members.len()).filter_map(member);
         let taking = turns.into_iter().find(|member| {
-            chance = derive_chance(chance);
-            self.takes(*member, ask.now, chance)
+            random = derive_chance(random);
+            self.takes(*member, ask.now, random)
         });
         taking.or(Some(own))
     }
@@ -267,7 +267,7 @@ impl PoolState {
         let untried = self.usable.members().iter().filter(|member| !ask.tried.contains(member));
         let untried: SmallVec<[u16; 16]> = untried.copied().collect();
         let (one, other) =
-            WeightedMembers::new(untried.iter().map(|member| (*member, 1))).draw_two(ask.chance)?;
+            WeightedMembers::new(untried.iter().map(|member| (*member, 1))).draw_two(ask.random)?;
         Some(if loads.requests(one) <= loads.requests(other) { one } else { other })
     }
 }

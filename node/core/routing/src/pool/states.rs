@@ -82,12 +82,12 @@ impl PoolStates {
     }
 
     /// Selects a pool for a request by the shares of `split`, among the pools that have a usable
-    /// backend. `chance` is uniform over all values.
-    pub fn draw(&self, tenant: TenantIndex, split: &TrafficSplit, chance: u32) -> Option<PoolIndex> {
+    /// backend. `random` is uniform over all values.
+    pub fn draw(&self, tenant: TenantIndex, split: &TrafficSplit, random: u32) -> Option<PoolIndex> {
         let pools = self.of(tenant)?;
         split.draw(
             |index| pools.pool(index).is_some_and(|pool| pool.has_usable_backend()),
-            weighted_selection::derive_chance(chance),
+            weighted_selection::derive_chance(random),
         )
     }
 
@@ -111,7 +111,8 @@ impl PoolStates {
 
     /// Replaces the state of a pool that the table already has.
     pub(super) fn replace(&mut self, tenant: TenantIndex, index: PoolIndex, state: Arc<PoolState>) {
-        let (page, at) = (tenant.0 as usize / PAGE_TENANTS, tenant.0 as usize % PAGE_TENANTS);
+        let page = tenant.0 as usize / PAGE_TENANTS;
+        let at = tenant.0 as usize % PAGE_TENANTS;
         let Some(page) = self.pages.get_mut(page).map(Arc::make_mut) else { return };
         let Some(tenant) = page.tenants.get_mut(at) else { return };
         if let Some(known) = tenant.pools.get_mut(usize::from(index.0)) {

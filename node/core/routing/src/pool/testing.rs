@@ -1,6 +1,6 @@
 //! Policies, pools and checks for the tests of this module.
 
-#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "for the tests of other crates"))]
+#![expect(clippy::unwrap_used, reason = "for the tests of this and other crates")]
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,24 +15,24 @@ use graticule_node_policy::policy::{
 
 use super::{Condition, Member, MemberId, PoolState, PoolStates, TenantPools};
 
-pub(super) fn address(last: u8) -> SocketAddr {
+pub fn address(last: u8) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::new(10, 0, 0, last), 8080))
 }
 
-pub(super) fn region(position: usize) -> RegionIndex {
+pub fn region(position: usize) -> RegionIndex {
     RegionIndex::new(position).unwrap()
 }
 
-pub(super) fn check(path: &str) -> HealthCheck {
+pub fn check(path: &str) -> HealthCheck {
     HealthCheck { interval: Duration::from_secs(5), ..HealthCheck::http(path, "backend") }
 }
 
-pub(super) fn pool(backends: &[u8], check: Option<HealthCheck>) -> Pool {
+pub fn pool(backends: &[u8], check: Option<HealthCheck>) -> Pool {
     Pool { check, ..Pool::of(backends.iter().copied().map(address)) }
 }
 
 /// Tenants with these pools in region 0 of two.
-pub(super) fn policy(pools: Vec<Option<Pool>>) -> Policy {
+pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
     let regions = ["eu", "us"].map(|name| Region {
         name: name.parse().unwrap(),
         country: "DE".parse().unwrap(),
@@ -77,7 +77,7 @@ pub fn states(pools: impl IntoIterator<Item = Option<Vec<SocketAddr>>>) -> PoolS
     PoolStates::new(pools.into_iter().map(tenant).collect())
 }
 
-pub(super) fn member(at: usize, address: SocketAddr) -> Member {
+pub fn member(at: usize, address: SocketAddr) -> Member {
     Member {
         address,
         weight: 1,

@@ -28,15 +28,15 @@ impl WeightedMembers {
         &self.members
     }
 
-    /// Selects a random member. `chance` is uniform over all values.
-    pub(super) fn draw(&self, chance: u32) -> Option<usize> {
-        let at = self.position(scale(chance, self.total()).0, None)?;
+    /// Selects a random member. `random` is uniform over all values.
+    pub(super) fn draw(&self, random: u32) -> Option<usize> {
+        let at = self.position(scale(random, self.total()).0, None)?;
         self.member(at)
     }
 
     /// Selects two different random members, or the same one twice if there is only one.
-    pub(super) fn draw_two(&self, chance: u32) -> Option<(usize, usize)> {
-        let (ticket, rest) = scale(chance, self.total());
+    pub(super) fn draw_two(&self, random: u32) -> Option<(usize, usize)> {
+        let (ticket, rest) = scale(random, self.total());
         let first = self.position(ticket, None)?;
         let others = self.total() - self.weight(first);
         let second = self.position(scale(rest, others).0, Some(first)).unwrap_or(first);
@@ -96,14 +96,14 @@ impl WeightedMembers {
 
 /// Returns a random number below `count`, and the remaining randomness, which is uniform again, for the
 /// next draw.
-pub(crate) fn scale(chance: u32, count: u32) -> (u32, u32) {
-    let product = u64::from(chance) * u64::from(count);
+pub(crate) fn scale(random: u32, count: u32) -> (u32, u32) {
+    let product = u64::from(random) * u64::from(count);
     ((product >> 32) as u32, product as u32)
 }
 
 /// Derives another random number, for a decision that must not depend on the first one.
-pub(super) fn derive_chance(chance: u32) -> u32 {
-    let mixed = (chance ^ chance >> 16).wrapping_mul(0x7feb_352d);
+pub(super) fn derive_chance(random: u32) -> u32 {
+    let mixed = (random ^ random >> 16).wrapping_mul(0x7feb_352d);
     let mixed = (mixed ^ mixed >> 15).wrapping_mul(0x846c_a68b);
     mixed ^ mixed >> 16
 }
@@ -129,8 +129,8 @@ mod tests {
     fn selection_from_none_and_from_a_single_member() {
         assert_eq!((lots(&[]).draw(7), lots(&[]).draw_two(7), lots(&[]).in_turn(7)), (None, None, None));
         assert_eq!(lots(&[]).in_weighted_turn(7), None);
-        for chance in [0, 1, u32::MAX] {
-            assert_eq!((lots(&[3]).draw(chance), lots(&[3]).draw_two(chance)), (Some(0), Some((0, 0))));
+        for random in [0, 1, u32::MAX] {
+            assert_eq!((lots(&[3]).draw(random), lots(&[3]).draw_two(random)), (Some(0), Some((0, 0))));
         }
     }
 
@@ -143,10 +143,11 @@ mod tests {
     proptest! {
         #[test]
         fn draws_are_proportional_to_weights(weights in prop::collection::vec(1u32..50, 1..12)) {
-            let (lots, draws) = (lots(&weights), 20_000u32);
+            let lots = lots(&weights);
+            let draws = 20_000u32;
             let total: u32 = weights.iter().sum();
             let mut drawn = vec![0u32; weights.len()];
-            chances(draws).for_each(|chance| drawn[lots.draw(chance).unwrap()] += 1);
+            chances(draws).for_each(|random| drawn[lots.draw(random).unwrap()] += 1);
             for (drawn, weight) in drawn.iter().zip(&weights) {
                 let expected = f64::from(draws) * f64::from(*weight) / f64::from(total);
                 prop_assert!((f64::from(*drawn) - expected).abs() <= 1.0);
@@ -155,20 +156,21 @@ mod tests {
 
         #[test]
         fn two_draws_differ_and_first_is_that_of_single_draw(
-            weights in prop::collection::vec(1u32..50, 2..12), chance: u32,
+            weights in prop::collection::vec(1u32..50, 2..12), random: u32,
         ) {
             let lots = lots(&weights);
-            let (first, second) = lots.draw_two(chance).unwrap();
+            let (first, second) = lots.draw_two(random).unwrap();
             prop_assert_ne!(first, second);
             prop_assert!(second < weights.len());
-            prop_assert_eq!(Some(first), lots.draw(chance));
+            prop_assert_eq!(Some(first), lots.draw(random));
         }
 
         #[test]
         fn weighted_turns_are_proportional_in_any_range(
             weights in prop::collection::vec(1u32..20, 2..8), from: u32,
         ) {
-            let (lots, turns) = (lots(&weights), 1_000u32);
+            let lots = lots(&weights);
+            let turns = 1_000u32;
             let total: u32 = weights.iter().sum();
             let mut got = vec![0i64; weights.len()];
             (0..turns).for_each(|turn| got[lots.in_weighted_turn(from.wrapping_add(turn)).unwrap()] += 1);

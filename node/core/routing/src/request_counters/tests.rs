@@ -81,7 +81,8 @@ proptest! {
     fn accumulated_totals_match_counted_requests(steps in prop::collection::vec((100u16..600, 0u64..20_000), 0..50)) {
         let policy = policy(1, vec![tenant("a")]);
         let request_counters = RequestCounters::new(&policy, 1);
-        let (mut seen, mut sum) = (Totals::default(), Totals::default());
+        let mut seen = Totals::default();
+        let mut sum = Totals::default();
         for (status, total) in steps {
             request_counters.count(FIRST, 0, &outcome(status, total));
             let now = request_counters.totals(FIRST, Role::Edge);

@@ -20,10 +20,10 @@ impl Pause {
         Self { longest }
     }
 
-    /// Returns how long to wait. `chance` is uniform over all values.
-    pub fn draw(self, chance: u32) -> Duration {
+    /// Returns how long to wait. `random` is uniform over all values.
+    pub fn draw(self, random: u32) -> Duration {
         let micros = u32::try_from(self.longest.as_micros()).unwrap_or(u32::MAX);
-        Duration::from_micros(scale(chance, micros).0.into())
+        Duration::from_micros(scale(random, micros).0.into())
     }
 }
 
@@ -43,9 +43,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pauses_are_random_up_to_the_longest(chance: u32, retries in 0u8..10) {
+        fn pauses_are_random_up_to_the_longest(random: u32, retries in 0u8..10) {
             let pause = Pause::before_retry(&RULE, retries);
-            prop_assert!(pause.draw(chance) < Duration::from_millis(250));
+            prop_assert!(pause.draw(random) < Duration::from_millis(250));
             prop_assert_eq!(pause.draw(0), Duration::ZERO);
         }
     }

@@ -111,7 +111,8 @@ fn processed_request_is_sent_again_only_if_repeatable() {
 #[test]
 fn unprocessed_requests_are_retried_outside_rule_and_budget() {
     let never = RetryRule { retries_max: 0, ..RULE };
-    let (mut retries, budget) = (Retries::default(), RetryBudget::new());
+    let mut retries = Retries::default();
+    let budget = RetryBudget::new();
     let attempt =
         Attempt { target: Target::Backend(&never), outcome: UNPROCESSED, replay: Replay::IfUnprocessed };
     let count = (0..100).take_while(|_| next(&mut retries, attempt, &budget).is_some()).count();
@@ -125,7 +126,8 @@ fn unprocessed_requests_are_retried_outside_rule_and_budget() {
 
 #[test]
 fn rule_limits_retries_within_a_pool() {
-    let (mut retries, budget) = (Retries::default(), RetryBudget::new());
+    let mut retries = Retries::default();
+    let budget = RetryBudget::new();
     let attempt = Attempt { target: BACKEND, outcome: UNREACHABLE, replay: Replay::Always };
     assert_eq!((0..100).take_while(|_| next(&mut retries, attempt, &budget).is_some()).count(), 2);
 }
@@ -144,7 +146,8 @@ fn no_retry_is_paid_for_without_an_alternative() {
 fn paid_retry_in_another_region_is_returned_after_a_success() {
     for (status, saved) in [(200, 10), (404, 10), (503, 9)] {
         for target in [Target::Pool, Target::Node] {
-            let (mut retries, budget) = (Retries::default(), RetryBudget::new());
+            let mut retries = Retries::default();
+            let budget = RetryBudget::new();
             let failed = Attempt { target: Target::Pool, outcome: BROKEN, replay: Replay::Always };
             let (_, cost, pause) = next(&mut retries, failed, &budget).unwrap();
             assert_eq!((cost, budget.saved()), (Cost::Paid, 9));
@@ -158,7 +161,8 @@ fn paid_retry_in_another_region_is_returned_after_a_success() {
 #[test]
 fn failure_of_a_pool_says_whether_any_attempt_reached_a_backend() {
     let failure_after = |outcomes: &[Outcome]| {
-        let (mut retries, budget) = (Retries::default(), RetryBudget::new());
+        let mut retries = Retries::default();
+        let budget = RetryBudget::new();
         for outcome in outcomes {
             next(
                 &mut retries,
@@ -178,7 +182,8 @@ fn failure_of_a_pool_says_whether_any_attempt_reached_a_backend() {
 #[test]
 fn refusal_names_limits_and_backend_failures_if_no_region_is_left() {
     let refusal_after = |reasons: &[Reason], last| {
-        let (mut retries, budget) = (Retries::default(), RetryBudget::new());
+        let mut retries = Retries::default();
+        let budget = RetryBudget::new();
         for reason in reasons {
             let outcome = Err(Failure::unprocessed(*reason));
             next(&mut retries, Attempt { target: Target::Node, outcome, replay: Replay::Always }, &budget);
@@ -251,7 +256,9 @@ impl Request<'_> {
     }
 
     fn send_to_pool(&mut self, mut event: Event) -> Outcome {
-        let (mut retries, rule, before) = (Retries::default(), self.rule, self.attempts);
+        let mut retries = Retries::default();
+        let rule = self.rule;
+        let before = self.attempts;
         loop {
             self.attempt(event);
             let retries_max = rule.retries_max.max(UNPROCESSED_RETRIES_MAX);
@@ -266,7 +273,8 @@ impl Request<'_> {
 
     /// Sends the request until there is a response, or until it is refused.
     fn send(&mut self) {
-        let (mut retries, mut attempts) = (Retries::default(), 0);
+        let mut retries = Retries::default();
+        let mut attempts = 0;
         while let Some(event) = self.events.next().copied() {
             attempts += 1;
             assert!(attempts <= 1 + RETRIES_ELSEWHERE_MAX, "{self:?}");

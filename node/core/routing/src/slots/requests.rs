@@ -132,7 +132,8 @@ impl<T> Requests<T> {
     /// most of the slots, or if most of a pool's slots are held at other workers, which only see their
     /// own requests. Otherwise the resource is simply overloaded, and queueing would only add latency.
     pub fn is_blocked_by_clients(&self, resource: Resource, slots_max: u32) -> bool {
-        let (mut slots, mut most) = (0_u32, 0);
+        let mut slots = 0_u32;
+        let mut most = 0;
         for request in self.slots.iter().flatten().filter(|request| request.holds(resource)) {
             if request.progress.waits_for_client() {
                 return true;
@@ -160,7 +161,9 @@ impl<T> Requests<T> {
         if !self.any_slow {
             return None;
         }
-        let (mut slots, mut slow, mut stalled) = (0, None, None);
+        let mut slots = 0;
+        let mut slow = None;
+        let mut stalled = None;
         for (at, request) in (0..).zip(&self.slots) {
             let Some(request) = request.as_ref().filter(|request| request.holds(resource)) else { continue };
             slots += 1;

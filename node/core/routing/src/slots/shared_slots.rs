@@ -37,7 +37,8 @@ pub struct EvictionCounts([AtomicU64; STALLED.len()]);
 impl SharedSlots {
     /// Creates the state for `workers` workers.
     pub fn new(workers: usize) -> Self {
-        let (waiters, evictions) = (Arc::default(), EvictionCounts::default());
+        let waiters = Arc::default();
+        let evictions = EvictionCounts::default();
         Self { holders: SlotHolders::new(workers), waiters, evictions }
     }
 }

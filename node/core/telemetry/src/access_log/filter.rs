@@ -31,7 +31,8 @@ impl EntryFilter {
 
     /// Returns whether `entry` is selected.
     pub fn admits(&self, entry: &Entry<'_>) -> bool {
-        let (status, reason) = (entry.outcome.status, entry.outcome.reason);
+        let status = entry.outcome.status;
+        let reason = entry.outcome.reason;
         let is_outcome = |wanted: &str| {
             wanted == Class::of(status).label()
                 || wanted == entry.decision

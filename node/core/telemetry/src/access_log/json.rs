@@ -198,7 +198,8 @@ mod tests {
 
     /// Returns the text of the value that `write` adds with the given key.
     fn written(write: impl FnOnce(&mut Object<'_>, Key)) -> String {
-        let (mut out, mut scratch) = (Vec::new(), [0; SCRATCH_BYTES]);
+        let mut out = Vec::new();
+        let mut scratch = [0; SCRATCH_BYTES];
         let mut object = Object::new(Output::new(&mut out, &mut scratch));
         write(&mut object, key!("a"));
         object.end();

@@ -38,7 +38,8 @@ impl<'o> Output<'o> {
             self.flush();
         }
         let room = &mut self.scratch[self.length..self.length + ROOM_BYTES];
-        let (start, end) = (before.len(), before.len() + piece.len());
+        let start = before.len();
+        let end = before.len() + piece.len();
         room[..start].copy_from_slice(before);
         copy_short(piece, &mut room[start..end]);
         room[end..end + after.len()].copy_from_slice(after);
@@ -109,7 +110,8 @@ mod tests {
         fn pieces_are_appended_whole_and_in_order(
             pieces in vec(prop_oneof![50 => vec(any::<u8>(), 0..=PIECE_BYTES_MAX), 1 => vec(any::<u8>(), 0..2_000)], 0..150),
         ) {
-            let (mut out, mut scratch) = (b"before".to_vec(), [0; SCRATCH_BYTES]);
+            let mut out = b"before".to_vec();
+            let mut scratch = [0; SCRATCH_BYTES];
             let mut output = Output::new(&mut out, &mut scratch);
             for piece in &pieces {
                 output.put_between(b"<", piece, b">>");

@@ -36,9 +36,12 @@ pub fn rfc_3339(second: u64) -> String {
 }
 
 fn date_and_time(second: u64) -> String {
-    let (days, rest) = (second / DAY_S, second % DAY_S);
+    let days = second / DAY_S;
+    let rest = second % DAY_S;
     let (year, month, day) = civil(days);
-    let (hour, minute, second) = (rest / 3_600, rest / 60 % 60, rest % 60);
+    let hour = rest / 3_600;
+    let minute = rest / 60 % 60;
+    let second = rest % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")
 }
 
@@ -46,7 +49,8 @@ fn date_and_time(second: u64) -> String {
 /// day comes last.
 fn civil(days: u64) -> (u64, u64, u64) {
     let days = days + DAYS_FROM_MARCH_0000_TO_1970;
-    let (era, day_of_era) = (days / DAYS_OF_400_YEARS, days % DAYS_OF_400_YEARS);
+    let era = days / DAYS_OF_400_YEARS;
+    let day_of_era = days % DAYS_OF_400_YEARS;
     let leap_corrected = day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096;
     let year_of_era = leap_corrected / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
@@ -89,7 +93,8 @@ mod tests {
     proptest! {
         #[test]
         fn later_timestamps_sort_after_earlier_ones(first in 0u64..250_000_000_000, second in 0u64..250_000_000_000) {
-            let (early, late) = (first.min(second), first.max(second));
+            let early = first.min(second);
+            let late = first.max(second);
             let mut timestamps = Timestamps::default();
             let [one, two] = [early, late].map(|second| formatted(&mut timestamps, second * 1_000_000));
             prop_assert_eq!(early == late, one == two);

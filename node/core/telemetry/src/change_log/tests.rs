@@ -110,7 +110,8 @@ fn reader_with_unknown_or_outdated_position_gets_a_complete_delta() {
 
 #[test]
 fn trim_does_not_remove_entries_from_readers() {
-    let (mut log, mut reader) = (ChangeLog::new(1), Reader::default());
+    let mut log = ChangeLog::new(1);
+    let mut reader = Reader::default();
     for number in 0..5 {
         log.set(&number.to_string(), "x");
         reader.read(&log, 100);

@@ -26,7 +26,8 @@ impl ConsumerRequests {
     fn write(&self, tenant: &str, consumer: &str, page: &mut Exposition) {
         for (role, counts) in Role::ALL.into_iter().zip(self.0) {
             for (class, count) in Class::ALL.into_iter().zip(counts).filter(|(_, count)| *count > 0) {
-                let (role, class) = (role.label(), class.label());
+                let role = role.label();
+                let class = class.label();
                 let labels = [("tenant", tenant), ("consumer", consumer), ("role", role), ("class", class)];
                 page.sample(&labels, count as f64);
             }
@@ -112,7 +113,8 @@ mod tests {
 
     #[test]
     fn idle_consumer_frees_its_label_for_another() {
-        let (mut series, start) = (ConsumerSeries::new(1), Moment::from_millis(5));
+        let mut series = ConsumerSeries::new(1);
+        let start = Moment::from_millis(5);
         assert_eq!(samples(&series), [""; 0]);
         for consumer in [Some("app"), Some("staff"), None, Some("app")] {
             add(&mut series, consumer, start);

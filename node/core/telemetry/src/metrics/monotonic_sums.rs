@@ -87,7 +87,8 @@ mod tests {
             rounds in prop::collection::vec(prop::collection::vec((any::<bool>(), 0u64..9), 4), 1..20),
         ) {
             let mut rising = Labels::default();
-            let (mut counts, mut told) = ([0; 5], BTreeMap::new());
+            let mut counts = [0; 5];
+            let mut told = BTreeMap::new();
             for round in rounds {
                 // An additional source keeps the label `own` in use.
                 let mut now = vec![(4, "own", 0)];

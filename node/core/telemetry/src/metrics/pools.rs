@@ -108,7 +108,8 @@ type Sums<'s> = (PoolSums<'s>, BTreeMap<&'s str, u64>);
 /// Returns the gauges of all pools, and the number of retries that the budgets currently permit, by
 /// label.
 fn sums<'s>(snapshot: &'s Snapshot, tenants: &TenantSeries) -> Sums<'s> {
-    let (mut pools, mut saved) = (BTreeMap::<_, Sum>::new(), BTreeMap::new());
+    let mut pools = BTreeMap::<_, Sum>::new();
+    let mut saved = BTreeMap::new();
     let idle = idle(snapshot, tenants);
     for (tenant, known) in known(snapshot) {
         let label = tenants.label(&tenant.id);
@@ -223,7 +224,8 @@ mod tests {
         let snapshot = snapshot(policy(1, vec![document("x", &[&[0]])]), 0);
         let pools = snapshot.pools.of(TenantIndex(0)).unwrap();
         assert!(pools.budget.take());
-        let (mut tenants, mut page) = (TenantSeries::new(1), Exposition::default());
+        let mut tenants = TenantSeries::new(1);
+        let mut page = Exposition::default();
         let mut totals = ByRole::default();
         totals[0].classes[1] = 1;
         tenants.collect([(snapshot.policy.tenants[0].id.clone(), totals)].into_iter(), Moment::default());

@@ -36,10 +36,12 @@ pub fn quantile_ms(counted: &Totals, share: f64) -> Option<f64> {
     if total == 0 {
         return None;
     }
-    let (mut below, wanted) = (0.0, total as f64 * share);
+    let mut below = 0.0;
+    let wanted = total as f64 * share;
     let mut lower = 0.0;
     for (count, bound) in counted.durations.iter().zip(DURATION_BOUNDS_MS) {
-        let (count, upper) = (*count as f64, bound as f64);
+        let count = *count as f64;
+        let upper = bound as f64;
         if count > 0.0 && below + count >= wanted {
             return Some(significant(lower + (upper - lower) * (wanted - below) / count));
         }
@@ -110,7 +112,8 @@ mod tests {
         fn quantiles_are_monotonic(counts in prop::collection::vec(0u64..100, 13), a in 0f64..=1.0, b in 0f64..=1.0) {
             let mut totals = Totals::default();
             totals.durations.copy_from_slice(&counts);
-            let (low, high) = (quantile_ms(&totals, a.min(b)), quantile_ms(&totals, a.max(b)));
+            let low = quantile_ms(&totals, a.min(b));
+            let high = quantile_ms(&totals, a.max(b));
             prop_assert!(low <= high);
         }
     }

@@ -67,7 +67,8 @@ impl AccessLogBuffer {
     }
 
     fn pass_on(&self, batch: &mut Batch) {
-        let (text, count) = (std::mem::take(&mut batch.text), std::mem::take(&mut batch.count));
+        let text = std::mem::take(&mut batch.text);
+        let count = std::mem::take(&mut batch.count);
         if let Err(error) = self.batches.try_send(LogMessage::Lines { text, count }) {
             self.drops.fetch_add(count.into(), Ordering::Relaxed);
             // The memory is reused for the next lines.

@@ -68,7 +68,7 @@ impl DrainControl {
     }
 
     fn occupancy(&self) -> Occupancy {
-        let NodeState { connections, in_flight, .. } = &*self.shared;
+        let super::Capacity { connections, in_flight, .. } = &self.shared.capacity;
         Occupancy { connections: connections.total(), requests: in_flight.total() }
     }
 

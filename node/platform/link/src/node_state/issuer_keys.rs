@@ -160,7 +160,8 @@ mod tests {
 
     #[test]
     fn request_waits_until_a_table_has_its_source() {
-        let (keys, wanted) = (IssuerKeys::default(), table("https://a.example"));
+        let keys = IssuerKeys::default();
+        let wanted = table("https://a.example");
         let source = Arc::clone(wanted.keys().next().unwrap());
         let mut added = pin!(keys.added(&source));
         assert_eq!(added.as_mut().now_or_never(), None);
@@ -174,8 +175,10 @@ mod tests {
 
     #[test]
     fn state_with_the_same_keys_wakes_requests_and_keeps_verified_tokens_valid() {
-        let (keys, issuer) = (IssuerKeys::default(), Issuer::new(Moment::default()));
-        let (seen, version) = (issuer.state(), keys.version());
+        let keys = IssuerKeys::default();
+        let issuer = Issuer::new(Moment::default());
+        let seen = issuer.state();
+        let version = keys.version();
         let mut changed = pin!(issuer.changed_from(&seen));
         assert_eq!(changed.as_mut().now_or_never(), None);
         keys.publish(&issuer, &IssuerState::new(Moment::from_millis(1)));

@@ -107,7 +107,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn leaving_node_waits_until_its_leases_are_returned() {
-        let (leases, round_trip) = (LeaseControl::default(), Duration::from_millis(80));
+        let leases = LeaseControl::default();
+        let round_trip = Duration::from_millis(80);
         leases.publish(status(true, Some("eu-1")));
         let holder = async {
             leases.leaving.notified().await;

@@ -67,10 +67,12 @@ mod tests {
     #[test]
     fn unresponsive_and_unhealthy_workers_are_returned() {
         run(async {
-            let (liveness, well) = (Rc::new(WorkerLiveness::new(3)), Rc::new(Cell::new(true)));
+            let liveness = Rc::new(WorkerLiveness::new(3));
+            let well = Rc::new(Cell::new(true));
             let answering: Vec<_> = [0, 2]
                 .map(|worker| {
-                    let (liveness, well) = (Rc::clone(&liveness), Rc::clone(&well));
+                    let liveness = Rc::clone(&liveness);
+                    let well = Rc::clone(&well);
                     task::spawn("worker", async move {
                         let _: Infallible = liveness.answer(worker, || worker == 0 || well.get()).await;
                     })

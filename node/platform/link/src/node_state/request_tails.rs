@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn records_are_written_only_for_active_subscriptions() {
-        let (tails, now) = (RequestTails::default(), Moment::from_millis(60_000));
+        let tails = RequestTails::default();
+        let now = Moment::from_millis(60_000);
         let mut all = tails.open(EntryFilter::default());
         record(&tails, "acme", now);
         assert_eq!(all.keep(&tails, now), [], "not yet open");
@@ -163,7 +164,8 @@ mod tests {
 
     #[test]
     fn records_for_full_queue_are_dropped() {
-        let (tails, now) = (RequestTails::default(), Moment::from_millis(60_000));
+        let tails = RequestTails::default();
+        let now = Moment::from_millis(60_000);
         let mut reader = tails.open(EntryFilter::default());
         reader.keep(&tails, now);
         (0..2 * RECORDS_MAX).for_each(|_| record(&tails, "acme", now));

@@ -56,9 +56,9 @@ impl SpanSender {
         (Self { spans, counts: Arc::default(), share, pace }, received)
     }
 
-    /// Returns whether to start a trace for a request without one. `chance` is a random number.
-    pub fn samples(&self, chance: u32) -> bool {
-        f64::from(chance) < self.share * ALL
+    /// Returns whether to start a trace for a request without one. `random` is a random number.
+    pub fn samples(&self, random: u32) -> bool {
+        f64::from(random) < self.share * ALL
     }
 
     /// Returns whether to create a span for a traced request. The number of spans is limited, because
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn share_determines_sampled_requests() {
-        let samples = |share, chance| SpanSender::new(share, 1).0.samples(chance);
+        let samples = |share, random| SpanSender::new(share, 1).0.samples(random);
         assert!(samples(1.0, u32::MAX) && !samples(0.0, 0));
         assert!(samples(0.5, u32::MAX / 2) && !samples(0.5, u32::MAX / 2 + 1));
     }

@@ -1,9 +1,14 @@
 //! Tests which changes of the shared state are published.
 
+use graticule_node_base::Moment;
+use graticule_node_base::shared::PeerId;
+use graticule_node_policy::policy::TenantId;
+
+use super::peer_reports::REFUSALS_MAX;
 use super::*;
 use crate::testing::{policy, run, snapshot, target};
 
-fn shared() -> (NodeState, mpsc::Receiver<(PeerId, TenantId)>) {
+fn shared() -> (NodeState, Refusals) {
     NodeState::new(snapshot(policy(&[]), ("node-1", "eu"), &[]), 2)
 }
 
@@ -11,7 +16,8 @@ fn shared() -> (NodeState, mpsc::Receiver<(PeerId, TenantId)>) {
 fn only_replaced_snapshot_is_newer() {
     let (shared, _refusals) = shared();
     let mut published = shared.published();
-    let (known, mut number) = (shared.snapshot(), 0);
+    let known = shared.snapshot();
+    let mut number = 0;
     assert!(shared.snapshot_if_newer(&mut number).is_none());
     assert!(!published.has_changed().unwrap());
     shared.update(|snapshot| snapshot.here.node = "other".parse().unwrap());
@@ -25,14 +31,14 @@ fn only_replaced_snapshot_is_newer() {
 #[test]
 fn unchanged_targets_are_not_published() {
     let (shared, _refusals) = shared();
-    let mut targets = shared.targets();
+    let mut targets = shared.peers.targets();
     let some = || vec![target(0, "edge-1", "us", "192.0.2.1:1".parse().unwrap())];
-    shared.retarget(some());
+    shared.peers.retarget(some());
     assert!(targets.has_changed().unwrap());
     assert_eq!(**targets.borrow_and_update(), some());
-    shared.retarget(some());
+    shared.peers.retarget(some());
     assert!(!targets.has_changed().unwrap());
-    shared.retarget(Vec::new());
+    shared.peers.retarget(Vec::new());
     assert!(targets.has_changed().unwrap());
 }
 
@@ -40,15 +46,15 @@ fn unchanged_targets_are_not_published() {
 fn suspect_is_reported_once() {
     run(async {
         let (shared, _refusals) = shared();
-        shared.suspect(PeerId(3), Moment::from_micros(5));
-        shared.suspect(PeerId(3), Moment::from_micros(9));
-        shared.suspected().await;
-        let suspects = shared.take_suspects();
+        shared.peers.suspect(PeerId(3), Moment::from_micros(5));
+        shared.peers.suspect(PeerId(3), Moment::from_micros(9));
+        shared.peers.suspected().await;
+        let suspects = shared.peers.take_suspects();
         assert_eq!(suspects.len(), 1);
         assert_eq!(suspects[0].0, PeerId(3));
-        assert!(shared.take_suspects().is_empty());
-        shared.suspect(PeerId(PEERS_MAX as u32 + 1), Moment::from_micros(1));
-        assert!(shared.take_suspects().is_empty(), "an id beyond the limit is ignored");
+        assert!(shared.peers.take_suspects().is_empty());
+        shared.peers.suspect(PeerId(PEERS_MAX as u32 + 1), Moment::from_micros(1));
+        assert!(shared.peers.take_suspects().is_empty(), "an id beyond the limit is ignored");
     });
 }
 
@@ -57,7 +63,7 @@ fn queue_of_refusals_is_bounded_and_never_blocks() {
     let (shared, mut refusals) = shared();
     let tenant: TenantId = "acme".parse().unwrap();
     for peer in 0..=REFUSALS_MAX as u32 {
-        shared.refused(PeerId(peer), &tenant);
+        shared.peers.refused(PeerId(peer), &tenant);
     }
     let mut met = 0;
     while let Ok((peer, _)) = refusals.try_recv() {

@@ -104,7 +104,8 @@ impl Backend {
     {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (seen, answer) = (Rc::new(Seen::default()), Rc::new(answer));
+        let seen = Rc::new(Seen::default());
+        let answer = Rc::new(answer);
         let accepting = Rc::clone(&seen);
         let task = task::spawn("backend", async move {
             loop {

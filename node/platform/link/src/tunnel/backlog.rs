@@ -102,7 +102,8 @@ impl Backlog {
 
     /// Like [`new`](Self::new), but with a limit of `bytes_max` for the data that waits for all readers.
     pub fn within(bytes_max: u64, clock: Arc<dyn Clock>, cut: Arc<AbortedStreamCount>) -> Self {
-        let (readers, sweeping) = (RefCell::default(), Cell::new(false));
+        let readers = RefCell::default();
+        let sweeping = Cell::new(false);
         let limits = Limits {
             stream_bytes_max: STREAM_WINDOW_BYTES.into(),
             client_bytes_max: CLIENT_BYTES_MAX,
@@ -113,7 +114,7 @@ impl Backlog {
     }
 
     /// Checks all readers immediately.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub fn sweep(&self) {
         self.0.sweep();
     }

@@ -69,7 +69,7 @@ fn with_transport(mut server: ServerConfig, carries: TunnelPurpose, has_credit: 
 
 fn config(world: &World, secret: &TunnelSecret, port: u16) -> EndpointConfig {
     let mut seed = [0; 32];
-    world.chance.generator().fill_bytes(&mut seed);
+    world.random.generator().fill_bytes(&mut seed);
     let mut config = EndpointConfig::new(Arc::new(secret.reset_key(port)));
     let connection_ids = secret.connection_id_key(port);
     config

@@ -183,7 +183,8 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
     serve: impl Fn(Connection, PeerIdentity) -> F + 'static,
 ) {
     let limiter = Rc::new(ConnectionLimiter::default());
-    let (admit, serve) = (Rc::new(admit), Rc::new(serve));
+    let admit = Rc::new(admit);
+    let serve = Rc::new(serve);
     while let Some(incoming) = endpoint.accept().await {
         let from = incoming.remote_address();
         let in_flight = match limiter.admit_handshake(from.ip(), incoming.remote_address_validated()) {
@@ -199,7 +200,9 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
                 continue;
             }
         };
-        let (limiter, admit, serve) = (Rc::clone(&limiter), Rc::clone(&admit), Rc::clone(&serve));
+        let limiter = Rc::clone(&limiter);
+        let admit = Rc::clone(&admit);
+        let serve = Rc::clone(&serve);
         let without_credit = without_credit.clone().filter(|_| !offers_credit(&incoming.orig_dst_cid()));
         task::spawn_detached("accepted tunnel", async move {
             let accepted = match without_credit {

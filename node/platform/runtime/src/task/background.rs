@@ -51,7 +51,8 @@ impl Background {
     /// reported under the thread's name.
     pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let Some(jobs) = &self.jobs else { return Some(job()) };
-        let ((done, result), name) = (oneshot::channel(), self.name);
+        let (done, result) = oneshot::channel();
+        let name = self.name;
         // The result is dropped if the caller has stopped waiting for it.
         jobs.send(Box::new(move || drop(done.send(reporting_panics(name, job))))).await.ok()?;
         result.await.ok()
@@ -73,7 +74,8 @@ mod tests {
         let background = Background::start("test", Threads::Own).unwrap();
         let here = std::thread::current().id();
         let niceness = || getpriority_process(None).unwrap();
-        let (before, there) = (niceness(), background.run(move || (std::thread::current().id(), niceness())));
+        let before = niceness();
+        let there = background.run(move || (std::thread::current().id(), niceness()));
         let (thread, lowered) = there.await.unwrap();
         assert_ne!(thread, here);
         assert_eq!(

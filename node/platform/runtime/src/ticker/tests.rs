@@ -19,7 +19,8 @@ fn alarm_is_never_early_and_less_than_two_ticks_late() {
         for (milliseconds, pause) in [(100, 0), (100, 99), (250, 50), (1_000, 30), (60_000, 10)] {
             let alarm = ticker.alarm();
             tokio::time::sleep(Duration::from_millis(pause)).await;
-            let (span, begun) = (Duration::from_millis(milliseconds), Instant::now());
+            let span = Duration::from_millis(milliseconds);
+            let begun = Instant::now();
             alarm.set(Ticks::at_least(span));
             alarm.due().await;
             let late = begun.elapsed().checked_sub(span).expect("it is not early");
@@ -66,7 +67,8 @@ fn clock_stops_without_alarms_and_slots_are_reused() {
 fn new_alarm_does_not_inherit_deadline() {
     run(async {
         let ticker = Ticker::default();
-        let (kept, first) = (ticker.alarm(), ticker.alarm());
+        let kept = ticker.alarm();
+        let first = ticker.alarm();
         first.set(Ticks::at_least(TICK));
         tokio::time::sleep(5 * TICK).await;
         drop(first);

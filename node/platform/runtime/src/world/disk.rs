@@ -29,8 +29,10 @@ impl Disk for SystemDisk {
     }
 
     fn digest(&self, path: &Path, bytes_max: usize) -> io::Result<[u8; 32]> {
-        let (mut file, mut digest) = (open(path, bytes_max)?, Context::new(&SHA256));
-        let (mut buffer, mut length) = (vec![0; DIGEST_BUFFER_BYTES], 0);
+        let mut file = open(path, bytes_max)?;
+        let mut digest = Context::new(&SHA256);
+        let mut buffer = vec![0; DIGEST_BUFFER_BYTES];
+        let mut length = 0;
         loop {
             match file.read(&mut buffer) {
                 Ok(0) => break,

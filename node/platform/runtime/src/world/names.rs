@@ -93,7 +93,8 @@ impl Names for SystemNames {
         loop {
             sleep(CHECK_INTERVAL).await;
             let Some(sources) = self.sources.get() else { continue };
-            let (files, current) = (self.files.clone(), sources.load_full());
+            let files = self.files.clone();
+            let current = sources.load_full();
             let Ok(contents) = spawn_blocking(move || files.read()).await else { continue };
             if current.has_contents(&contents) {
                 seen = None;

@@ -34,7 +34,8 @@ impl Pair {
         let bad = |problem: &str| IdentityError::file(certificate, problem, RENEW);
         let leaf = LeafCertificate::parse(&certified.cert[0]);
         let leaf = leaf.ok_or_else(|| bad("cannot be read as an X.509 certificate"))?;
-        let (names, not_after) = (leaf.dns_names(), leaf.not_after());
+        let names = leaf.dns_names();
+        let not_after = leaf.not_after();
         if names.is_empty() && !may_be_nameless {
             return Err(bad("has no DNS name among its subject alternative names"));
         }

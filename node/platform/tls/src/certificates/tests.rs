@@ -52,8 +52,8 @@ fn shown(certificates: &Certificates, host: Option<&str>) -> Option<Vec<u8>> {
 #[test]
 fn certificate_is_selected_by_server_name() {
     let directory = Directory::new();
-    let (one, two) =
-        (directory.pair("a", &["one.example"]), directory.pair("b", &["Two.example", "*.two.example"]));
+    let one = directory.pair("a", &["one.example"]);
+    let two = directory.pair("b", &["Two.example", "*.two.example"]);
     let (certificates, problems) = directory.load();
     assert!(problems.is_empty(), "{problems:?}");
     for (host, expected) in [

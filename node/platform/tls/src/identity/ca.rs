@@ -62,7 +62,8 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = key_pair()?;
         let certificate = params.self_signed(&key).map_err(IdentityError::library)?;
-        let (der, pem) = (certificate.der().clone(), certificate.pem());
+        let der = certificate.der().clone();
+        let pem = certificate.pem();
         Ok(Self { mesh: mesh.clone(), issuer: Issuer::new(params, key), der, pem, period })
     }
 

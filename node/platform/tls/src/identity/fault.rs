@@ -140,7 +140,9 @@ impl fmt::Display for Date {
         let seconds = i64::try_from(self.0.as_secs()).unwrap_or(i64::MAX);
         let Ok(time) = ASN1Time::from_timestamp(seconds) else { return f.write_str("the end of time") };
         let time = time.to_datetime();
-        let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+        let year = time.year();
+        let month = u8::from(time.month());
+        let day = time.day();
         write!(f, "{year:04}-{month:02}-{day:02}T")?;
         write!(f, "{:02}:{:02}:{:02}Z", time.hour(), time.minute(), time.second())
     }

@@ -59,7 +59,8 @@ mod tests {
 
     #[test]
     fn expiring_expired_and_future_certificates_are_reported_with_date() {
-        let (machine, authority) = (Machine::new(), authority("atlas"));
+        let machine = Machine::new();
+        let authority = authority("atlas");
         let dated = |from: (i32, u8, u8), to: (i32, u8, u8)| {
             let dates = |params: &mut rcgen::CertificateParams| {
                 params.not_before = date_time_ymd(from.0, from.1, from.2);

@@ -146,7 +146,8 @@ mod tests {
         };
         let leaf = signed(&leaf, &keys[2], &middle, &keys[1]);
         let middle = signed(&middle, &keys[1], &root, &keys[0]);
-        let (root, other) = (root.self_signed(&keys[0]).unwrap(), other.self_signed(&keys[3]).unwrap());
+        let root = root.self_signed(&keys[0]).unwrap();
+        let other = other.self_signed(&keys[3]).unwrap();
         let expected = [&leaf, &middle, &root, &other].map(|one| one.der().clone());
         let [l, m, r, o] = [&leaf, &middle, &root, &other].map(rcgen::Certificate::pem);
         for order in [[&l, &m, &r, &o], [&r, &m, &l, &o], [&o, &m, &r, &l], [&m, &l, &o, &r]] {

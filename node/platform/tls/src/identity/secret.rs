@@ -49,8 +49,9 @@ mod tests {
 
     #[test]
     fn derived_keys_depend_on_private_key_and_port() {
-        let (node, again, other) =
-            (TunnelSecret::of(b"key"), TunnelSecret::of(b"key"), TunnelSecret::of(b"other"));
+        let node = TunnelSecret::of(b"key");
+        let again = TunnelSecret::of(b"key");
+        let other = TunnelSecret::of(b"other");
         assert_eq!(token(&node, 7_400), token(&again, 7_400));
         assert_eq!(node.connection_id_key(7_400), again.connection_id_key(7_400));
         for (secret, port) in [(&node, 7_401), (&other, 7_400)] {

@@ -85,7 +85,8 @@ pub fn authority(mesh: &str) -> Authority {
 
 /// Returns the files of a node that are valid for 90 days.
 pub fn issued(authority: &Authority, region: &str, node: &str) -> Issued {
-    let (region, node) = (region.parse::<RegionName>().unwrap(), node.parse::<NodeName>().unwrap());
+    let region = region.parse::<RegionName>().unwrap();
+    let node = node.parse::<NodeName>().unwrap();
     authority.issue(&region, &node, 90, today()).unwrap()
 }
 
@@ -209,7 +210,8 @@ pub fn as_version_1(der: &[u8], issuer_key: &KeyPair) -> CertificateDer<'static>
     let whole = Any::from_der(der).unwrap().1;
     let (rest, fields) = Any::from_der(whole.data).unwrap();
     let (_, algorithm) = Any::from_der(rest).unwrap();
-    let (mut rest, mut kept) = (fields.data, Vec::new());
+    let mut rest = fields.data;
+    let mut kept = Vec::new();
     while let Ok((behind, field)) = Any::from_der(rest) {
         if field.class() == Class::Universal {
             kept.extend_from_slice(&rest[..rest.len() - behind.len()]);

@@ -89,7 +89,8 @@ fn expect(node: &str, region: &str) -> ExpectedPeer {
 #[tokio::test]
 async fn nodes_of_same_mesh_verify_each_other() {
     let authority = authority("atlas");
-    let (a, b) = (identity(&authority, "eu", "a"), identity(&authority, "us", "b"));
+    let a = identity(&authority, "eu", "a");
+    let b = identity(&authority, "us", "b");
     dial(&a, &b, ExpectedPeer::ANY).await.assert_tunnel(A, B);
     dial(&a, &b, expect("b", "us")).await.assert_tunnel(A, B);
     let region_only = ExpectedPeer { node: None, region: Some("us".parse().unwrap()) };
@@ -99,7 +100,8 @@ async fn nodes_of_same_mesh_verify_each_other() {
 #[tokio::test]
 async fn tunnel_negotiates_protocol_and_transfers_data() {
     let authority = authority("atlas");
-    let (a, b) = (identity(&authority, "eu", "a"), identity(&authority, "us", "b"));
+    let a = identity(&authority, "eu", "a");
+    let b = identity(&authority, "us", "b");
     let server = endpoint(Some(b.server_config().unwrap()));
     let (_client, near, far) = tunnel(a.client_config(ExpectedPeer::ANY).unwrap(), &server).await;
     let data = near.handshake_data().unwrap().downcast::<quinn::crypto::rustls::HandshakeData>().unwrap();
@@ -111,8 +113,10 @@ async fn tunnel_negotiates_protocol_and_transfers_data() {
 
 #[tokio::test]
 async fn node_of_other_authority_is_refused() {
-    let (ours, theirs) = (authority("atlas"), authority("zeus"));
-    let (a, z) = (identity(&ours, "eu", "a"), identity(&theirs, "eu", "z"));
+    let ours = authority("atlas");
+    let theirs = authority("zeus");
+    let a = identity(&ours, "eu", "a");
+    let z = identity(&theirs, "eu", "z");
     let reason = "spiffe://zeus/region/eu/node/z refused: no trusted authority issued it";
     dial(&a, &z, ExpectedPeer::ANY).await.assert_refused(reason);
     // The acceptor also refuses diallers that trust both authorities themselves.
@@ -146,7 +150,8 @@ async fn other_mesh_of_trusted_authority_is_refused_by_both_ends() {
 
 #[tokio::test]
 async fn certificate_signed_with_other_key_is_refused() {
-    let (ours, other) = (authority("atlas"), authority("atlas"));
+    let ours = authority("atlas");
+    let other = authority("atlas");
     let forged = odd_signed_by(&ours, &other.key(), |_| {});
     let reason = "no trusted authority issued it (one has the issuer's name, but another key)";
     attempt_with(&forged, &identity(&ours, "eu", "a")).await.assert_refused(reason);
@@ -155,7 +160,8 @@ async fn certificate_signed_with_other_key_is_refused() {
 #[tokio::test]
 async fn dialler_refuses_unexpected_node_or_region() {
     let authority = authority("atlas");
-    let (a, b) = (identity(&authority, "eu", "a"), identity(&authority, "us", "b"));
+    let a = identity(&authority, "eu", "a");
+    let b = identity(&authority, "us", "b");
     let outcome = dial(&a, &b, expect("c", "us")).await;
     outcome.assert_refused("certificate of spiffe://atlas/region/us/node/b refused: expected node `c`");
     let outcome = dial(&a, &b, expect("b", "eu")).await;
@@ -195,7 +201,8 @@ async fn certificate_that_is_not_yet_valid_is_refused() {
 
 #[tokio::test]
 async fn expired_authority_is_not_trusted() {
-    let (old, new) = (Authority::create(&"atlas".parse().unwrap(), 30, today()).unwrap(), authority("atlas"));
+    let old = Authority::create(&"atlas".parse().unwrap(), 30, today()).unwrap();
+    let new = authority("atlas");
     let bundle = [old.certificate(), new.certificate()].concat();
     let outliving = odd(&old, |params| params.not_after = date_time_ymd(2027, 6, 1));
     let (_machine, outliving) = node_of(&outliving, &bundle);
@@ -304,7 +311,8 @@ fn hostile(
 #[tokio::test]
 async fn heads_for_release_0_1_0_have_the_old_form() {
     let authority = authority("atlas");
-    let (a, b) = (identity(&authority, "eu", "a"), identity(&authority, "us", "b"));
+    let a = identity(&authority, "eu", "a");
+    let b = identity(&authority, "us", "b");
     let certified = Arc::clone(&a.current().certified);
     let resolver = Arc::new(rustls::sign::SingleCertAndKey::from(certified));
     let config = hostile(&a, b"graticule/1", |builder| builder.with_client_cert_resolver(resolver));
@@ -331,7 +339,8 @@ async fn unknown_protocol_is_refused() {
 
 #[tokio::test]
 async fn dialler_can_complete_handshake_before_it_is_refused() {
-    let (ours, theirs) = (authority("atlas"), authority("atlas"));
+    let ours = authority("atlas");
+    let theirs = authority("atlas");
     let a = identity(&ours, "eu", "a");
     let bundle = [ours.certificate(), theirs.certificate()].concat();
     let (_machine, z) = node_of(&issued(&theirs, "eu", "z"), &bundle);
@@ -346,7 +355,8 @@ async fn dialler_can_complete_handshake_before_it_is_refused() {
 async fn reason_with_longest_names_is_not_truncated() {
     let longest = |letter: &str| letter.repeat(63);
     let authority = authority(&longest("m"));
-    let (region, node) = (longest("r"), longest("n"));
+    let region = longest("r");
+    let node = longest("n");
     let (machine, a) = node_of(&issued(&authority, &region, &node), authority.certificate());
     let b = identity(&authority, &region, &longest("b"));
     let reason = format!("{} refused: expected region `{}`", b.own(), longest("x"));
@@ -360,7 +370,8 @@ async fn reason_with_longest_names_is_not_truncated() {
 #[tokio::test]
 async fn close_after_handshake_has_reason() {
     let authority = authority("atlas");
-    let (a, b) = (identity(&authority, "eu", "a"), identity(&authority, "us", "b"));
+    let a = identity(&authority, "eu", "a");
+    let b = identity(&authority, "us", "b");
     let server = endpoint(Some(b.server_config().unwrap()));
     let (_client, near, far) = tunnel(a.client_config(ExpectedPeer::ANY).unwrap(), &server).await;
     refusal::REVOKED.close(&far);
@@ -375,8 +386,8 @@ async fn existing_configurations_use_reloaded_certificates() {
     let authority = authority("atlas");
     let (machine, b) = node_of(&issued(&authority, "us", "b"), authority.certificate());
     let a = identity(&authority, "eu", "a");
-    let (config, server) =
-        (a.client_config(ExpectedPeer::ANY).unwrap(), endpoint(Some(b.server_config().unwrap())));
+    let config = a.client_config(ExpectedPeer::ANY).unwrap();
+    let server = endpoint(Some(b.server_config().unwrap()));
     let before = b.own().serial;
     for round in 0..2 {
         let (_client, near, _far) = tunnel(config.clone(), &server).await;
@@ -392,7 +403,8 @@ async fn existing_configurations_use_reloaded_certificates() {
 /// One authority can replace another without a time in which two nodes cannot connect.
 #[tokio::test]
 async fn authority_can_be_replaced_step_by_step() {
-    let (old, new) = (authority("atlas"), authority("atlas"));
+    let old = authority("atlas");
+    let new = authority("atlas");
     let both = [old.certificate(), new.certificate()].concat();
     let (machine_a, a) = node_of(&issued(&old, "eu", "a"), old.certificate());
     let (machine_b, b) = node_of(&issued(&old, "us", "b"), old.certificate());
@@ -422,12 +434,13 @@ async fn authority_can_be_replaced_step_by_step() {
 
 #[tokio::test]
 async fn removed_authority_is_not_trusted_for_peers_connected_before() {
-    let (old, new) = (authority("atlas"), authority("atlas"));
+    let old = authority("atlas");
+    let new = authority("atlas");
     let both = [old.certificate(), new.certificate()].concat();
     let (_machine, a) = node_of(&issued(&old, "eu", "a"), &both);
     let (machine, b) = node_of(&issued(&new, "us", "b"), &both);
-    let (config, server) =
-        (a.client_config(ExpectedPeer::ANY).unwrap(), endpoint(Some(b.server_config().unwrap())));
+    let config = a.client_config(ExpectedPeer::ANY).unwrap();
+    let server = endpoint(Some(b.server_config().unwrap()));
     let (_client, near, far) = tunnel(config.clone(), &server).await;
     // If the server sent a ticket for session resumption, it would arrive before this stream.
     carry(&far, &near, b"hello").await;

@@ -97,7 +97,8 @@ impl State {
 
     /// Returns the next frame that was read before and that the current reader has not received.
     pub(super) fn next_kept(&self) -> Option<Frame<Bytes>> {
-        let (kept, passed) = (self.kept.borrow(), self.passed.get());
+        let kept = self.kept.borrow();
+        let passed = self.passed.get();
         let kept = kept.as_ref()?;
         match kept.chunks.get(passed) {
             Some(chunk) => Some(Frame::data(Bytes::clone(chunk))),

@@ -76,7 +76,8 @@ pub(in crate::gateway) fn record_early_refusal(
     tenant: impl FnOnce(&Snapshot) -> Option<TenantIndex>,
     reason: Reason,
 ) {
-    let (snapshot, outcome) = (gateway.snapshot(), Outcome::refused(protocol.role(), reason));
+    let snapshot = gateway.snapshot();
+    let outcome = Outcome::refused(protocol.role(), reason);
     let active = gateway.active(&snapshot);
     gateway.count(&active, tenant(&snapshot), &outcome);
     let now = gateway.world.clock.now();

@@ -28,7 +28,8 @@ impl DecisionSummary {
             Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => None,
         };
         let rationale = &decided.rationale;
-        let (tenant, record) = (rationale.tenant, rationale.record_here);
+        let tenant = rationale.tenant;
+        let record = rationale.record_here;
         Self { label: decided.decision.label(), tenant, region, record, client: rationale.client }
     }
 

@@ -27,12 +27,11 @@ impl Pending {
         let (Some(owner), Some(asked)) = (snapshot.policy.tenant(tenant), asked) else {
             return Err(Failure::not_sent(Reason::NoCompliantRegion));
         };
-        let (slot, mut prepared) = (self.account.slot(), None);
+        let slot = self.account.slot();
+        let mut prepared = None;
         if let Some((gate, cookies)) = self.gate().zip(self.approval_cookies()) {
-            let (local, request) = (
-                LocalRequest { snapshot, tenant, slot, cookies },
-                prepared.insert(gate.for_this_region(&self.facts.request)),
-            );
+            let local = LocalRequest { snapshot, tenant, slot, cookies };
+            let request = prepared.insert(gate.for_this_region(&self.facts.request));
             let rejection = self.gateway.apply_last_stages(local, gate, request).await;
             if let Some(rejection) = rejection.map_err(Failure::not_sent)? {
                 self.set_rejected();
@@ -46,7 +45,7 @@ impl Pending {
         let asked = TargetPool { last_attempt: Some(self.account.last_attempt()), ..asked };
         let request = prepared.as_ref().unwrap_or(&self.facts.request);
         let outgoing = OutgoingRequest { request, body: &self.body, listener };
-        let mut response = self.gateway.backends.send(&asked, self.gateway.chance(), outgoing).await?;
+        let mut response = self.gateway.backends.send(&asked, self.gateway.random(), outgoing).await?;
         if let Some(gate) = self.gate() {
             rewrite_response(gate.route(), &request.authority, response.headers_mut());
         }

@@ -31,7 +31,8 @@ impl Pending {
         let tunnel =
             self.tunnel(snapshot, owner, region).ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
         self.adapt_to(&tunnel, owner);
-        let (gateway, peer) = (&self.gateway, tunnel.target.id);
+        let gateway = &self.gateway;
+        let peer = tunnel.target.id;
         self.tried_peers.push(peer);
         let attested = self.gate().map(|gate| gate.for_tunnel(&self.facts.request));
         let mut head = self.tunnel_head(snapshot, owner, rationale.client);
@@ -40,10 +41,12 @@ impl Pending {
         }
         let open_timeout = gateway.settings.open_timeout;
         let may_leave = || self.has_other_node(owner, region) || self.has_other_region(region);
-        let (body, client) = (&self.body, self.client);
+        let body = &self.body;
+        let client = self.client;
         let cookies = self.approval_cookies();
         let request = TunnelRequest { head, body, may_leave, open_timeout, client, listener, cookies };
-        let sent = relay::send(&gateway.world, &tunnel, request, |at| gateway.shared.suspect(peer, at)).await;
+        let sent =
+            relay::send(&gateway.world, &tunnel, request, |at| gateway.shared.peers.suspect(peer, at)).await;
         let response = sent.map_err(|failure| self.relay_failure(failure, peer, owner))?;
         let mut response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
         if answer::is_marked_as_rejection(response.headers()) {
@@ -99,7 +102,7 @@ impl Pending {
         // The refusal concerns one pool. If the tenant has several, the node may be able to serve the
         // others.
         if failure == Failure::unprocessed(Reason::NoCompliantRegion) && owner.content.is_empty() {
-            self.gateway.shared.refused(peer, &owner.id);
+            self.gateway.shared.peers.refused(peer, &owner.id);
         }
         // If the client's body ended early, that is the cause, whatever the node reports.
         self.body.fault().map_or(failure, Failure::sent)
@@ -118,7 +121,7 @@ impl Pending {
         let tunnels = &self.gateway.tunnels;
         let state = snapshot.mesh.regions.get(region.position())?;
         let in_flight = |peer| tunnels.in_flight(peer);
-        let peer = peers::choose(state, &owner.id, &self.tried_peers, in_flight, self.gateway.chance())?;
+        let peer = peers::choose(state, &owner.id, &self.tried_peers, in_flight, self.gateway.random())?;
         tunnels.get(peer.id)
     }
 }

@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn counter_is_kept_while_it_is_held_or_counts() {
-        let (tenant, consumer) = ("acme".parse().unwrap(), "app".parse().unwrap());
+        let tenant = "acme".parse().unwrap();
+        let consumer = "app".parse().unwrap();
         for consumer in [None, Some(&consumer)] {
             let mut counters = Counters::<u64>::default();
             let held = counters.of(&tenant, consumer);

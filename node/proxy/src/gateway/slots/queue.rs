@@ -51,7 +51,8 @@ impl Slot {
         may_wait: bool,
     ) -> Result<(), Reason> {
         let counts = asked.state.counts();
-        let (resource, client) = (Resource::Pool(counts.key()), self.client);
+        let resource = Resource::Pool(counts.key());
+        let client = self.client;
         let ask = SlotUsage {
             held: self.slots.holders.on_all_workers(HolderKey::new(resource, client)),
             slots_max: asked.pool.limits.requests_max,
@@ -97,8 +98,8 @@ impl Slots {
             return Admission::Enter;
         }
         let held = self.holders.on_this_worker(HolderKey::new(Resource::Worker, client));
-        let (others_wait, is_blocked_by_clients) =
-            (self.has_waiting_requests(), self.is_blocked_by_clients(Resource::Worker, slots_max));
+        let others_wait = self.has_waiting_requests();
+        let is_blocked_by_clients = self.is_blocked_by_clients(Resource::Worker, slots_max);
         admit(SlotUsage { held, slots_max, is_full, others_wait, is_blocked_by_clients })
     }
 
@@ -143,7 +144,7 @@ impl Slots {
         };
         for _ in 0..intervals {
             let _wanted = match resource {
-                Resource::Pool(pool) if !has_evicted => self.shared.slots.waiters.register(pool),
+                Resource::Pool(pool) if !has_evicted => self.shared.capacity.slots.waiters.register(pool),
                 _ => None,
             };
             for _ in 0..POLLS_PER_INTERVAL {

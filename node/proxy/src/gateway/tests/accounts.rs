@@ -83,7 +83,8 @@ fn relayed_request_is_logged_at_both_nodes() {
         assert_eq!(status(&answer), 200, "{answer}");
         edge.until_counted(Some(0), Role::Edge, 1).await;
         node.until_counted(Some(0), Role::Serving, 1).await;
-        let (at_edge, at_node) = (edge.lines().remove(0), node.lines().remove(0));
+        let at_edge = edge.lines().remove(0);
+        let at_node = node.lines().remove(0);
         for (line, role, regions, decision) in [
             (&at_edge, "edge", serde_json::json!(["us", "eu"]), "relay"),
             (&at_node, "serving", serde_json::json!(["eu"]), "serve"),
@@ -114,7 +115,7 @@ async fn overtaken_by(next: impl FnOnce(SocketAddr) -> Policy) -> Vec<Value> {
     let begun = "POST /a HTTP/1.1\r\nhost: acme.example\r\nconnection: close\r\ncontent-length: 3\r\n\r\na";
     client.write_all(begun.as_bytes()).await.unwrap();
     let shared = Arc::clone(&edge.site.gateway.shared);
-    eventually("the request is in flight", || shared.in_flight.total() == 1).await;
+    eventually("the request is in flight", || shared.capacity.in_flight.total() == 1).await;
     let next = Arc::new(next(backend.address));
     shared.update(|snapshot| {
         snapshot.request_counters = Arc::new(snapshot.request_counters.follow(&snapshot.policy, &next));
@@ -124,7 +125,7 @@ async fn overtaken_by(next: impl FnOnce(SocketAddr) -> Policy) -> Vec<Value> {
     let mut answer = String::new();
     client.read_to_string(&mut answer).await.unwrap();
     assert_eq!(status(&answer), 200, "{answer}");
-    eventually("the request ends", || shared.in_flight.total() == 0).await;
+    eventually("the request ends", || shared.capacity.in_flight.total() == 0).await;
     edge.lines()
 }
 
@@ -423,7 +424,8 @@ fn request_over_the_span_limit_keeps_the_clients_span_as_parent() {
         let backend = Backend::on_loopback(echo).await;
         let mut logged =
             LoggingNode::new(snapshot(acme(&["DE"], &[("eu", backend.address)]), ("node-1", "eu"), &[]));
-        let (mut spans, mut passed_on) = (0, 0);
+        let mut spans = 0;
+        let mut passed_on = 0;
         while passed_on == 0 && spans < 100 {
             let answer = logged.site.get("/", TRACE).await;
             logged.until_counted(Some(0), Role::Edge, spans + passed_on + 1).await;
@@ -456,7 +458,8 @@ fn request_through_two_nodes_is_one_trace_under_the_clients_span() {
         let backend = Backend::on_loopback(echo).await;
         let (mut edge, mut node, _pair) = fleet(acme(&["DE", "US"], &[("eu", backend.address)])).await;
         let answer = edge.site.get("/", TRACE).await;
-        let (at_edge, at_node) = (edge.spans.recv().await.unwrap(), node.spans.recv().await.unwrap());
+        let at_edge = edge.spans.recv().await.unwrap();
+        let at_node = node.spans.recv().await.unwrap();
         assert_eq!(
             (at_edge.trace, at_node.trace),
             (at_edge.trace, 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c)

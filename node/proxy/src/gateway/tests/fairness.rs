@@ -53,7 +53,7 @@ async fn take_all_slots(site: &TestNode, backend: &Backend, bytes: &str) -> Vec<
 }
 
 fn evicted(site: &TestNode) -> Vec<u64> {
-    site.gateway.shared.slots.evictions.counts().map(|(_, count)| count).collect()
+    site.gateway.shared.capacity.slots.evictions.counts().map(|(_, count)| count).collect()
 }
 
 fn refused(site: &TestNode, role: Role, reason: Reason) -> u64 {

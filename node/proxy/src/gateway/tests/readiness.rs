@@ -20,10 +20,10 @@ fn readiness_check_reports_joining_and_draining() {
         let check = || get(&site, "GET /.graticule/ready HTTP/1.1\r\nhost: unknown.example\r\n");
         let ready = check().await;
         assert_eq!((status(&ready), body(&ready)), (200, "ready\n"));
-        site.gateway.shared.joining.send_replace(true);
+        site.gateway.shared.readiness.joining.send_replace(true);
         let joining = check().await;
         assert_eq!((status(&joining), body(&joining)), (503, "not ready\n"));
-        site.gateway.shared.joining.send_replace(false);
+        site.gateway.shared.readiness.joining.send_replace(false);
         assert_eq!(status(&check().await), 200);
         site.gateway.shared.drain.begin();
         assert_eq!(status(&check().await), 503);

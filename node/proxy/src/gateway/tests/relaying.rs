@@ -74,7 +74,8 @@ fn refused_request_is_sent_to_the_next_region_with_its_whole_body() {
 
 /// Returns the pools of a node whose backends have all failed their checks.
 fn failed(snapshot: &Snapshot) -> PoolStates {
-    let (mut policy, now) = (Policy::clone(&snapshot.policy), Moment::default());
+    let mut policy = Policy::clone(&snapshot.policy);
+    let now = Moment::default();
     let pool = &mut Arc::make_mut(&mut policy.tenants[0]).pools[0].1;
     let check = pool.check.insert(HealthCheck::http("/", "acme")).clone();
     let address = pool.backends[0].to_string().parse().unwrap();
@@ -134,7 +135,8 @@ fn attempts_are_bounded() {
         let edge = TestNode::new(snapshot(policy, ("edge-1", "us"), &peers));
         keep(&edge, &peers, &pair);
         let streams = Rc::new(Cell::new(0));
-        let (seen, connection) = (Rc::clone(&streams), pair.node.connection.clone());
+        let seen = Rc::clone(&streams);
+        let connection = pair.node.connection.clone();
         let _closing = task::spawn("closing", async move {
             while let Ok((mut sender, mut receiver)) = connection.accept_bi().await {
                 seen.set(seen.get() + 1);

@@ -96,7 +96,9 @@ impl<H: Handler> Server<H> {
         let activity = watch.begin(false);
         let early = InformationalWriter::Http2(responder.clone());
         let (mut parts, stream) = request.into_parts();
-        let (method, version, fields) = (parts.method, parts.version, Headers::from(&parts.headers));
+        let method = parts.method;
+        let version = parts.version;
+        let fields = Headers::from(&parts.headers);
         let continue_writer = fields.contains("expect").then(|| early.clone());
         let ((body, upload), input) = if method == Method::CONNECT {
             ((Upload::empty(), None), Some(Box::new(MeteredStream::new(stream, windows))))
@@ -110,7 +112,8 @@ impl<H: Handler> Server<H> {
             self.handler.refused(version, Reason::HeadersTooLarge);
         }
         let client = Client { early: Some(early), ..client.clone() };
-        let (target, protocol) = (parts.uri.into_parts(), parts.extensions.remove());
+        let target = parts.uri.into_parts();
+        let protocol = parts.extensions.remove();
         let request = Box::new(ClientRequest { method, target, version, headers: fields, protocol, body });
         let answer = fits.then(|| Rc::clone(&self.handler).handle(request, &client));
         let answering = PendingResponse::new(answer, activity, info);

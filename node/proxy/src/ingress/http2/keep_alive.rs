@@ -49,7 +49,8 @@ impl KeepAlive {
     /// Ready when the client has not responded to a PING in time.
     pub(super) fn poll_timeout(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while self.alarm.poll_due(cx).is_ready() {
-            let (last_read, now) = (self.watch.last_read(), self.watch.second());
+            let last_read = self.watch.last_read();
+            let now = self.watch.second();
             let idle = Duration::from_secs(now.saturating_sub(last_read).into());
             if self.pinged_at.take().is_some_and(|pinged_at| last_read < pinged_at) {
                 return Poll::Ready(());

@@ -52,7 +52,8 @@ fn reset_cancels_request_with_blocked_upload() {
     run(async {
         let deaf = Rc::new(StalledHandler::default());
         let (address, running) = serve(&deaf, limits(), &[]);
-        let (gone, _stays) = (upload(address, &deaf).await, upload(address, &deaf).await);
+        let gone = upload(address, &deaf).await;
+        let _stays = upload(address, &deaf).await;
         // Closing then resets the connection, and discards data that was not delivered.
         gone.set_zero_linger().unwrap();
         drop(gone);

@@ -329,8 +329,10 @@ impl Drop for Watched {
 #[test]
 fn slow_reader_pauses_the_backend_and_disconnect_drops_the_response() {
     run(async {
-        let (polled, dropped) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(false)));
-        let (polls, drops) = (Arc::clone(&polled), Arc::clone(&dropped));
+        let polled = Arc::new(Mutex::new(0));
+        let dropped = Arc::new(Mutex::new(false));
+        let polls = Arc::clone(&polled);
+        let drops = Arc::clone(&dropped);
         let edge = Edge::of(Some(script(move |_, _| {
             let body = Watched(Endless(Arc::clone(&polls)), Arc::clone(&drops));
             async move { Ok(Response::new(ResponseBody::test(body))) }

@@ -25,7 +25,8 @@ fn decode(encoding: Encoding, data: &[u8]) -> (Vec<u8>, bool) {
         Encoding::Gzip => Box::new(flate2::read::GzDecoder::new(data)),
     };
     // A decoder may drop what does not fit into the buffer when it finds that its input is truncated.
-    let (mut output, mut length) = (vec![0; 2 << 20], 0);
+    let mut output = vec![0; 2 << 20];
+    let mut length = 0;
     loop {
         match decoder.read(&mut output[length..]) {
             Ok(read @ 1..) => length += read,
@@ -67,7 +68,8 @@ fn all_data_is_decodable_when_the_source_pauses() {
         for encoding in ENCODINGS {
             let (sender, receiver) = mpsc::channel(1);
             let mut body = compressed(ResponseBody::test(ChannelBody(receiver)), encoding);
-            let (mut written, mut output) = (Vec::new(), Vec::new());
+            let mut written = Vec::new();
+            let mut output = Vec::new();
             for length in [1, 10, 16_383, 32_700, 32_768, 40_000, 65_536, 100_000, 131_072, 3] {
                 written.extend(noise(length));
                 sender.send(Ok(Frame::data(noise(length)))).await.unwrap();

@@ -65,7 +65,9 @@ pub(super) fn refused(RefusedBackend { pool, address, refusal }: &RefusedBackend
 /// Logs a change in the resolution of a backend's name.
 pub(super) fn name(event: NameEvent, name: &str, names: &Names, error: Option<&io::Error>) {
     let Some(pool) = names.asker(name) else { return };
-    let (tenant, pool, addresses) = (&pool.tenant, pool.document_name(), names.addresses(name));
+    let tenant = &pool.tenant;
+    let pool = pool.document_name();
+    let addresses = names.addresses(name);
     // Without an error, the response contained no address.
     let reason = error.map_or_else(|| "no address".to_owned(), ToString::to_string);
     match event {

@@ -28,7 +28,8 @@ pub(super) enum Report {
 
 impl Tasks {
     pub(super) fn check(&self, target: Arc<CheckTarget>) {
-        let (net, trust) = (Arc::clone(&self.world.net), self.trust.clone());
+        let net = Arc::clone(&self.world.net);
+        let trust = self.trust.clone();
         let failed = Report::Checked(Arc::clone(&target), Err(CheckFailure::Broken));
         self.spawn("health check", failed, async move {
             let result = check::check(&*net, &trust, &target).await;

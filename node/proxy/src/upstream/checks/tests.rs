@@ -199,7 +199,8 @@ async fn backend_shared_by_tenants_is_checked_once() {
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn new_policy_is_published_with_its_own_states_and_keeps_known_health() {
     let net = Arc::new(MemoryNet::default());
-    let ((kept, status), (added, _)) = (backend(&net), backend(&net));
+    let (kept, status) = backend(&net);
+    let (added, _) = backend(&net);
     status.set(500);
     let running = Running::start(&net, policy(&["eu"], &[&[kept.address]]));
     first_checks().await;
@@ -264,7 +265,8 @@ async fn checker_ends_with_the_policy_sender() {
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn backend_with_failing_requests_is_ejected_although_its_checks_pass() {
     let net = Arc::new(MemoryNet::default());
-    let ((failing, _), (good, _)) = (backend(&net), backend(&net));
+    let (failing, _) = backend(&net);
+    let (good, _) = backend(&net);
     let running = Running::start(&net, policy(&["eu"], &[&[failing.address, good.address]]));
     first_checks().await;
     let pools = Arc::clone(&running.checked.borrow().pools);
@@ -318,7 +320,8 @@ mod names {
         pool.check = None;
         pool.backends = vec![Named { host: BackendHost::Name("shop.internal".into()), port: 80, weight: 1 }];
         let world = World { names: Arc::clone(&dns) as Arc<dyn Resolution>, ..net.world() };
-        let (running, region) = (Arc::new(policy), "eu".parse::<RegionName>().unwrap());
+        let running = Arc::new(policy);
+        let region = "eu".parse::<RegionName>().unwrap();
         let first = CheckedPolicy::unchecked(
             Arc::clone(&running),
             &region,

@@ -48,8 +48,10 @@ impl PoolHandles {
 
     /// Returns the handle for a pool in its current state.
     pub(super) fn get(&self, asked: &TargetPool<'_>, backends: &Backends) -> Rc<PoolHandle> {
-        let (TenantIndex(tenant), PoolIndex(index)) = (asked.tenant, asked.index);
-        let (tenant, index) = (tenant as usize, usize::from(index));
+        let TenantIndex(tenant) = asked.tenant;
+        let PoolIndex(index) = asked.index;
+        let tenant = tenant as usize;
+        let index = usize::from(index);
         let mut pools = self.pools.borrow_mut();
         let known = pools.get(tenant).and_then(|pools| pools.get(index)?.as_ref());
         if let Some(handle) = known.filter(|handle| Arc::ptr_eq(&handle.state, asked.state)) {

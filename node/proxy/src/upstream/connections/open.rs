@@ -30,7 +30,8 @@ impl Connections {
         // already disconnected.
         tokio::task::yield_now().await;
         let _waiting = handle.connecting().ok_or(Reason::Overloaded)?;
-        let (endpoint, limit) = (&backend.endpoint, pool.connect_timeout);
+        let endpoint = &backend.endpoint;
+        let limit = pool.connect_timeout;
         let connect = transport::connect(&*self.world.net, &self.trust, endpoint, limit);
         let opened = match endpoint.protocol {
             Protocol::Http1 => open_http1(connect, backend.idle_timeout).await.map_err(Some),

@@ -12,26 +12,26 @@ pub(super) struct Attempts {
     retries: Retries,
     /// The members that the request was sent to.
     tried: SmallVec<[u16; 8]>,
-    chance: u32,
+    random: u32,
 }
 
 impl Attempts {
     /// Starts with the attempt at the member that the pool's balance has chosen.
-    pub(super) fn new(member: usize, chance: u32) -> Self {
-        Self { retries: Retries::default(), tried: SmallVec::from_slice(&[member as u16]), chance }
+    pub(super) fn new(member: usize, random: u32) -> Self {
+        Self { retries: Retries::default(), tried: SmallVec::from_slice(&[member as u16]), random }
     }
 
     /// Returns the step that follows the last attempt, and the member to send the request to.
     pub(super) fn next_step(&mut self, sending: &PoolRequest<'_>, last: &Sent) -> Step<usize> {
-        let Self { retries, tried, chance } = self;
+        let Self { retries, tried, random } = self;
         let attempt = Attempt {
             target: Target::Backend(&sending.asked.pool.retry),
             outcome: last.as_ref().map(|response| response.status().as_u16()).map_err(|failure| *failure),
             replay: sending.outgoing.replay(),
         };
         retries.handle_outcome(&attempt, Some(sending.asked.budget), |alternative, _| {
-            *chance = chance.rotate_left(1).wrapping_mul(MIXER);
-            let ask = SelectionContext { tried, key: None, turn: 0, chance: *chance, now: sending.now() };
+            *random = random.rotate_left(1).wrapping_mul(MIXER);
+            let ask = SelectionContext { tried, key: None, turn: 0, random: *random, now: sending.now() };
             let last = tried.last().filter(|_| alternative == Alternative::AnyBackend);
             let member = sending.handle.choose(&ask).or(last.map(|last| usize::from(*last)))?;
             tried.push(member as u16);
@@ -61,7 +61,7 @@ impl PoolRequest<'_> {
             // pause.
             self.outgoing.body.end_reader();
             if let Some(pause) = pause {
-                tokio::time::sleep(pause.draw(attempts.chance.reverse_bits())).await;
+                tokio::time::sleep(pause.draw(attempts.random.reverse_bits())).await;
             }
             let next = self.send_to(member, self.now()).await;
             step = attempts.next_step(self, &next);

@@ -42,7 +42,7 @@ async fn send<B>(
     connections: &Connections,
     backends: &[SocketAddr],
     pool: &Pool,
-    chance: u32,
+    random: u32,
     request: Request<B>,
 ) -> Result<Response<PooledBody>, Failure>
 where
@@ -50,13 +50,13 @@ where
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     let one = OnePool::new(backends, pool);
-    send_to(connections, &one, chance, request).await
+    send_to(connections, &one, random, request).await
 }
 
 async fn send_to<B>(
     connections: &Connections,
     pool: &OnePool,
-    chance: u32,
+    random: u32,
     request: Request<B>,
 ) -> Result<Response<PooledBody>, Failure>
 where
@@ -76,7 +76,7 @@ where
         headers,
     };
     let outgoing = OutgoingRequest { request: &request, body: &body, listener: None };
-    match connections.send(&pool.asked(), chance, outgoing).await {
+    match connections.send(&pool.asked(), random, outgoing).await {
         Ok(response) => Ok(as_http(response)),
         Err(failure) => {
             let again = || {
@@ -145,8 +145,8 @@ mod choice {
         }
         let mut others = Vec::new();
         for step in 0_u32..300 {
-            let chance = step.wrapping_mul(0x9E37_79B9);
-            others.push(send(&connections, &addresses, &pool(), chance, get()).await.unwrap());
+            let random = step.wrapping_mul(0x9E37_79B9);
+            others.push(send(&connections, &addresses, &pool(), random, get()).await.unwrap());
         }
         assert_eq!(connections.in_flight(addresses[0]), 100);
         for address in &addresses[1..] {
@@ -170,9 +170,9 @@ mod retry {
         let backend = Backend::on_loopback(echo).await;
         let backends = [closed(), backend.address];
         let connections = Connections::new(&World::system(), links());
-        for chance in [0, u32::MAX, 0x1234_5678, 0x8765_4321] {
+        for random in [0, u32::MAX, 0x1234_5678, 0x8765_4321] {
             let request = post(Full::new(Bytes::from_static(b"hello")));
-            let response = send(&connections, &backends, &pool(), chance, request).await.unwrap();
+            let response = send(&connections, &backends, &pool(), random, request).await.unwrap();
             assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "hello");
         }
         assert_eq!(backend.seen.requests.get(), 4);
@@ -199,9 +199,9 @@ mod retry {
         let net = Arc::new(MemoryNet::default());
         let connections = Connections::new(&net.world(), links());
         let backends: Vec<_> = (1..=8).map(|last| SocketAddr::from(([10, 9, 9, last], 80))).collect();
-        for chance in [0, 1 << 30, u32::MAX] {
+        for random in [0, 1 << 30, u32::MAX] {
             net.attempts.lock().unwrap().clear();
-            assert!(send(&connections, &backends, &pool(), chance, get()).await.is_err());
+            assert!(send(&connections, &backends, &pool(), random, get()).await.is_err());
             let attempts = net.attempts.lock().unwrap();
             assert_eq!(attempts.len(), 3);
             assert_eq!(attempts.iter().collect::<BTreeSet<_>>().len(), 3);

@@ -7,13 +7,15 @@ use super::*;
 
 #[test]
 fn changed_ca_file_is_adopted_and_broken_one_keeps_last_good_version() {
-    let (machine, trust) = (Machine::new(), Trust::default());
+    let machine = Machine::new();
+    let trust = Trust::default();
     let document = tenant("acme", &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())]);
     let of = |file: &str| {
         let tls = format!("[pools.eu]\ntls = {{ name = \"b.example\", ca = \"{file}\" }}");
         policy(&[document.replace("[pools.eu]", &tls)])
     };
-    let (old, new) = (of("old.pem"), of("new.pem"));
+    let old = of("old.pem");
+    let new = of("new.pem");
     let config = |policy: &Policy| {
         let tls = policy.tenants[0].pools[0].1.tls.clone().unwrap();
         trust.config(&tls, Protocol::Http1)
@@ -42,12 +44,14 @@ fn changed_ca_file_is_adopted_and_broken_one_keeps_last_good_version() {
 fn client_certificate_is_kept_while_broken_and_dropped_when_deleted() {
     let machine = Machine::new();
     let store = ClientCertificateStore { directory: Some("keys".into()), region: "eu".parse().unwrap() };
-    let (trust, policy) = (Trust::new(store), policy_with_client_certificate());
+    let trust = Trust::new(store);
+    let policy = policy_with_client_certificate();
     let adopt = || trust.adopt(&machine.world, Path::new("docs"), &[&policy, &policy]).len();
     let config = || trust.config(policy.tenants[0].pools[0].1.tls.as_ref().unwrap(), Protocol::Http2);
     let pair = || rcgen::generate_simple_self_signed(["acme".to_owned()]).unwrap();
     assert_eq!((adopt(), config().is_none()), (1, true), "the files are missing");
-    let (first, second) = (pair(), pair());
+    let first = pair();
+    let second = pair();
     machine.disk.put("keys/acme/gateway.pem", first.cert.pem());
     machine.disk.put("keys/acme/gateway.key", first.signing_key.serialize_pem());
     assert_eq!(adopt(), 0);

@@ -22,7 +22,8 @@ impl Watched {
         for name in files {
             fs::write(home.path().join("files").join(name), "as it was").unwrap();
         }
-        let (disk, named) = (World::system().disk, vec![home.path().join("named")]);
+        let disk = World::system().disk;
+        let named = vec![home.path().join("named")];
         let mut watcher = FileWatcher::directory(&disk, named, home.path().join("files"), &["toml"]);
         assert_eq!(watcher.poll(false), Some(ReadReason::Recheck), "the first poll rechecks the files");
         assert!(watcher.finish_read());

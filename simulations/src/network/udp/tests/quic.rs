@@ -71,7 +71,7 @@ fn client_config() -> ClientConfig {
 fn endpoint(world: &World, server: Option<ServerConfig>) -> Endpoint {
     let mut config = EndpointConfig::default();
     let mut seed = [0; 32];
-    world.chance.generator().fill_bytes(&mut seed);
+    world.random.generator().fill_bytes(&mut seed);
     config.rng_seed(Some(seed));
     let socket = world.net.bind_udp(at("0.0.0.0:4433")).unwrap();
     let runtime = Arc::new(quinn::TokioRuntime);

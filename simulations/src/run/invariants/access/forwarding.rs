@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn token_must_stay_in_authorization() {
-        let (text, holder) = ("abc".to_owned(), gate().consumers.unwrap()["app"].clone());
+        let text = "abc".to_owned();
+        let holder = gate().consumers.unwrap()["app"].clone();
         let token =
             Token { text, holder, scopes: Vec::new(), key: 0, is_genuine: true, expires_seconds: 0.0 };
         let request =

@@ -29,7 +29,8 @@ impl<'t> TokenAtNode<'t> {
     }
 
     pub(super) fn doubts(&self) -> Doubts {
-        let (key, now) = (self.token.key, Instant::now());
+        let key = self.token.key;
+        let now = Instant::now();
         let without_key = if self.must_have(key, self.case.sent, now) {
             Vec::new()
         } else if self.issuer.withdrawal(key).is_some_and(|at| at <= now) {
@@ -59,7 +60,8 @@ impl<'t> TokenAtNode<'t> {
     /// Returns whether the node must know that the token's key is withdrawn: it has been told, or should
     /// have asked.
     fn must_have_dropped(&self) -> bool {
-        let (key, sent) = (self.token.key, self.case.sent);
+        let key = self.token.key;
+        let sent = self.case.sent;
         let mut latest = self.fetches.iter().rev().take_while(|fetch| !fetch.keys.contains(&key));
         let Some(withdrawn) = self.issuer.withdrawal(key) else { return false };
         let is_overdue = sent.checked_sub(REFRESHED_WITHIN).is_some_and(|since| {
@@ -80,7 +82,8 @@ impl<'t> TokenAtNode<'t> {
     /// Returns whether the node can get the key while the request waits: the issuer is healthy, and no
     /// other unknown key has used up the fetch that tokens may cause.
     fn can_fetch(&self) -> bool {
-        let (stage, sent) = (self.case.stage, self.case.sent);
+        let stage = self.case.stage;
+        let sent = self.case.sent;
         if !self.is_undisturbed(sent.checked_sub(RECOVERS_WITHIN)) {
             return false;
         }
@@ -90,7 +93,8 @@ impl<'t> TokenAtNode<'t> {
                 .life(self.node)
                 .map_or(sent.saturating_sub(from), |life| life.own_time(from, sent))
         };
-        let (wallets, times) = (stage.wallets.borrow(), stage.sent.borrow());
+        let wallets = stage.wallets.borrow();
+        let times = stage.sent.borrow();
         !wallets.iter().zip(&*times).any(|(wallet, times)| {
             let recent = times.iter().enumerate().rev().take_while(|(_, at)| own_time(**at) < FETCH_PAUSE);
             recent.into_iter().any(|(number, at)| match wallet.shown(number as u64) {

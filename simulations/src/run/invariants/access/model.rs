@@ -81,7 +81,8 @@ pub(super) fn verdicts(gate: &Gate, request: &Request<'_>, doubts: &Doubts) -> V
 pub(super) fn rewritten<'g>(gate: &'g Gate, path: &str) -> Option<(&'g Route, String)> {
     let rewriting = routes(gate, path).filter(|route| route.rewrite.is_some());
     let route = rewriting.max_by_key(|route| route.path_prefix.len())?;
-    let (new, rest) = (route.rewrite.as_deref()?, after_prefix(path, &route.path_prefix)?);
+    let new = route.rewrite.as_deref()?;
+    let rest = after_prefix(path, &route.path_prefix)?;
     Some((
         route,
         if rest.is_empty() { new.to_owned() } else { format!("{}{rest}", new.trim_end_matches('/')) },

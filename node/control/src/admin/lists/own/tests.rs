@@ -30,7 +30,8 @@ fn set_view(state: &mut AdminState, members: impl Iterator<Item = graticule_goss
 
 #[test]
 fn new_list_replaces_the_least_recently_requested_one_if_there_is_no_room() {
-    let (mut lists, now) = (lists(&state().0, LISTS_MAX), Moment::from_millis(100));
+    let mut lists = lists(&state().0, LISTS_MAX);
+    let now = Moment::from_millis(100);
     lists.make_room(&key(List::Budgets, 5), now);
     assert_eq!(lists.lists.len(), LISTS_MAX, "an existing list needs no room");
     lists.make_room(&key(List::Status, 0), now);

@@ -48,7 +48,8 @@ fn complete_report_replaces_only_the_items_of_its_node() {
 
 #[test]
 fn partial_report_adds_and_removes_items() {
-    let (mut log, part) = (ChangeLog::new(1), part(List::Traffic, "us-1"));
+    let mut log = ChangeLog::new(1);
+    let part = part(List::Traffic, "us-1");
     part.merge_answer(&mut log, Ok(report(true, &["a", "b"], &[])));
     let progress = part.merge_answer(&mut log, Ok(report(false, &["c"], &["a", "unknown"])));
     assert_eq!(keys(&log), ["us-1/b", "us-1/c"]);
@@ -57,7 +58,8 @@ fn partial_report_adds_and_removes_items() {
 
 #[test]
 fn earlier_events_stay_valid() {
-    let (mut log, part) = (ChangeLog::new(1), part(List::Events, "us-1"));
+    let mut log = ChangeLog::new(1);
+    let part = part(List::Events, "us-1");
     part.merge_answer(&mut log, Ok(report(true, &["1"], &[])));
     part.merge_answer(&mut log, Ok(report(true, &["2"], &[])));
     part.merge_answer(&mut log, Ok(report(false, &["3"], &["1"])));
@@ -66,7 +68,8 @@ fn earlier_events_stay_valid() {
 
 #[test]
 fn only_the_last_500_events_are_kept() {
-    let (mut log, part) = (ChangeLog::new(1), part(List::Events, "us-1"));
+    let mut log = ChangeLog::new(1);
+    let part = part(List::Events, "us-1");
     for number in 1_000..=1_500 {
         part.merge_answer(&mut log, Ok(report(false, &[&number.to_string()], &[])));
     }
@@ -76,7 +79,8 @@ fn only_the_last_500_events_are_kept() {
 #[test]
 fn item_with_too_long_a_key_is_ignored() {
     let mut log = ChangeLog::new(1);
-    let (longest, too_long) = ("a".repeat(KEY_BYTES_MAX), "b".repeat(KEY_BYTES_MAX + 1));
+    let longest = "a".repeat(KEY_BYTES_MAX);
+    let too_long = "b".repeat(KEY_BYTES_MAX + 1);
     part(List::Traffic, "us-1").merge_answer(&mut log, Ok(report(true, &[&longest, &too_long], &[])));
     assert_eq!(keys(&log), [format!("us-1/{longest}")]);
 }
@@ -90,7 +94,9 @@ fn item_of_another_list_is_ignored_without_failing_the_report() {
 
 #[test]
 fn own_list_has_plain_keys_and_items() {
-    let (mut own, mut log, part) = (ChangeLog::new(1), ChangeLog::new(2), part(List::Nodes, "us-1"));
+    let mut own = ChangeLog::new(1);
+    let mut log = ChangeLog::new(2);
+    let part = part(List::Nodes, "us-1");
     own.set("a", "1");
     own.set("b", "2");
     let first = own.since(None, 1_000);
@@ -117,7 +123,8 @@ fn node_of_a_release_without_lists_is_not_an_error() {
 
 #[test]
 fn failed_call_keeps_the_items_of_other_lists() {
-    let (mut log, part) = (ChangeLog::new(1), part(List::Traffic, "us-1"));
+    let mut log = ChangeLog::new(1);
+    let part = part(List::Traffic, "us-1");
     part.merge_answer(&mut log, Ok(report(true, &["a"], &[])));
     assert_eq!(part.merge_answer(&mut log, Err("no tunnel".to_owned())), None);
     assert_eq!(keys(&log), ["us-1/a"]);

@@ -30,7 +30,8 @@ fn valid_changes_are_accepted() {
 
 #[test]
 fn invalid_documents_and_signatures_are_refused_with_the_reason() {
-    let (root, thief) = (Author::new(1), Author::new(9));
+    let root = Author::new(1);
+    let thief = Author::new(9);
     let catalogue = founded(&root);
     let refused = |revision, immediate| refusal(&catalogue, &root, vec![revision], immediate);
     assert!(
@@ -92,7 +93,8 @@ fn files_that_a_document_names_must_be_published() {
 
 #[test]
 fn signer_can_be_retired_but_not_removed_while_its_documents_are_in_force() {
-    let (root, alice) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let alice = Author::new(2);
     let mut catalogue = founded(&root);
     let with = |version, retired: &str| {
         fleet(
@@ -172,7 +174,8 @@ fn version_in_the_text_must_be_the_signed_one() {
 
 #[test]
 fn only_problems_with_signatures_are_refused_as_such() {
-    let (root, unknown) = (Author::new(1), Author::new(9));
+    let root = Author::new(1);
+    let unknown = Author::new(9);
     let check =
         |revision| check_change(&founded(&root), (&mesh(), &[root.key()]), &change(vec![revision], false));
     let fallback = unknown.revise("acme", 2, [GERMANY, BOTH]).fallback;
@@ -183,7 +186,8 @@ fn only_problems_with_signatures_are_refused_as_such() {
 
 #[test]
 fn signer_cannot_use_rights_that_the_same_change_grants() {
-    let (root, alice) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let alice = Author::new(2);
     let listing = root.rewrite("fleet.toml", 2, |version| fleet(version, &alice.listed("")));
     let together = vec![listing, alice.revise("acme", 2, [GERMANY, BOTH])];
     assert!(refusal(&founded(&root), &root, together, false).contains("no signer"));
@@ -240,7 +244,8 @@ fn key_that_a_node_cannot_read_is_refused_with_the_node() {
 
 #[test]
 fn signer_of_a_removal_keeps_its_rights_until_the_removal_is_signed_again() {
-    let (root, alice) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let alice = Author::new(2);
     let listing =
         |version, signers: &str| root.rewrite("fleet.toml", version, |version| fleet(version, signers));
     let mut catalogue = founded(&root);

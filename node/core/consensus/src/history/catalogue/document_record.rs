@@ -93,13 +93,16 @@ pub(super) enum Ending {
 impl DocumentRecord {
     /// Returns the record of a document without any version.
     pub(super) fn unpublished(path: DocumentPath) -> Self {
-        let (active, previous, candidate) = (None, None, None);
+        let active = None;
+        let previous = None;
+        let candidate = None;
         Self { path, modified: 0, latest: 0, active, previous, candidate, kept: Vec::new() }
     }
 
     /// Returns the record of a document with which a history begins.
     pub(super) fn first(document: SignedDocument, modified: u64) -> Self {
-        let (path, latest) = (document.path.clone(), document.version);
+        let path = document.path.clone();
+        let latest = document.version;
         Self { modified, latest, active: Some(document), ..Self::unpublished(path) }
     }
 

@@ -145,7 +145,8 @@ impl Catalogue {
 
     fn halt(&mut self, halt: &Halt) -> Result<(), Rejection> {
         let change = self.rolling(halt.change).cloned().ok_or(Rejection::NoRollout(halt.change))?;
-        let (reason, nodes) = (halt.reason.clone(), change.state.nodes());
+        let reason = halt.reason.clone();
+        let nodes = change.state.nodes();
         let state = if halt.is_kept && !nodes.is_empty() {
             self.settle(&change, Ending::Kept);
             ChangeState::Halted { reason, nodes: nodes.to_vec() }

@@ -156,7 +156,8 @@ mod tests {
 
     #[test]
     fn signer_for_certain_tenants_cannot_recover_the_history() {
-        let (root, alice) = (Author::new(1), Author::new(2));
+        let root = Author::new(1);
+        let alice = Author::new(2);
         let rights = root.rights(&alice.listed("tenants = [\"recovery\"]\n"));
         let refusal = recover(&mut founded(&root), alice.recovery(1, None, &[]), &rights).unwrap_err();
         assert!(refusal.contains("`alice` may not sign"), "{refusal}");

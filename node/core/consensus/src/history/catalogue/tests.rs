@@ -117,7 +117,8 @@ fn outdated_concurrent_and_malformed_changes_have_no_effect() {
 
 #[test]
 fn forged_and_replayed_records_change_nothing() {
-    let (root, thief) = (Author::new(1), Author::new(9));
+    let root = Author::new(1);
+    let thief = Author::new(9);
     let mut catalogue = founded(&root);
     let old = catalogue.clone();
     catalogue.apply(3, &Entry::Change(change(vec![root.revise("acme", 2, [GERMANY, BOTH])], true))).unwrap();
@@ -156,7 +157,8 @@ fn forged_and_replayed_records_change_nothing() {
 
 #[test]
 fn rejected_document_affects_no_other_and_is_copied_again() {
-    let (root, later) = (Author::new(1), Author::new(9));
+    let root = Author::new(1);
+    let later = Author::new(9);
     let mut catalogue = founded(&root);
     let mut copy = catalogue.clone();
     let changes = vec![later.revise("acme", 2, [GERMANY, BOTH]), root.revise("beta", 1, [BOTH, BOTH])];
@@ -188,7 +190,8 @@ fn change_counts_as_published_only_with_all_of_its_documents() {
 
 #[test]
 fn signer_of_the_new_fleet_document_is_accepted_with_it() {
-    let (root, alice) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let alice = Author::new(2);
     let mut catalogue = founded(&root);
     let copy = catalogue.clone();
     let signers = format!("[signers.alice]\nkey = \"{}\"\ntenants = [\"acme\"]\n", alice.key());

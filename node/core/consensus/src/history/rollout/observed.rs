@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn failures_are_usual_if_they_have_begun_shortly_before_the_change() {
-        let (healthy, failing) = (report(false, 100_000, 0), report(false, 100_100, 50));
+        let healthy = report(false, 100_000, 0);
+        let failing = report(false, 100_100, 50);
         let is_harmful = |failures: u64| {
             observed([healthy.clone(), failing.clone(), report(true, 100_200, 50 + failures)])
                 .complaint()

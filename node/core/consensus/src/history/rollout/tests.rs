@@ -26,7 +26,8 @@ impl Fleet {
         catalogue.apply(3, &published(vec![root.revise("acme", 2, [BOTH, BOTH])])).unwrap();
         let live = [("eu-1", "eu"), ("eu-2", "eu"), ("us-1", "us"), ("us-2", "us")];
         let live = live.map(|(node, region)| (name(node), region.parse().unwrap())).into();
-        let (rollouts, now) = (Rollouts::default(), Moment::from_millis(1_000));
+        let rollouts = Rollouts::default();
+        let now = Moment::from_millis(1_000);
         let mut fleet = Self { catalogue, rollouts, live, now, index: 4, counts: BTreeMap::new() };
         fleet.lead();
         fleet

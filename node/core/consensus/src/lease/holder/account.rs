@@ -76,7 +76,8 @@ impl Account {
             self.close(now);
             return None;
         }
-        let (limit, is_outdated) = (limiter.budget.limit, self.is_listed());
+        let limit = limiter.budget.limit;
+        let is_outdated = self.is_listed();
         Some(Self { limiter: Arc::clone(limiter), limit, is_outdated, applied: None, ..self })
     }
 

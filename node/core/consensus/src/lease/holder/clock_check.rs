@@ -22,7 +22,8 @@ impl ClockCheck {
     /// Takes the steward's reading during an `exchange`. Returns whether the clocks agree.
     pub(super) fn observe(&mut self, exchange: Range<Moment>, steward: Moment) -> bool {
         let (earlier, steward_earlier) = self.reference.get_or_insert((exchange.clone(), steward));
-        let (least, most) = (exchange.start.since(earlier.end), exchange.end.since(earlier.start));
+        let least = exchange.start.since(earlier.end);
+        let most = exchange.end.since(earlier.start);
         let possible =
             least.div_f64(DRIFT_FACTOR).saturating_sub(TOLERANCE)..=most.mul_f64(DRIFT_FACTOR) + TOLERANCE;
         let is_possible = possible.contains(&steward.since(*steward_earlier));

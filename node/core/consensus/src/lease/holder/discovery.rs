@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn silent_leader_is_asked_again_only_after_the_time_of_an_election() {
         let voters: [NodeName; 3] = ["a", "b", "c"].map(|name| name.parse().unwrap());
-        let (mut discovery, now) = (Discovery::default(), Moment::default());
+        let mut discovery = Discovery::default();
+        let now = Moment::default();
         let leader = discovery.recipient(&voters, now);
         discovery.failed(now);
         for _ in 0..4 {
@@ -71,7 +72,8 @@ mod tests {
     #[test]
     fn only_voter_is_always_asked() {
         let voters = ["a".parse().unwrap()];
-        let (mut discovery, now) = (Discovery::default(), Moment::default());
+        let mut discovery = Discovery::default();
+        let now = Moment::default();
         assert_eq!(discovery.recipient(&[], now), None);
         discovery.recipient(&voters, now);
         discovery.failed(now);

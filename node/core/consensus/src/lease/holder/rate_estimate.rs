@@ -33,7 +33,8 @@ impl RateEstimate {
     /// Takes the number of events within `elapsed`. Events fade within about `memory` seconds.
     pub(super) fn observe(&mut self, events: u64, elapsed: Duration, memory: f64) {
         let events = events as f64;
-        let (sample, rate) = (Window { events, seconds: elapsed.as_secs_f64() }, self.per_second());
+        let sample = Window { events, seconds: elapsed.as_secs_f64() };
+        let rate = self.per_second();
         if self.is_zero() || sample.deviation_from(rate) > SAMPLE_DEVIATION_MAX {
             (self.long, self.short) = (sample, sample);
             return;

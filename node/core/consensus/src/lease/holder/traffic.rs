@@ -116,7 +116,8 @@ mod tests {
 
         /// Takes `samples`, each after these numbers of admitted and rejected requests. Returns the last result.
         fn run(&mut self, samples: u64, admitted: u64, exceeded: u64) -> bool {
-            let (meter, mut is_active) = (&self.budgets.all()[0].meter, false);
+            let meter = &self.budgets.all()[0].meter;
+            let mut is_active = false;
             for _ in 0..samples {
                 (0..admitted + exceeded).for_each(|request| meter.count(request < admitted));
                 self.millis += 100;

@@ -30,7 +30,8 @@ impl FairShares {
     pub(super) fn new(demands: impl Iterator<Item = Demand>, burst: u32) -> Self {
         let mut demands: SmallVec<[Demand; 64]> = demands.collect();
         demands.sort_unstable_by_key(|demand| demand.current);
-        let (mut free, nodes) = (u64::from(WHOLE), demands.len().max(1) as u64);
+        let mut free = u64::from(WHOLE);
+        let nodes = demands.len().max(1) as u64;
         let spare_burst = u64::from(burst).saturating_sub(nodes);
         let mut shares = Self { nodes, level: free, headroom_wanted: 0, headroom: 0, base: 0, spare_burst };
         for (demand, remaining) in demands.into_iter().zip((1..=nodes).rev()) {
@@ -48,7 +49,8 @@ impl FairShares {
     pub(super) fn portion(&self, demand: Option<Demand>) -> Portion {
         let Some(demand) = demand else { return Portion::NONE };
         let headroom = self.headroom_for(demand) * self.headroom / self.headroom_wanted.max(1);
-        let (share, whole) = (self.met(demand) + headroom + self.base, u64::from(WHOLE));
+        let share = self.met(demand) + headroom + self.base;
+        let whole = u64::from(WHOLE);
         let burst = 1 + self.spare_burst * (3 * share + whole / self.nodes) / (4 * whole);
         Portion { share: share as u32, burst: burst as u32 }
     }
@@ -98,7 +100,8 @@ mod tests {
         ) {
             let pairs = demands.iter().zip(demands.iter().rev());
             let demands: Vec<_> = pairs.map(|(&current, &average)| Demand { current, average }).collect();
-            let (shares, nodes) = (FairShares::new(demands.iter().copied(), burst), demands.len() as u32);
+            let shares = FairShares::new(demands.iter().copied(), burst);
+            let nodes = demands.len() as u32;
             let portions = demands.iter().map(|demand| shares.portion(Some(*demand)));
             let sum: u32 = portions.clone().map(|portion| portion.share).sum();
             prop_assert!((WHOLE - 2 * nodes..=WHOLE).contains(&sum));

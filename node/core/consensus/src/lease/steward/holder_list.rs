@@ -61,7 +61,8 @@ mod tests {
     #[test]
     fn node_counts_only_while_both_the_log_and_the_proposed_entry_list_it() {
         let mut replica = leader();
-        let (all, wanted) = (["leaving", "new", "staying"].map(node), ["new", "staying"].map(node));
+        let all = ["leaving", "new", "staying"].map(node);
+        let wanted = ["new", "staying"].map(node);
         let mut list = HolderList::new(&["leaving", "staying"].map(node));
         list.update(wanted.iter(), &mut replica, at(0));
         assert_eq!(all.each_ref().map(|node| list.contains(node)), [false, false, true]);
@@ -82,7 +83,8 @@ mod tests {
 
     #[test]
     fn refused_proposal_changes_nothing() {
-        let (mut replica, mut list) = (follower(), HolderList::new(&[node("a")]));
+        let mut replica = follower();
+        let mut list = HolderList::new(&[node("a")]);
         for millis in 0..2 {
             list.update([node("b")].iter(), &mut replica, at(millis));
             assert!(list.contains(&node("a")) && !list.contains(&node("b")));

@@ -31,7 +31,7 @@ pub(super) struct Cluster {
     pub(super) is_automatic: bool,
     /// Of a thousand messages, this many each are lost, duplicated, and delayed by up to 8 s.
     pub(super) disorder: usize,
-    pub(super) chance: Chance,
+    pub(super) random: Chance,
     policy: Policy,
     names: Vec<NodeName>,
     now_ms: u64,
@@ -78,7 +78,7 @@ impl Cluster {
             nodes,
             is_automatic,
             disorder,
-            chance: Chance(0),
+            random: Chance(0),
             policy,
             names,
             now_ms,
@@ -100,7 +100,8 @@ impl Cluster {
     }
 
     pub(super) fn set_voter(&mut self, node: usize, is_voter: bool) {
-        let (id, steward) = (self.nodes[node].replica.id(), self.steward().unwrap());
+        let id = self.nodes[node].replica.id();
+        let steward = self.steward().unwrap();
         let replica = &mut self.nodes[steward].replica;
         if is_voter { replica.add_voter(id) } else { replica.remove_voter(id) }.unwrap();
         self.run(600);
@@ -125,7 +126,7 @@ impl Cluster {
         let (id, disk) = if has_disk {
             (old.replica.id(), old.disk.clone())
         } else {
-            (VoterId(self.chance.draw()), SavedLog::default())
+            (VoterId(self.random.draw()), SavedLog::default())
         };
         self.nodes[at] = Node { load: old.load, ..Node::new(id, disk, &self.policy, self.now_ms) };
     }
@@ -253,8 +254,8 @@ impl Cluster {
     }
 
     fn send(&mut self, from: usize, to: usize, message: &Message) {
-        for _ in 0..u8::from(!self.chance.with(self.disorder)) + u8::from(self.chance.with(self.disorder)) {
-            let delay = if self.chance.with(self.disorder) { self.chance.below(800) as u64 } else { 0 };
+        for _ in 0..u8::from(!self.random.with(self.disorder)) + u8::from(self.random.with(self.disorder)) {
+            let delay = if self.random.with(self.disorder) { self.random.below(800) as u64 } else { 0 };
             self.network.entry(self.now_ms + (1 + delay) * STEP_MS).or_default().push((
                 from,
                 to,
@@ -267,7 +268,8 @@ impl Cluster {
 impl Node {
     fn new(id: VoterId, disk: SavedLog, policy: &Policy, generation: u64) -> Self {
         let clock = Moment::from_millis((1 + id.0 % 7) * 100_000);
-        let (budgets, mut holder) = (Budgets::new(policy, 0), Holder::new(Generation(generation), true));
+        let budgets = Budgets::new(policy, 0);
+        let mut holder = Holder::new(Generation(generation), true);
         holder.follow(&budgets, clock);
         let replica = Replica::new(id, &disk, id.0, clock).unwrap();
         let (holders, is_cut_off, is_stalled, answers, steward, inbox) = Default::default();

@@ -102,11 +102,12 @@ fn voter_without_its_disk_does_not_replace_the_lost_majority() {
 #[test]
 fn random_faults_never_exceed_the_budget() {
     for seed in 0..std::env::var("SEEDS").map_or(50, |seeds| seeds.parse().unwrap()) {
-        let (mut cluster, mut chance) = (Cluster::automatic(STRICT), Chance(seed));
-        (cluster.chance, cluster.disorder) = (Chance(chance.draw()), chance.below(150));
+        let mut cluster = Cluster::automatic(STRICT);
+        let mut random = Chance(seed);
+        (cluster.random, cluster.disorder) = (Chance(random.draw()), random.below(150));
         for _ in 0..40 {
-            inject(&mut cluster, &mut chance);
-            cluster.run((1 + chance.below(200) as u64) * STEP_MS);
+            inject(&mut cluster, &mut random);
+            cluster.run((1 + random.below(200) as u64) * STEP_MS);
         }
         cluster
             .nodes
@@ -117,16 +118,16 @@ fn random_faults_never_exceed_the_budget() {
     }
 }
 
-fn inject(cluster: &mut Cluster, chance: &mut Chance) {
-    let at = cluster.steward().filter(|_| chance.with(200)).unwrap_or_else(|| chance.below(NODES));
+fn inject(cluster: &mut Cluster, random: &mut Chance) {
+    let at = cluster.steward().filter(|_| random.with(200)).unwrap_or_else(|| random.below(NODES));
     let node = &mut cluster.nodes[at];
-    match chance.below(8) {
+    match random.below(8) {
         0 => node.is_cut_off = true,
         1 => node.is_stalled = true,
-        2 => node.clock_speed = [0.999, 1.001][chance.below(2)],
+        2 => node.clock_speed = [0.999, 1.001][random.below(2)],
         // Two voters keep their disks, so that there is a majority in the end.
-        3 => cluster.restart(at, at < 2 || chance.with(500)),
-        4 | 5 => node.load = [0, 1, 20][chance.below(3)],
+        3 => cluster.restart(at, at < 2 || random.with(500)),
+        4 | 5 => node.load = [0, 1, 20][random.below(3)],
         _ => cluster.nodes.iter_mut().for_each(|node| (node.is_cut_off, node.is_stalled) = (false, false)),
     }
 }

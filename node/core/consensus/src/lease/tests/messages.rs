@@ -44,7 +44,8 @@ proptest! {
     fn no_ask_gets_what_another_node_holds(numbers: [u32; 4], damage: (prop::sample::Index, u8)) {
         let mut cluster = cluster();
         let mut ask = cluster.ask(B);
-        let (listing, [share, burst, whole_burst, demand]) = (&mut ask.budgets[0], numbers);
+        let listing = &mut ask.budgets[0];
+        let [share, burst, whole_burst, demand] = numbers;
         let demand = Demand { current: demand, average: share };
         (listing.held, listing.burst, listing.demand) = (Portion { share, burst }, whole_burst, Some(demand));
         let mut bytes = ask.encode();

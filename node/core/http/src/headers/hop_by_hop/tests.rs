@@ -28,7 +28,8 @@ fn only_a_single_chunked_coding_is_supported() {
 
 #[test]
 fn content_length_together_with_a_transfer_coding_is_detected() {
-    let (length, coding) = (("Content-Length", "3"), ("Transfer-Encoding", "chunked"));
+    let length = ("Content-Length", "3");
+    let coding = ("Transfer-Encoding", "chunked");
     assert!(has_ambiguous_length(&map(&[length, coding])));
     for one in [&[][..], &[length], &[coding]] {
         assert!(!has_ambiguous_length(&map(one)), "{one:?}");

@@ -9,7 +9,8 @@ impl Headers {
     /// Replaces all lines of a header by one.
     #[inline]
     pub fn insert(&mut self, name: impl AsRef<str>, value: impl AsRef<[u8]>) {
-        let (name, value) = (name.as_ref(), value.as_ref());
+        let name = name.as_ref();
+        let value = value.as_ref();
         if self.may_contain(name) { self.replace(name, value) } else { self.append(name, value) }
     }
 
@@ -128,7 +129,8 @@ impl Storage {
     /// Adds an element to the only line of a list.
     #[inline]
     fn extend_line(&mut self, at: usize, element: &[u8]) {
-        let (mut start, line) = (self.text.len(), self.lines[at]);
+        let mut start = self.text.len();
+        let line = self.lines[at];
         if line.place().end == start {
             // The last line of the buffer grows in place.
             start = line.start as usize;
@@ -162,7 +164,8 @@ impl Storage {
     /// the first, and returns the position of that one.
     #[inline]
     fn gather_values(&mut self, name: &str) -> Option<usize> {
-        let (mut first, mut kept) = (None, 0);
+        let mut first = None;
+        let mut kept = 0;
         for at in 0..self.lines.len() {
             let line = self.lines[at];
             if line.is_named(name, &self.text) {
@@ -247,7 +250,8 @@ mod tests {
     proptest! {
         #[test]
         fn edited_headers_equal_an_edited_list_of_lines(edits in prop::collection::vec(edit(), 0..24)) {
-            let (mut headers, mut lines) = (Headers::new(), Vec::new());
+            let mut headers = Headers::new();
+            let mut lines = Vec::new();
             for (edit, name, value) in edits {
                 edit_list(&mut lines, edit, name, &value);
                 match edit {

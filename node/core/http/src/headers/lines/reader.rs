@@ -19,7 +19,8 @@ impl Headers {
         let mut headers = Self::with_capacity(USUAL_LINES + ADDED_LINES, usual.len() + ADDED_BYTES);
         let storage = &mut *headers.storage;
         let mut text = storage.take_padded_copy(usual);
-        let (padded_bytes, mut rest) = (text.len(), &mut text[..]);
+        let padded_bytes = text.len();
+        let mut rest = &mut text[..];
         while !rest.starts_with(LINE_END) {
             let name_bytes = read_name(rest);
             let (value, line_bytes) = split_value(rest, name_bytes)?;
@@ -71,8 +72,10 @@ impl Headers {
         let mut headers = Self::with_capacity(fields.len() + ADDED_LINES, head.len() + ADDED_BYTES);
         headers.storage.text.extend_from_slice(&head[first..]);
         for field in fields {
-            let (start, name_bytes) = (offset(field.name.as_bytes()), field.name.len());
-            let (value, value_end) = (offset(field.value), offset(field.value) + field.value.len());
+            let start = offset(field.name.as_bytes());
+            let name_bytes = field.name.len();
+            let value = offset(field.value);
+            let value_end = offset(field.value) + field.value.len();
             let is_canonical = value == start + name_bytes + SEPARATOR.len()
                 && head[start + name_bytes + 1] == b' '
                 && head[value_end..].starts_with(LINE_END);

@@ -277,7 +277,8 @@ proptest! {
     ) {
         let call = AdminCall { path, token };
         let answer = AdminAnswer { status, body: body.into() };
-        let (mut asked, mut answered) = (BytesMut::new(), BytesMut::new());
+        let mut asked = BytesMut::new();
+        let mut answered = BytesMut::new();
         call.encode(&mut asked).unwrap();
         answer.encode(&mut answered).unwrap();
         prop_assert_eq!(decode(AdminCallDecoder::new(), asked.freeze(), &cuts), Ok(vec![call]));
@@ -306,5 +307,17 @@ proptest! {
             prop_assert_eq!(head.as_ref().encode(form, &mut again), Ok(()));
             prop_assert_eq!(&again[..], &bytes[..again.len()]);
         }
+    }
+}
+
+proptest! {
+    #[test]
+    fn stripped_headers_can_be_sent_through_tunnels(
+        lines in prop::collection::vec(("(connection|te|upgrade|keep-alive|x-[ab]|cookie|trailer)", "[ -~]{0,20}"), 0..8),
+    ) {
+        let mut headers: Headers = lines.into_iter().collect();
+        graticule_node_http::headers::strip_hop_by_hop(&mut headers, false);
+        let head = ResponseHeadRef { status: http::StatusCode::OK, headers: &headers, body: BodyLength::None };
+        prop_assert_eq!(head.encode(HeadForm::Lines, &mut BytesMut::new()), Ok(()));
     }
 }

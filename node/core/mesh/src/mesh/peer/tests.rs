@@ -172,7 +172,8 @@ proptest! {
     fn handled_timeouts_are_over_for_any_input(
         inputs in proptest::collection::vec((0u8..7, 0u64..50, 0u64..300), 0..300)
     ) {
-        let (mut peer, mut now) = (Peer::new(ms(10)), at(0));
+        let mut peer = Peer::new(ms(10));
+        let mut now = at(0);
         for (input, number, wait) in inputs {
             now = now + ms(wait);
             match input {

@@ -24,7 +24,7 @@ pub(super) struct Pair {
 pub(super) struct Distribution {
     /// The share of requests that prefer the first region; [`SHARE_ALL`] is all of them.
     share: u32,
-    /// The region that gets the requests with the lowest `chance`: the one that requests were last moved
+    /// The region that gets the requests with the lowest `random`: the one that requests were last moved
     /// away from. This way, it sheds the same part of its requests to all other regions.
     low: Side,
 }
@@ -109,9 +109,9 @@ impl Distribution {
         }
     }
 
-    /// Returns whether a request with this `chance` prefers the first region.
-    pub(super) fn first_wins(self, chance: u32) -> bool {
-        let place = ((u64::from(chance) * u64::from(SHARE_ALL)) >> 32) as u32;
+    /// Returns whether a request with this `random` prefers the first region.
+    pub(super) fn first_wins(self, random: u32) -> bool {
+        let place = ((u64::from(random) * u64::from(SHARE_ALL)) >> 32) as u32;
         match self.low {
             Side::First => place < self.share,
             Side::Second => place >= SHARE_ALL - self.share,

@@ -41,11 +41,11 @@ impl Run {
     }
 }
 
-/// Returns how many of 1,000 requests with evenly distributed `chance` prefer `wanted` to all other
+/// Returns how many of 1,000 requests with evenly distributed `random` prefer `wanted` to all other
 /// regions.
 fn of_a_thousand(preference: &Preference, regions: usize, wanted: usize) -> usize {
-    let winner = |chance| {
-        (0..regions).map(region).reduce(|a, b| preference.first(a, b, chance).unwrap())
+    let winner = |random| {
+        (0..regions).map(region).reduce(|a, b| preference.first(a, b, random).unwrap())
             == Some(region(wanted))
     };
     (0..1_000u32).filter(|draw| winner(draw * (u32::MAX / 1_000))).count()
@@ -157,7 +157,9 @@ fn region_sheds_requests_only_until_load_falls() {
     // At first, region 0 gets all requests, which are 1.2 times its capacity. Region 1 is 40 ms away and
     // idle.
     let mut run = Run::settled(&costs(&[0, 40]));
-    let (mut load, mut lowest_late, mut highest_late) = (1.2f64, f64::MAX, 0f64);
+    let mut load = 1.2f64;
+    let mut lowest_late = f64::MAX;
+    let mut highest_late = 0f64;
     for tick in 0..1_200 {
         let offered = 1.2 * run.share(0, 1);
         load += (offered - load) * (1.0 - (-0.1f64).exp());
@@ -176,7 +178,8 @@ fn region_sheds_requests_only_until_load_falls() {
 fn renumbering_keeps_preferences() {
     let mut run = Run::settled(&costs(&[10, 50, 30]));
     run.for_ms(8_000, &costs(&[50, 10, 30]));
-    let (before_01, before_12) = (run.share(0, 1), run.share(1, 2));
+    let before_01 = run.share(0, 1);
+    let before_12 = run.share(1, 2);
     // A new region becomes the first by name, and the previous first one is removed.
     run.machine.renumber(&[None, Some(region(1)), Some(region(2))]);
     assert!((run.share(1, 2) - before_12).abs() < f64::EPSILON);
@@ -232,7 +235,8 @@ proptest! {
         let measured = |standings: Vec<RegionMetrics>| -> Vec<_> {
             standings.into_iter().map(|standing| RegionMetrics { measured: true, ..standing }).collect()
         };
-        let (mut machine, mut now) = (PreferenceMachine::default(), 0);
+        let mut machine = PreferenceMachine::default();
+        let mut now = 0;
         let mut last: Option<[f64; 3]> = None;
         for (standings, wait) in steps {
             now += wait;

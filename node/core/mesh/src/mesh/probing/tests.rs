@@ -55,11 +55,13 @@ struct Two {
 
 impl Two {
     fn new(one_way: Duration, dialled: [bool; 2]) -> Self {
-        let (a, b) = ("a".parse().unwrap(), "b".parse().unwrap());
+        let a = "a".parse().unwrap();
+        let b = "b".parse().unwrap();
         let mut sides = [Probing::new(&a, &b), Probing::new(&b, &a)];
         let tunnels = [A, B]
             .map(|side| [A, B].map(|dialler| dialled[dialler].then(|| sides[side].tunnel(dialler == side))));
-        let (in_flight, crossed) = (Vec::new(), Vec::new());
+        let in_flight = Vec::new();
+        let crossed = Vec::new();
         Self { sides, tunnels, one_way, now: at(0), in_flight, crossed, heard: [Vec::new(), Vec::new()] }
     }
 
@@ -68,7 +70,8 @@ impl Two {
         let end = self.now + time;
         while self.now < end {
             let due = (0..4).filter_map(|at| {
-                let (side, tunnel) = (at / 2, at % 2);
+                let side = at / 2;
+                let tunnel = at % 2;
                 let probed = self.tunnels[side][tunnel].as_ref()?;
                 Some((self.sides[side].due(probed, INTERVAL)?.max(self.now), side, tunnel))
             });
@@ -127,7 +130,8 @@ fn probes_use_leaders_tunnel_if_both_have_dialled() {
     let mut two = Two::new(ms(30), [true, true]);
     two.run(ms(10_000), |_| false);
     // One probe and its answer every 100 ms, and one more per second for the follower's measurement.
-    let (by_leader, by_other) = (two.count(A, A), two.count(B, A));
+    let by_leader = two.count(A, A);
+    let by_other = two.count(B, A);
     assert!((100..=112).contains(&by_leader) && (98..=102).contains(&by_other), "{by_leader}, {by_other}");
     assert!(two.count(B, B) <= 2 && two.count(A, B) <= 2, "the other tunnel is used before that only");
     for side in [A, B] {
@@ -148,7 +152,8 @@ fn immediate_answers_measure_round_trips_of_both_sides() {
         };
         answers.map(|answer| asked(answer).unwrap()).collect::<Vec<_>>()
     };
-    let (leader, other) = (measured(A), measured(B));
+    let leader = measured(A);
+    let other = measured(B);
     assert!(leader.len() >= 98 && (9..=12).contains(&other.len()), "{} and {}", leader.len(), other.len());
     assert!(leader.iter().chain(&other).all(|took| *took == ms(30)), "one way, and no time between");
 }
@@ -160,7 +165,8 @@ fn node_without_own_tunnel_only_answers() {
         dialled[dialler] = true;
         let mut two = Two::new(ms(30), dialled);
         two.run(ms(10_000), |_| false);
-        let (asked, answered) = (two.count(dialler, dialler), two.count(1 - dialler, dialler));
+        let asked = two.count(dialler, dialler);
+        let answered = two.count(1 - dialler, dialler);
         assert!(asked >= 100 && answered.abs_diff(100) <= 2, "{asked}, {answered}");
     }
 }
@@ -196,14 +202,8 @@ fn probes_in_one_direction_continue_if_the_other_fails() {
 
 #[test]
 fn answers_are_not_answered_and_requested_ones_are_limited() {
-    let (mut sides, probe) = (Two::new(ms(0), [true, false]).sides, |at_once, wanted| Probe {
-        seq: 1,
-        heard: 0,
-        at_once,
-        wanted,
-        deaf: false,
-        report: report(),
-    });
+    let mut sides = Two::new(ms(0), [true, false]).sides;
+    let probe = |at_once, wanted| Probe { seq: 1, heard: 0, at_once, wanted, deaf: false, report: report() };
     let mut accepted = sides[B].tunnel(false);
     assert!(!sides[B].heard(&mut accepted, &probe(true, true), at(1)));
     assert!(sides[B].heard(&mut accepted, &probe(false, false), at(1)));

@@ -26,7 +26,8 @@ impl Member {
     /// Applies `input` to the peer and emits an event if its condition changes. Returns whether to
     /// publish a new state.
     pub(super) fn watch(&mut self, now: Moment, events: &mut Events, input: impl FnOnce(&mut Peer)) -> bool {
-        let (before, exceptions) = (self.peer.condition(), Arc::clone(self.peer.exceptions()));
+        let before = self.peer.condition();
+        let exceptions = Arc::clone(self.peer.exceptions());
         input(&mut self.peer);
         let waited = self.peer.unanswered_since().map(|since| now.since(since)).unwrap_or_default();
         let event = MeshEvent::of_change(&self.node, before, self.peer.condition(), waited);

@@ -60,7 +60,9 @@ mod tests {
         fn refusal_expires_a_second_after_the_last_one(
             steps in proptest::collection::vec((0u32..20, 0u64..300), 1..200)
         ) {
-            let (mut refusals, mut now, mut last) = (Refusals::default(), 0, std::collections::BTreeMap::new());
+            let mut refusals = Refusals::default();
+            let mut now = 0;
+            let mut last = std::collections::BTreeMap::new();
             for (tenant, wait) in steps {
                 now += wait;
                 refusals.forget(Moment::from_millis(now));

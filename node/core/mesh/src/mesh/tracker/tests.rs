@@ -119,8 +119,8 @@ fn suspicion_is_published_and_reported_at_its_deadline() {
     let state = tracker.poll_state().unwrap();
     assert_eq!(state.regions[1].peers[0].condition, Condition::Suspect);
     let after = Duration::from_millis(230);
-    let (connected, suspected) =
-        (MeshEvent::PeerConnected { node: name("a") }, MeshEvent::PeerSuspected { node: name("a"), after });
+    let connected = MeshEvent::PeerConnected { node: name("a") };
+    let suspected = MeshEvent::PeerSuspected { node: name("a"), after };
     let reached = MeshEvent::RegionReached { region: region_name(1) };
     assert_eq!(events(&mut tracker), [connected, suspected, reached], "a suspected peer may still respond");
     tracker.heard(id, &answer(2, report(0.0)), at(300));
@@ -245,10 +245,12 @@ proptest! {
     fn handled_timeouts_are_over_for_any_input(
         inputs in proptest::collection::vec((0u8..9, 0u32..6, 0u64..400), 0..200)
     ) {
-        let (mut tracker, mut now) = (tracker(), 0);
+        let mut tracker = tracker();
+        let mut now = 0;
         for (input, peer, wait) in inputs {
             now += wait;
-            let (id, moment) = (PeerId(peer), at(now));
+            let id = PeerId(peer);
+            let moment = at(now);
             match input {
                 0 | 1 => { tracker.add(&name(&format!("n{peer}")), &region_name(peer as usize % 4)); }
                 2 => tracker.connected(id, moment),
@@ -284,7 +286,8 @@ fn region_events_follow_first_and_last_reachable_node() {
         events(tracker).into_iter().filter_map(region).collect::<Vec<_>>().join(" ")
     };
     add(&mut tracker, "here", 0, 1, 0.0);
-    let (a, b) = (add(&mut tracker, "a", 1, 10, 0.0), add(&mut tracker, "b", 1, 10, 0.0));
+    let a = add(&mut tracker, "a", 1, 10, 0.0);
+    let b = add(&mut tracker, "b", 1, 10, 0.0);
     assert_eq!(regions(&mut tracker), "+r001", "the node's own region gets no event");
     tracker.disconnected(a, at(50));
     assert_eq!(regions(&mut tracker), "");

@@ -32,7 +32,8 @@ fn effect(old: &Budget, new: &Budget) -> Effect {
 }
 
 fn change(old: &Budget, new: &Budget) -> String {
-    let (before, after) = (limit(old), limit(new));
+    let before = limit(old);
+    let after = limit(new);
     let limits = (before != after).then(|| format!("allows {after} instead of {before}"));
     let requests = (!old.counts_requests_of(new)).then(|| "counts other requests".to_owned());
     requests.into_iter().chain(limits).collect::<Vec<_>>().join(" and ")

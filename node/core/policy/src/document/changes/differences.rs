@@ -104,7 +104,8 @@ mod tests {
     #[test]
     fn difference_of_a_part_names_the_part() {
         let retry = |backoff: &str| [Difference::new(Effect::Neutral, format!("backoff {backoff}"))];
-        let (mut pool, mut found) = (Differences::default(), Differences::default());
+        let mut pool = Differences::default();
+        let mut found = Differences::default();
         pool.add_part("retry", retry("1s"));
         let pool: Vec<Difference> = pool.sentences().collect();
         for region in ["pool in de", "pool in fr"] {

@@ -87,7 +87,8 @@ mod tests {
     #[test]
     fn rules_are_reordered_only_if_both_versions_have_them() {
         let rule = |path| {
-            let (path_prefix, methods) = (PathPrefix::new(path), vec![Method::POST, Method::GET]);
+            let path_prefix = PathPrefix::new(path);
+            let methods = vec![Method::POST, Method::GET];
             let condition = ContentCondition { path_prefix, methods, ..ContentCondition::default() };
             RawContentRule { condition, shares: vec![(None, 1)] }
         };

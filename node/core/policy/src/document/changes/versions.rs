@@ -36,7 +36,8 @@ pub(super) fn paired<K: Ord, V>(
     before: impl IntoIterator<Item = (K, V)>,
     after: impl IntoIterator<Item = (K, V)>,
 ) -> impl Iterator<Item = (K, Versions<V>)> {
-    let (mut before, mut after) = (before.into_iter().peekable(), after.into_iter().peekable());
+    let mut before = before.into_iter().peekable();
+    let mut after = after.into_iter().peekable();
     std::iter::from_fn(move || {
         let order = match (before.peek(), after.peek()) {
             (Some((old, _)), Some((new, _))) => old.cmp(new),

@@ -123,7 +123,8 @@ fn policy_finds_tenants_by_claim_and_by_id() {
 #[test]
 fn digest_covers_all_documents_in_any_order() {
     let digest = |tenants: &[Source]| loaded(tenants).policy.digest;
-    let (a, b) = (tenant("a", ANYWHERE), tenant("b", ANYWHERE));
+    let a = tenant("a", ANYWHERE);
+    let b = tenant("b", ANYWHERE);
     let both = digest(&[a.clone(), b.clone()]);
     assert_eq!(both, digest(&[b.clone(), a.clone()]));
     assert_ne!(both, digest(std::slice::from_ref(&a)));
@@ -155,8 +156,10 @@ proptest! {
             location: Location::Document,
         };
         let id = |id: &str| Located { value: id.parse().unwrap(), location: Location::Document };
-        let (a, b) = (id("a"), id("b"));
-        let (my_claims, their_claims) = ([claim(&mine)], [claim(&theirs)]);
+        let a = id("a");
+        let b = id("b");
+        let my_claims = [claim(&mine)];
+        let their_claims = [claim(&theirs)];
         let tenants = [
             Claimant { file: "a", id: &a, claims: &my_claims, exclusive_hosts: Some(Location::Document) },
             Claimant { file: "b", id: &b, claims: &their_claims, exclusive_hosts: None },

@@ -41,7 +41,8 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
         return None;
     }
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let (name, condition) = (name(diagnostics, entry), content::condition(&table));
+    let name = name(diagnostics, entry);
+    let condition = content::condition(&table);
     let limit =
         if table.entry("in_flight_max").is_some() { concurrency_limit(&table) } else { rate_limit(&table) };
     let shadow = table.or("shadow", false, boolean);

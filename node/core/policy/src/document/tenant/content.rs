@@ -46,7 +46,8 @@ pub(super) fn read(table: &Table<'_>, known: &[&PoolName]) -> Vec<RawContentRule
 
 fn rule(diagnostics: &Diagnostics, node: &Node, known: &[&PoolName]) -> Option<RawContentRule> {
     let table = Table::open(diagnostics, node, KEYS)?;
-    let (condition, shares) = (condition(&table), ShareReader { table, known }.read());
+    let condition = condition(&table);
+    let shares = ShareReader { table, known }.read();
     Some(RawContentRule { condition: condition?, shares: shares? })
 }
 

@@ -140,7 +140,8 @@ impl<'d> WrittenTables<'d> {
 }
 
 fn redirect_host(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>> {
-    let (diagnostics, claims) = (reader.diagnostics, reader.tenant.claims);
+    let diagnostics = reader.diagnostics;
+    let claims = reader.tenant.claims;
     let host: HostPattern = parsed(diagnostics, node)?;
     let is_claimed = claims.iter().any(|claim| claim.value.host.as_ref() == Some(&host));
     if let (HostPattern::Exact(name), true) = (&host, is_claimed) {

@@ -64,8 +64,8 @@ mod tests {
 
     #[test]
     fn limits_are_part_of_the_digest() {
-        let (some, none) =
-            (RequestLimits { body_bytes_max: Some(1), ..RequestLimits::default() }, RequestLimits::default());
+        let some = RequestLimits { body_bytes_max: Some(1), ..RequestLimits::default() };
+        let none = RequestLimits::default();
         assert_ne!(canonical(some).digest(), canonical(none).digest());
     }
 }

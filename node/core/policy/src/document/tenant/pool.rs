@@ -90,7 +90,8 @@ impl<'d> PoolReader<'d> {
         let backends = table.required("backends", backend::list).map_or_else(Vec::new, |at| at.value);
         let protocol = table.or("protocol", Protocol::Http1, protocol);
         let tls = table.optional("tls", |_, node| tls::read(self.diagnostics, node, self.owner.as_ref()));
-        let (tls, default) = (tls.map(|at| at.value), Pool::of([]));
+        let tls = tls.map(|at| at.value);
+        let default = Pool::of([]);
         let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };
         let balance = balance::read(table, &backends);
         let check = table.optional("check", |_, node| health_check::read(self.diagnostics, node, &transport));

@@ -101,7 +101,8 @@ impl PartialDocument {
         let parts = TenantParts { claims: &claims, pools: &pools.unnamed, named_pools: &pools.named };
         let reader = GateReader::new(table.diagnostics(), files, parts);
         let gate = gate::read(&reader, table, &route_tables);
-        let (used, policies) = (reader.into_used_files(), gate.as_ref().map(|written| &*written.gate));
+        let used = reader.into_used_files();
+        let policies = gate.as_ref().map(|written| &*written.gate);
         if !table.diagnostics().has_errors() {
             pools.warn_about_unused(table.diagnostics(), policies);
         }
@@ -145,7 +146,8 @@ impl PartialDocument {
 
 impl Pools {
     fn read(table: &Table<'_>) -> Self {
-        let (unnamed, named) = (pool::read(table), pool::read_named(table));
+        let unnamed = pool::read(table);
+        let named = pool::read_named(table);
         let content = content::read(table, &named.keys().collect::<Vec<_>>());
         Self { unnamed, named, content }
     }

@@ -22,9 +22,11 @@ pub(super) fn read<'d>(tenant: &Table<'d>) -> (Vec<RouteRules>, Vec<RouteTable<'
     let diagnostics = tenant.diagnostics();
     let nodes =
         tenant.or("route", Vec::new(), |_, node| tables(diagnostics, node, TenantDocument::ROUTES_MAX));
-    let (mut routes, mut all) = (Vec::new(), Vec::<RouteTable<'d>>::new());
+    let mut routes = Vec::new();
+    let mut all = Vec::<RouteTable<'d>>::new();
     for table in nodes.into_iter().filter_map(|node| Table::open(diagnostics, node, KEYS)) {
-        let (path_prefix, rules) = (table.required("path_prefix", path_prefix), residency(&table));
+        let path_prefix = table.required("path_prefix", path_prefix);
+        let rules = residency(&table);
         let Some(path_prefix) = path_prefix else { continue };
         if all.iter().any(|earlier| earlier.prefix == path_prefix.value) {
             diagnostics

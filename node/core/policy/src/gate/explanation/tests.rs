@@ -115,8 +115,9 @@ fn rewrite_shows_the_target_of_the_backend() {
 fn access_is_explained_with_the_assumed_consumer_scopes_and_claims() {
     let gate = gate(&format!("{CONSUMERS}access = {{ scopes = ['read'], claims.plan = 'gold' }}"));
     let reason = |request: Hypothesis<'_>| explain_access(&gate, &gate.match_routes("/"), &request);
-    let (target, scopes, claims) =
-        (PathAndQuery::from_static("/"), ["read".into()], [("plan".into(), json!("gold"))]);
+    let target = PathAndQuery::from_static("/");
+    let scopes = ["read".into()];
+    let claims = [("plan".into(), json!("gold"))];
     let complete = Hypothesis {
         consumer: gate.consumers.named("staff"),
         scopes: &scopes,

@@ -54,7 +54,8 @@ fn random_key_ids_cause_one_fetch_in_thirty_seconds() {
 
 #[test]
 fn retired_key_does_not_delay_a_rotation_and_can_return() {
-    let (mut state, retired) = (IssuerState::new(at(0)), [KeyId::of("9")]);
+    let mut state = IssuerState::new(at(0));
+    let retired = [KeyId::of("9")];
     assert_eq!([1, 1, 1].map(|signer| fetch(&mut state, &retired, Some(signer))), [0, 60, 120]);
     assert_eq!(state.missing_key(WantedKey::Named(KeyId::of("2")), at(121)), MissingKeyOutcome::Wait);
     fetch(&mut state, &retired, Some(9));

@@ -64,7 +64,8 @@ fn header_is_removed_in_every_spelling_also_at_its_ends() {
 #[test]
 fn keys_are_removed_and_credentials_for_the_backend_are_kept() {
     let gate = gate("access = 'anyone'");
-    let (app, own) = (("x-graticule-consumer", "app"), ("authorization", "Bearer session"));
+    let app = ("x-graticule-consumer", "app");
+    let own = ("authorization", "Bearer session");
     for (sent, received) in [
         (&[("authorization", "Bearer app-key")][..], &[app][..]),
         (&[("x-api-key", "app-key"), ("authorization", "Bearer app-key")], &[app]),
@@ -183,7 +184,8 @@ fn hsts_is_sent_over_tls_only_and_locations_are_unchanged() {
     let gate = gate(
         "access = 'anyone'\nheaders.response = { Strict-Transport-Security = 'max-age=9', server = false }",
     );
-    let (backend, location) = ([("server", "nginx"), ("location", "/v2/x")], ("location", "/v2/x"));
+    let backend = [("server", "nginx"), ("location", "/v2/x")];
+    let location = ("location", "/v2/x");
     assert_eq!(
         finished(&gate, &[], true, &backend),
         lines(&[location, ("strict-transport-security", "max-age=9")])

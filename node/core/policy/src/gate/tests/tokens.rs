@@ -104,7 +104,9 @@ fn attestation_replaces_only_the_signature_of_the_same_keys() {
 #[test]
 fn cached_token_is_verified_again_for_other_keys_or_documents() {
     let (gate, other) = (gate("access = 'consumers'"), gate("access = 'anyone'"));
-    let (token, mut cache, mut verified) = (Signer(1).token(&json!({})), CredentialCache::default(), 0);
+    let token = Signer(1).token(&json!({}));
+    let mut cache = CredentialCache::default();
+    let mut verified = 0;
     for (gate, keys_version, expected) in
         [(&gate, 1, 1), (&gate, 1, 1), (&other, 1, 2), (&gate, 1, 2), (&gate, 2, 3)]
     {
@@ -125,7 +127,8 @@ fn cached_token_is_verified_again_for_other_keys_or_documents() {
 
 #[test]
 fn cache_keeps_a_busy_token_and_a_bounded_number_of_others() {
-    let (gate, mut cache) = (gate("access = 'consumers'"), CredentialCache::default());
+    let gate = gate("access = 'consumers'");
+    let mut cache = CredentialCache::default();
     let mut is_cached = |token: u64, is_valid: bool| {
         let mut was_cached = true;
         let _ = cache.get_or_verify(&gate, 0, &token.to_le_bytes(), || {

@@ -171,7 +171,8 @@ mod tests {
         for name in ["a", "b", "c"] {
             for scopes in [&[][..], &["a"], &["b"], &["a", "b"]] {
                 admitted.extend(["a", "b", "c"].map(|plan| {
-                    let (consumer, claims) = (&consumer(name, scopes), &[("plan".into(), json!(plan))]);
+                    let consumer = &consumer(name, scopes);
+                    let claims = &[("plan".into(), json!(plan))];
                     access.rules(method).all(|rule| rule.permits(&Grant { consumer, scopes: &[], claims }))
                 }));
             }
@@ -181,7 +182,8 @@ mod tests {
 
     #[test]
     fn scopes_of_the_consumer_and_of_its_token_add_up() {
-        let (consumer, both) = (&consumer("app", &["read"]), rule(&[], &["read", "write"], &[]));
+        let consumer = &consumer("app", &["read"]);
+        let both = rule(&[], &["read", "write"], &[]);
         assert!(both.permits(&Grant { consumer, scopes: &boxed(&["write"]), claims: &[] }));
         assert!(!both.permits(&Grant { consumer, scopes: &boxed(&["read", "Write"]), claims: &[] }));
     }

@@ -103,7 +103,8 @@ fn rejection_names_the_budget_with_the_longest_wait() {
 fn no_spelling_of_a_method_evades_its_budget() {
     let budgets = budgets("a = { rate = '1/s', methods = ['POST', 'GET'] }");
     let applies = |name: &str| {
-        let (method, headers) = (&name.parse().unwrap(), &Headers::new());
+        let method = &name.parse().unwrap();
+        let headers = &Headers::new();
         budgets.all()[0].budget.applies_to(&Content { method, path: "/", query: "", headers }, &[])
     };
     assert_eq!(["POST", "post", "Get", "HEAD", "head"].map(applies), [true; 5]);
@@ -186,7 +187,8 @@ proptest! {
     ) {
         let budgets = budgets("a = { rate = '4/s', burst = 3, per = 'address' }");
         // The model counts a token as the 250 ms in which it is refilled.
-        let (mut credits, mut millis) = ([750; 3], 0);
+        let mut credits = [750; 3];
+        let mut millis = 0;
         for (client, pause) in calls {
             millis += pause;
             credits = credits.map(|credit: u64| (credit + pause).min(750));

@@ -189,7 +189,3 @@ proptest! {
         }
     }
 }
-
-fn documents(fleet: &str, tenants: &[Source]) -> LoadedDocuments {
-    load(&Source::new("fleet.toml", fleet), tenants).unwrap_or_else(|found| panic!("{}", shown(&found)))
-}

@@ -15,7 +15,8 @@ fn with_route() -> Tenant {
 }
 
 fn decide_path(snapshot: &Snapshot, host: &str, path: &str) -> Decision {
-    let (headers, readings) = (Headers::new(), read(path).unwrap());
+    let headers = Headers::new();
+    let readings = read(path).unwrap();
     let request =
         Request { path: &readings.path, alternatives: &readings.alternatives, ..request(host, &headers) };
     decide(snapshot, &request).decision
@@ -70,7 +71,8 @@ fn ambiguous_path_is_refused_if_readings_select_different_pools() {
 
 #[test]
 fn serving_node_refuses_path_whose_readings_select_different_rules() {
-    let (shop, snapshot) = (tenant_id("shop"), fleet_with(with_route(), 1));
+    let shop = tenant_id("shop");
+    let snapshot = fleet_with(with_route(), 1);
     let serve_path = |path| {
         let readings = read(path).unwrap();
         let relayed = relayed(&shop, ClientCountry::NotAsked);
@@ -85,7 +87,8 @@ fn serving_node_refuses_path_whose_readings_select_different_rules() {
 
 #[test]
 fn client_address_is_recorded_only_if_every_reading_permits_it() {
-    let (shop, snapshot) = (tenant_id("shop"), fleet_with(with_route(), 0));
+    let shop = tenant_id("shop");
+    let snapshot = fleet_with(with_route(), 0);
     let recorded = |path| recorded(&snapshot, &shop, &read(path).unwrap(), ClientCountry::NotAsked);
     assert_eq!(recorded("/a;b"), Some(AddressMask::Network));
     assert_eq!(recorded("/;x=%2Feu"), None);

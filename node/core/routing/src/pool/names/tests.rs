@@ -51,7 +51,8 @@ fn failed_lookups_keep_addresses_and_increase_delay() {
     let mut names = names(&["a.example"]);
     names.poll_lookup(START);
     names.handle_answer("a.example", Some(found(&["10.0.0.1"], 5)), START);
-    let (mut now, mut pauses) = (seconds(5), Vec::new());
+    let mut now = seconds(5);
+    let mut pauses = Vec::new();
     for _ in 0..7 {
         assert!(names.poll_lookup(now).is_some());
         let failed = Some(NameEvent::Failed { has_addresses: true });
@@ -125,7 +126,9 @@ fn unroutable_family_is_dropped_only_if_the_other_is_reachable() {
         let left = resolved.reachable(|address| routes.contains(&address.to_string().as_str()))?;
         Some((left.addresses.iter().map(ToString::to_string).collect::<Vec<_>>(), left.ttl.as_secs()))
     };
-    let (ipv4, ipv6, both) = (["10.0.0.1"], ["fd00::1"], ["10.0.0.1", "fd00::1"]);
+    let ipv4 = ["10.0.0.1"];
+    let ipv6 = ["fd00::1"];
+    let both = ["10.0.0.1", "fd00::1"];
     let all = |addresses: &[&str], ttl| Some((addresses.iter().map(ToString::to_string).collect(), ttl));
     assert_eq!(reachable(&both, None, &both), all(&both, 3_600));
     assert_eq!(reachable(&both, None, &ipv4), all(&ipv4, 30));

@@ -75,7 +75,7 @@ struct Rehearsal {
     backends: [PeakEwma; 3],
     /// The end, backend and duration of each request in flight.
     in_flight: Vec<(Moment, usize, Duration)>,
-    chance: u32,
+    random: u32,
     now: Moment,
 }
 
@@ -96,10 +96,10 @@ impl Loads for Rehearsal {
 impl Rehearsal {
     const PAUSE: Duration = Duration::from_micros(8_333);
 
-    fn new(chance: u32) -> Self {
+    fn new(random: u32) -> Self {
         let members = (0..3).map(|at| member(at.into(), address(at))).collect();
         let state = PoolState::new(&Pool::of([]), members, false, Arc::default(), START);
-        Self { state, backends: Default::default(), in_flight: Vec::new(), chance, now: START }
+        Self { state, backends: Default::default(), in_flight: Vec::new(), random, now: START }
     }
 
     /// Runs for some seconds with this latency of the last backend; others take 0.2 ms. Returns the
@@ -109,8 +109,8 @@ impl Rehearsal {
         for _ in 0..seconds * 120 {
             self.now = self.now + Self::PAUSE;
             self.end_what_is_over();
-            self.chance = self.chance.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-            let ask = SelectionContext { tried: &[], key: None, turn: 0, chance: self.chance, now: self.now };
+            self.random = self.random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+            let ask = SelectionContext { tried: &[], key: None, turn: 0, random: self.random, now: self.now };
             let chosen = self.state.choose(&ask, self).unwrap();
             self.backends[chosen].asked(self.now);
             let took = if chosen == 2 { latency } else { Duration::from_micros(200) };
@@ -133,9 +133,9 @@ impl Rehearsal {
 
 proptest! {
     #[test]
-    fn recovered_backend_gets_its_share_after_10_s(chance: u32) {
+    fn recovered_backend_gets_its_share_after_10_s(random: u32) {
         let fast = Duration::from_micros(200);
-        let mut rehearsal = Rehearsal::new(chance);
+        let mut rehearsal = Rehearsal::new(random);
         let before = rehearsal.run(10, fast);
         prop_assert!(before.iter().all(|got| (320..=480).contains(got)), "{:?}", before);
         // Some of the requests within one second are slow. They end 1.5 s later, and have no effect 10 s
@@ -149,8 +149,8 @@ proptest! {
     /// It is tried every 11.5 s, and once more before the response to the first trial arrives after 1.5
     /// s.
     #[test]
-    fn slow_backend_only_gets_trial_requests(chance: u32) {
-        let mut rehearsal = Rehearsal::new(chance);
+    fn slow_backend_only_gets_trial_requests(random: u32) {
+        let mut rehearsal = Rehearsal::new(random);
         rehearsal.run(10, Duration::from_micros(200));
         rehearsal.run(4, millis(1_500));
         let [one, other, slow] = rehearsal.run(60, millis(1_500));
@@ -162,7 +162,8 @@ proptest! {
     fn estimate_is_between_last_and_slowest_latency(
         answers in prop::collection::vec((0u64..10_000, 0u64..60_000), 1..50),
     ) {
-        let (mut ewma, mut now) = (PeakEwma::default(), START);
+        let mut ewma = PeakEwma::default();
+        let mut now = START;
         let slowest = answers.iter().map(|(latency, _)| *latency).max().unwrap();
         for (latency, pause) in answers {
             now = now + millis(pause);

@@ -114,10 +114,12 @@ fn backend_that_fails_requests_is_ejected_and_returns() {
 fn only_backend_without_responses_is_reported_once_a_minute() {
     let mut pools = adopted(vec![Some(pool(&[1, 2], None))]);
     let streak = |last: usize| Arc::clone(&state(&pools, 0).members()[last - 1].streak);
-    let (refusing, answering) = (streak(1), streak(2));
+    let refusing = streak(1);
+    let answering = streak(2);
     refusing.failed(5, Fault::Refused.number());
     answering.failed(5, Fault::Status(500).number());
-    let (first, second) = (id(&pools, 1), id(&pools, 2));
+    let first = id(&pools, 1);
+    let second = id(&pools, 2);
     let pool = PoolId { tenant: "tenant-00000".parse().unwrap(), name: None };
     let told = PoolEvent::BackendFailing { pool, address: address(1), fault: Fault::Refused };
     assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(0)), Some(told.clone()));
@@ -162,7 +164,8 @@ fn a_pool_without_ejection_keeps_its_backends() {
 #[test]
 fn new_policy_keeps_state_of_remaining_backends() {
     let mut pools = adopted(vec![Some(pool(&[1, 2], None))]);
-    let (first, counts) = (id(&pools, 1), Arc::clone(state(&pools, 0).counts()));
+    let first = id(&pools, 1);
+    let counts = Arc::clone(state(&pools, 0).counts());
     pools.handle_failures(first, StreakEvent::Full, START);
     adopt(&mut pools, vec![Some(pool(&[2, 3, 1], None)), Some(pool(&[1], None))], seconds(5));
     assert_eq!(usable(&pools, 0), addresses(&[2, 3]));
@@ -233,7 +236,8 @@ fn events_of_removed_backends_are_ignored() {
 fn tenant_keeps_its_retry_budget_with_a_new_policy() {
     let mut pools = adopted(vec![Some(pool(&[1], None)), None]);
     let budget = |pools: &Pools, at| Arc::clone(&pools.states().of(TenantIndex(at)).unwrap().budget);
-    let (first, second) = (budget(&pools, 0), budget(&pools, 1));
+    let first = budget(&pools, 0);
+    let second = budget(&pools, 1);
     assert!(!Arc::ptr_eq(&first, &second));
     adopt(&mut pools, vec![Some(pool(&[2], None)), None, None], START);
     assert!(Arc::ptr_eq(&first, &budget(&pools, 0)) && Arc::ptr_eq(&second, &budget(&pools, 1)));

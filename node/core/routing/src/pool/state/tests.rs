@@ -45,7 +45,7 @@ fn state(balance: Balance, members: Vec<Member>) -> PoolState {
 }
 
 fn ask(turn: u32) -> SelectionContext<'static> {
-    SelectionContext { tried: &[], key: None, turn, chance: turn.wrapping_mul(0x9e37_79b9), now: NOW }
+    SelectionContext { tried: &[], key: None, turn, random: turn.wrapping_mul(0x9e37_79b9), now: NOW }
 }
 
 /// Returns how many of `requests` requests each member gets.
@@ -124,7 +124,9 @@ fn new_member_gets_a_tenth_of_its_share_and_later_all_of_it() {
             let got = spread(&state(balance.clone(), members), &idle(4), 20_000);
             f64::from(got.get(&3).copied().unwrap_or_default()) / 20_000.0 * 4.0
         };
-        let (first, half, whole) = (share(0), share(15), share(30));
+        let first = share(0);
+        let half = share(15);
+        let whole = share(30);
         assert!((0.05..0.15).contains(&first), "{balance:?}: {first}");
         assert!((0.45..0.65).contains(&half), "{balance:?}: {half}");
         assert!((0.95..1.05).contains(&whole), "{balance:?}: {whole}");

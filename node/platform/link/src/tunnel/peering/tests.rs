@@ -20,7 +20,8 @@ fn fleet() -> Fleet {
 
 #[test]
 fn only_known_nodes_with_valid_certificates_are_admitted() {
-    let (fleet, own) = (fleet(), "edge-1".parse().unwrap());
+    let fleet = fleet();
+    let own = "edge-1".parse().unwrap();
     let admitted = |node: &str, region: &str, now| admit(&fleet, &own, &peer(node, region), now);
     assert_eq!(admitted("node-1", "eu", today()), Ok(()));
     assert_eq!(admitted("thief", "eu", today()), Err(refusal::REVOKED));
@@ -33,8 +34,10 @@ fn only_known_nodes_with_valid_certificates_are_admitted() {
 /// peer.
 async fn refused_with(refusal: PeerRefusal, by_dialler: bool) -> (String, Option<PeerRefusal>) {
     let authority = authority("atlas");
-    let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
-    let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
+    let edge = identity(&authority, "us", "edge-1");
+    let node = identity(&authority, "eu", "node-1");
+    let at_edge = endpoint(&edge);
+    let at_node = endpoint(&node);
     let accepting = at_node.clone();
     let at_acceptor = Rc::new(RefCell::new(None));
     let seen = Rc::clone(&at_acceptor);
@@ -101,7 +104,9 @@ fn tunnel_is_closed_when_peer_is_revoked() {
 fn tunnel_is_closed_when_certificate_expires() {
     run(async {
         let pair = crate::testing::pair().await;
-        let (fleet, own, peer) = (fleet(), pair.node.identity.own().node, pair.edge.identity.own());
+        let fleet = fleet();
+        let own = pair.node.identity.own().node;
+        let peer = pair.edge.identity.own();
         let now = Cell::new(peer.not_after - Duration::from_secs(1));
         let standing = until_closed(&pair.node.connection, &peer, |peer: &PeerIdentity| {
             admit(&fleet, &own, peer, now.get())
@@ -173,8 +178,10 @@ fn unreachable_peer_causes_timeout() {
 fn certificate_of_other_authority_or_node_is_refused() {
     run(async {
         let authority = authority("atlas");
-        let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
-        let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
+        let edge = identity(&authority, "us", "edge-1");
+        let node = identity(&authority, "eu", "node-1");
+        let at_edge = endpoint(&edge);
+        let at_node = endpoint(&node);
         let serving = at_node.clone();
         let _accepting =
             task::spawn("accepting", accept(serving, None, |_| Ok(()), |_, _| std::future::pending()));
@@ -198,13 +205,15 @@ fn certificate_of_other_authority_or_node_is_refused() {
 /// Returns the first packets of `count` handshakes.
 async fn first_packets(count: usize) -> Vec<Vec<u8>> {
     let identity = identity(&authority("atlas"), "us", "stranger-1");
-    let (silent, dialling) = (tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap(), endpoint(&identity));
+    let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let dialling = endpoint(&identity);
     let dial = || {
         let config = identity.client_config(ExpectedPeer::ANY).unwrap();
         dialling.connect_with(config, silent.local_addr().unwrap(), SERVER_NAME).unwrap()
     };
     let _dials: Vec<_> = (0..count).map(|_| dial()).collect();
-    let (mut seen, mut packets) = (std::collections::BTreeSet::new(), Vec::new());
+    let mut seen = std::collections::BTreeSet::new();
+    let mut packets = Vec::new();
     let mut packet = [0; 2_048];
     while seen.len() < count {
         let length = silent.recv(&mut packet).await.unwrap();
@@ -231,8 +240,10 @@ async fn strangers(target: std::net::SocketAddr, count: usize) -> Vec<tokio::net
 fn unfinished_handshakes_do_not_block_peers() {
     run(async {
         let authority = authority("atlas");
-        let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
-        let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
+        let edge = identity(&authority, "us", "edge-1");
+        let node = identity(&authority, "eu", "node-1");
+        let at_edge = endpoint(&edge);
+        let at_node = endpoint(&node);
         let served = Rc::new(Cell::new(0));
         let counted = Rc::clone(&served);
         let accepting = accept(
@@ -262,8 +273,10 @@ fn unauthentic_packets_are_not_reported_as_refused_peers() {
     let _guard = tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(count_line).finish());
     run(async {
         let authority = authority("atlas");
-        let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
-        let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
+        let edge = identity(&authority, "us", "edge-1");
+        let node = identity(&authority, "eu", "node-1");
+        let at_edge = endpoint(&edge);
+        let at_node = endpoint(&node);
         let _accepting = task::spawn(
             "accepting",
             accept(at_node.clone(), None, |_| Ok(()), |_, _| std::future::pending()),

@@ -42,7 +42,8 @@ impl Server {
             .iter()
             .flat_map(|(name, ipv4, ipv6)| [((*name, true), ipv4.clone()), ((*name, false), ipv6.clone())]);
         let zone = Rc::new(RefCell::new(both.collect::<BTreeMap<_, _>>()));
-        let (known, asked) = (Rc::clone(&zone), Rc::new(Cell::new(0)));
+        let known = Rc::clone(&zone);
+        let asked = Rc::new(Cell::new(0));
         let counted = Rc::clone(&asked);
         let task = task::spawn("DNS server", async move {
             let mut question = [0; 512];
@@ -172,7 +173,8 @@ async fn failed_address_family_is_reported() {
 
 /// Replaces a file with a symlink to a new one, in one step, as many tools do.
 fn link(hosts: &Path, text: &str) {
-    let (target, new) = (hosts.with_extension(text.len().to_string()), hosts.with_extension("new"));
+    let target = hosts.with_extension(text.len().to_string());
+    let new = hosts.with_extension("new");
     std::fs::write(&target, text).unwrap();
     std::os::unix::fs::symlink(&target, &new).unwrap();
     std::fs::rename(&new, hosts).unwrap();
@@ -181,7 +183,8 @@ fn link(hosts: &Path, text: &str) {
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn rewritten_replaced_and_removed_files_are_noticed() {
     let machine = Machine::with_hosts("127.0.0.1 a.localhost\n");
-    let (names, hosts) = (machine.names(&[]), machine.hosts());
+    let names = machine.names(&[]);
+    let hosts = machine.hosts();
     assert_eq!(lookup(&names, "a.localhost").await.unwrap(), ["127.0.0.1"]);
     let modified = std::fs::metadata(&hosts).unwrap().modified().unwrap();
     std::fs::write(&hosts, "127.0.0.2 a.localhost\n").unwrap();
@@ -200,7 +203,8 @@ async fn rewritten_replaced_and_removed_files_are_noticed() {
 async fn briefly_missing_file_is_not_a_change() {
     let text = "127.0.0.9 a.localhost\n";
     let machine = Machine::with_hosts(text);
-    let (names, hosts) = (machine.names(&[]), machine.hosts());
+    let names = machine.names(&[]);
+    let hosts = machine.hosts();
     lookup(&names, "a.localhost").await.unwrap();
     let replacing = async {
         sleep(CHECK_INTERVAL / 2).await;

@@ -146,7 +146,8 @@ mod tests {
 
     #[tokio::test]
     async fn every_datagram_is_received_in_bursts_of_any_size() {
-        let (sender, receiver) = (Arc::new(socket()), socket());
+        let sender = Arc::new(socket());
+        let receiver = socket();
         let destination = receiver.local_addr().unwrap();
         let mut poller = Arc::clone(&sender).create_io_poller();
         let mut number = 0_u8;

@@ -46,7 +46,8 @@ pub fn init(
     now: SystemTime,
 ) -> Result<SystemTime, IdentityError> {
     let authority = Authority::create(mesh, valid_days, now)?;
-    let (certificate, key) = (directory.join(CERTIFICATE), directory.join(KEY));
+    let certificate = directory.join(CERTIFICATE);
+    let key = directory.join(KEY);
     fs::create_dir_all(directory).map_err(|error| cannot("be made", directory, &error))?;
     for path in [&certificate, &key] {
         refuse_existing(path, ANOTHER_DIRECTORY)?;
@@ -92,7 +93,8 @@ pub fn issue(
 }
 
 fn load(directory: &Path) -> Result<Authority, IdentityError> {
-    let (certificate, key) = (directory.join(CERTIFICATE), directory.join(KEY));
+    let certificate = directory.join(CERTIFICATE);
+    let key = directory.join(KEY);
     let text = |path: &Path| match read(path) {
         Ok(contents) => Ok(pem::text(&contents)),
         Err(error) => Err(cannot("be read", path, &error)),

@@ -102,14 +102,17 @@ fn loaded_authority_issues_same_certificates() {
     let loaded = Authority::load(made.certificate(), &made.key()).unwrap();
     assert_eq!(loaded.mesh(), made.mesh());
     assert_eq!(loaded.not_after(), made.not_after());
-    let (by_loaded, by_made) = (issued(&loaded, "eu", "a"), issued(&made, "eu", "a"));
-    let (by_loaded, by_made) = (der(&by_loaded.certificate), der(&by_made.certificate));
+    let by_loaded = issued(&loaded, "eu", "a");
+    let by_made = issued(&made, "eu", "a");
+    let by_loaded = der(&by_loaded.certificate);
+    let by_made = der(&by_made.certificate);
     assert_eq!(parse(&by_loaded).unwrap().issuer(), parse(&by_made).unwrap().issuer());
 }
 
 #[test]
 fn authority_is_selected_from_bundle_by_key() {
-    let (one, two) = (authority("atlas"), authority("zeus"));
+    let one = authority("atlas");
+    let two = authority("zeus");
     let bundle = [one.certificate(), two.certificate()].concat();
     assert_eq!(Authority::load(&bundle, &two.key()).unwrap().mesh(), two.mesh());
     let problem = |bundle: &str, key: &str| Authority::load(bundle, key).err().unwrap().to_string();
@@ -121,7 +124,8 @@ fn authority_is_selected_from_bundle_by_key() {
 }
 
 fn order(node: &str) -> Issue {
-    let (region, node) = ("eu".parse().unwrap(), node.parse().unwrap());
+    let region = "eu".parse().unwrap();
+    let node = node.parse().unwrap();
     Issue { region, node, valid_days: 90, overwrite: false }
 }
 
@@ -132,7 +136,8 @@ fn mode(path: &Path) -> u32 {
 #[test]
 fn issued_files_have_restricted_modes_and_can_be_loaded() {
     let directory = tempfile::tempdir().unwrap();
-    let (ca, out) = (directory.path().join("ca"), directory.path().join("nodes/a"));
+    let ca = directory.path().join("ca");
+    let out = directory.path().join("nodes/a");
     assert_eq!(init(&ca, &"atlas".parse().unwrap(), 3_650, today()), Ok(today() + 3_650 * DAY));
     assert_eq!(mode(&ca.join("ca.key")), 0o600);
     let written = issue(&ca, &out, &order("a"), today()).unwrap();
@@ -149,7 +154,8 @@ fn issued_files_have_restricted_modes_and_can_be_loaded() {
 #[test]
 fn authority_is_never_overwritten() {
     let directory = tempfile::tempdir().unwrap();
-    let (ca, mesh) = (directory.path(), "atlas".parse().unwrap());
+    let ca = directory.path();
+    let mesh = "atlas".parse().unwrap();
     init(ca, &mesh, 10, today()).unwrap();
     let before = fs::read(ca.join("ca.key")).unwrap();
     let error = init(ca, &mesh, 10, today()).unwrap_err().to_string();
@@ -180,8 +186,9 @@ fn node_files_are_replaced_only_with_force() {
 #[test]
 fn existing_bundle_is_kept_and_must_contain_authority() {
     let directory = tempfile::tempdir().unwrap();
-    let (old, new, out) =
-        (directory.path().join("old"), directory.path().join("new"), directory.path().join("out"));
+    let old = directory.path().join("old");
+    let new = directory.path().join("new");
+    let out = directory.path().join("out");
     let mesh = "atlas".parse().unwrap();
     init(&old, &mesh, 3_650, today()).unwrap();
     init(&new, &mesh, 3_650, today()).unwrap();

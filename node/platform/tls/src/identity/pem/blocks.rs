@@ -40,7 +40,8 @@ pub(crate) fn text(contents: &[u8]) -> String {
 /// Parses all blocks of a text.
 pub(super) fn parse(text: &str) -> Result<Parsed<'_>, Unterminated> {
     let mut parsed = Parsed::default();
-    let (mut rest, mut line) = (text, 1);
+    let mut rest = text;
+    let mut line = 1;
     while let Some((before, block)) = rest.split_once(BEGIN) {
         parsed.note_stray_end(before, line);
         line += lines(before);

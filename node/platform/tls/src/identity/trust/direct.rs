@@ -99,8 +99,8 @@ fn check_dates(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), 
     let date = |date: ASN1Time| {
         UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(date.timestamp()).unwrap_or_default()))
     };
-    let (not_before, not_after) =
-        (date(certificate.validity().not_before), date(certificate.validity().not_after));
+    let not_before = date(certificate.validity().not_before);
+    let not_after = date(certificate.validity().not_after);
     if time < not_before {
         return Err(CertificateError::NotValidYetContext { time, not_before });
     }

@@ -91,8 +91,10 @@ fn credit_for_unknown_streams_is_ignored_and_a_broken_stream_of_credit_closes_th
 fn only_peers_that_offer_credit_get_the_large_window() {
     run(async {
         let authority = authority("atlas");
-        let (edge, node) = (identity(&authority, "us", "edge-1"), identity(&authority, "eu", "node-1"));
-        let (at_edge, at_node) = (endpoint(&edge), endpoint(&node));
+        let edge = identity(&authority, "us", "edge-1");
+        let node = identity(&authority, "eu", "node-1");
+        let at_edge = endpoint(&edge);
+        let at_node = endpoint(&node);
         let without_credit = tunnel::without_credit(node.server_config().unwrap(), congestion());
         let accepting =
             tunnel::accept(at_node.clone(), Some(without_credit), |_| Ok(()), |_, _| std::future::pending());

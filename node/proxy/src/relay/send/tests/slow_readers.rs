@@ -218,7 +218,8 @@ fn request_cut_off_at_a_backend_that_does_not_read_it_is_a_backend_timeout() {
         let (backlogs, [_, cut]) = backlogs(1);
         let at_node = backlogs[1].clone();
         let server = script(move |_, body| {
-            let (backlog, cut) = (at_node.clone(), Arc::clone(&cut));
+            let backlog = at_node.clone();
+            let cut = Arc::clone(&cut);
             async move {
                 eventually("the request is cut off", || {
                     backlog.sweep();

@@ -34,7 +34,8 @@ impl Iis {
                 let open = Rc::clone(&counted);
                 task::spawn_detached("served", async move {
                     open.set(open.get() + 1);
-                    let (mut user, mut head) = ("anonymous".to_owned(), [0; 4_096]);
+                    let mut user = "anonymous".to_owned();
+                    let mut head = [0; 4_096];
                     while let Ok(length @ 1..) = stream.read(&mut head).await {
                         user = connection_user(&String::from_utf8_lossy(&head[..length])).unwrap_or(user);
                         let length = user.len();

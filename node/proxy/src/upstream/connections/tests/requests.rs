@@ -98,7 +98,9 @@ async fn tiny_chunks_are_joined_before_they_reach_backend() {
     for pool in [pool(), pool_of_http2()] {
         let net = Arc::new(MemoryNet::default());
         let answer = async |request: Request<hyper::body::Incoming>| {
-            let (mut body, mut frames, mut bytes) = (request.into_body(), 0_usize, 0);
+            let mut body = request.into_body();
+            let mut frames = 0_usize;
+            let mut bytes = 0;
             while let Some(frame) = body.frame().await {
                 frames += 1;
                 bytes += frame.unwrap().into_data().unwrap().len();

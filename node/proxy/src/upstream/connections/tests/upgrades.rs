@@ -326,7 +326,8 @@ async fn client_disconnect_ends_a_stream_blocked_by_the_backend() {
     let ended = Rc::new(Cell::new(0));
     let count = Rc::clone(&ended);
     let backend = Backend::of_http2(&net, server(), move |mut request: Request<Incoming>| {
-        let (stream, ended) = (hyper::upgrade::on(&mut request), Rc::clone(&count));
+        let stream = hyper::upgrade::on(&mut request);
+        let ended = Rc::clone(&count);
         task::spawn_detached("upgraded", async move {
             let mut stream = TokioIo::new(stream.await.unwrap());
             // Echoes data that the client does not read, until writing blocks.

@@ -65,7 +65,8 @@ fn upload() -> Request<Endless> {
 
 /// Starts an upload, which is cancelled when the returned task is dropped.
 fn begin(connections: &Rc<Connections>, backend: &Backend) -> task::Task {
-    let (connections, address) = (Rc::clone(connections), backend.address);
+    let connections = Rc::clone(connections);
+    let address = backend.address;
     task::spawn("upload", async move {
         let answer = send(&connections, &[address], &pool_of_http2(), 0, upload()).await;
         let _body = answer.unwrap().into_body();
@@ -205,7 +206,8 @@ async fn upload_that_goes_on_before_a_retry_is_not_truncated() {
     let requests = Cell::new(0);
     let backend = Backend::of_http2(&net, Http2::new(LocalExecutor), move |request: Request<Incoming>| {
         requests.set(requests.get() + 1);
-        let (is_first, bodies) = (requests.get() == 1, Rc::clone(&bodies));
+        let is_first = requests.get() == 1;
+        let bodies = Rc::clone(&bodies);
         async move {
             if is_first {
                 let (sender, body) = channel();

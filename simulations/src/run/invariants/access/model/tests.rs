@@ -37,7 +37,8 @@ fn results(method: &Method, path: &str, credential: &Credential, doubts: &Doubts
 }
 
 fn token(change: impl FnOnce(&mut Token)) -> Credential {
-    let (text, holder) = (String::new(), gate().consumers.unwrap()["staff"].clone());
+    let text = String::new();
+    let holder = gate().consumers.unwrap()["staff"].clone();
     let mut token =
         Token { text, holder, scopes: Vec::new(), key: 0, is_genuine: true, expires_seconds: 0.0 };
     change(&mut token);

@@ -17,7 +17,8 @@ fn first(author: &Author) -> DocumentRecord {
 
 /// Publishes the next version, and ends its rollout when `nodes` use it.
 fn roll_out(record: DocumentRecord, nodes: &[&str], ending: Ending) -> DocumentRecord {
-    let (next, index) = (revision(&Author::new(1), record.latest + 1), record.modified + 1);
+    let next = revision(&Author::new(1), record.latest + 1);
+    let index = record.modified + 1;
     let nodes: Vec<_> = nodes.iter().copied().map(node).collect();
     record.with(index, &next, false).settled(index + 1, &nodes, ending)
 }
@@ -70,8 +71,10 @@ fn higher_latest_version_does_not_hide_an_earlier_active_one() {
 
 #[test]
 fn every_version_that_can_come_into_force_needs_a_valid_signature() {
-    let (root, unknown) = (Author::new(1), Author::new(9));
-    let (valid, invalid) = (revision(&root, 2), revision(&unknown, 2));
+    let root = Author::new(1);
+    let unknown = Author::new(9);
+    let valid = revision(&root, 2);
+    let invalid = revision(&unknown, 2);
     let rolling = |revision: Revision| first(&root).with(2, &revision, false);
     let records = [
         rolling(Revision { document: invalid.document.clone(), ..valid.clone() }),
@@ -86,7 +89,8 @@ fn every_version_that_can_come_into_force_needs_a_valid_signature() {
 
 #[test]
 fn previous_version_of_a_revoked_signer_is_kept_only_by_nodes_that_had_it() {
-    let (root, revoked) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let revoked = Author::new(2);
     let signed_again = first(&revoked).with(2, &revision(&root, 2), true);
     let keeps_previous = |known: Option<&DocumentRecord>| {
         let mut record = signed_again.clone();
@@ -120,7 +124,8 @@ proptest! {
     #[test]
     fn versions_never_fall_on_any_node(rollouts in prop::collection::vec(rollout(), 1..8)) {
         let root = Author::new(1);
-        let (mut record, rights) = (first(&root), root.rights(""));
+        let mut record = first(&root);
+        let rights = root.rights("");
         for (nodes, ending) in rollouts {
             let mut next = roll_out(record.clone(), &nodes, ending);
             for name in NODES {

@@ -22,7 +22,8 @@ fn rolling(root: &Author) -> Catalogue {
 
 #[test]
 fn record_of_a_change_says_who_changed_what_when_and_why() {
-    let (root, alice) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let alice = Author::new(2);
     let mut catalogue = founded(&root);
     let revisions = vec![alice.revise("acme", 2, ["", BOTH]), root.revise("beta", 1, [BOTH, ""])];
     let noted = Change { accepted_ms: 1_700, note: "EU only".to_owned(), ..change(revisions, false) };
@@ -142,7 +143,8 @@ fn repeated_change_is_recognised_in_every_state_of_its_rollout() {
 
 #[test]
 fn competing_change_with_the_same_version_is_no_repetition() {
-    let (root, other) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let other = Author::new(2);
     let catalogue = rolling(&root);
     for competing in [root.revise("acme", 2, [BOTH, BOTH]), other.revise("acme", 2, [GERMANY, BOTH])] {
         assert_eq!(catalogue.published(&change(vec![competing], false)), None);

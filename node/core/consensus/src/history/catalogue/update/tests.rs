@@ -29,7 +29,8 @@ fn update_contains_only_records_that_later_entries_have_modified() {
     let mut catalogue = founded(&root);
     let change = published(vec![root.revise("acme", 2, [GERMANY, BOTH])]);
     append(&mut catalogue, [change, voter(5, "eu-1", true), stage(3, &["eu-1"])]);
-    let (acme, change) = (RecordKey::Document(path("acme")), RecordKey::Change(3));
+    let acme = RecordKey::Document(path("acme"));
+    let change = RecordKey::Change(3);
     assert_eq!(keys(&catalogue.since(2)), [acme, change.clone(), RecordKey::Voter(5)]);
     assert_eq!(keys(&catalogue.since(4)), [change], "a stage sends no document again");
     assert_eq!(keys(&catalogue.since(5)), []);
@@ -73,7 +74,8 @@ fn update_with_records_from_after_its_end_is_refused() {
 
 #[test]
 fn fleet_document_cannot_authorize_its_own_signer() {
-    let (root, alice) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let alice = Author::new(2);
     let known = founded(&root);
     let mut catalogue = known.clone();
     let listing = alice.rewrite("fleet.toml", 2, |version| fleet(version, &alice.listed("")));
@@ -83,7 +85,8 @@ fn fleet_document_cannot_authorize_its_own_signer() {
 
 #[test]
 fn signers_of_the_fleet_document_in_force_count_unless_the_update_replaces_it() {
-    let (root, alice) = (Author::new(1), Author::new(2));
+    let root = Author::new(1);
+    let alice = Author::new(2);
     let in_force = root.sign("fleet.toml", 1, Some(fleet(1, &alice.listed("")))).fleet();
     let rejected = |sent: &Catalogue| {
         founded(&root).install(sent.since(2), (&mesh(), &[root.key()]), in_force.as_ref()).unwrap().len()
@@ -97,7 +100,8 @@ fn signers_of_the_fleet_document_in_force_count_unless_the_update_replaces_it() 
 
 #[test]
 fn rejected_document_is_requested_again_after_further_updates_and_a_restart() {
-    let (root, unknown) = (Author::new(1), Author::new(9));
+    let root = Author::new(1);
+    let unknown = Author::new(9);
     let mut catalogue = founded(&root);
     let mut copy = catalogue.clone();
     for entry in [immediate(unknown.revise("acme", 2, [GERMANY, BOTH])), voter(5, "eu-1", true)] {

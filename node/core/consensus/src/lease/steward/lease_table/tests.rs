@@ -65,7 +65,8 @@ fn budgets_are_leased_independently_and_released_together() {
 #[test]
 fn frozen_leases_neither_grow_nor_shrink() {
     let mut table = LeaseTable::default();
-    let (small, large) = (Portion { share: 100_000, burst: 10 }, Portion { share: 900_000, burst: 90 });
+    let small = Portion { share: 100_000, burst: 10 };
+    let large = Portion { share: 900_000, burst: 90 };
     assert_eq!(table.grant(&listing(small), frozen(A)), Grant { portion: small, is_partial: true });
     assert_eq!(table.grant(&listing(large), frozen(B)), Grant { portion: large, is_partial: false });
     assert_eq!(table.take_outdated(A), [], "asking again would change nothing");
@@ -132,7 +133,8 @@ proptest! {
     fn held_portions_fit_into_the_budget_whichever_answers_are_lost(
         asks in prop::collection::vec((0..4usize, 0..=WHOLE, any::<bool>(), 0..1_500u64), 1..60),
     ) {
-        let (mut table, mut now) = (LeaseTable::default(), 0);
+        let mut table = LeaseTable::default();
+        let mut now = 0;
         let mut leases = [(Portion::NONE, 0); 4];
         for (holder, current, is_lost, pause) in asks {
             now += pause;

@@ -8,7 +8,9 @@ const PAGE: &str = include_str!("../../../../../../../docs/formats.md");
 
 /// Returns the section and name of every documented key.
 fn documented_keys() -> BTreeSet<(&'static str, &'static str)> {
-    let (mut section, mut is_table_of_keys, mut found) = ("", false, BTreeSet::new());
+    let mut section = "";
+    let mut is_table_of_keys = false;
+    let mut found = BTreeSet::new();
     for line in PAGE.lines() {
         if line.starts_with('#') {
             section = line.trim_matches(['#', ' ']);

@@ -38,7 +38,8 @@ pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Ask> {
 /// Returns the index of the authorizer's pools. Each region that serves the tenant must have one, because
 /// requests must not leave it.
 fn pool(reader: &GateReader<'_>, name: &Located<PoolName>) -> Option<PoolIndex> {
-    let (named, wanted) = (reader.tenant.named_pools, &name.value);
+    let named = reader.tenant.named_pools;
+    let wanted = &name.value;
     let Some((at, (_, regions))) = named.iter().enumerate().find(|(_, (known, _))| *known == wanted) else {
         let help =
             format!("add `[named_pools.{wanted}.REGION]` with the authorizer's `backends` for each region");

@@ -69,8 +69,8 @@ mod tests {
         let at = |path| gate.compression(&gate.match_routes(path)).cloned();
         assert_eq!([at("/"), at("/health")], [Some(Compression::default()), Some(Compression::default())]);
         assert_eq!([at("/account/keys"), at("/Account")], [None, None]);
-        let (encodings, content_types) =
-            (vec![Encoding::Gzip, Encoding::Brotli], vec!["text/csv".parse().unwrap()]);
+        let encodings = vec![Encoding::Gzip, Encoding::Brotli];
+        let content_types = vec!["text/csv".parse().unwrap()];
         assert_eq!(at("/csv"), Some(Compression { encodings, content_types, body_bytes_min: 1 }));
     }
 

@@ -21,7 +21,9 @@ use crate::policy::{
 pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
     let diagnostics = reader.diagnostics;
     let entries = at_most(diagnostics, entries(diagnostics, node)?, CONSUMERS_MAX, "consumers");
-    let (mut all, mut locations, mut keys) = (Vec::new(), Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut locations = Vec::new();
+    let mut keys = Vec::new();
     for entry in entries {
         let Some((consumer, digests)) = consumer(reader, entry) else { continue };
         keys.extend(digests.into_iter().map(|digest| (digest, all.len() as u32)));

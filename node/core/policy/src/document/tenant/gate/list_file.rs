@@ -8,7 +8,8 @@ pub(super) fn parse<T>(
     diagnostics: &Diagnostics,
     entry: impl Fn(&str) -> Result<T, String>,
 ) -> Vec<(T, u32)> {
-    let (mut entries, mut errors) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut errors = 0;
     for line in lines(text) {
         let is_full = entries.len() == ENTRIES_MAX;
         let parsed = if is_full {
@@ -105,7 +106,8 @@ mod tests {
             rows in prop::collection::vec((any::<Option<u8>>(), "[ \t]{0,2}", "(#[ -~]{0,9}| ;[ -~]{0,9})?"), 0..12),
             end in "\n|\r\n|\r",
         ) {
-            let (mut text, mut expected) = (String::new(), Vec::new());
+            let mut text = String::new();
+            let mut expected = Vec::new();
             for (line, (entry, padding, comment)) in (1..).zip(rows) {
                 let written = entry.map_or_else(String::new, |entry| entry.to_string());
                 text.extend([&*padding, &written, &padding, &comment, &end]);

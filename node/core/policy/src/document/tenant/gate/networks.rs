@@ -40,7 +40,8 @@ enum Item {
 
 /// Reads a list of networks and files. Returns one list for each file, and one for the other items.
 pub(super) fn lists(reader: &GateReader<'_>, node: &Node) -> Option<Vec<Arc<NetworkList>>> {
-    let (mut inline, mut lists) = (Vec::new(), Vec::new());
+    let mut inline = Vec::new();
+    let mut lists = Vec::new();
     for item in list(ITEMS_MAX, |_, node| item(reader, node))(reader.diagnostics, node)? {
         match (item.value, item.location) {
             (Item::Network(network), Location::Text { line, .. }) => inline.push((network, line)),

@@ -112,7 +112,8 @@ impl RouteTable<'_> {
 
     /// Returns whether its requests can reach the backend paths of `other` without a restriction of that route.
     fn bypasses(&self, other: &RouteTable<'_>) -> bool {
-        let (target, reached) = (self.backend_prefix(), other.backend_prefix());
+        let target = self.backend_prefix();
+        let reached = other.backend_prefix();
         let is_inherited = other.prefix.matches(self.prefix.as_str());
         let overlaps = target.matches(reached.as_str()) || !is_inherited && reached.matches(target.as_str());
         // A route keeps the networks above it, and the other restrictions unless it replaces them.

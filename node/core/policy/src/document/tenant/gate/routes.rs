@@ -57,7 +57,8 @@ impl RouteReader<'_> {
 
     /// Replaces the inherited tables of `route` by those of `section` that both tenants and routes can have.
     fn read_shared(&self, section: Section<'_>, route: &mut GateRoute) {
-        let (reader, diagnostics) = (self.reader, self.reader.diagnostics);
+        let reader = self.reader;
+        let diagnostics = self.reader.diagnostics;
         let access =
             section.table.optional("access", |_, node| access::read(diagnostics, node, self.consumers));
         route.access = access.map(|access| section.written(access.value)).or(route.access.take());

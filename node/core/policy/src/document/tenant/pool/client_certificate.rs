@@ -70,7 +70,8 @@ mod tests {
     #[test]
     fn same_name_is_another_certificate_for_another_tenant() {
         let pool = |id| document(id, "gateway").unwrap().pools.values().next().unwrap().value.clone();
-        let (one, two) = (pool("one"), pool("two"));
+        let one = pool("one");
+        let two = pool("two");
         assert_ne!(one.tls, two.tls);
         assert_ne!(one.check, two.check, "equal checks are shared between tenants");
         let id = one.tls.unwrap().client_certificate.unwrap();

@@ -74,8 +74,8 @@ mod tests {
     use super::*;
 
     fn drawn(seed: u64, host: u64) -> Vec<u64> {
-        let chance = SeededChance::new(seed, host);
-        (0..4).map(|_| chance.generator().next_u64()).collect()
+        let random = SeededChance::new(seed, host);
+        (0..4).map(|_| random.generator().next_u64()).collect()
     }
 
     #[test]
