@@ -8,18 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_api as api;
 use graticule_node_api::Call;
-use graticule_node_base::BodyError;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::Stream;
+use graticule_node_tls::http_client::{self, HttpError};
 use http::{HeaderName, Method, Request, Response, header, request};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::rt::TokioIo;
+use http_body_util::Collected;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::Failure;
 
@@ -54,12 +51,12 @@ pub(super) async fn call_as<T: DeserializeOwned>(caller: Caller<'_>, call: &Call
         api::Method::Get => Method::GET,
         api::Method::Post => Method::POST,
     };
-    let asked = server.send(head(method, call.path(), &headers), Bytes::copy_from_slice(call.body()));
-    let answer = timeout(CALL_TIMEOUT, asked)
+    let sending = server.send(head(method, call.path(), &headers), Bytes::copy_from_slice(call.body()));
+    let response = timeout(CALL_TIMEOUT, sending)
         .await
         .map_err(|_| Failure::with_cause(caller.admin, "the admin API did not answer in time"))?
         .map_err(|error| caller.unreachable(&error.to_string()))?;
-    call.read(answer.status().as_u16(), answer.body()).map_err(|error| Failure::Failed(error.to_string()))
+    call.read(response.status().as_u16(), response.body()).map_err(|error| Failure::Failed(error.to_string()))
 }
 
 impl<'a> Caller<'a> {
@@ -86,11 +83,10 @@ impl<'a> Caller<'a> {
 
 fn tls(authorities: Option<&Path>) -> Result<Arc<ClientConfig>, Failure> {
     let contents = authorities.map(std::fs::read).transpose();
-    let shown = || authorities.map(|path| path.display().to_string()).unwrap_or_default();
-    let contents =
-        contents.map_err(|error| Failure::with_cause(format!("cannot read {}", shown()), error))?;
+    let path = || authorities.map(|path| path.display().to_string()).unwrap_or_default();
+    let contents = contents.map_err(|error| Failure::with_cause(format!("cannot read {}", path()), error))?;
     let config = api::client_tls(contents.as_deref());
-    config.map(Arc::new).map_err(|error| Failure::Failed(format!("{}: {error}", shown())))
+    config.map(Arc::new).map_err(|error| Failure::Failed(format!("{}: {error}", path())))
 }
 
 /// Returns whether nothing listens at the caller's address.
@@ -119,7 +115,7 @@ pub(crate) async fn get(
     address: &str,
     path: &str,
     headers: &[(HeaderName, &str)],
-) -> Result<Response<Bytes>, BodyError> {
+) -> Result<Response<Bytes>, HttpError> {
     Server { address, tls: None }.send(head(Method::GET, path, headers), Bytes::new()).await
 }
 
@@ -138,30 +134,21 @@ struct Server<'a> {
 
 impl Server<'_> {
     /// Sends a request on a new connection, and returns the complete response.
-    async fn send(self, head: request::Builder, body: Bytes) -> Result<Response<Bytes>, BodyError> {
-        let stream = self.connect().await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let _connection = task::spawn("client connection", async move {
-            // A connection error also fails the request below.
-            let _ = connection.await;
-        });
-        let (parts, body) = sender.send_request(head.body(Full::new(body))?).await?.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
-        Ok(Response::from_parts(parts, body.to_bytes()))
-    }
-
-    async fn connect(self) -> Result<Stream, BodyError> {
-        let stream = TcpStream::connect(self.address).await?;
-        let Some(tls) = self.tls else { return Ok(Box::new(stream)) };
-        let host = self.address.rsplit_once(':').map_or(self.address, |(host, _)| host);
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
-        Ok(Box::new(TlsConnector::from(tls).connect(name, stream).await?))
+    async fn send(self, head: request::Builder, body: Bytes) -> Result<Response<Bytes>, HttpError> {
+        let mut stream: Stream =
+            Box::new(TcpStream::connect(self.address).await.map_err(HttpError::Connect)?);
+        if let Some(tls) = self.tls {
+            let host = self.address.rsplit_once(':').map_or(self.address, |(host, _)| host);
+            stream = http_client::secure(stream, tls, host.trim_matches(['[', ']'])).await?;
+        }
+        let response = http_client::send(stream, head, body).await?.collect(RESPONSE_BYTES_MAX).await?;
+        Ok(response.map(Collected::to_bytes))
     }
 }
 
 /// A call that is forwarded to all nodes of a region can take long.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {

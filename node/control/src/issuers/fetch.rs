@@ -1,6 +1,5 @@
 //! Fetches an issuer's discovery document and key set.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,23 +9,19 @@ use graticule_node_http::headers::gateway_mark;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_policy::gate::issuer::{discovery_url, key_set_url};
 use graticule_node_policy::policy::{KeyLocation, KeySet, KeySource};
-use graticule_node_runtime::task;
-use graticule_node_runtime::world::{Stream, World};
+use graticule_node_runtime::world::World;
+use graticule_node_tls::http_client::{self, HttpError};
 use graticule_node_tls::identity::{CertificateVerifier, Roots, WallClock};
 use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::ServerName;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::dial::Dialer;
 
 /// Returns the keys of a source, or why they cannot be had.
 pub(super) async fn keys(dialer: &Dialer, source: &KeySource) -> Result<KeySet, String> {
-    let tls = connector(dialer.world(), &source.authorities).map_err(|error| error.to_string())?;
+    let tls = tls_config(dialer.world(), &source.authorities).map_err(|error| error.to_string())?;
     let client = Client { dialer, source, tls };
     let invalid = || "its URL is invalid".to_owned();
     let url = match &source.location {
@@ -38,7 +33,7 @@ pub(super) async fn keys(dialer: &Dialer, source: &KeySource) -> Result<KeySet, 
     KeySet::parse(&client.get(&url).await?).map_err(|error| error.to_string())
 }
 
-fn connector(world: &World, listed: &[Vec<u8>]) -> Result<TlsConnector, rustls::Error> {
+fn tls_config(world: &World, listed: &[Vec<u8>]) -> Result<Arc<ClientConfig>, rustls::Error> {
     let roots = if listed.is_empty() { Roots::public() } else { Roots::of_listed(listed) };
     let clock = WallClock(Arc::clone(&world.clock));
     let config = ClientConfig::builder_with_details(Arc::new(aws_lc_rs::default_provider()), Arc::new(clock))
@@ -46,62 +41,60 @@ fn connector(world: &World, listed: &[Vec<u8>]) -> Result<TlsConnector, rustls::
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(CertificateVerifier::new(roots)))
         .with_no_client_auth();
-    Ok(TlsConnector::from(Arc::new(config)))
+    Ok(Arc::new(config))
 }
 
 /// Sends the requests for one source.
 struct Client<'a> {
     dialer: &'a Dialer,
     source: &'a KeySource,
-    tls: TlsConnector,
+    tls: Arc<ClientConfig>,
+}
+
+/// Why a document of an issuer cannot be had.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error(transparent)]
+    Connect(BodyError),
+    #[error("{0}; the server needs a certificate for its name from a public authority or `issuer_ca`")]
+    Untrusted(HttpError),
+    #[error(transparent)]
+    Http(HttpError),
+    #[error("the response has status {0}")]
+    Status(StatusCode),
+    #[error("no response in time")]
+    TimedOut,
+}
+
+impl From<HttpError> for FetchError {
+    fn from(error: HttpError) -> Self {
+        if matches!(error, HttpError::Certificate(_)) { Self::Untrusted(error) } else { Self::Http(error) }
+    }
 }
 
 impl Client<'_> {
     /// Returns the body of a response with status 200. Redirects are not followed.
     async fn get(&self, url: &IssuerUrl) -> Result<Bytes, String> {
-        let exchanged =
-            timeout(REQUEST_TIMEOUT, async { exchange(self.connect(url).await?, url).await }).await;
-        let exchanged = exchanged.unwrap_or_else(|_| Err("no response in time".into()));
-        exchanged.map_err(|error| format!("{url}: {error}"))
+        let result = timeout(REQUEST_TIMEOUT, self.exchange(url)).await.unwrap_or(Err(FetchError::TimedOut));
+        result.map_err(|error| format!("{url}: {error}"))
     }
 
-    async fn connect(&self, url: &IssuerUrl) -> Result<Stream, BodyError> {
-        let stream = self.dialer.connect(url, self.source.networks.as_ref()).await?;
-        if url.is_cleartext {
-            return Ok(stream);
+    async fn exchange(&self, url: &IssuerUrl) -> Result<Bytes, FetchError> {
+        let mut stream =
+            self.dialer.connect(url, self.source.networks.as_ref()).await.map_err(FetchError::Connect)?;
+        if !url.is_cleartext {
+            stream = http_client::secure(stream, Arc::clone(&self.tls), url.server_name()).await?;
         }
-        let secured = self.tls.connect(ServerName::try_from(url.server_name().to_owned())?, stream).await;
-        Ok(Box::new(secured.map_err(|error| handshake_problem(&error))?))
-    }
-}
-
-async fn exchange(stream: Stream, url: &IssuerUrl) -> Result<Bytes, BodyError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let _connection = task::spawn("issuer connection", async move {
-        // A connection error also fails the request below.
-        let _ = connection.await;
-    });
-    let request = Request::get(url.target.as_str())
-        .header(header::HOST, url.authority.as_str())
-        .header(header::ACCEPT, "application/json, application/jwk-set+json")
-        .header(gateway_mark::NAME, gateway_mark::VALUE)
-        .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")));
-    let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
-    if response.status() != StatusCode::OK {
-        return Err(format!("the response has status {}", response.status()).into());
-    }
-    Ok(Limited::new(response.into_body(), KeySet::BYTES_MAX).collect().await?.to_bytes())
-}
-
-/// Describes a failed TLS handshake, with a remedy if the certificate is the cause.
-fn handshake_problem(error: &io::Error) -> String {
-    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        Some(rustls::Error::InvalidCertificate(_)) => {
-            format!(
-                "{error}; the server needs a certificate for its name from a public authority or `issuer_ca`"
-            )
+        let head = Request::get(url.target.as_str())
+            .header(header::HOST, url.authority.as_str())
+            .header(header::ACCEPT, "application/json, application/jwk-set+json")
+            .header(gateway_mark::NAME, gateway_mark::VALUE)
+            .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")));
+        let response = http_client::send(stream, head, Bytes::new()).await?;
+        if response.status() != StatusCode::OK {
+            return Err(FetchError::Status(response.status()));
         }
-        _ => error.to_string(),
+        Ok(response.collect(KeySet::BYTES_MAX).await?.into_body().to_bytes())
     }
 }
 

@@ -14,13 +14,12 @@ use bytes::Bytes;
 use graticule_node_base::BodyError;
 use graticule_node_config::config::HostAndPort;
 use graticule_node_link::node_state::{Span, SpanCounts};
-use graticule_node_runtime::task::{self, Background};
+use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::{Clock, Stream, World};
 use graticule_node_telemetry::otlp;
 pub use graticule_node_telemetry::otlp::Resource;
+use graticule_node_tls::http_client;
 use http::{Request, header};
-use http_body_util::Full;
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -77,14 +76,14 @@ async fn export_traces(mut sender: Sender, mut waiting: mpsc::Receiver<Span>, co
 }
 
 async fn export_metrics(mut sender: Sender, metrics: &Arc<Metrics>, background: &Background) {
-    let begun = since_1970(&*sender.world.clock);
+    let started_at = since_1970(&*sender.world.clock);
     let mut ticks = interval(METRICS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let resource = sender.resource.clone();
         let metrics = Arc::clone(metrics);
-        let times = (begun, since_1970(&*sender.world.clock));
+        let times = (started_at, since_1970(&*sender.world.clock));
         let collected =
             background.run(move || json(&otlp::metrics(&resource, metrics.now().families(), times)));
         // `None` means that the collection panicked, which is already logged.
@@ -141,15 +140,11 @@ impl Sender {
 
     async fn post(&mut self, path: &str, content: Bytes) -> Result<(), BodyError> {
         self.resolve().await?;
-        let stream = TokioIo::new(self.connect().await?);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        let _connection = task::spawn("collector connection", async move {
-            // A connection error also fails the request below.
-            let _ = connection.await;
-        });
-        let request = Request::post(path).header(header::HOST, self.authority.as_str());
-        let request = request.header(header::CONTENT_TYPE, "application/json").body(Full::new(content))?;
-        let status = sender.send_request(request).await?.status();
+        let stream = self.connect().await?;
+        let head = Request::post(path)
+            .header(header::HOST, self.authority.as_str())
+            .header(header::CONTENT_TYPE, "application/json");
+        let status = http_client::send(stream, head, content).await?.status();
         if status.is_success() { Ok(()) } else { Err(format!("it answered with status {status}").into()) }
     }
 

@@ -1,4 +1,5 @@
-//! TLS for a node: its identity in the mesh, the certificates for its clients, and whom it trusts.
+//! TLS for a node: its identity in the mesh, the certificates for its clients, whom it trusts, and its HTTP client.
 
 pub mod certificates;
+pub mod http_client;
 pub mod identity;

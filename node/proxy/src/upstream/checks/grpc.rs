@@ -2,44 +2,27 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use graticule_node_routing::pool::CheckFailure;
-use graticule_node_runtime::executor::LocalExecutor;
-use graticule_node_runtime::task;
 use graticule_node_runtime::world::Stream;
+use graticule_node_tls::http_client;
 use http::header::{CONTENT_TYPE, TE};
-use http::{HeaderMap, Method, Response, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
-use hyper::client::conn::http2;
-use hyper_util::rt::TokioIo;
+use http::{HeaderMap, Method, StatusCode, Version};
 
 use super::{broken, request};
 
 /// Calls `grpc.health.v1.Health/Check` for `service`, which is empty for the server as a whole.
-pub(super) async fn check_service(
-    stream: Stream,
-    service: &str,
-    (host, tls): (&str, bool),
-) -> Result<(), CheckFailure> {
-    let scheme = if tls { "https" } else { "http" };
-    let request = request(Method::POST, &format!("{scheme}://{host}/grpc.health.v1.Health/Check"))
+pub(super) async fn check_service(stream: Stream, origin: &str, service: &str) -> Result<(), CheckFailure> {
+    let head = request(Method::POST, &format!("{origin}/grpc.health.v1.Health/Check"))
+        .version(Version::HTTP_2)
         .header(CONTENT_TYPE, "application/grpc")
-        .header(TE, "trailers")
-        .body(Full::new(encode_health_request(service)))
-        .map_err(broken)?;
-    let handshake = http2::handshake(LocalExecutor, TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await.map_err(broken)?;
-    let _driver = task::spawn("health check", async move { drop(connection.await) });
-    check_health_response(sender.send_request(request).await.map_err(broken)?).await
-}
-
-async fn check_health_response(response: Response<Incoming>) -> Result<(), CheckFailure> {
+        .header(TE, "trailers");
+    let response = http_client::send(stream, head, encode_health_request(service)).await.map_err(broken)?;
     if response.status() != StatusCode::OK {
         return Err(CheckFailure::Status(response.status().as_u16()));
     }
     if let Some(status) = failed(response.headers()) {
         return Err(CheckFailure::Grpc(Some(status)));
     }
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(broken)?;
+    let body = response.collect(RESPONSE_BYTES_MAX).await.map_err(broken)?.into_body();
     if let Some(status) = body.trailers().and_then(failed) {
         return Err(CheckFailure::Grpc(Some(status)));
     }
@@ -74,12 +57,12 @@ fn encode_health_request(service: &str) -> Bytes {
 }
 
 /// Returns whether a response consists of one message, `HealthCheckResponse { status: SERVING }`.
-fn is_serving(answer: &[u8]) -> bool {
-    answer == [0, 0, 0, 0, 2, 0x08, 1]
+fn is_serving(body: &[u8]) -> bool {
+    body == [0, 0, 0, 0, 2, 0x08, 1]
 }
 
 /// The maximum length of a response. Longer ones fail the check.
-const ANSWER_BYTES_MAX: usize = 4 * 1024;
+const RESPONSE_BYTES_MAX: usize = 4 * 1024;
 /// The status `UNKNOWN`, which replaces a `grpc-status` that is not a number.
 const UNKNOWN: u32 = 2;
 
@@ -98,8 +81,8 @@ mod tests {
     #[test]
     fn only_serving_status_passes() {
         assert!(is_serving(&[0, 0, 0, 0, 2, 8, 1]));
-        for answer in [&[0, 0, 0, 0, 2, 8, 2][..], &[0, 0, 0, 0, 0], &[], &[1, 0, 0, 0, 2, 8, 1]] {
-            assert!(!is_serving(answer));
+        for body in [&[0, 0, 0, 0, 2, 8, 2][..], &[0, 0, 0, 0, 0], &[], &[1, 0, 0, 0, 2, 8, 1]] {
+            assert!(!is_serving(body));
         }
     }
 }
