@@ -203,24 +203,26 @@ fn overrides(
     };
     variables
         .map(|(name, value)| (name.to_string_lossy().into_owned(), name, value))
-        .filter(|(shown, ..)| shown.starts_with("GRATICULE_") && !FOR_COMMANDS.contains(&shown.as_str()))
-        .map(|(shown, name, value)| Ok((read(name, &shown)?, read(value, &shown)?)))
+        .filter(|(lossy_name, ..)| {
+            lossy_name.starts_with("GRATICULE_") && !FOR_COMMANDS.contains(&lossy_name.as_str())
+        })
+        .map(|(lossy_name, name, value)| Ok((read(name, &lossy_name)?, read(value, &lossy_name)?)))
         .collect()
 }
 
 /// Reads a file as a source of settings or documents, up to one byte more than their size limit.
 fn source(path: &Path) -> Result<Source, Failure> {
-    let failed = |error| Failure::with_cause(format!("cannot read {}", shown(path)), error);
+    let failed = |error| Failure::with_cause(format!("cannot read {}", display_path(path)), error);
     let mut text = Vec::new();
     // The additional byte shows that the file is too large. The file may be a pipe from another command.
     let read =
         File::open(path).and_then(|file| file.take(Source::BYTES_MAX as u64 + 1).read_to_end(&mut text));
     read.map_err(failed)?;
-    Ok(Source::new(shown(path), text))
+    Ok(Source::new(display_path(path), text))
 }
 
 /// Returns a path as text for messages.
-fn shown(path: &Path) -> String {
+fn display_path(path: &Path) -> String {
     path.display().to_string()
 }
 

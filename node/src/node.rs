@@ -55,7 +55,7 @@ pub struct Node {
     /// Requests a reload of certificates and documents, and of geo databases.
     reload: [mpsc::Sender<oneshot::Sender<()>>; 2],
     phase: watch::Sender<Phase>,
-    parting: Option<EndpointGuard>,
+    endpoint_guard: Option<EndpointGuard>,
     control: Vec<Task>,
     workers: Vec<Worker>,
     /// Stopped last, because workers write their remaining entries when they stop.
@@ -190,11 +190,11 @@ impl Node {
     pub async fn stop(mut self, shutdown_reason: ShutdownReason) {
         self.shared.drain.finish();
         self.phase.send_replace(Phase::Ended(shutdown_reason));
-        let parting = self.parting.take();
+        let endpoint_guard = self.endpoint_guard.take();
         let control = std::mem::take(&mut self.control);
         let control_ends = async {
-            if let Some(parting) = parting {
-                parting.close_and_wait(shutdown_reason, control).await;
+            if let Some(endpoint_guard) = endpoint_guard {
+                endpoint_guard.close_and_wait(shutdown_reason, control).await;
             }
         };
         // Each worker keeps a receiver until it has stopped.
@@ -216,7 +216,7 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.shared.drain.finish();
         self.phase.send_replace(Phase::Ended(ShutdownReason::Stopped));
-        self.parting.take();
+        self.endpoint_guard.take();
         self.control.clear();
         for worker in &mut self.workers {
             if let Worker::Thread(thread) = worker {

@@ -144,7 +144,7 @@ def owner(name):
 
 
 def module(name):
-    """Returns the module of a function: `graticule::gateway` for `graticule::gateway::dispatch::Pending::local`."""
+    """Returns the module of a function: `graticule_node_proxy::relay` for `graticule_node_proxy::relay::send::send`."""
     path = OWN.search(name)
     words = re.findall(r"\w+", name[path.start():])
     return "::".join(words[:2])

@@ -18,15 +18,12 @@ pub struct Received {
     pub at: Instant,
     /// The id that the test assigned to it.
     pub id: Option<String>,
-    /// The method.
     pub method: Method,
     /// Path and query.
     pub target: String,
-    /// The headers.
     pub headers: HeaderMap,
     /// The body, once it was received completely.
     pub body: Option<BodySeen>,
-    /// The trailers.
     pub trailers: Option<HeaderMap>,
     /// How many bytes of the response body were passed to the connection.
     pub answered_bytes: Arc<AtomicU64>,
@@ -53,7 +50,6 @@ pub struct BodySeen {
 /// before the body has arrived.
 #[derive(Debug)]
 pub struct Backend {
-    /// Its region.
     pub region: String,
     /// Its address, which it keeps while it is stopped.
     pub address: SocketAddr,

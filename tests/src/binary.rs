@@ -10,7 +10,6 @@ use tokio::process::Command;
 /// The output and the exit status of a command.
 #[derive(Debug)]
 pub struct CommandOutput {
-    /// Its arguments.
     pub arguments: Vec<String>,
     /// Its exit status.
     pub status: ExitStatus,

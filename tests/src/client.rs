@@ -22,7 +22,6 @@ mod tls;
 pub use multiplexed::{Multiplexed, UnansweredRequest};
 pub use tls::Tls;
 
-/// A request.
 #[derive(Debug, Clone)]
 pub struct TestRequest {
     method: Method,
@@ -31,12 +30,9 @@ pub struct TestRequest {
     body: Bytes,
 }
 
-/// A response.
 #[derive(Debug, Clone)]
 pub struct TestResponse {
-    /// The status.
     pub status: StatusCode,
-    /// The headers.
     pub headers: HeaderMap,
     /// The complete body.
     pub body: Bytes,

@@ -37,7 +37,6 @@ pub enum BackendBehaviour {
     NotServing,
 }
 
-/// The protocol of the backend.
 #[derive(Debug, Clone)]
 pub enum BackendProtocol {
     /// HTTP/1.1.
@@ -51,7 +50,6 @@ pub enum BackendProtocol {
 /// A server on its own thread. Its responses contain the HTTP version of the request.
 #[derive(Debug)]
 pub struct ConfigurableBackend {
-    /// Its address.
     pub address: SocketAddr,
     mood: Arc<AtomicU8>,
     requests: Arc<AtomicU64>,

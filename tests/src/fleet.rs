@@ -32,9 +32,7 @@ pub struct AdditionalNode<'a> {
     pub home: &'a str,
     /// The name in its configuration.
     pub name: &'a str,
-    /// Its region.
     pub region: &'static str,
-    /// Its documents.
     pub documents: &'a Path,
     /// Its certificate, and the authorities that it trusts.
     pub certificate: &'a IdentityFiles,

@@ -12,7 +12,6 @@ use crate::{CommandOutput, Fleet, Node, Plan, eventually, run};
 /// A fleet with a history, or one that is about to begin it.
 #[derive(Debug)]
 pub struct FleetWithHistory {
-    /// The fleet.
     pub fleet: Fleet,
     /// The file with the private key that signs documents.
     pub key: String,

@@ -15,7 +15,6 @@ use crate::{Connection, RequestError, TestRequest, TestResponse, now};
 pub struct Step {
     /// The tenant's host.
     pub host: &'static str,
-    /// The method.
     pub method: Method,
     /// Path and query.
     pub path: &'static str,
@@ -26,7 +25,6 @@ pub struct Step {
 /// The outcome of one request.
 #[derive(Debug, Clone)]
 pub struct Outcome {
-    /// Its id.
     pub id: String,
     /// The kind of request.
     pub step: Rc<Step>,

@@ -28,7 +28,6 @@ impl Pattern {
         Arc::clone(&self.taken)
     }
 
-    /// Returns the next chunk.
     pub(crate) fn next_chunk(&mut self) -> Option<Bytes> {
         let at = self.taken.load(Ordering::Relaxed);
         let chunk = chunk(at, self.length)?;

@@ -11,7 +11,6 @@ use tokio::net::{TcpListener, TcpStream};
 /// request.
 #[derive(Debug)]
 pub struct Recorder {
-    /// Its address.
     pub address: SocketAddr,
     record: Rc<RefCell<Record>>,
 }

@@ -37,11 +37,11 @@ pub async fn eventually<T, E: Debug>(
     limit: Duration,
     mut ask: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
-    let begun = now();
+    let started_at = now();
     loop {
         match ask().await {
             Ok(answer) => return answer,
-            Err(last) if now() - begun > limit => {
+            Err(last) if now() - started_at > limit => {
                 panic!("timed out after {:.1} s: {what}; last: {last:?}", limit.as_secs_f64())
             }
             Err(_) => tokio::time::sleep(PAUSE).await,

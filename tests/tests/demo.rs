@@ -19,12 +19,12 @@ use tokio::time::timeout;
 #[test]
 fn json_line_describes_a_working_fleet() {
     run_test_alone(LIMIT, async {
-        let begun = now();
+        let started_at = now();
         let mut demo = Demo::start(&["--for", "30s", "--no-wan-delay"]).await;
         demo.is_as_documented();
         berlin_is_served_in_the_union_only(&demo).await;
         globe_is_served_over_tls(&demo).await;
-        demo.ends_by_itself(begun + Duration::from_secs(30)).await;
+        demo.ends_by_itself(started_at + Duration::from_secs(30)).await;
         demo.is_gone().await;
     });
 }

@@ -88,12 +88,12 @@ fn maximum_number_of_streams_shares_one_connection() {
             let ask = TestRequest::get(HOST, "/x?wait_ms=500").named(&format!("stream-{at}"));
             answers.push(connection.begin(ask.request()).await.unwrap());
         }
-        let begun = now();
+        let started_at = now();
         for answer in answers {
             assert_eq!(answer.await.unwrap().status(), StatusCode::OK);
         }
         let sequential = STREAMS as u32 * Duration::from_millis(500);
-        assert!(now() - begun < sequential / 2, "the streams are not served concurrently");
+        assert!(now() - started_at < sequential / 2, "the streams are not served concurrently");
     });
 }
 

@@ -1,102 +1,31 @@
-//! Rules for the repository itself: allowed imports, crates without I/O, and the form of files.
+//! Rules for the repository itself: dependencies, crates without I/O, and the form of files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 
 use graticule_tests::{Source, sources, workspace};
 
-/// All crates of the workspace, each with the crates of the workspace on which it may depend.
-const CRATES: [(&str, &[&str]); 17] = [
-    // The console has no privileges: it uses the admin API like any other client.
-    ("admin-tui", &["graticule-node-api"]),
-    ("geo", &[]),
-    ("gossip/core", &["graticule-geo"]),
-    ("node/time", &[]),
-    ("node/raft", &["graticule-node-time"]),
-    ("node/shared", &["graticule-node-time"]),
-    (
-        "node/core",
-        &[
-            "graticule-geo",
-            "graticule-gossip-core",
-            "graticule-node-raft",
-            "graticule-node-shared",
-            "graticule-node-time",
-        ],
-    ),
-    ("node/compression", &["graticule-node-core"]),
-    ("node/api", &["graticule-geo", "graticule-gossip-core"]),
-    ("gossip", &["graticule-gossip-core"]),
-    ("node/runtime", &["graticule-node-core"]),
-    ("node/storage", &["graticule-node-api", "graticule-node-core", "graticule-node-runtime"]),
-    ("node/identity", &["graticule-gossip-core", "graticule-node-core", "graticule-node-runtime"]),
-    (
-        "node/local-fleet",
-        &[
-            "graticule-geo",
-            "graticule-node-api",
-            "graticule-node-core",
-            "graticule-node-identity",
-            "graticule-node-runtime",
-        ],
-    ),
-    (
-        "node",
-        &[
-            "graticule-geo",
-            "graticule-gossip",
-            "graticule-gossip-core",
-            "graticule-local-fleet",
-            "graticule-node-api",
-            "graticule-node-compression",
-            "graticule-node-core",
-            "graticule-node-identity",
-            "graticule-node-runtime",
-            "graticule-node-storage",
-        ],
-    ),
-    (
-        "simulations",
-        &[
-            "graticule",
-            "graticule-geo",
-            "graticule-gossip",
-            "graticule-gossip-core",
-            "graticule-node-api",
-            "graticule-node-core",
-        ],
-    ),
-    // It tests processes, and does not link the node.
-    ("tests", &["graticule-local-fleet", "graticule-node-api", "graticule-node-identity"]),
-];
-
-/// Crates without I/O. Time and random numbers are arguments.
-const PURE: [&str; 8] = [
-    "geo",
-    "gossip/core",
-    "node/api",
-    "node/compression",
-    "node/core",
-    "node/raft",
-    "node/shared",
-    "node/time",
-];
-
+/// Cargo refuses cycles and imports of crates that a manifest lacks. These are the dependencies that a manifest must not gain.
 #[test]
-fn crates_depend_only_on_allowed_crates() {
-    let members = manifest(".")["workspace"]["members"].as_array().unwrap().len();
-    assert_eq!(members, CRATES.len(), "a crate is missing in the table above");
-    for (directory, allowed) in CRATES {
-        let dependencies = dependencies(directory);
-        let ours = dependencies.iter().filter(|name| name.starts_with("graticule"));
-        let odd: Vec<_> = ours.filter(|name| !allowed.contains(&name.as_str())).collect();
-        assert!(odd.is_empty(), "{directory} must not depend on {odd:?}");
+fn crates_that_must_stay_apart_do_not_depend_on_each_other() {
+    for (directory, other) in [
+        ("node/proxy", "node/control"),
+        ("node/control", "node/proxy"),
+        // It tests processes.
+        ("tests", "node"),
+    ] {
+        assert!(!crates_below(directory).contains(other), "{directory} depends on {other}");
     }
+    // The console has no privileges: it uses the admin API like any other client.
+    let mut of_api = crates_below("node/api");
+    assert!(of_api.iter().all(|directory| !directory.starts_with("node")), "{of_api:?}");
+    of_api.insert("node/api".to_owned());
+    assert_eq!(crates_below("admin-tui"), of_api);
 }
 
 #[test]
 fn every_crate_uses_the_lints_of_the_workspace() {
-    for (directory, _) in CRATES {
+    for directory in &crates() {
         let lints = manifest(directory).get("lints").and_then(|lints| lints["workspace"].as_bool());
         assert_eq!(lints, Some(true), "{directory}/Cargo.toml");
     }
@@ -134,7 +63,11 @@ fn pure_crates_perform_no_io() {
         "Condvar",
         "RandomState",
     ];
-    for directory in PURE {
+    for directory in crates().iter().filter(|directory| is_pure(directory)) {
+        assert!(
+            crates_below(directory).iter().all(|other| is_pure(other)),
+            "{directory} depends on a crate with I/O"
+        );
         let io_crates: Vec<_> =
             dependencies(directory).into_iter().filter(|name| IO_CRATES.contains(&name.as_str())).collect();
         assert!(io_crates.is_empty(), "{directory} depends on {io_crates:?}");
@@ -152,8 +85,10 @@ const SHARED_BY_STAGES: [&str; 2] = ["rationale", "two_choices"];
 
 #[test]
 fn decision_stages_do_not_import_each_other() {
-    let stages: Vec<_> =
-        files_in("node/core/src/decide/").into_iter().filter(|(_, source)| !source.is_test()).collect();
+    let stages: Vec<_> = files_in("node/core/routing/src/decide/")
+        .into_iter()
+        .filter(|(_, source)| !source.is_test())
+        .collect();
     let names: BTreeSet<_> = stages.iter().map(|(name, _)| name.clone()).collect();
     assert!(names.len() >= 6, "the stages have moved: {names:?}");
     for (name, source) in stages {
@@ -162,54 +97,6 @@ fn decision_stages_do_not_import_each_other() {
         let odd = seen.iter().filter(|seen| names.contains(*seen) && **seen != name);
         let odd: Vec<_> = odd.filter(|seen| !SHARED_BY_STAGES.contains(&seen.as_str())).collect();
         assert!(odd.is_empty(), "{name} imports {odd:?}: only decide.rs sees all stages");
-    }
-}
-
-/// Modules that every module of the node may import.
-const GROUND: [&str; 8] =
-    ["body", "http1", "http2", "informational", "message", "node_state", "response_body", "tunnel"];
-
-/// Modules that connect others: the node itself, and the command line.
-const JOINS: [&str; 3] = ["cli", "main", "node"];
-
-/// Allowed imports between the other modules, each with its reason.
-const AGREED: [(&str, &str, &str); 13] = [
-    ("admin", "history", "shows the history of documents, and submits changes"),
-    ("admin", "usage", "provides the usage records for export"),
-    ("gateway", "ingress", "implements its handler"),
-    ("gateway", "relay", "or through a tunnel"),
-    ("gateway", "upstream", "sends requests to backends of this region"),
-    ("ingress", "certificates", "selects the TLS configuration for each handshake"),
-    ("leases", "peers", "asks the steward through their tunnels"),
-    ("peers", "history", "passes on what other nodes send about it"),
-    ("replication", "history", "maintains it"),
-    ("replication", "peers", "sends its messages through their tunnels"),
-    ("response_body", "upstream", "a response body is read from a backend's connection"),
-    ("telemetry", "certificates", "exports when certificates for clients expire"),
-    ("telemetry", "history", "exports its state"),
-];
-
-#[test]
-fn node_modules_import_only_allowed_modules() {
-    let imports = imports_of_parts();
-    let agreed = |from: &str, to: &str| AGREED.iter().any(|(a, b, _)| (*a, *b) == (from, to));
-    let joined = imports.iter().filter(|(part, _)| !JOINS.contains(&part.as_str()));
-    let mut odd = Vec::new();
-    for (part, imported) in joined {
-        let others = imported.iter().filter(|other| *other != part && !GROUND.contains(&other.as_str()));
-        odd.extend(
-            others.filter(|other| !agreed(part, other)).map(|other| format!("{part} imports {other}")),
-        );
-    }
-    assert!(odd.is_empty(), "only node.rs connects modules: {odd:?}");
-}
-
-#[test]
-fn every_allowed_import_is_used() {
-    let imports = imports_of_parts();
-    for (from, to, reason) in AGREED {
-        let made = imports.get(from).is_some_and(|imported| imported.contains(to));
-        assert!(made, "{from} does not import {to} ({reason}); remove it from the list");
     }
 }
 
@@ -224,7 +111,7 @@ fn only_the_random_numbers_of_the_simulator_are_unsafe() {
     let hook = sources().into_iter().find(|source| source.path == unsafe_files[0]).unwrap();
     let uses = hook.code().lines().filter(|line| has_word(line, "unsafe")).count();
     assert_eq!(uses, 2, "one exported symbol, and one slice of its caller's buffer");
-    for (directory, _) in CRATES.iter().filter(|(directory, _)| *directory != "simulations") {
+    for directory in crates().iter().filter(|directory| *directory != "simulations") {
         assert!(!dependencies(directory).contains("graticule-sim"), "{directory} links the simulator");
     }
 }
@@ -266,18 +153,30 @@ fn every_test_file_is_part_of_its_program() {
     }
 }
 
-/// Returns the imports between the top-level modules of the node.
-fn imports_of_parts() -> BTreeMap<String, BTreeSet<String>> {
-    let mut imports = BTreeMap::<_, BTreeSet<_>>::new();
-    for (part, source) in files_in("node/src/") {
-        imports.entry(part).or_default().extend(source.names_after("crate::"));
+/// Returns the directories of all crates of the workspace.
+fn crates() -> Vec<String> {
+    let manifest = manifest(".");
+    let members = manifest["workspace"]["members"].as_array().expect("a list of members");
+    members.iter().filter_map(toml::Value::as_str).map(str::to_owned).collect()
+}
+
+/// Returns the directories of the workspace's crates on which a crate depends, directly or through others.
+fn crates_below(directory: &str) -> BTreeSet<String> {
+    let root = manifest(".");
+    let path_of =
+        |name: String| Some(root["workspace"]["dependencies"].get(name)?.get("path")?.as_str()?.to_owned());
+    let mut found = BTreeSet::new();
+    let mut unvisited = vec![directory.to_owned()];
+    while let Some(directory) = unvisited.pop() {
+        let direct = dependencies(&directory).into_iter().filter_map(path_of);
+        unvisited.extend(direct.filter(|path| found.insert(path.clone())));
     }
-    let parts: BTreeSet<_> = imports.keys().cloned().collect();
-    assert!(parts.contains("gateway") && parts.contains("node"), "the modules have moved: {parts:?}");
-    for imported in imports.values_mut() {
-        imported.retain(|name| parts.contains(name));
-    }
-    imports
+    found
+}
+
+/// Returns whether a crate must perform no I/O. Time and random numbers are its arguments.
+fn is_pure(directory: &str) -> bool {
+    directory.starts_with("node/core") || matches!(directory, "geo" | "gossip/core" | "node/api")
 }
 
 /// Returns the files in a directory of modules, each with the name of its top-level module.

@@ -22,17 +22,17 @@ fn gibibyte_bodies_arrive_complete_with_bounded_memory() {
         let expected = fingerprint_of_pattern(GIBIBYTE);
         let memory = Memory::watch(&fleet);
 
-        let begun = now();
+        let started_at = now();
         let answer = upload(&fleet, GIBIBYTE).await;
         assert_eq!((answer.status.as_u16(), answer.region()), (200, Some("eu-central")));
-        let up = now() - begun;
+        let up = now() - started_at;
         let seen = fleet.seen("upload").remove(0).1.body.expect("the whole body has arrived");
         assert_eq!((seen.bytes, seen.fingerprint), (GIBIBYTE, expected));
 
-        let begun = now();
+        let started_at = now();
         let (bytes, fingerprint) = download(&fleet, GIBIBYTE).await;
         assert_eq!((bytes, fingerprint), (GIBIBYTE, expected));
-        let down = now() - begun;
+        let down = now() - started_at;
 
         let growth = memory.growth();
         println!(

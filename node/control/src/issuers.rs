@@ -91,7 +91,7 @@ impl Fetcher {
             }
             let pause = state.next_fetch(&wanted).since(clock.now());
             if !pause.is_zero() {
-                if timeout(pause, issuer.key_wanted.notified()).await.is_ok() {
+                if timeout(pause, issuer.key_requested.notified()).await.is_ok() {
                     sleep(WANTED_PAUSE).await;
                 }
                 continue;

@@ -22,7 +22,6 @@ use super::{Process, Settings, admin};
 /// A node, running or not. Its process is killed on drop.
 #[derive(Debug)]
 pub struct Node {
-    /// Its name.
     pub name: String,
     /// The region in its certificate.
     pub region: String,
@@ -44,7 +43,6 @@ pub struct Node {
 /// The addresses of other nodes in the configuration of a node.
 #[derive(Debug, Clone, Default)]
 pub struct PeerAddresses {
-    /// The seeds.
     pub seeds: Vec<SocketAddr>,
     /// The names of peers that are not dialled at the address that they announce, and the addresses to
     /// dial instead.

@@ -8,10 +8,8 @@ use graticule_node_mesh::mesh::rtt_by_distance;
 use super::Node;
 use super::wan::{LinkConditions, constant_delay};
 
-/// A region.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Region {
-    /// Its name.
     pub name: &'static str,
     /// The country whose law applies.
     pub country: &'static str,

@@ -175,7 +175,7 @@ impl Comparison {
     /// Brings the base of an exported directory up to date, and adds the versions that are about to be `sent`.
     fn record_base(&mut self, sent: Vec<Difference>) {
         let Some(base) = &mut self.base else { return };
-        base.settle(&self.published, |path| self.draft.wanted(path));
+        base.settle(&self.published, |path| self.draft.desired(path));
         if self.draft.is_whole && sent.is_empty() {
             base.follow_recovery(&self.published.history);
         }

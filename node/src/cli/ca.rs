@@ -8,7 +8,7 @@ use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::ca;
 
 use super::output::print;
-use super::{Failure, shown};
+use super::{Failure, display_path};
 
 /// Create certificates for the mesh.
 #[derive(Debug, clap::Args)]
@@ -61,13 +61,13 @@ pub(super) fn run(options: CaOptions) -> Result<(), Failure> {
             ca::init(&directory, &mesh, days, now).map_err(failed)?;
             print(format_args!(
                 "authority of mesh `{mesh}` in {}; keep ca.key off the nodes",
-                shown(&directory)
+                display_path(&directory)
             ));
         }
         CaCommand::Issue { ca: authority, region, node, out, days, force } => {
             let issue = ca::Issue { region, node, valid_days: days, overwrite: force };
             let issued = ca::issue(&authority, &out, &issue, now).map_err(failed)?;
-            print(shown(&issued.files.certificate));
+            print(display_path(&issued.files.certificate));
         }
     }
     Ok(())

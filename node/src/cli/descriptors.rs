@@ -7,8 +7,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// need: then, connections fail long before a limit is reached.
 pub(super) fn raise(config: &NodeConfig) {
     let granted = getrlimit(Resource::Nofile);
-    if let Some(wanted) = raised(granted)
-        && let Err(error) = setrlimit(Resource::Nofile, wanted)
+    if let Some(limit) = raised(granted)
+        && let Err(error) = setrlimit(Resource::Nofile, limit)
     {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }

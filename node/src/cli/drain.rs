@@ -13,7 +13,7 @@ mod wait;
 #[derive(Debug, clap::Args)]
 pub(super) struct DrainOptions {
     #[command(flatten)]
-    told: UndrainOptions,
+    nodes: UndrainOptions,
     /// Wait until the nodes have left
     #[arg(long)]
     wait: bool,
@@ -35,11 +35,11 @@ pub(super) struct UndrainOptions {
 /// Drains the selected nodes.
 pub(super) fn drain(options: &DrainOptions) -> Result<(), Failure> {
     if options.dry_run {
-        return predict(&options.told);
+        return predict(&options.nodes);
     }
-    let told = run(&options.told, client::drain, true)?;
+    let results = run(&options.nodes, client::drain, true)?;
     if options.wait {
-        block_on(wait::until_left(options.told.admin.at(), told))??;
+        block_on(wait::until_left(options.nodes.admin.at(), results))??;
     }
     Ok(())
 }
@@ -71,37 +71,37 @@ fn forecast_query(query: &DrainQuery) -> ForecastQuery {
     }
 }
 
-/// Drains or undrains nodes with the call `tell`, and returns their names.
+/// Drains or undrains nodes with the call `command`, and returns their names.
 fn run(
     options: &UndrainOptions,
-    tell: fn(&DrainQuery) -> Call<Vec<Drained>>,
+    command: fn(&DrainQuery) -> Call<Vec<Drained>>,
     has_consequences: bool,
 ) -> Result<Vec<NodeName>, Failure> {
     let admin = options.admin.at();
     let json = options.admin.json;
-    let (told, consequences) = block_on(async {
+    let (results, consequences) = block_on(async {
         let query = query(admin, options.target.as_deref()).await?;
         // The nodes are drained even if the consequences are unknown.
         let consequences = if has_consequences { consequences(admin, &query).await } else { Vec::new() };
-        let told = call_as(admin, &tell(&query)).await?;
-        Ok::<_, Failure>((told, consequences))
+        let results = call_as(admin, &command(&query)).await?;
+        Ok::<_, Failure>((results, consequences))
     })??;
     consequences.iter().for_each(print_error);
-    report(&told, json)?;
-    Ok(told.into_iter().map(|told| told.node).collect())
+    report(&results, json)?;
+    Ok(results.into_iter().map(|result| result.node).collect())
 }
 
 /// Prints the results with their warnings. Fails if one of them is an error.
-fn report(told: &[Drained], json: bool) -> Result<(), Failure> {
-    for warning in told.iter().filter_map(|told| told.warning.as_ref()) {
+fn report(results: &[Drained], json: bool) -> Result<(), Failure> {
+    for warning in results.iter().filter_map(|result| result.warning.as_ref()) {
         print_error(format_args!("warning: {warning}"));
     }
     if json {
-        print_json(&told)?;
+        print_json(&results)?;
     } else {
-        print(shown(told));
+        print(results_table(results));
     }
-    if told.iter().any(|told| told.error.is_some()) { Err(Failure::Found) } else { Ok(()) }
+    if results.iter().any(|result| result.error.is_some()) { Err(Failure::Found) } else { Ok(()) }
 }
 
 /// Returns the consequences of a drain, with a text for each kind.
@@ -161,12 +161,12 @@ fn stranded(query: &DrainQuery, tenants: &[Tenant]) -> Option<String> {
     })
 }
 
-fn shown(told: &[Drained]) -> String {
-    let row = |told: &Drained| {
-        let stage = told.stage.clone().unwrap_or_else(|| "-".to_owned());
-        vec![told.node.to_string(), stage, told.error.clone().unwrap_or_default()]
+fn results_table(results: &[Drained]) -> String {
+    let row = |result: &Drained| {
+        let stage = result.stage.clone().unwrap_or_else(|| "-".to_owned());
+        vec![result.node.to_string(), stage, result.error.clone().unwrap_or_default()]
     };
-    let rows: Vec<_> = told.iter().map(row).collect();
+    let rows: Vec<_> = results.iter().map(row).collect();
     table(&["NODE", "STAGE", "ERROR"], &rows)
 }
 

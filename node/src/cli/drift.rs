@@ -30,7 +30,7 @@ pub(super) async fn find(
     mut published: PublishedDocuments,
     time: Duration,
 ) -> Result<NodeDrift, Failure> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut digests = Digests::default();
     let mut arrived = Vec::new();
     loop {
@@ -41,7 +41,7 @@ pub(super) async fn find(
             .filter(|node| node.alive && !arrived.contains(&(node.name.clone(), node.generation)));
         let (using, behind): (Vec<&Node>, Vec<&Node>) =
             waiting.partition(|node| digests.are_used_by(node, &published));
-        if behind.is_empty() && history.conflicts.is_empty() || begun.elapsed() >= time {
+        if behind.is_empty() && history.conflicts.is_empty() || started_at.elapsed() >= time {
             let behind = behind.iter().map(|node| node.name.to_string()).collect();
             let dead =
                 nodes.iter().filter(|node| node.state == "dead").map(|node| node.name.to_string()).collect();
@@ -65,13 +65,13 @@ pub(super) async fn find_exactly(
     if published.history.index > 0 {
         sleep(ANNOUNCEMENT_TIME).await;
     }
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !call_as(admin, &client::history()).await?.differing_nodes.is_empty()
-        && begun.elapsed() < GOSSIP_TIME_MAX
+        && started_at.elapsed() < GOSSIP_TIME_MAX
     {
         sleep(POLL_INTERVAL).await;
     }
-    let mut drift = find(admin, published, GOSSIP_TIME_MAX.saturating_sub(begun.elapsed())).await?;
+    let mut drift = find(admin, published, GOSSIP_TIME_MAX.saturating_sub(started_at.elapsed())).await?;
     let differing = drift.history.differing_nodes.iter().filter(|node| !drift.dead.contains(node));
     drift.behind.extend(differing.cloned());
     drift.behind.sort_unstable();

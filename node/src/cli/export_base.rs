@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::output::print_error;
 use super::published::{Difference, PublishedDocuments, without_version};
-use super::{Failure, shown};
+use super::{Failure, display_path};
 
 /// The contents of `.graticule/base.json`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ impl ExportBase {
         let unusable = |problem: &dyn std::fmt::Display| {
             let advice =
                 "export the documents again, or delete the file to replace whatever others have changed";
-            Failure::Failed(format!("{}: {problem}; {advice}", shown(&path)))
+            Failure::Failed(format!("{}: {problem}; {advice}", display_path(&path)))
         };
         let text = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -85,7 +85,7 @@ impl ExportBase {
             fs::File::open(&new)?.sync_all()?;
             fs::rename(&new, &path)
         };
-        write().map_err(|error| Failure::with_cause(format!("cannot write {}", shown(&path)), error))
+        write().map_err(|error| Failure::with_cause(format!("cannot write {}", display_path(&path)), error))
     }
 
     /// Returns whether a recovery may have discarded changes that the base includes.
@@ -115,16 +115,18 @@ impl ExportBase {
         }
     }
 
-    /// Makes a text of the fleet the base if it was sent from here, or if the directory has it too. `wanted` returns
+    /// Makes a text of the fleet the base if it was sent from here, or if the directory has it too. `desired` returns
     /// what the directory has, unless that is unknown.
     pub(super) fn settle<'d>(
         &mut self,
         published: &PublishedDocuments,
-        wanted: impl Fn(&DocumentPath) -> Option<Option<&'d str>>,
+        desired: impl Fn(&DocumentPath) -> Option<Option<&'d str>>,
     ) {
         for path in published.paths().filter(|path| published.is_settled(path)) {
             let text = published.text(path);
-            if self.knows(path, text) || wanted(path).is_some_and(|wanted| !published.differs(path, wanted)) {
+            if self.knows(path, text)
+                || desired(path).is_some_and(|desired| !published.differs(path, desired))
+            {
                 self.sent.remove(path.as_str());
                 match text {
                     Some(_) => self.documents.insert(path.to_string(), fingerprint(path, text)),

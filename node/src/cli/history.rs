@@ -10,6 +10,7 @@ use graticule_node_core::history::{DocumentPath, RecoveryOrder};
 use graticule_node_core::policy::TenantId;
 use graticule_node_runtime::world::World;
 use rand::RngCore;
+use time::UtcDateTime;
 
 use super::client::{block_on, call_as};
 use super::export_base::ExportBase;
@@ -258,23 +259,9 @@ fn row(change: HistoryChange) -> Vec<String> {
 /// Returns a time such as `2026-12-24 18:30:00`.
 fn utc(time: std::time::SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let days = seconds / 86_400;
-    let second = seconds % 86_400;
-    let (year, month, day) = date(days);
-    format!("{year}-{month:02}-{day:02} {:02}:{:02}:{:02}", second / 3_600, second / 60 % 60, second % 60)
-}
-
-/// Returns the date of a day since 1970 in the Gregorian calendar.
-fn date(days: u64) -> (u64, u64, u64) {
-    // Counts from 1 March of the year 0, so that leap days come last.
-    let days = days + 719_468;
-    let era = days / 146_097;
-    let day = days % 146_097;
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let (month, day) = ((month + 2) % 12 + 1, day - (153 * month + 2) / 5 + 1);
-    (era * 400 + year + u64::from(month <= 2), month, day)
+    let time = i64::try_from(seconds).ok().and_then(|seconds| UtcDateTime::from_unix_timestamp(seconds).ok());
+    let time = time.unwrap_or(UtcDateTime::MAX);
+    format!("{} {:02}:{:02}:{:02}", time.date(), time.hour(), time.minute(), time.second())
 }
 
 #[cfg(test)]

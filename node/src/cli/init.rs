@@ -8,7 +8,7 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_core::document::{Source, check_fleet, starter};
 
 use super::output::{print, print_error};
-use super::{Failure, shown};
+use super::{Failure, display_path};
 
 /// Write starter documents and a node's configuration.
 #[derive(Debug, clap::Args)]
@@ -46,7 +46,7 @@ fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(
     let certificates = directory.join("certificates");
     print_error(format_args!(
         "next, issue its certificate: graticule ca issue --ca AUTHORITY --region {region} --node {node} --out {}",
-        shown(&certificates)
+        display_path(&certificates)
     ));
     Ok(())
 }
@@ -61,7 +61,7 @@ fn documents<'p>(directory: &Path) -> Result<(Files<'p>, Source), Failure> {
         return Ok((Vec::new(), super::source(&fleet)?));
     }
     let documents = starter::files().into_iter().filter(|(name, _)| *name != starter::NODE).collect();
-    Ok((documents, Source::new(shown(&fleet), starter_text(starter::FLEET))))
+    Ok((documents, Source::new(display_path(&fleet), starter_text(starter::FLEET))))
 }
 
 fn starter_text(file: &str) -> String {
@@ -102,15 +102,15 @@ pub(super) fn write_new(directory: &Path, files: &[(impl AsRef<Path>, String)]) 
     if let Some(there) = paths.iter().find(|path| path.exists()) {
         return Err(Failure::Failed(format!(
             "{} exists; nothing was written: choose another directory or remove it",
-            shown(there)
+            display_path(there)
         )));
     }
     for (path, (_, text)) in paths.iter().zip(files) {
-        let failed = |error| Failure::with_cause(format!("cannot write {}", shown(path)), error);
+        let failed = |error| Failure::with_cause(format!("cannot write {}", display_path(path)), error);
         path.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
         let file = OpenOptions::new().write(true).create_new(true).open(path);
         file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(failed)?;
-        print(shown(path));
+        print(display_path(path));
     }
     Ok(())
 }

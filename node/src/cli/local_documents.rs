@@ -12,7 +12,7 @@ use graticule_node_runtime::world::World;
 
 use super::output::print_error;
 use super::signing::DocumentSigner;
-use super::{Failure, shown};
+use super::{Failure, display_path};
 use crate::documents::Documents;
 
 /// The valid documents of a directory, and the files that they refer to.
@@ -68,7 +68,7 @@ fn texts(documents: &Documents, loaded: &LoadedDocuments) -> Result<BTreeMap<Doc
 /// Returns the text of a document in UTF-8.
 pub(super) fn text_of(path: &Path) -> Result<String, Failure> {
     // Only the encoding changes: the version stays what it is until the document is published.
-    super::source(path)?.decoded().ok_or_else(|| unpublishable(&shown(path), NOT_TEXT))
+    super::source(path)?.decoded().ok_or_else(|| unpublishable(&display_path(path), NOT_TEXT))
 }
 
 /// Returns the text of a file that documents name, in UTF-8.

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use graticule_node_identity::signing_key::SigningKey;
 
 use super::output::{print, print_error};
-use super::{Failure, shown};
+use super::{Failure, display_path};
 
 /// Create keys for signing documents.
 #[derive(Debug, clap::Args)]
@@ -43,7 +43,7 @@ pub(super) fn run(options: &SignerOptions) -> Result<(), Failure> {
             print_error(format_args!(
                 "wrote the private key to {}; keep it off the nodes. Its public part belongs into `root` of \
                  `[history]` in every node.toml, or into `[signers.NAME]` of fleet.toml:",
-                shown(file)
+                display_path(file)
             ));
             print(key.public());
         }

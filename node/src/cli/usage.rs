@@ -150,12 +150,12 @@ fn sum(parts: Vec<UsageTotals>) -> UsageTotals {
         sum.unexported = sum.unexported.saturating_add(part.unexported);
     }
     sum.totals.sort_by(|a, b| (&a.tenant, &a.consumer).cmp(&(&b.tenant, &b.consumer)));
-    sum.totals.dedup_by(|next, kept| {
-        let is_same = (&next.tenant, &next.consumer) == (&kept.tenant, &kept.consumer);
+    sum.totals.dedup_by(|next, total| {
+        let is_same = (&next.tenant, &next.consumer) == (&total.tenant, &total.consumer);
         if is_same {
-            kept.requests = kept.requests.saturating_add(next.requests);
-            kept.bytes_up = kept.bytes_up.saturating_add(next.bytes_up);
-            kept.bytes_down = kept.bytes_down.saturating_add(next.bytes_down);
+            total.requests = total.requests.saturating_add(next.requests);
+            total.bytes_up = total.bytes_up.saturating_add(next.bytes_up);
+            total.bytes_down = total.bytes_down.saturating_add(next.bytes_down);
         }
         is_same
     });

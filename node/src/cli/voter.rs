@@ -66,10 +66,10 @@ fn list(admin: &AdminOptions, index: u64) -> Result<(), Failure> {
 
 /// Returns the history once it has the entry at `index`, or as it is after [`APPLY_TIME_MAX`].
 async fn history_at(admin: Caller<'_>, index: u64) -> Result<History, Failure> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let history = call_as(admin, &client::history()).await?;
-        if history.index >= index || begun.elapsed() >= APPLY_TIME_MAX {
+        if history.index >= index || started_at.elapsed() >= APPLY_TIME_MAX {
             return Ok(history);
         }
         tokio::time::sleep(POLL_INTERVAL).await;

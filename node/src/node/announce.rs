@@ -54,7 +54,7 @@ fn exceptions(snapshot: &Snapshot) -> Exceptions {
 pub(super) async fn run(
     shared: Arc<NodeState>,
     gossip: Gossip,
-    mut said: Announcement,
+    mut announcement: Announcement,
     tracking: Rc<Tracking>,
 ) {
     let mut published = shared.published();
@@ -65,15 +65,15 @@ pub(super) async fn run(
         let refused = shared.reloads.documents();
         let same_policy = Arc::ptr_eq(&snapshot.policy, &known.policy);
         let same_pools = Arc::ptr_eq(&snapshot.pools, &known.pools);
-        if same_policy && same_pools && draining == said.draining && refused == said.refused {
+        if same_policy && same_pools && draining == announcement.draining && refused == announcement.refused {
             continue;
         }
         let (report, exceptions) = report(&snapshot, draining);
         tracking.set_report(report, exceptions);
-        (said.draining, said.refused) = (draining, refused);
-        said.fleet_version = snapshot.policy.fleet.version.0;
-        said.policy_digest = snapshot.policy.digest.to_string();
-        gossip.announce(said.clone());
+        (announcement.draining, announcement.refused) = (draining, refused);
+        announcement.fleet_version = snapshot.policy.fleet.version.0;
+        announcement.policy_digest = snapshot.policy.digest.to_string();
+        gossip.announce(announcement.clone());
         known = snapshot;
     }
 }

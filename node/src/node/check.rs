@@ -40,18 +40,19 @@ impl Check<'_> {
         let own = identity.as_ref().ok();
         let loaded = documents.as_ref().ok().and_then(Option::as_ref);
         // The region cannot be checked unless both are valid.
-        let place = own.zip(loaded).and_then(|(own, loaded)| reload::place(&loaded.policy, &own.own()).err());
-        let (certificates, unfit) = self.certificate_faults(loaded);
+        let region_error =
+            own.zip(loaded).and_then(|(own, loaded)| reload::own_region(&loaded.policy, &own.own()).err());
+        let (certificates, certificate_warnings) = self.certificate_faults(loaded);
         let mut warnings = warnings::of_mesh(self.world, self.config, own.is_some());
         warnings.extend(loaded.into_iter().flat_map(|loaded| self.document_warnings(loaded, own)));
         let (admin, unnamed) = self.admin_certificate_faults();
         let documents = documents.err().map(StartError::Documents);
-        let place = place.map(StartError::Region);
-        let errors = [identity.err(), documents, place, self.geo_fault(), self.access_log_fault()];
+        let region_error = region_error.map(StartError::Region);
+        let errors = [identity.err(), documents, region_error, self.geo_fault(), self.access_log_fault()];
         let errors = errors.into_iter().flatten().chain(certificates).chain(admin);
         errors
             .flat_map(|error| error.diagnostics(self.config))
-            .chain(unfit)
+            .chain(certificate_warnings)
             .chain(warnings)
             .chain(unnamed)
             .collect()
@@ -98,10 +99,15 @@ impl Check<'_> {
             Err(error) => (vec![error], Vec::new()),
             Ok(None) => (Vec::new(), Vec::new()),
             Ok(Some((certificates, problems))) => {
-                let unfit = loaded.map(|loaded| loaded.certificate_faults(&certificates.shown()));
-                let unfit =
-                    warnings::of_clients(self.world, self.config, &certificates, unfit.unwrap_or_default());
-                (problems.into_iter().map(StartError::Certificates).collect(), unfit)
+                let certificate_warnings =
+                    loaded.map(|loaded| loaded.certificate_faults(&certificates.shown()));
+                let certificate_warnings = warnings::of_clients(
+                    self.world,
+                    self.config,
+                    &certificates,
+                    certificate_warnings.unwrap_or_default(),
+                );
+                (problems.into_iter().map(StartError::Certificates).collect(), certificate_warnings)
             }
         }
     }

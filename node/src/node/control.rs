@@ -71,10 +71,11 @@ struct FleetState {
 pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Result<Control, StartError> {
     let threads = setup.resources.threads;
     let polls = measure_polls(&setup.resources);
-    let (background, responses) = (background("pools", threads)?, background("responses", threads)?);
+    let pool_thread = background("pools", threads)?;
+    let responses = background("responses", threads)?;
     let tracking = mesh::tracking(&setup.resources);
     let seeds = mesh::seeds(&setup.resources.config);
-    let GossipHandles { gossip, said, outbound, inbound } =
+    let GossipHandles { gossip, announcement, outbound, inbound } =
         mesh::start_gossip(&setup.resources, codec, &seeds).await?;
     let (history, channels) =
         setup.resources.history.as_ref().map(|parts| HistoryHandle::new(parts.background())).unzip();
@@ -92,7 +93,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let queues = MeshQueues { gossip: outbound, calls: remote_calls };
     let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
 
-    let local = LocalTasks { tracking: fleet.tracking, gossip, said, admin, background };
+    let local = LocalTasks { tracking: fleet.tracking, gossip, announcement, admin, background: pool_thread };
     let shared = Arc::clone(&setup.resources.shared);
     let policies = watch::Sender::new(Arc::clone(&shared.snapshot().policy));
     if let Some(history) = fleet.history.clone() {
@@ -109,7 +110,7 @@ struct LocalTasks {
     tracking: Rc<Tracking>,
     gossip: Gossip,
     /// The first announcement.
-    said: Announcement,
+    announcement: Announcement,
     admin: Arc<AdminState>,
     /// The thread for computations about pools.
     background: Arc<Background>,
@@ -144,7 +145,10 @@ impl LocalTasks {
                 "tracker",
                 peers::track(Rc::clone(&self.tracking), Arc::clone(&shared), resources.refusals),
             ),
-            task::spawn("announcements", announce::run(shared, self.gossip, self.said, self.tracking)),
+            task::spawn(
+                "announcements",
+                announce::run(shared, self.gossip, self.announcement, self.tracking),
+            ),
             task::spawn("admin", admin::run(sockets.admin, tls, self.admin)),
         ]);
         Ok(tasks)

@@ -121,7 +121,7 @@ impl Publisher {
 
 /// Returns the region in the fleet of `policy` that a node's certificate names, or an error if the fleet
 /// does not include that node.
-pub(super) fn place(policy: &Policy, own: &PeerIdentity) -> Result<RegionIndex, String> {
+pub(super) fn own_region(policy: &Policy, own: &PeerIdentity) -> Result<RegionIndex, String> {
     if policy.fleet.mesh != own.mesh {
         return Err(format!(
             "the certificate is of mesh `{}`, the fleet document of mesh `{}`; issue a certificate for that mesh (graticule ca issue) or use the documents of the certificate's mesh",

@@ -159,8 +159,10 @@ impl Loader {
     }
 
     fn bind_sockets(&self) -> Result<ControlSockets, StartError> {
-        let server = (self.identity.server_config()?, &self.identity.tunnel_secret());
-        let endpoint = tunnel::bind(&self.world, self.config.mesh.listen, server, TunnelPurpose::Control)?;
+        let server = self.identity.server_config()?;
+        let secret = self.identity.tunnel_secret();
+        let endpoint =
+            tunnel::bind(&self.world, self.config.mesh.listen, server, &secret, TunnelPurpose::Control)?;
         let (admin, admin_address) = worker::listen(&self.world, self.config.admin.listen, false)?;
         let metrics = self.config.metrics.listen.map(|address| worker::listen(&self.world, address, false));
         Ok(ControlSockets { endpoint, admin, admin_address, metrics: metrics.transpose()? })

@@ -59,7 +59,7 @@ impl Started {
         let shared = Arc::clone(&resources.shared);
         let has_seeds = !resources.config.mesh.seeds.is_empty();
         let (reload, reloads) = reload_channels();
-        let parting = Some(EndpointGuard::new(resources.sockets.endpoint.clone()));
+        let endpoint_guard = Some(EndpointGuard::new(resources.sockets.endpoint.clone()));
         let setup = ControlSetup {
             resources,
             addresses,
@@ -80,7 +80,7 @@ impl Started {
             ended,
             reload,
             phase,
-            parting,
+            endpoint_guard,
             control,
             workers,
             access_log,

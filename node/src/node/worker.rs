@@ -58,7 +58,7 @@ pub(super) async fn run(
 ) {
     let shared = Arc::clone(&setup.shared);
     let index = setup.settings.worker;
-    let Started { tasks, parting, address, meter } = match start(setup, &phase) {
+    let Started { tasks, endpoint_guard, address, meter } = match start(setup, &phase) {
         Ok(started) => started,
         Err(error) => {
             let _ = ready.send(Err(error));
@@ -71,7 +71,7 @@ pub(super) async fn run(
         shutdown_reason = until_ended(&mut phase) => shutdown_reason,
         never = shared.liveness.answer(index, is_well) => match never {},
     };
-    parting.close_and_wait(shutdown_reason, tasks).await;
+    endpoint_guard.close_and_wait(shutdown_reason, tasks).await;
     // Before `phase` is dropped, which tells the node that this worker has stopped.
     meter.flush();
 }
@@ -87,7 +87,7 @@ async fn until_ended(phase: &mut watch::Receiver<Phase>) -> ShutdownReason {
 
 struct Started {
     tasks: Vec<Task>,
-    parting: EndpointGuard,
+    endpoint_guard: EndpointGuard,
     address: ClientAddresses,
     meter: Rc<Meter>,
 }
@@ -142,7 +142,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let server = identity.server_config()?;
     let without_credit = tunnel::without_credit(server.clone(), congestion);
     let endpoint =
-        tunnel::bind(&world, mesh, (server, &identity.tunnel_secret()), TunnelPurpose::Requests(congestion))?;
+        tunnel::bind(&world, mesh, server, &identity.tunnel_secret(), TunnelPurpose::Requests(congestion))?;
     let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.counters.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
     let upstreams = (Connections::new(&world, links), Rc::clone(&tunnels));
@@ -160,12 +160,12 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let waiting =
         if is_inherited { &shared.readiness.joining } else { &shared.readiness.outdated }.subscribe();
     let serving = ingress::run(listeners, limits, Rc::clone(&gateway), (open, phase.clone()));
-    let parting = EndpointGuard::new(endpoint.clone());
+    let endpoint_guard = EndpointGuard::new(endpoint.clone());
     let meter = Rc::clone(&gateway.meter);
     let endpoint =
         Rc::new(WorkerEndpoint { world, shared, identity, endpoint, without_credit, congestion, index });
     let tasks = Parts { gateway, endpoint, tunnels, backlog }.spawn(after_waiting(waiting, serving));
-    Ok(Started { tasks, parting, address, meter })
+    Ok(Started { tasks, endpoint_guard, address, meter })
 }
 
 fn gauge(gauges: &Arc<InFlightGauges>, worker: usize) -> Result<InFlight, StartError> {

@@ -123,8 +123,9 @@ impl Listener {
 }
 
 fn bind(world: &World, identity: &Identity, address: SocketAddr) -> Result<Endpoint, String> {
-    let server = (identity.server_config().map_err(|error| error.to_string())?, &identity.tunnel_secret());
-    tunnel::bind(world, address, server, TunnelPurpose::Control).map_err(|error| error.to_string())
+    let server = identity.server_config().map_err(|error| error.to_string())?;
+    tunnel::bind(world, address, server, &identity.tunnel_secret(), TunnelPurpose::Control)
+        .map_err(|error| error.to_string())
 }
 
 async fn records(connection: &Connection) -> Result<CatalogueUpdate, String> {

@@ -94,8 +94,15 @@ pub fn backlog() -> tunnel::Backlog {
 }
 
 pub fn endpoint(identity: &Identity) -> Endpoint {
-    let server = (identity.server_config().unwrap(), &identity.tunnel_secret());
-    tunnel::bind(&World::system(), LOOPBACK, server, TunnelPurpose::Requests(congestion())).unwrap()
+    let server = identity.server_config().unwrap();
+    tunnel::bind(
+        &World::system(),
+        LOOPBACK,
+        server,
+        &identity.tunnel_secret(),
+        TunnelPurpose::Requests(congestion()),
+    )
+    .unwrap()
 }
 
 pub fn dial_to(endpoint: &Endpoint) -> Dial {

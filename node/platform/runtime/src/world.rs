@@ -39,7 +39,6 @@ pub use write_timeout::WriteTimeoutStream;
 pub struct World {
     /// TCP and UDP.
     pub net: Arc<dyn Net>,
-    /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// Random numbers.
     pub random: Arc<dyn Chance>,

@@ -180,7 +180,7 @@ impl Certificates {
     fn read(&self, name: &str, contents: Contents, before: Option<&PairState>) -> PairState {
         let Inner { world, provider, .. } = &*self.0;
         let files = (self.certificate(name), self.key(name));
-        match Pair::load((&files.0, &files.1), name == DEFAULT, &*world.disk, provider) {
+        match Pair::load(&files.0, &files.1, name == DEFAULT, &*world.disk, provider) {
             Ok(pair)
                 if pair.not_after < world.clock.wall()
                     && let Some(valid) = self.valid(before) =>

@@ -12,7 +12,7 @@ use graticule_node_runtime::world::World;
 
 use crate::cli::local_documents::{LocalDocuments, named_text, text_of};
 use crate::cli::output::print_error;
-use crate::cli::{Failure, shown, source};
+use crate::cli::{Failure, display_path, source};
 use crate::documents::Documents;
 
 /// Documents that are each valid by themselves.
@@ -51,13 +51,13 @@ impl Draft {
     }
 
     /// Returns what a document is to become: its text, or its removal. Returns `None` if it is to stay as it is.
-    pub(super) fn wanted(&self, path: &DocumentPath) -> Option<Wanted<'_>> {
+    pub(super) fn desired(&self, path: &DocumentPath) -> Option<DesiredText<'_>> {
         let text = self.texts.get(path).map(String::as_str);
         (text.is_some() || self.is_whole).then_some(text)
     }
 
     fn add(&mut self, file: &Path) -> Result<(), Failure> {
-        let refused = |problem: &str| Failure::with_cause(shown(file), problem);
+        let refused = |problem: &str| Failure::with_cause(display_path(file), problem);
         if file.is_dir() {
             return Err(refused("expected one directory, or only files"));
         }
@@ -95,12 +95,12 @@ impl Draft {
         }
         let named: Vec<_> = tenant.named_files().into_iter().filter(|path| is_here(path)).collect();
         for path in named {
-            self.add_named(path.parse().map_err(|error| Failure::with_cause(shown(file), error))?)?;
+            self.add_named(path.parse().map_err(|error| Failure::with_cause(display_path(file), error))?)?;
         }
         match self.texts.insert(DocumentPath::tenant(tenant.id()), text_of(file)?) {
             Some(other) if self.texts.get(&DocumentPath::tenant(tenant.id())) != Some(&other) => {
                 Err(Failure::with_cause(
-                    shown(file),
+                    display_path(file),
                     format!("another of the files is of tenant `{}` too", tenant.id()),
                 ))
             }
@@ -120,7 +120,7 @@ impl Draft {
 }
 
 /// The text that a document is to have; `None` to remove it.
-pub(super) type Wanted<'d> = Option<&'d str>;
+pub(super) type DesiredText<'d> = Option<&'d str>;
 
 /// Returns the directory of documents that a file belongs to: the nearest one with a fleet document, else that
 /// which contains `tenants/`, else its own.

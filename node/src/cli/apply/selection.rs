@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_core::history::{DocumentKind, DocumentPath};
 
-use super::draft::{Draft, Wanted};
+use super::draft::{DesiredText, Draft};
 use crate::cli::Failure;
 use crate::cli::export_base::ExportBase;
 use crate::cli::output::listed;
@@ -30,8 +30,8 @@ impl Selection {
         let mut selection = Self::default();
         let paths: BTreeSet<_> = draft.texts.keys().chain(published.paths()).collect();
         for path in paths {
-            if let Some(wanted) = draft.wanted(path) {
-                selection.add(path, wanted, published, base);
+            if let Some(desired) = draft.desired(path) {
+                selection.add(path, desired, published, base);
             }
         }
         if !selection.others.is_empty() {
@@ -43,23 +43,23 @@ impl Selection {
     fn add(
         &mut self,
         path: &DocumentPath,
-        wanted: Wanted<'_>,
+        desired: DesiredText<'_>,
         published: &PublishedDocuments,
         base: Option<&ExportBase>,
     ) {
-        let difference = || Difference { path: path.clone(), text: wanted.map(str::to_owned) };
+        let difference = || Difference { path: path.clone(), text: desired.map(str::to_owned) };
         let rolling = published.rolling(path);
         match rolling {
             Some(Rolling { change, version: Some(version) })
-                if is_same_text(path, version.text.as_deref(), wanted) =>
+                if is_same_text(path, version.text.as_deref(), desired) =>
             {
                 return self.joined.entry(change).or_default().push(difference());
             }
-            None if !published.differs(path, wanted) => return,
+            None if !published.differs(path, desired) => return,
             _ => {}
         }
         if let Some(base) = base {
-            let is_edited = !base.has_text(path, wanted);
+            let is_edited = !base.has_text(path, desired);
             // Somebody has to replace a halted change, so an edit takes precedence over that.
             let partial =
                 published.partial(path).iter().filter(|version| version.rolling.is_some() || !is_edited);

@@ -17,10 +17,8 @@ pub(super) struct Tenant {
     pub(super) pools: &'static [&'static str],
 }
 
-/// The regions.
 pub(super) static REGIONS: [Region; 3] = [EU_CENTRAL, US_EAST, AP_SOUTHEAST];
 
-/// The tenants.
 pub(super) static TENANTS: [Tenant; 3] = [
     Tenant {
         id: "berlin",

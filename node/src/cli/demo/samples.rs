@@ -67,10 +67,10 @@ async fn ask(edge: &Node, tenant: &Tenant, address: IpAddr) -> Result<(String, S
 fn reasons(why: &Why) -> String {
     let mut candidates: Vec<_> = why.candidates.iter().collect();
     candidates.sort_by_key(|candidate| candidate.verdict != "chosen");
-    let said = candidates
+    let descriptions = candidates
         .iter()
         .map(|candidate| format!("{} {} ({:.0} ms)", candidate.region, candidate.verdict, candidate.cost_ms));
-    said.collect::<Vec<_>>().join(", ")
+    descriptions.collect::<Vec<_>>().join(", ")
 }
 
 const PATH: &str = "/hello";

@@ -52,7 +52,7 @@ struct DrainProgress {
     /// Calls that have failed since the last successful one.
     failures: u32,
     /// The last message about the nodes that are left.
-    said: String,
+    last_line: String,
 }
 
 impl DrainProgress {
@@ -73,8 +73,8 @@ impl DrainProgress {
 
     /// Returns a message about the nodes that are left, unless it repeats the last one.
     fn news(&mut self, there: &[&str]) -> Option<&str> {
-        let before = std::mem::replace(&mut self.said, format!("waiting for {}", there.join(", ")));
-        (before != self.said).then_some(&self.said)
+        let before = std::mem::replace(&mut self.last_line, format!("waiting for {}", there.join(", ")));
+        (before != self.last_line).then_some(&self.last_line)
     }
 
     /// Counts a failed call. Fails after [`FAILURES_MAX`] in succession.

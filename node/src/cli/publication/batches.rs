@@ -58,19 +58,19 @@ fn groups(revisions: Vec<NewRevision>) -> Vec<Vec<NewRevision>> {
 /// Fills batches in order. A group is divided only if it fits into none.
 fn pack<'r>(groups: impl Iterator<Item = &'r Vec<NewRevision>>) -> Vec<Vec<NewRevision>> {
     let mut batches: Vec<Vec<NewRevision>> = Vec::new();
-    let mut room = 0;
+    let mut free_bytes = 0;
     for group in groups {
-        if group.iter().map(size).sum::<usize>() > room {
-            room = 0;
+        if group.iter().map(size).sum::<usize>() > free_bytes {
+            free_bytes = 0;
         }
         for revision in group {
-            if let Some(batch) = batches.last_mut().filter(|_| size(revision) <= room) {
+            if let Some(batch) = batches.last_mut().filter(|_| size(revision) <= free_bytes) {
                 batch.push(revision.clone());
             } else {
                 batches.push(vec![revision.clone()]);
-                room = BATCH_BYTES_MAX;
+                free_bytes = BATCH_BYTES_MAX;
             }
-            room = room.saturating_sub(size(revision));
+            free_bytes = free_bytes.saturating_sub(size(revision));
         }
     }
     batches

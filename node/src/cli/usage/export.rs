@@ -15,7 +15,7 @@ use super::billed::Billed;
 use super::export_file::ExportFile;
 use crate::cli::client::{Caller, call_as};
 use crate::cli::output::{print, print_error, print_json};
-use crate::cli::{Failure, shown};
+use crate::cli::{Failure, display_path};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ExportOptions {
@@ -51,7 +51,7 @@ pub(super) async fn run(options: &ExportOptions) -> Result<(), Failure> {
     let mut export = Export::default();
     let mut sources = Vec::new();
     if let Some(data) = &options.data {
-        sources.push((shown(data), open_stopped(&*disk, data)?));
+        sources.push((display_path(data), open_stopped(&*disk, data)?));
     }
     if options.data.is_none() || !options.nodes.admin.is_empty() {
         let (nodes, failures) = options.nodes.connect().await;
@@ -135,7 +135,7 @@ impl Export {
     }
 
     fn report(&self, options: &ExportOptions) -> Result<(), Failure> {
-        let file = shown(&options.file);
+        let file = display_path(&options.file);
         if options.nodes.json {
             print_json(self)?;
         } else {
@@ -186,14 +186,14 @@ fn open_stopped(disk: &dyn Disk, data: &Path) -> Result<Source<'static>, Failure
     disk.stamp(&path).map_err(|error| {
         Failure::Failed(format!(
             "{}: {error}; expected the `data` directory of a node with `[usage]`",
-            shown(&path)
+            display_path(&path)
         ))
     })?;
     let opened =
         UsageStore::open(disk, data, u64::MAX).and_then(|mut store| store.complete_all().map(|()| store));
     opened
         .map(|store| Source::Stopped(Box::new(store)))
-        .map_err(|error| Failure::with_cause(shown(&path), error))
+        .map_err(|error| Failure::with_cause(display_path(&path), error))
 }
 
 fn store_failure(error: impl std::fmt::Display) -> Failure {

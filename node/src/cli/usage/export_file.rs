@@ -7,7 +7,7 @@ use graticule_node_api::UsageRecord;
 use graticule_node_runtime::world::{Disk, DiskFile};
 use serde::Deserialize;
 
-use crate::cli::{Failure, shown};
+use crate::cli::{Failure, display_path};
 
 /// A file of records. It is locked, so that only one export appends to it.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ struct Identified<'a> {
 impl ExportFile {
     /// Opens the file, and creates it if it is missing.
     pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Self, Failure> {
-        let name = shown(path);
+        let name = display_path(path);
         match disk.open(path) {
             Ok(file) => Ok(Self { name, file }),
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
@@ -41,9 +41,11 @@ impl ExportFile {
         let length = self.file.length().map_err(|error| self.failed(&error))?;
         let mut rest = Unscanned { text: Vec::new(), line: 1 };
         for position in (0..length).step_by(READ_BYTES) {
-            let kept = rest.text.len();
-            rest.text.resize(kept + (length - position).min(READ_BYTES as u64) as usize, 0);
-            self.file.read_exact_at(&mut rest.text[kept..], position).map_err(|error| self.failed(&error))?;
+            let buffered = rest.text.len();
+            rest.text.resize(buffered + (length - position).min(READ_BYTES as u64) as usize, 0);
+            self.file
+                .read_exact_at(&mut rest.text[buffered..], position)
+                .map_err(|error| self.failed(&error))?;
             rest.scan_lines(&mut found).map_err(|column| self.invalid(rest.line, column))?;
         }
         self.repair_end(&rest, length, found)
@@ -95,9 +97,9 @@ impl ExportFile {
     }
 
     fn invalid(&self, line: u64, column: usize) -> Failure {
-        let place = format!("{}:{line}:{}", self.name, column.max(1));
+        let location = format!("{}:{line}:{}", self.name, column.max(1));
         let advice = "remove the line if it is damaged, or export to a file that contains only records";
-        Failure::Failed(format!("{place}: expected a usage record; {advice}"))
+        Failure::Failed(format!("{location}: expected a usage record; {advice}"))
     }
 }
 
@@ -200,12 +202,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notes");
         let long = "x".repeat(2 * READ_BYTES);
-        for (text, place) in
+        for (text, location) in
             [("{\"id\":\"a\"}\nsome text\n", ":2:1: "), ("some text", ":1:1: "), (&long, ":1:1: ")]
         {
             fs::write(&path, text).unwrap();
-            let Err(Failure::Failed(message)) = export(&path, &[record(1)]) else { panic!("{place}") };
-            assert!(message.contains(&format!("notes{place}expected a usage record")), "{message}");
+            let Err(Failure::Failed(message)) = export(&path, &[record(1)]) else { panic!("{location}") };
+            assert!(message.contains(&format!("notes{location}expected a usage record")), "{message}");
             assert!(fs::read_to_string(&path).unwrap() == text);
         }
     }

@@ -20,7 +20,7 @@ use crate::node::{StartError, generation, worker};
 /// Running gossip with its queues to and from the mesh, and the first announcement.
 pub(super) struct GossipHandles {
     pub(super) gossip: Gossip,
-    pub(super) said: Announcement,
+    pub(super) announcement: Announcement,
     pub(super) outbound: mpsc::Receiver<Outbound>,
     pub(super) inbound: mpsc::Sender<Inbound>,
 }
@@ -57,21 +57,21 @@ pub(super) async fn start_gossip(
     let own = resources.identity.own();
     let config = &resources.config;
     let advertised = MeshAddress { base: config.mesh.advertise, workers: worker::workers(config) as u16 };
-    let said = announcement(&resources.shared.snapshot(), &own, resources.generation, advertised);
+    let announcement = announcement(&resources.shared.snapshot(), &own, resources.generation, advertised);
     let (to_mesh, outbound) = mpsc::channel(GOSSIP_QUEUE_MAX);
     let (inbound, from_mesh) = mpsc::channel(GOSSIP_QUEUE_MAX);
     let world = resources.world.clone();
     let data = config.data.clone();
     let config = GossipConfig {
         mesh: own.mesh,
-        announcement: said.clone(),
+        announcement: announcement.clone(),
         seeds: seeds.iter().map(|seed| seed.alias).collect(),
         timing: Timing::default(),
         next_generation: Box::new(move || generation::next(&world, &data)),
     };
     let carrier = Carrier { outbound: to_mesh, inbound: from_mesh };
     let gossip = Gossip::start(config, codec, carrier).await.map_err(StartError::Gossip)?;
-    Ok(GossipHandles { gossip, said, outbound, inbound })
+    Ok(GossipHandles { gossip, announcement, outbound, inbound })
 }
 
 /// Returns the parts of the mesh. Other nodes can call the admin API through it.

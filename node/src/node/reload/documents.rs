@@ -11,7 +11,7 @@ use graticule_node_proxy::upstream::{Trust, authority_files};
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::Identity;
 
-use super::{DropQueue, FileWatcher, LogDedup, Updates, place, removed};
+use super::{DropQueue, FileWatcher, LogDedup, Updates, own_region, removed};
 use crate::documents::Documents;
 
 /// Reloads the documents and the authority files that their pools name.
@@ -92,7 +92,7 @@ impl DocumentFiles {
             }
             return (None, Some(refusal));
         };
-        if let Err(reason) = place(&loaded.policy, &self.identity.own()) {
+        if let Err(reason) = own_region(&loaded.policy, &self.identity.own()) {
             return (None, Some(self.refuse_fleet(&reason)));
         }
         removed::log(&self.policy, &loaded.policy);

@@ -54,7 +54,7 @@ impl Loader {
         let Self { world, config, identity, .. } = self;
         let locator = geo::load(world, &config.geo).map_err(StartError::Geo)?;
         let own = identity.own();
-        let region = reload::place(&loaded.policy, &own).map_err(StartError::Region)?;
+        let region = reload::own_region(&loaded.policy, &own).map_err(StartError::Region)?;
         let policy = Arc::new(loaded.policy.clone());
         let CheckedPolicy { policy, pools } =
             CheckedPolicy::unchecked(policy, &own.region, Pools::new(self.net.clone()), world.clock.now());

@@ -52,8 +52,8 @@ impl WorkerEndpoint {
     pub(super) async fn retarget(self: Rc<Self>, tunnels: Rc<Tunnels>) {
         let mut targets = self.shared.peers.targets();
         loop {
-            let wanted = Arc::clone(&targets.borrow_and_update());
-            tunnels.retarget(&wanted, |tunnel| task::spawn("tunnel", Rc::clone(&self).keep(tunnel)));
+            let current = Arc::clone(&targets.borrow_and_update());
+            tunnels.retarget(&current, |tunnel| task::spawn("tunnel", Rc::clone(&self).keep(tunnel)));
             if targets.changed().await.is_err() {
                 return;
             }
@@ -85,7 +85,7 @@ impl WorkerEndpoint {
         let (mut connection, mut peer) = dialled
             .inspect_err(|error| tracing::debug!(%node, worker, %error, "cannot dial a worker"))
             .ok()?;
-        let begun = self.world.clock.now();
+        let connected_at = self.world.clock.now();
         let reason = loop {
             let _path = self.shared.paths.add(node, &connection);
             tunnel.set_connection(Some(connection.clone()));
@@ -101,7 +101,7 @@ impl WorkerEndpoint {
         };
         tunnel.set_connection(None);
         tracing::debug!(%node, worker, reason, "worker tunnel closed");
-        Some(self.world.clock.now().since(begun))
+        Some(self.world.clock.now().since(connected_at))
     }
 
     /// Lets the requests in a replaced tunnel finish, for as long as its peer is admitted.

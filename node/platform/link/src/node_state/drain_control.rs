@@ -18,21 +18,21 @@ pub struct DrainControl {
     clock: Arc<dyn Clock>,
     shared: Arc<NodeState>,
     leaving: Mutex<ShutdownMachine>,
-    told: Notify,
+    commanded: Notify,
 }
 
 impl DrainControl {
     /// Creates the control of a node that is not draining.
     pub fn new(world: &World, shared: Arc<NodeState>, settings: ShutdownSettings) -> Self {
         let leaving = Mutex::new(ShutdownMachine::new(settings));
-        Self { clock: Arc::clone(&world.clock), shared, leaving, told: Notify::new() }
+        Self { clock: Arc::clone(&world.clock), shared, leaving, commanded: Notify::new() }
     }
 
     /// Handles an input. Returns the resulting stage, or an error if the shutdown can no longer be
     /// changed in this way.
     pub fn tell(&self, input: ShutdownInput) -> Result<ShutdownStage, UndrainError> {
         let stage = self.leaving().handle_input(input, self.occupancy(), self.clock.now());
-        self.told.notify_one();
+        self.commanded.notify_one();
         stage
     }
 
@@ -53,7 +53,7 @@ impl DrainControl {
             }
             tokio::select! {
                 biased;
-                () = self.told.notified() => {}
+                () = self.commanded.notified() => {}
                 () = self.sleep_until(timeout) => self.leaving().handle_timeout(self.occupancy(), self.clock.now()),
             }
         }

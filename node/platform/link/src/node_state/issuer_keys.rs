@@ -15,7 +15,6 @@ use tokio::sync::Notify;
 /// The issuers of all tenants, by the source of their keys.
 pub type IssuerTable = BTreeMap<Arc<KeySource>, Arc<Issuer>>;
 
-/// The keys of all issuers.
 #[derive(Debug, Default)]
 pub struct IssuerKeys {
     table: ArcSwap<IssuerTable>,
@@ -34,11 +33,11 @@ pub struct Issuer {
     state: ArcSwap<IssuerState>,
     state_replaced: Notify,
     /// The ids of keys that tokens have named, or 0. One id can displace another, which is then named again.
-    wanted: [AtomicU64; WANTED_SLOTS],
+    missing: [AtomicU64; MISSING_SLOTS],
     /// Whether a signature has been wrong, which a replaced key would explain.
-    is_replacement_wanted: AtomicBool,
+    needs_replacement: AtomicBool,
     /// Notified when a key becomes wanted.
-    pub key_wanted: Notify,
+    pub key_requested: Notify,
 }
 
 impl IssuerKeys {
@@ -84,9 +83,9 @@ impl Issuer {
         Self {
             state: ArcSwap::from_pointee(IssuerState::new(now)),
             state_replaced: Notify::new(),
-            wanted: Default::default(),
-            is_replacement_wanted: AtomicBool::new(false),
-            key_wanted: Notify::new(),
+            missing: Default::default(),
+            needs_replacement: AtomicBool::new(false),
+            key_requested: Notify::new(),
         }
     }
 
@@ -102,26 +101,26 @@ impl Issuer {
     /// Asks for a fetch, because a token names a missing key.
     pub fn want(&self, id: KeyId) {
         let id = id.0.get();
-        if self.wanted[id as usize % WANTED_SLOTS].swap(id, Ordering::AcqRel) != id {
-            self.key_wanted.notify_one();
+        if self.missing[id as usize % MISSING_SLOTS].swap(id, Ordering::AcqRel) != id {
+            self.key_requested.notify_one();
         }
     }
 
     /// Asks for a fetch, because no key verifies a token that names a known one or none.
     pub fn want_replacement(&self) {
-        if !self.is_replacement_wanted.swap(true, Ordering::AcqRel) {
-            self.key_wanted.notify_one();
+        if !self.needs_replacement.swap(true, Ordering::AcqRel) {
+            self.key_requested.notify_one();
         }
     }
 
     /// Returns whether a replaced key has been asked for since the last call.
     pub fn take_replacement_wanted(&self) -> bool {
-        self.is_replacement_wanted.swap(false, Ordering::AcqRel)
+        self.needs_replacement.swap(false, Ordering::AcqRel)
     }
 
     /// Returns the keys that have been asked for since the last call.
     pub fn take_wanted(&self) -> impl Iterator<Item = KeyId> {
-        self.wanted.iter().filter_map(|slot| NonZeroU64::new(slot.swap(0, Ordering::AcqRel)).map(KeyId))
+        self.missing.iter().filter_map(|slot| NonZeroU64::new(slot.swap(0, Ordering::AcqRel)).map(KeyId))
     }
 }
 
@@ -136,7 +135,7 @@ async fn until(changed: &Notify, is_done: impl Fn() -> bool) {
     }
 }
 
-const WANTED_SLOTS: usize = 32;
+const MISSING_SLOTS: usize = 32;
 
 #[cfg(test)]
 mod tests {
@@ -161,14 +160,14 @@ mod tests {
     #[test]
     fn request_waits_until_a_table_has_its_source() {
         let keys = IssuerKeys::default();
-        let wanted = table("https://a.example");
-        let source = Arc::clone(wanted.keys().next().unwrap());
+        let missing = table("https://a.example");
+        let source = Arc::clone(missing.keys().next().unwrap());
         let mut added = pin!(keys.added(&source));
         assert_eq!(added.as_mut().now_or_never(), None);
         keys.set_table(table("https://b.example"));
         assert_eq!(added.as_mut().now_or_never(), None);
         let version = keys.version();
-        keys.set_table(wanted);
+        keys.set_table(missing);
         assert_eq!(added.now_or_never(), Some(()));
         assert!(keys.version() > version, "the keys of the removed issuer are no longer valid");
     }
@@ -190,7 +189,7 @@ mod tests {
         let issuer = Issuer::new(Moment::default());
         let notifies = || {
             issuer.want(id(7));
-            issuer.key_wanted.notified().now_or_never().is_some()
+            issuer.key_requested.notified().now_or_never().is_some()
         };
         assert_eq!([notifies(), notifies()], [true, false]);
         assert_eq!(issuer.take_wanted().collect::<Vec<_>>(), [id(7)]);
@@ -202,8 +201,8 @@ mod tests {
     fn number_of_wanted_keys_is_limited() {
         let issuer = Issuer::new(Moment::default());
         (1..=1_000).for_each(|number| issuer.want(id(number)));
-        let wanted: Vec<_> = issuer.take_wanted().collect();
-        assert_eq!(wanted.len(), WANTED_SLOTS);
-        assert!(wanted.contains(&id(1_000)));
+        let missing: Vec<_> = issuer.take_wanted().collect();
+        assert_eq!(missing.len(), MISSING_SLOTS);
+        assert!(missing.contains(&id(1_000)));
     }
 }

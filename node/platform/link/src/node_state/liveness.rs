@@ -9,24 +9,24 @@ use tokio::sync::watch;
 /// Liveness checks that each worker answers on its own thread, as long as all of its tasks run.
 #[derive(Debug)]
 pub struct WorkerLiveness {
-    asked: watch::Sender<u64>,
+    pings: watch::Sender<u64>,
     /// The number of the last check that each worker has answered.
-    answered: Box<[AtomicU64]>,
+    pongs: Box<[AtomicU64]>,
 }
 
 impl WorkerLiveness {
     /// Creates the state for `workers` workers.
     pub(super) fn new(workers: usize) -> Self {
-        Self { asked: watch::Sender::new(0), answered: (0..workers).map(|_| AtomicU64::new(0)).collect() }
+        Self { pings: watch::Sender::new(0), pongs: (0..workers).map(|_| AtomicU64::new(0)).collect() }
     }
 
     /// Checks all workers, and returns the indices of those that do not answer within `limit`.
     pub async fn silent(&self, limit: Duration) -> Vec<usize> {
-        self.asked.send_modify(|question| *question += 1);
-        let question = *self.asked.borrow();
+        self.pings.send_modify(|ping| *ping += 1);
+        let ping = *self.pings.borrow();
         let silent = || {
-            let answers = self.answered.iter().enumerate();
-            answers.filter(|(_, answer)| answer.load(Ordering::Acquire) < question).map(|(at, _)| at)
+            let answers = self.pongs.iter().enumerate();
+            answers.filter(|(_, answer)| answer.load(Ordering::Acquire) < ping).map(|(at, _)| at)
         };
         let everybody = async {
             while silent().next().is_some() {
@@ -40,12 +40,12 @@ impl WorkerLiveness {
 
     /// Answers each check as `worker` if `is_well` returns true.
     pub async fn answer(&self, worker: usize, is_well: impl Fn() -> bool) -> Infallible {
-        let mut asked = self.asked.subscribe();
+        let mut pings = self.pings.subscribe();
         // Never fails, because `self` holds the sender.
-        while asked.changed().await.is_ok() {
-            let question = *asked.borrow_and_update();
-            if let Some(answer) = self.answered.get(worker).filter(|_| is_well()) {
-                answer.store(question, Ordering::Release);
+        while pings.changed().await.is_ok() {
+            let ping = *pings.borrow_and_update();
+            if let Some(answer) = self.pongs.get(worker).filter(|_| is_well()) {
+                answer.store(ping, Ordering::Release);
             }
         }
         std::future::pending().await

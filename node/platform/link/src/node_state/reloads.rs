@@ -64,8 +64,8 @@ impl ReloadRefusal {
 
     /// Adds errors. Drops those beyond the limit of a refusal.
     pub fn add(&mut self, errors: impl IntoIterator<Item = impl ToString>) {
-        let room = ERRORS_MAX.saturating_sub(self.errors.len());
-        self.errors.extend(errors.into_iter().take(room).map(|error| error.to_string()));
+        let free = ERRORS_MAX.saturating_sub(self.errors.len());
+        self.errors.extend(errors.into_iter().take(free).map(|error| error.to_string()));
     }
 }
 

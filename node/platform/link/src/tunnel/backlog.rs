@@ -87,7 +87,6 @@ struct Reader {
 pub struct WatchedBody {
     /// The client that sends or receives the body.
     pub client: ClientKey,
-    /// Its length.
     pub length: BodyLength,
     /// Whether it is the body of a response. The task that reads it must do nothing but pass it on to
     /// its client, because that task is aborted with the stream.

@@ -37,7 +37,8 @@ fn advice(error: &std::io::Error) -> &'static str {
 pub fn bind(
     world: &World,
     address: SocketAddr,
-    (server, secret): (ServerConfig, &TunnelSecret),
+    server: ServerConfig,
+    secret: &TunnelSecret,
     carries: TunnelPurpose,
 ) -> Result<Endpoint, EndpointError> {
     let server = with_transport(server, carries, carries != TunnelPurpose::Control);

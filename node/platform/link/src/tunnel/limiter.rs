@@ -13,7 +13,7 @@ use tokio::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub(super) struct ConnectionLimiter {
     counts: RefCell<Counts>,
-    said: RefCell<Said>,
+    log_limiter: RefCell<LogLimiter>,
 }
 
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ impl ConnectionLimiter {
     /// this one must not be logged either. The rate is limited so that unauthenticated clients cannot
     /// fill the disk.
     pub(super) fn log_permit(&self, now: Instant) -> Option<u64> {
-        self.said.borrow_mut().another(now)
+        self.log_limiter.borrow_mut().permit(now)
     }
 }
 
@@ -130,14 +130,14 @@ fn network(address: IpAddr) -> Network {
 
 /// Limits the number of log lines per second.
 #[derive(Debug, Default)]
-struct Said {
+struct LogLimiter {
     since: Option<Instant>,
     lines: u32,
     left_out: u64,
 }
 
-impl Said {
-    fn another(&mut self, now: Instant) -> Option<u64> {
+impl LogLimiter {
+    fn permit(&mut self, now: Instant) -> Option<u64> {
         if self.since.is_none_or(|since| now.saturating_duration_since(since) >= SECOND) {
             (self.since, self.lines) = (Some(now), 0);
         }

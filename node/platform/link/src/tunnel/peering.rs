@@ -214,10 +214,10 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
                 Err(error) if is_stray(&error) => return tracing::debug!(%from, %error, "ignored a packet"),
                 Err(error) => return refused(&limiter, from, close_text(&error)),
             };
-            let met = handshake(connecting, &*admit).await;
+            let result = handshake(connecting, &*admit).await;
             drop(in_flight);
-            match met {
-                Ok((connection, peer)) => admit_tunnel(&limiter, (connection, peer), &*admit, &*serve).await,
+            match result {
+                Ok((connection, peer)) => admit_tunnel(&limiter, connection, peer, &*admit, &*serve).await,
                 Err(error) => refused(&limiter, from, error),
             }
         });
@@ -227,12 +227,13 @@ pub async fn accept<F: Future<Output = ()> + 'static>(
 /// Serves one tunnel until it is closed, unless its peer has too many.
 async fn admit_tunnel<F: Future<Output = ()>>(
     limiter: &Rc<ConnectionLimiter>,
-    (connection, peer): (Connection, PeerIdentity),
+    connection: Connection,
+    peer: PeerIdentity,
     admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
     serve: impl Fn(Connection, PeerIdentity) -> F,
 ) {
     let from = connection.remote_address();
-    let Some(_standing) = limiter.admit_tunnel(&peer.node) else {
+    let Some(_permit) = limiter.admit_tunnel(&peer.node) else {
         refused(limiter, from, refusal::TOO_MANY.text());
         return refusal::TOO_MANY.close(&connection);
     };

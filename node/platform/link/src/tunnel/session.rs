@@ -46,7 +46,6 @@ impl Session {
         Rc::new(Self { connection, version, gauges, scheduler, credits, _task: task })
     }
 
-    /// Returns the connection.
     pub fn connection(&self) -> &Connection {
         &self.connection
     }

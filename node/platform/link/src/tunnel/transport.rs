@@ -25,7 +25,6 @@ pub(super) struct TransportSettings {
     pub(super) has_credit: bool,
 }
 
-/// The purpose of a tunnel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TunnelPurpose {
     /// Requests, which only the dialling side sends.

@@ -74,9 +74,9 @@ impl TaskPolls {
 
     /// Polls a task and records how much CPU time that took.
     pub(super) fn measure<T>(&self, poll: impl FnOnce() -> T) -> T {
-        let begun = self.clock.thread_cpu_time();
+        let cpu_before = self.clock.thread_cpu_time();
         let polled = poll();
-        let took = self.clock.thread_cpu_time().saturating_sub(begun);
+        let took = self.clock.thread_cpu_time().saturating_sub(cpu_before);
         // Nearly all polls are shorter, and do not need the time of the other clock.
         if took >= RECORDED_MIN && self.longest.record(took, self.clock.now()) && took > POLL_CPU_MAX {
             let cpu_ms = took.as_millis() as u64;
@@ -155,11 +155,11 @@ mod tests {
     #[test]
     fn system_clock_counts_cpu_time_of_calling_thread_only() {
         let clock = crate::world::World::system().clock;
-        let begun = clock.thread_cpu_time();
+        let cpu_before = clock.thread_cpu_time();
         std::thread::scope(|scope| {
             scope.spawn(|| while clock.thread_cpu_time() < Duration::from_millis(50) {});
         });
-        let waited = clock.thread_cpu_time().saturating_sub(begun);
+        let waited = clock.thread_cpu_time().saturating_sub(cpu_before);
         assert!(waited < Duration::from_millis(50), "{waited:?}");
     }
 }

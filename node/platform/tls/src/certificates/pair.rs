@@ -23,7 +23,8 @@ impl Pair {
     /// Reads and checks the files. A certificate without DNS names is an error unless `may_be_nameless`
     /// is set.
     pub(super) fn load(
-        (certificate, key): (&Path, &Path),
+        certificate: &Path,
+        key: &Path,
         may_be_nameless: bool,
         disk: &dyn Disk,
         provider: &CryptoProvider,

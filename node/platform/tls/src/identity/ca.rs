@@ -39,7 +39,6 @@ pub struct Authority {
 
 /// A node's certificate and its key in PEM format.
 pub struct Issued {
-    /// The certificate.
     pub certificate: String,
     /// The private key, which is secret.
     pub key: String,

@@ -78,7 +78,7 @@ fn check_own(
     let own = PeerIdentity::read(leaf)?;
     let now = unix_time(world);
     for end in [TunnelEnd::Dialler, TunnelEnd::Acceptor] {
-        check_chain(authorities, (end, now), (leaf, intermediates), provider)?;
+        check_chain(authorities, end, now, leaf, intermediates, provider)?;
     }
     Ok(own)
 }
@@ -97,7 +97,7 @@ fn early_end(
     let others = intermediates.iter().filter_map(|der| expiry(der)).chain(authorities.expiries());
     let ends_chain = |end: &SystemTime| {
         let after = UnixTime::since_unix_epoch(end.duration_since(UNIX_EPOCH).unwrap_or_default() + SECOND);
-        check_chain(authorities, (TunnelEnd::Dialler, after), (leaf, intermediates), provider).is_err()
+        check_chain(authorities, TunnelEnd::Dialler, after, leaf, intermediates, provider).is_err()
     };
     others.filter(|end| (now..last).contains(end)).filter(ends_chain).min()
 }

@@ -114,9 +114,9 @@ impl Unusable {
         Self { problem: problem.into(), remedy: None }
     }
 
-    fn unexpected(found: Format, wanted: Kind) -> Self {
-        let problem = format!("holds no {} in PEM form, only {}", wanted.name(), found.name());
-        Self { problem, remedy: found.remedy(wanted) }
+    fn unexpected(found: Format, expected: Kind) -> Self {
+        let problem = format!("holds no {} in PEM form, only {}", expected.name(), found.name());
+        Self { problem, remedy: found.remedy(expected) }
     }
 
     /// Returns the error for the file at `path`. `remedy` is the advice if there is none for this

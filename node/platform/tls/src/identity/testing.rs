@@ -26,7 +26,6 @@ use super::{Identity, IdentityError, IdentityFiles};
 pub struct Machine {
     /// The files.
     pub disk: Arc<MemoryDisk>,
-    /// The clock.
     pub clock: Arc<SetClock>,
     /// The world with both.
     pub world: World,
@@ -202,7 +201,6 @@ impl Clock for SetClock {
     }
 }
 
-/// A day.
 pub const DAY: Duration = Duration::from_hours(24);
 
 /// Converts a certificate to X.509 version 1, which has neither a version field nor extensions.

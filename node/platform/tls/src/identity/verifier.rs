@@ -39,12 +39,13 @@ impl PeerVerifier {
 
     fn check(
         &self,
-        when: (TunnelEnd, UnixTime),
+        end: TunnelEnd,
+        now: UnixTime,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<(), rustls::Error> {
         let current = self.identity.current();
-        check_chain(&current.authorities, when, (leaf, intermediates), &self.identity.0.provider)
+        check_chain(&current.authorities, end, now, leaf, intermediates, &self.identity.0.provider)
             .and_then(|()| PeerIdentity::read(leaf))
             .and_then(|peer| check_name(&peer, &current.own, &self.expect))
             .map_err(|fault| RefusedCertificate::new(leaf, fault).into())
@@ -69,29 +70,32 @@ impl PeerVerifier {
 /// tunnel.
 pub(super) fn check_chain(
     authorities: &Authorities,
-    (end, now): (TunnelEnd, UnixTime),
-    chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
+    end: TunnelEnd,
+    now: UnixTime,
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
     provider: &Arc<CryptoProvider>,
 ) -> Result<(), Fault> {
     let (roots, unusable) = authorities.at(now);
     if unusable > 0 {
         // If this machine's clock is far behind, the authority is not valid yet either. Without this
         // check, the error would report an unknown authority.
-        check_not_before(chain.0, now)?;
+        check_not_before(leaf, now)?;
     }
     if roots.is_empty() {
         return Err(Fault::UnknownAuthority { unusable });
     }
     let checked = match end {
-        TunnelEnd::Acceptor => check_acceptor(&roots, chain, now, provider),
-        TunnelEnd::Dialler => check_dialler(roots, chain, now, provider),
+        TunnelEnd::Acceptor => check_acceptor(&roots, leaf, intermediates, now, provider),
+        TunnelEnd::Dialler => check_dialler(roots, leaf, intermediates, now, provider),
     };
     checked.map_err(|error| Fault::of_chain(error, unusable))
 }
 
 fn check_acceptor(
     roots: &RootCertStore,
-    (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
     now: UnixTime,
     provider: &CryptoProvider,
 ) -> Result<(), rustls::Error> {
@@ -105,7 +109,8 @@ fn check_acceptor(
 /// microseconds.
 fn check_dialler(
     roots: RootCertStore,
-    (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
     now: UnixTime,
     provider: &Arc<CryptoProvider>,
 ) -> Result<(), rustls::Error> {
@@ -138,7 +143,7 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        self.check((TunnelEnd::Acceptor, now), leaf, intermediates).map(|()| ServerCertVerified::assertion())
+        self.check(TunnelEnd::Acceptor, now, leaf, intermediates).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -177,7 +182,7 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.check((TunnelEnd::Dialler, now), leaf, intermediates).map(|()| ClientCertVerified::assertion())
+        self.check(TunnelEnd::Dialler, now, leaf, intermediates).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

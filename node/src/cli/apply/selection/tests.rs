@@ -101,7 +101,7 @@ fn second_edit_after_a_publication_is_no_conflict() {
     directory.write(ACME, &edited("acme", "first"));
     published.set(ACME, Some(&edited("acme", "first")));
     let draft = Draft::read(&[directory.path("")]).unwrap();
-    base.settle(&published, |path| draft.wanted(path));
+    base.settle(&published, |path| draft.desired(path));
     for text in [edited("acme", "second"), text("acme")] {
         directory.write(ACME, &text);
         assert_eq!(select(&published, &[directory.path("")], Some(&base)), "publish:acme");

@@ -23,7 +23,7 @@ pub(in crate::tunnel) struct Scheduler {
     gauges: Arc<PathGauges>,
     queue: RefCell<FairQueue<(u64, oneshot::Sender<Turn>)>>,
     /// How much unsent data the library may have.
-    room_bytes: Cell<u64>,
+    allowance_bytes: Cell<u64>,
     /// The size of the parts that have left the queue, and whose writers have not run yet.
     released_bytes: Cell<u64>,
     changed: Notify,
@@ -40,7 +40,7 @@ struct Turn {
 impl Scheduler {
     pub(super) fn new(gauges: Arc<PathGauges>, rtt_min: Duration) -> Self {
         Self {
-            room_bytes: Cell::new(room_bytes(gauges.window_bytes(), rtt_min)),
+            allowance_bytes: Cell::new(allowance_bytes(gauges.window_bytes(), rtt_min)),
             gauges,
             queue: RefCell::default(),
             released_bytes: Cell::new(0),
@@ -51,13 +51,13 @@ impl Scheduler {
 
     /// Returns the size of the largest part that a stream may write in one turn.
     pub(in crate::tunnel) fn part_bytes_max(&self) -> usize {
-        self.room_bytes.get().min(PART_BYTES_MAX) as usize
+        self.allowance_bytes.get().min(PART_BYTES_MAX) as usize
     }
 
     /// Returns whether a part may be written at once. If not, its writer must wait for its [`turn`](Self::turn).
     pub(in crate::tunnel) fn try_pass(&self, tenant: &TenantId, part: Part) -> bool {
         let mut queue = self.queue.borrow_mut();
-        queue.is_empty() && self.has_room() || queue.try_pass(tenant, part)
+        queue.is_empty() && self.has_allowance() || queue.try_pass(tenant, part)
     }
 
     /// Waits until a part may be written, or the tunnel is closed.
@@ -77,9 +77,9 @@ impl Scheduler {
         loop {
             self.changed.notified().await;
             while !self.queue.borrow().is_empty() {
-                self.room_bytes.set(room_bytes(self.gauges.window_bytes(), connection.min_rtt()));
-                while self.has_room() && self.release_next() {}
-                let unsent_bytes_max = self.room_bytes.get().saturating_sub(self.released_bytes.get());
+                self.allowance_bytes.set(allowance_bytes(self.gauges.window_bytes(), connection.min_rtt()));
+                while self.has_allowance() && self.release_next() {}
+                let unsent_bytes_max = self.allowance_bytes.get().saturating_sub(self.released_bytes.get());
                 tokio::select! {
                     biased;
                     () = self.changed.notified() => {}
@@ -104,8 +104,8 @@ impl Scheduler {
         self.queue.borrow_mut().pop(wake).is_some()
     }
 
-    fn has_room(&self) -> bool {
-        self.gauges.unsent_bytes() + self.released_bytes.get() < self.room_bytes.get()
+    fn has_allowance(&self) -> bool {
+        self.gauges.unsent_bytes() + self.released_bytes.get() < self.allowance_bytes.get()
     }
 }
 
@@ -118,7 +118,7 @@ impl Drop for Turn {
 }
 
 /// Returns what a tunnel with this congestion window sends in [`ROOM_TIME`].
-fn room_bytes(window_bytes: u64, rtt_min: Duration) -> u64 {
+fn allowance_bytes(window_bytes: u64, rtt_min: Duration) -> u64 {
     let rtt = rtt_min.clamp(PATH_RTT_MIN, ROOM_RTT_MAX);
     (window_bytes.saturating_mul(ROOM_TIME.as_micros() as u64) / rtt.as_micros() as u64).max(ROOM_BYTES_MIN)
 }

@@ -113,16 +113,16 @@ impl<P: Protocol> FrameReader<P> {
         mut stream: RecvStream,
         mut decoder: Decoder<P>,
     ) -> Result<(StreamKind, Self), BodyError> {
-        let mut begun = Bytes::new();
-        while begun.len() < PREFACE_BYTES {
+        let mut received = Bytes::new();
+        while received.len() < PREFACE_BYTES {
             let mut chunks = Chunks::default();
             stream.read_chunks(&mut chunks).await?.ok_or("the stream ended before its kind")?;
             let [first, second] = chunks;
-            let is_all = begun.is_empty() && second.is_empty();
-            begun = if is_all { first } else { [begun, first, second].concat().into() };
+            let is_all = received.is_empty() && second.is_empty();
+            received = if is_all { first } else { [received, first, second].concat().into() };
         }
-        let preface = begun.first_chunk().copied().unwrap_or_default();
-        decoder.push(begun.split_off(PREFACE_BYTES));
+        let preface = received.first_chunk().copied().unwrap_or_default();
+        decoder.push(received.split_off(PREFACE_BYTES));
         Ok((StreamKind::from_preface(preface)?, Self::new(stream, decoder)))
     }
 

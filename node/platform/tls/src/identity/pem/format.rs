@@ -7,7 +7,6 @@ use crate::identity::certificate;
 /// The kind of data that a file is expected to hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Certificates.
     Certificate,
     /// A private key.
     Key,
@@ -108,11 +107,11 @@ impl Format {
         }
     }
 
-    /// Returns advice for a file in this format that should hold data of the kind `wanted`, if there is
+    /// Returns advice for a file in this format that should hold data of the kind `expected`, if there is
     /// any beyond replacing the file.
-    pub(super) fn remedy(self, wanted: Kind) -> Option<&'static str> {
+    pub(super) fn remedy(self, expected: Kind) -> Option<&'static str> {
         use Kind::{Certificate, Key};
-        Some(match (self, wanted) {
+        Some(match (self, expected) {
             (Self::Certificate | Self::TrustedCertificate, Key)
             | (Self::Key | Self::EncryptedKey, Certificate) => {
                 "check whether certificate and key are swapped"
