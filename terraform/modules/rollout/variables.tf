@@ -32,7 +32,7 @@ variable "nodes" {
   description = <<-TEXT
     The nodes by name. `files` and `admin` are outputs of node-config, and `machine` is an id that changes when the machine
     is replaced. A node runs either at `ssh` (USER@HOST, with sudo), or on this machine in the directory `root`, which is
-    deleted with the node.
+    deleted with the node. With `private_address`, the rollout waits until an interface of the machine has this address.
   TEXT
   type = map(object({
     region  = string
@@ -41,6 +41,8 @@ variable "nodes" {
     admin   = string
     ssh     = optional(string)
     root    = optional(string)
+
+    private_address = optional(string)
   }))
 
   validation {
@@ -68,21 +70,28 @@ variable "documents" {
   default     = null
 
   validation {
-    condition     = var.documents == null || alltrue([for path, text in var.documents : !can(regex("^/|(^|/)[.][.]/|^fleet[.]toml$", path))])
+    condition     = alltrue([for path in try(keys(var.documents), []) : !can(regex("^/|(^|/)[.][.]?/|^fleet[.]toml$", path))])
     error_message = "Paths are relative and without `..`. fleet.toml is generated; use fleet_settings to add to it."
   }
 
   validation {
-    condition = var.documents == null || alltrue([
-      for pool in regexall("(?m)^\\s*\\[(?:pools|named_pools\\.[a-z0-9-]+)\\.\"?([a-z0-9-]+)", join("\n", values(var.documents))) :
+    condition = alltrue([
+      for pool in regexall("(?m)^\\s*\\[(?:pools|named_pools\\.[a-z0-9-]+)\\.\"?([a-z0-9-]+)", join("\n", try(values(var.documents), []))) :
       contains(keys(var.regions), pool[0])
     ])
     error_message = "A tenant has a pool in a region that is not in regions. Remove the pools of a region before the region."
   }
 }
 
+variable "allow_empty_documents" {
+  description = "Whether `documents` may contain no tenant, which removes all tenants from the fleet."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
 variable "fleet_settings" {
-  description = "TOML for fleet.toml besides the mesh and its regions: revoked, [sets] and [signers]."
+  description = "TOML for fleet.toml besides the mesh and its regions: revoked, [sets] and [signers]. The sets of `graticule init` are added."
   type        = string
   default     = ""
   nullable    = false
@@ -118,14 +127,90 @@ variable "authority_key" {
 }
 
 variable "ingress_certificates" {
-  description = "A directory on this machine with pairs of NAME.pem and NAME.key for clients. Enables HTTPS."
+  description = <<-TEXT
+    A directory on this machine with certificates for clients: pairs of NAME.pem and NAME.key, or fullchain.pem and
+    privkey.pem as certbot writes them, also in subdirectories. Enables HTTPS.
+  TEXT
   type        = string
+  default     = null
+}
+
+variable "files" {
+  description = "Further files on this machine by NAME, such as geo databases. Settings refer to them as \"files/NAME\"."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+
+  validation {
+    condition     = alltrue([for name in keys(var.files) : can(regex("^[A-Za-z0-9_][A-Za-z0-9_.-]*(/[A-Za-z0-9_][A-Za-z0-9_.-]*)*$", name))])
+    error_message = "A name consists of letters, digits, _, . and -, with / between directories. No part begins with . or -."
+  }
+}
+
+variable "usage" {
+  description = <<-TEXT
+    The directory on this machine to which usage records are exported before a node is removed; by default `usage` in
+    `directory`. With `accept_loss`, a node is removed even if that fails.
+  TEXT
+  type = object({
+    directory   = optional(string)
+    accept_loss = optional(bool, false)
+  })
+  default  = {}
+  nullable = false
+}
+
+variable "drained_regions" {
+  description = "The regions whose nodes are drained and kept stopped. They start when their region is taken off this list."
+  type        = set(string)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = length(setsubtract(var.drained_regions, keys(var.regions))) == 0
+    error_message = "Each of these regions must be in regions."
+  }
+}
+
+variable "unreachable_nodes" {
+  description = "The nodes that a rollout leaves out. They catch up when they are taken off this list."
+  type        = set(string)
+  default     = []
+  nullable    = false
+}
+
+variable "load_balancers" {
+  description = "By region, the URL of the readiness path through its load balancer. It must respond with 200 to this machine."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+
+  validation {
+    condition     = length(setsubtract(keys(var.load_balancers), keys(var.regions))) == 0
+    error_message = "Each of these regions must be in regions."
+  }
+
+  validation {
+    condition     = alltrue([for url in values(var.load_balancers) : can(regex("^https?://[^/ ]+/[^ ]*$", url))])
+    error_message = "Each value is a URL such as http://192.0.2.1/.graticule/ready."
+  }
+}
+
+variable "ssh_keys" {
+  description = "The public keys that may log in as the SSH user; all others are revoked. With null, they are left as they are."
+  type        = list(string)
   default     = null
 
   validation {
-    condition     = var.ingress_certificates == null || length(fileset(var.ingress_certificates, "*.pem")) > 0
-    error_message = "The directory contains no NAME.pem."
+    condition     = try(length(var.ssh_keys), 1) > 0 && alltrue([for key in coalesce(var.ssh_keys, []) : can(regex("^[^\r\n]+$", trimspace(key)))])
+    error_message = "At least one key is needed, and each is one line of authorized_keys."
   }
+}
+
+variable "admin_token_file" {
+  description = "A file on this machine with an operator's token for the admin API, instead of GRATICULE_TOKEN."
+  type        = string
+  default     = null
 }
 
 variable "first_regions" {
