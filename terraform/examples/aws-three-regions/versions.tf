@@ -1,5 +1,5 @@
 terraform {
-  required_version = ">= 1.12"
+  required_version = ">= 1.11"
 
   required_providers {
     aws    = { source = "hashicorp/aws", version = "~> 6.46" }

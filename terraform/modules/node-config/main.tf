@@ -1,31 +1,6 @@
-# Renders the files of one node. It creates no resources.
+# The files of one node, and the user data of its machine. The module creates no resources.
 
 locals {
-  is_ipv6          = strcontains(var.address, ":")
-  host             = local.is_ipv6 ? "[${var.address}]" : var.address
-  advertise        = "${local.host}:${var.mesh_port}"
-  admin            = "127.0.0.1:${var.admin_port}"
-  deadline_seconds = var.drain.delay_seconds + var.drain.finish_seconds
-
-  # Behind NAT, no interface has the public address.
-  listen_host = startswith(var.address, "127.") || var.address == "::1" ? local.host : local.is_ipv6 ? "[::]" : "0.0.0.0"
-
-  node_toml = templatefile("${path.module}/node.toml.tftpl", {
-    name             = var.name
-    data             = var.data_directory
-    workers          = var.workers
-    ingress          = var.ingress
-    listen           = "${local.listen_host}:${var.mesh_port}"
-    advertise        = local.advertise
-    seeds            = [for seed in distinct(var.seeds) : seed if seed != local.advertise]
-    certificates     = var.certificates
-    admin            = local.admin
-    root_keys        = var.root_keys
-    delay_seconds    = var.drain.delay_seconds
-    deadline_seconds = local.deadline_seconds
-    settings         = var.settings
-  })
-
   # The unit of the package, with enough time for this node's drain.
   unit = replace(
     file("${path.module}/../../../node/packaging/systemd/graticule.service"),
@@ -46,13 +21,16 @@ locals {
     "/etc/systemd/system/graticule.service" = local.unit
   }
 
-  cloud_init = {
+  # Many clouds replace a machine whose user data changes, so the default user data must stay as it is.
+  needs_logrotate = var.access_log || !var.files_in_user_data
+
+  generated_cloud_init = {
     hostname       = var.name
     disable_root   = true
     ssh_pwauth     = false
     package_update = true
-    packages       = ["curl", "jq", "openssl", "sudo", "unattended-upgrades"]
-    write_files    = [for path, content in local.files : { path = path, content = content, permissions = "0644" }]
+    packages       = compact(["curl", "jq", local.needs_logrotate ? "logrotate" : "", "openssl", "sudo", "unattended-upgrades"])
+    write_files    = var.files_in_user_data ? [for path, content in local.files : { path = path, content = content, permissions = "0644" }] : []
     users = length(var.ssh_keys) == 0 ? [] : [{
       name                = "deploy"
       shell               = "/bin/bash"
@@ -60,4 +38,21 @@ locals {
       ssh_authorized_keys = [for key in var.ssh_keys : trimspace(key)]
     }]
   }
+
+  # The schema of cloud-init does not allow an empty write_files.
+  custom_cloud_init = merge(
+    { for key, value in local.generated_cloud_init : key => value if key != "write_files" || var.files_in_user_data },
+    var.cloud_init,
+  )
+
+  # These entries are added to those of `cloud_init`, because a node without its private address gets no requests.
+  cloud_init = merge(local.custom_cloud_init, [
+    for interface in var.private_interface[*] : {
+      write_files = concat(try(local.custom_cloud_init.write_files, []), [
+        { path = "/usr/local/sbin/graticule-private-interface", content = file("${path.module}/private-interface"), permissions = "0755" },
+        { path = "/etc/systemd/system/graticule-private-interface.service", content = templatefile("${path.module}/private-interface.service.tftpl", interface), permissions = "0644" },
+      ])
+      runcmd = concat([["systemctl", "enable", "--now", "--no-block", "graticule-private-interface.service"]], try(local.custom_cloud_init.runcmd, []))
+    }
+  ]...)
 }

@@ -5,7 +5,7 @@ output "files" {
 
 output "cloud_init" {
   description = "User data that prepares a Debian machine for the package and the certificate. It contains no secret."
-  value       = "#cloud-config\n${yamlencode(merge(local.cloud_init, var.cloud_init))}"
+  value       = "#cloud-config\n${yamlencode(local.cloud_init)}"
 }
 
 output "admin" {

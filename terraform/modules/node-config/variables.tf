@@ -143,7 +143,7 @@ variable "workers" {
   default     = null
 
   validation {
-    condition     = var.workers == null || contains(range(1, 65), var.workers)
+    condition     = contains(range(1, 65), coalesce(var.workers, 1))
     error_message = "A node has 1 to 64 workers."
   }
 }
@@ -171,10 +171,112 @@ variable "data_directory" {
 }
 
 variable "settings" {
-  description = "Further tables for node.toml, such as [limits] or [otlp]."
-  type        = string
+  description = <<-TEXT
+    Further settings for node.toml. An object, such as { ingress = { limits = { connections_max = 50000 } } }, is merged
+    into the generated tables key by key. A string of TOML is appended, so it can only add tables, such as [limits].
+  TEXT
+  type        = any
   default     = ""
   nullable    = false
+
+  validation {
+    condition     = can(keys(var.settings)) || startswith(jsonencode(var.settings), "\"")
+    error_message = "The settings are an object, such as { limits = { requests_in_flight_max = 500 } }, or a string of TOML."
+  }
+
+  validation {
+    condition     = !can(regex("(?m)^[ \\t]*\\[[ \\t]*(ingress|mesh|admin|history|drain${var.access_log ? "|access_log" : ""})[ \\t]*\\]", var.settings))
+    error_message = "A string cannot repeat a generated table: [ingress], [mesh], [admin], [history], [drain], or [access_log] with access_log. Give the settings as an object, which is merged."
+  }
+
+  validation {
+    condition = alltrue([
+      for name in ["ingress", "mesh", "admin", "history", "drain", "metrics", "access_log"] :
+      try(var.settings[name], null) == null || can(keys(var.settings[name]))
+    ])
+    error_message = "ingress, mesh, admin, history, drain, metrics and access_log are tables, so their values must be objects."
+  }
+
+  validation {
+    condition = alltrue(concat(
+      [for key in ["name", "data", "documents"] : try(var.settings[key], null) == null],
+      [for key in ["certificate", "key", "authorities"] : try(var.settings.mesh[key], null) == null],
+      [for table in ["ingress", "admin"] : try(var.settings[table].certificates, null) == null],
+      [try(var.settings.history.root, null) == null],
+    ))
+    error_message = "The rollout depends on name, data, documents, mesh.certificate, mesh.key, mesh.authorities, ingress.certificates, admin.certificates and history.root. Remove them from the settings, and use the inputs for names, certificates and root keys."
+  }
+
+  validation {
+    condition = alltrue([
+      for key in ["delay", "deadline"] : try(var.settings.drain[key], null) == null || can(regex("^[0-9]+(ms|s|m|h)$", var.settings.drain[key]))
+    ])
+    error_message = "drain.delay and drain.deadline are durations, such as \"30s\"."
+  }
+
+  validation {
+    condition     = !can(regex("[\\[,]null", replace(jsonencode(var.settings), "/\"(?:[^\"\\\\]|\\\\.)*\"/", "0")))
+    error_message = "TOML has no null, so a list in the settings cannot contain one. Remove it, for example with compact()."
+  }
+}
+
+variable "admin_tokens" {
+  description = "The tokens of the admin API, as `graticule token` prints their entries. Without any, no token is required."
+  type        = list(object({ name = string, role = string, sha256 = string }))
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = alltrue([for token in var.admin_tokens : can(regex("^(viewer|operator)$", token.role)) && can(regex("^[0-9a-fA-F]{64}$", token.sha256))])
+    error_message = "The role of a token is viewer or operator, and sha256 is its hash of 64 hexadecimal digits from `graticule token`, not the token itself."
+  }
+
+  validation {
+    condition     = length(var.admin_tokens) <= 64 && length(distinct(var.admin_tokens[*].name)) == length(var.admin_tokens)
+    error_message = "There are at most 64 tokens, each with another name."
+  }
+}
+
+variable "metrics_listen" {
+  description = "ADDRESS:PORT of a listener that serves only /metrics, without tokens. Release 0.2.0 does not have it."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.metrics_listen == null || try(regex("^(?:[0-9.]+|\\[[0-9a-f:]+\\]):([1-9][0-9]*)$", var.metrics_listen)[0] <= 65535, false)
+    error_message = "This must be ADDRESS:PORT, such as 0.0.0.0:9902."
+  }
+}
+
+variable "access_log" {
+  description = "Whether the node writes /var/log/graticule/access.log, which the package rotates."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "files_in_user_data" {
+  description = <<-TEXT
+    Whether the output `cloud_init` writes the output `files`. Set it to false with the module rollout, which writes them
+    itself: user data then has no settings, and does not change with them.
+  TEXT
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
+variable "private_interface" {
+  description = "The IPv4 settings of an interface that is attached after boot. User data applies them unless the image does."
+  type        = object({ address = string, network = string, gateway = string, mtu = optional(number, 1500) })
+  default     = null
+
+  validation {
+    condition = alltrue([
+      for interface in var.private_interface[*] :
+      can([for network in ["${interface.address}/32", interface.network, "${interface.gateway}/32"] : cidrnetmask(network)])
+    ])
+    error_message = "address and gateway are IPv4 addresses, and network is an IPv4 network, such as 10.74.0.0/16."
+  }
 }
 
 variable "ssh_keys" {

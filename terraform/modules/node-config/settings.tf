@@ -1,0 +1,67 @@
+# The contents of node.toml: what the inputs generate, merged with `settings`.
+
+locals {
+  is_ipv6 = strcontains(var.address, ":")
+  host    = local.is_ipv6 ? "[${var.address}]" : var.address
+  # Behind NAT, no interface has the public address.
+  listen_host = startswith(var.address, "127.") || var.address == "::1" ? local.host : local.is_ipv6 ? "[::]" : "0.0.0.0"
+
+  settings_text   = try(tostring(var.settings), "")
+  settings_object = try({ for key, value in var.settings : key => value if value != null }, {})
+
+  # Other files and outputs depend on these values, so they follow `settings`.
+  advertise    = try(coalesce(local.settings_object.mesh.advertise), "${local.host}:${var.mesh_port}")
+  admin_listen = try(coalesce(local.settings_object.admin.listen), "127.0.0.1:${var.admin_port}")
+  admin        = replace(replace(local.admin_listen, "/^0[.]0[.]0[.]0:/", "127.0.0.1:"), "[::]:", "[::1]:")
+
+  unit_seconds = { ms = 0.001, s = 1, m = 60, h = 3600 }
+  drain_seconds = {
+    for key in ["delay", "deadline"] : key => try(one([
+      for parts in [regex("^([0-9]+)(ms|s|m|h)$", local.settings_object.drain[key])] : ceil(parts[0] * local.unit_seconds[parts[1]])
+    ]), null)
+  }
+  delay_seconds    = coalesce(local.drain_seconds.delay, var.drain.delay_seconds)
+  deadline_seconds = coalesce(local.drain_seconds.deadline, local.delay_seconds + var.drain.finish_seconds)
+
+  # TOML allows each table once, so the listener joins a [metrics] that the text already has.
+  metrics_header   = "(?m)^[ \\t]*\\[[ \\t]*metrics[ \\t]*\\].*$"
+  text_has_metrics = can(regex(local.metrics_header, local.settings_text))
+  appended_text = var.metrics_listen == null ? local.settings_text : replace(
+    local.settings_text, "/${local.metrics_header}/", "$${0}\nlisten = ${jsonencode(var.metrics_listen)}",
+  )
+
+  generated = {
+    name      = var.name
+    data      = var.data_directory
+    documents = "documents"
+    workers   = var.workers
+
+    ingress = merge(var.ingress, { certificates = try(coalesce(var.ingress.https, try(local.settings_object.ingress.https, null)), null) == null ? null : "ingress" })
+    mesh = {
+      listen      = "${local.listen_host}:${var.mesh_port}"
+      advertise   = local.advertise
+      seeds       = [for seed in distinct(var.seeds) : seed if seed != local.advertise]
+      certificate = var.certificates.certificate
+      key         = var.certificates.key
+      authorities = var.certificates.authorities
+    }
+    admin      = { listen = local.admin_listen }
+    history    = { root = var.root_keys }
+    drain      = { delay = "${local.delay_seconds}s", deadline = "${local.deadline_seconds}s" }
+    metrics    = var.metrics_listen == null || local.text_has_metrics ? null : { listen = var.metrics_listen }
+    access_log = var.access_log ? { path = "/var/log/graticule/access.log" } : null
+  }
+
+  # A table of `settings` adds keys to the generated one, and replaces those of the same name. Null stands for no value.
+  merged = merge(local.generated, {
+    for name, value in local.settings_object : name => try(
+      merge(try(local.generated[name], null), { for key in keys(value) : key => value[key] if value[key] != null }),
+      value,
+    )
+  })
+
+  admin_tokens = flatten([var.admin_tokens, try(coalescelist(local.settings_object.admin.tokens), [])])
+  node = merge(local.merged, {
+    admin = merge(local.merged.admin, { tokens = length(local.admin_tokens) == 0 ? null : local.admin_tokens })
+  })
+}
