@@ -1,12 +1,17 @@
 # Three AWS regions, each with two nodes behind a load balancer.
 
+locals {
+  token_file = "${var.keys}/admin.token"
+  has_token  = fileexists(local.token_file)
+}
+
 module "fleet" {
-  source = "../../modules/fleet"
+  source = "../../modules/fleet-aws"
 
   regions = {
-    eu-central   = { cloud = "aws", location = "eu-central-1", size = "t3.small", count = 2, country = "DE", latitude = 50.11, longitude = 8.68 }
-    us-east      = { cloud = "aws", location = "us-east-2", size = "t3.small", count = 2, country = "US", latitude = 39.96, longitude = -82.99 }
-    ap-southeast = { cloud = "aws", location = "ap-southeast-1", size = "t3.small", count = 2, country = "SG", latitude = 1.35, longitude = 103.82 }
+    eu-central   = { location = "eu-central-1", size = "t3.small", count = 2, network = "10.74.0.0/16", country = "DE", latitude = 50.11, longitude = 8.68 }
+    us-east      = { location = "us-east-2", size = "t3.small", count = 2, network = "10.75.0.0/16", country = "US", latitude = 39.96, longitude = -82.99 }
+    ap-southeast = { location = "ap-southeast-1", size = "t3.small", count = 2, network = "10.76.0.0/16", country = "SG", latitude = 1.35, longitude = 103.82 }
   }
 
   mesh         = "example"
@@ -18,11 +23,21 @@ module "fleet" {
   ssh_networks = [var.ssh_network]
   dns          = var.dns == null ? null : merge(var.dns, { routing = "latency" })
 
+  admin_tokens     = local.has_token ? [{ name = "terraform", role = "operator", sha256 = sha256(trimspace(file(local.token_file))) }] : []
+  admin_token_file = local.has_token ? local.token_file : null
+
   # A backend for the first request. Remove it when tenants/ names your own.
   cloud_init = {
     bootcmd = [[
       "systemd-run", "--no-block", "--unit=hello", "--property=DynamicUser=yes", "--working-directory=/tmp",
       "sh", "-c", "echo hello >index.html && exec python3 -m http.server 9101 --bind 127.0.0.1",
     ]]
+  }
+}
+
+check "admin_token" {
+  assert {
+    condition     = local.has_token
+    error_message = "${local.token_file} does not exist, so every process on a machine can use its admin API. Create the file as README.md describes."
   }
 }

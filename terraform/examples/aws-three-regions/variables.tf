@@ -14,7 +14,7 @@ variable "ssh_network" {
 }
 
 variable "keys" {
-  description = "The directory with authority/, root.key and root.pub."
+  description = "The directory with authority/, root.key, root.pub and admin.token."
   type        = string
   default     = "."
   nullable    = false

@@ -5,34 +5,40 @@ locals {
   balanced_ports = var.load_balancer ? local.ports : {}
 }
 
-# Removes the rules that AWS creates by default.
+# Removes the rules that AWS creates by default. The default group of an existing VPC belongs to its owner.
 resource "aws_default_security_group" "this" {
+  count = local.vpc_count
+
   region = var.location
-  vpc_id = aws_vpc.this.id
+  vpc_id = aws_vpc.this[0].id
+  tags   = local.plain_tags
 }
 
 resource "aws_security_group" "node" {
   region      = var.location
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
   name        = "${var.name}-node"
   description = "Clients and operators"
+  tags        = local.plain_tags
 }
 
 # A separate group, because it has a rule for each node of the fleet, and the quota of rules applies per group.
 resource "aws_security_group" "mesh" {
   region      = var.location
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
   name        = "${var.name}-mesh"
   description = "Tunnels between nodes"
+  tags        = local.plain_tags
 }
 
 resource "aws_security_group" "load_balancer" {
   count = var.load_balancer ? 1 : 0
 
   region      = var.location
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
   name        = "${var.name}-load-balancer"
   description = "Clients"
+  tags        = local.plain_tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "mesh" {
@@ -45,6 +51,7 @@ resource "aws_vpc_security_group_ingress_rule" "mesh" {
   from_port         = 7400
   to_port           = 7464
   cidr_ipv4         = "${each.value}/32"
+  tags              = local.plain_tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "ssh" {
@@ -57,6 +64,20 @@ resource "aws_vpc_security_group_ingress_rule" "ssh" {
   from_port         = 22
   to_port           = 22
   cidr_ipv4         = each.value
+  tags              = local.plain_tags
+}
+
+resource "aws_vpc_security_group_ingress_rule" "metrics" {
+  for_each = toset(flatten(var.metrics[*].networks))
+
+  region            = var.location
+  security_group_id = aws_security_group.node.id
+  description       = "Scrapers of metrics"
+  ip_protocol       = "tcp"
+  from_port         = var.metrics.port
+  to_port           = var.metrics.port
+  cidr_ipv4         = each.value
+  tags              = local.plain_tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "clients" {
@@ -69,6 +90,7 @@ resource "aws_vpc_security_group_ingress_rule" "clients" {
   from_port         = each.value
   to_port           = each.value
   cidr_ipv4         = "0.0.0.0/0"
+  tags              = local.plain_tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "from_load_balancer" {
@@ -81,6 +103,7 @@ resource "aws_vpc_security_group_ingress_rule" "from_load_balancer" {
   from_port                    = each.value
   to_port                      = each.value
   referenced_security_group_id = aws_security_group.load_balancer[0].id
+  tags                         = local.plain_tags
 }
 
 resource "aws_vpc_security_group_egress_rule" "to_nodes" {
@@ -93,6 +116,7 @@ resource "aws_vpc_security_group_egress_rule" "to_nodes" {
   from_port                    = each.value
   to_port                      = each.value
   referenced_security_group_id = aws_security_group.node.id
+  tags                         = local.plain_tags
 }
 
 resource "aws_vpc_security_group_egress_rule" "node" {
@@ -101,4 +125,5 @@ resource "aws_vpc_security_group_egress_rule" "node" {
   description       = "Peers, package mirrors, and the backends that documents name"
   ip_protocol       = "-1"
   cidr_ipv4         = "0.0.0.0/0"
+  tags              = local.plain_tags
 }

@@ -8,19 +8,26 @@ resource "aws_lb" "this" {
 
   region                           = var.location
   load_balancer_type               = "network"
-  subnets                          = [for subnet in aws_subnet.this : subnet.id]
+  subnets                          = local.subnet_ids
   security_groups                  = [aws_security_group.load_balancer[0].id]
   enable_cross_zone_load_balancing = true
   tags                             = local.tags
 
   depends_on = [aws_route.internet]
+
+  lifecycle {
+    precondition {
+      condition     = length(distinct(data.aws_subnet.existing[*].availability_zone)) == length(data.aws_subnet.existing)
+      error_message = "${var.name}: a load balancer has one subnet in each zone, but vpc.subnet_ids are in ${join(", ", data.aws_subnet.existing[*].availability_zone)}. Keep one of each zone."
+    }
+  }
 }
 
 resource "aws_lb_target_group" "this" {
   for_each = local.balanced_ports
 
   region             = var.location
-  vpc_id             = aws_vpc.this.id
+  vpc_id             = local.vpc_id
   target_type        = "ip"
   protocol           = "TCP"
   port               = each.value
@@ -29,8 +36,8 @@ resource "aws_lb_target_group" "this" {
   tags               = local.tags
 
   health_check {
-    protocol            = "HTTP"
-    port                = local.ports.http
+    protocol            = var.https_health_checks ? upper(each.key) : "HTTP"
+    port                = var.https_health_checks ? each.value : local.ports.http
     path                = var.ready_path
     matcher             = "200"
     interval            = 5
@@ -63,6 +70,7 @@ resource "aws_lb_listener" "this" {
   load_balancer_arn = aws_lb.this[0].arn
   protocol          = "TCP"
   port              = each.value
+  tags              = local.plain_tags
 
   default_action {
     type             = "forward"

@@ -15,9 +15,9 @@ resource "aws_network_interface" "node" {
   for_each = var.nodes
 
   region          = var.location
-  subnet_id       = aws_subnet.this[element(var.zones, each.value.number - 1)].id
+  subnet_id       = element(local.subnet_ids, each.value.number - 1)
   security_groups = [aws_security_group.node.id, aws_security_group.mesh.id]
-  tags            = { Name = "${var.name}-${each.value.number}" }
+  tags            = merge(var.tags, { Name = "${var.name}-${each.value.number}" })
 }
 
 resource "aws_eip_association" "node" {
@@ -32,15 +32,16 @@ resource "aws_eip_association" "node" {
 
 resource "aws_instance" "node" {
   #checkov:skip=CKV_AWS_126:Nodes export their own metrics.
-  #checkov:skip=CKV2_AWS_41:Nodes call no AWS API, so they get no credentials.
+  #checkov:skip=CKV2_AWS_41:Nodes call no AWS API, so they get credentials only on request.
   for_each = var.nodes
 
-  region        = var.location
-  ami           = data.aws_ami.debian.id
-  instance_type = var.size
-  ebs_optimized = true
-  user_data     = each.value.cloud_init
-  tags          = { Name = "${var.name}-${each.value.number}" }
+  region               = var.location
+  ami                  = data.aws_ami.debian.id
+  instance_type        = var.size
+  ebs_optimized        = true
+  iam_instance_profile = var.instance_profile
+  user_data            = each.value.cloud_init
+  tags                 = merge(var.tags, { Name = "${var.name}-${each.value.number}" })
 
   primary_network_interface {
     network_interface_id = aws_network_interface.node[each.key].id
@@ -50,6 +51,7 @@ resource "aws_instance" "node" {
     volume_type = "gp3"
     volume_size = 16
     encrypted   = true
+    tags        = local.plain_tags
   }
 
   metadata_options {

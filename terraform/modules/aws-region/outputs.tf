@@ -3,16 +3,33 @@ output "machines" {
   value       = { for name, instance in aws_instance.node : name => instance.id }
 }
 
+output "private_addresses" {
+  description = "The address of each node in the VPC."
+  value       = { for name, interface in aws_network_interface.node : name => interface.private_ip }
+}
+
 output "load_balancer" {
-  description = "The DNS name and hosted zone of the load balancer, or null."
-  value       = one([for balancer in aws_lb.this : { address = balancer.dns_name, zone_id = balancer.zone_id }])
+  description = "The DNS name, hosted zone, ARNs and security group of the load balancer, or null."
+  value = one([
+    for balancer in aws_lb.this : {
+      address           = balancer.dns_name
+      zone_id           = balancer.zone_id
+      arn               = balancer.arn
+      arn_suffix        = balancer.arn_suffix
+      target_group_arns = { for name, group in aws_lb_target_group.this : name => group.arn }
+      security_group_id = aws_security_group.load_balancer[0].id
+    }
+  ])
 }
 
 output "network" {
-  description = "The VPC, its subnets and the nodes' security group, for backends."
+  description = "The VPC, its subnets and the nodes' security groups, for backends, and the route table of a new VPC, for peering."
   value = {
-    id                = aws_vpc.this.id
-    subnet_ids        = [for subnet in aws_subnet.this : subnet.id]
-    security_group_id = aws_security_group.node.id
+    id                     = local.vpc_id
+    subnet_ids             = var.vpc == null ? [for subnet in aws_subnet.this : subnet.id] : var.vpc.subnet_ids
+    security_group_id      = aws_security_group.node.id
+    mesh_security_group_id = aws_security_group.mesh.id
+    cidr                   = one(aws_vpc.this[*].cidr_block)
+    route_table_id         = one(aws_vpc.this[*].main_route_table_id)
   }
 }

@@ -88,13 +88,12 @@ variable "ready_path" {
 }
 
 variable "zones" {
-  description = "The letters of the availability zones that nodes alternate between. A change replaces machines."
+  description = "The letters of the availability zones that nodes alternate between; by default, the account's first two. A change replaces machines."
   type        = list(string)
-  default     = ["a", "b"]
-  nullable    = false
+  default     = null
 
   validation {
-    condition     = length(var.zones) > 0 && alltrue([for zone in var.zones : can(regex("^[a-h]$", zone))])
+    condition     = var.zones == null ? true : length(var.zones) > 0 && alltrue([for zone in var.zones : can(regex("^[a-h]$", zone))])
     error_message = "Name at least one zone, by a letter from a to h."
   }
 }
@@ -108,5 +107,52 @@ variable "architecture" {
   validation {
     condition     = contains(["amd64", "arm64"], var.architecture)
     error_message = "The architecture is amd64 or arm64."
+  }
+}
+
+variable "vpc" {
+  description = "An existing VPC, and public subnets of it that nodes alternate between, instead of `network` and `zones`."
+  type        = object({ id = string, subnet_ids = list(string) })
+  default     = null
+
+  validation {
+    condition     = alltrue([for vpc in var.vpc[*] : length(vpc.subnet_ids) > 0 && var.zones == null])
+    error_message = "Name at least one subnet, and no zones: the subnets determine them."
+  }
+}
+
+variable "instance_profile" {
+  description = "The name of an IAM instance profile for the machines."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = !can(regex("^arn:", var.instance_profile))
+    error_message = "This must be the name of the profile, not its ARN."
+  }
+}
+
+variable "https_health_checks" {
+  description = "Whether the load balancer checks port 443 with TLS, instead of port 80. It sends no server name."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "tags" {
+  description = "Tags for all resources. The module sets Name itself."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
+
+variable "metrics" {
+  description = "The TCP port of the nodes' metrics listener, and the IPv4 networks that may scrape it."
+  type        = object({ port = number, networks = set(string) })
+  default     = null
+
+  validation {
+    condition     = alltrue([for network in flatten(var.metrics[*].networks) : can(cidrnetmask(network)) && !endswith(network, "/0")])
+    error_message = "Name IPv4 networks, such as 192.0.2.7/32, and not the whole internet: metrics need no token, and name tenants."
   }
 }

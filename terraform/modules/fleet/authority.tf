@@ -8,19 +8,6 @@ module "generated_ca" {
 }
 
 locals {
-  issuer = var.certificates.generate ? module.generated_ca[0].certificate : file("${var.certificates.authority}/ca.pem")
-}
-
-check "authority_key_in_state" {
-  assert {
-    condition     = !var.certificates.generate
-    error_message = "The CA key is stored in the Terraform state, so anyone who reads the state can join the mesh. Use certificates.authority in production."
-  }
-}
-
-check "certificate_renewal" {
-  assert {
-    condition     = var.certificates.renewal_url != null
-    error_message = "Node certificates expire after 90 days. Set certificates.renewal_url to renew them automatically."
-  }
+  issuer        = var.certificates.generate ? module.generated_ca[0].certificate : file("${var.certificates.authority}/ca.pem")
+  authority_key = one(module.generated_ca[*].key)
 }

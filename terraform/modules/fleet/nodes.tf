@@ -1,11 +1,20 @@
 # The nodes that the map of regions describes: their configuration, and its rollout.
 
 locals {
+  regions = {
+    for name, region in var.regions : name => merge(region, {
+      cloud   = coalesce(region.cloud, local.clouds[0])
+      network = coalesce(region.network, "10.74.0.0/16")
+    })
+  }
+
   nodes = merge([
-    for name, region in var.regions : {
+    for name, region in local.regions : {
       for number in range(1, region.count + 1) : "${name}-${number}" => merge(region, { region = name, number = number })
     }
   ]...)
+
+  machines = { for name, node in local.nodes : name => local.infrastructure[node.region].machines[name] }
 
   # Up to eight nodes from as many regions as possible. A change of seeds restarts no node.
   seed_candidates = flatten([for number in [1, 2, 3] : [for name, node in local.nodes : name if node.number == number]])
@@ -13,6 +22,9 @@ locals {
 
   https      = var.ingress_certificates != null
   ready_path = "/.graticule/ready"
+  readiness_urls = {
+    for name, region in local.regions : name => "http://${local.infrastructure[name].load_balancer.address}${local.ready_path}" if region.load_balancer
+  }
 }
 
 module "config" {
@@ -31,28 +43,44 @@ module "config" {
   ssh_keys     = var.ssh_keys
   cloud_init   = var.cloud_init
 
+  access_log        = var.access_log
+  admin_tokens      = var.admin_tokens
+  metrics_listen    = one(formatlist("0.0.0.0:%d", var.metrics[*].port))
+  private_interface = lookup(local.private_interfaces, each.key, null)
+  # The rollout writes the files, so the clouds' limits of user data do not apply to the settings.
+  files_in_user_data = false
+
   ingress = {
     https          = local.https ? "0.0.0.0:443" : null
     ready_path     = local.ready_path
-    proxy_protocol = each.value.load_balancer ? [local.load_balancer_sources[each.value.region]] : []
+    proxy_protocol = each.value.load_balancer ? local.load_balancer_sources[each.value.region] : []
   }
 }
 
 module "rollout" {
   source = "../rollout"
 
-  mesh                 = var.mesh
-  regions              = var.regions
-  package              = var.package
-  documents            = var.documents
-  fleet_settings       = var.fleet_settings
-  signing              = var.signing
-  certificates         = merge(var.certificates, { issuer = local.issuer })
-  authority_key        = one(module.generated_ca[*].key)
-  ingress_certificates = var.ingress_certificates
-  first_regions        = var.first_regions
-  health               = var.health
-  ssh_arguments        = var.ssh_arguments
+  mesh                  = var.mesh
+  regions               = var.regions
+  package               = var.package
+  documents             = var.documents
+  fleet_settings        = var.fleet_settings
+  signing               = var.signing
+  certificates          = merge(var.certificates, { issuer = local.issuer })
+  authority_key         = local.authority_key
+  ingress_certificates  = var.ingress_certificates
+  first_regions         = var.first_regions
+  health                = var.health
+  ssh_arguments         = var.ssh_arguments
+  ssh_keys              = var.ssh_keys
+  admin_token_file      = var.admin_token_file
+  files                 = var.files
+  allow_empty_documents = var.allow_empty_documents
+  usage                 = var.usage
+  drained_regions       = var.drained_regions
+  unreachable_nodes     = var.unreachable_nodes
+
+  load_balancers = local.readiness_urls
 
   nodes = {
     for name, node in local.nodes : name => {
@@ -61,9 +89,12 @@ module "rollout" {
       ssh     = "deploy@${local.addresses[name]}"
       admin   = module.config[name].admin
       files   = module.config[name].files
+
+      private_address = contains(keys(local.private_interfaces), name) ? local.infrastructure[node.region].private_addresses[name] : null
     }
   }
 
-  # Routes, firewall rules and load balancers must exist until the nodes are drained.
-  depends_on = [module.aws, module.hetzner]
+  # Routes, firewall rules and load balancers must exist before the nodes start, and until they are drained.
+  # This value refers to whole modules, so it depends on all their resources.
+  depends_on = [local.infrastructure]
 }

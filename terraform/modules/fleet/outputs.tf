@@ -1,14 +1,14 @@
 output "ingress_name" {
   description = "The DNS name of the fleet, or null without dns."
-  value       = try(var.dns.name, null)
+  value       = local.dns_name
 }
 
 output "ingress" {
   description = "The names or addresses at which each region accepts clients."
   value = {
     for name, region in var.regions : name => (
-      var.dns != null ? ["${name}.${var.dns.name}"] :
-      region.load_balancer ? [local.regions[name].load_balancer.address] :
+      local.dns_name != null ? ["${name}.${local.dns_name}"] :
+      region.load_balancer ? [local.infrastructure[name].load_balancer.address] :
       [for node, address in local.addresses : address if local.nodes[node].region == name]
     )
   }
@@ -25,8 +25,25 @@ output "machines" {
 }
 
 output "networks" {
-  description = "The private network of each region, for backends."
-  value       = { for name, region in local.regions : name => region.network }
+  description = "The private network of each region, with its subnets and security groups or firewall, for backends."
+  value       = { for name, region in local.infrastructure : name => region.network }
+}
+
+output "load_balancers" {
+  description = "The load balancer of each region that has one: its address, and its ARNs and security group or its id."
+  value       = { for name, region in local.regions : name => local.infrastructure[name].load_balancer if region.load_balancer }
+}
+
+output "addresses" {
+  description = "The public and the private IPv4 address of each node."
+  value = {
+    for name, node in local.nodes : name => { public = local.addresses[name], private = local.infrastructure[node.region].private_addresses[name] }
+  }
+}
+
+output "metrics_targets" {
+  description = "The public ADDRESS:PORT of each node's metrics listener; empty without `metrics`."
+  value       = { for name, address in local.addresses : name => "${address}:${var.metrics.port}" if var.metrics != null }
 }
 
 output "authority" {

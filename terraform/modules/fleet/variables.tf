@@ -1,3 +1,5 @@
+# The inputs that fleet, fleet-aws and fleet-hetzner have in common.
+
 variable "mesh" {
   description = "The name of the mesh, as in the certificate of its authority."
   type        = string
@@ -10,11 +12,13 @@ variable "mesh" {
 
 variable "regions" {
   description = <<-TEXT
-    The whole fleet, by the name of each region. `cloud` is aws or hetzner, `location` the cloud's name of the region, and
-    `size` the machine type of new nodes. The nodes are named REGION-1 to REGION-COUNT. `zones` applies to AWS only.
+    The whole fleet, by the name of each region. `cloud` is aws or hetzner, and only the module fleet needs it. `location`
+    is the cloud's name of the region, and `size` the machine type of new nodes. The nodes are named REGION-1 to
+    REGION-COUNT. `network` is 10.74.0.0/16 by default; regions can be peered only if theirs differ. `zones` and `vpc`, an
+    existing VPC with public subnets, apply to AWS only, and `load_balancer_type` to Hetzner.
   TEXT
   type = map(object({
-    cloud         = string
+    cloud         = optional(string)
     location      = string
     size          = optional(string)
     count         = optional(number, 2)
@@ -23,13 +27,28 @@ variable "regions" {
     longitude     = number
     labels        = optional(list(string), [])
     load_balancer = optional(bool, true)
-    network       = optional(string, "10.74.0.0/16")
+    network       = optional(string)
     zones         = optional(list(string))
+
+    vpc                = optional(object({ id = string, subnet_ids = list(string) }))
+    load_balancer_type = optional(string)
   }))
 
   validation {
-    condition     = alltrue([for region in var.regions : contains(["aws", "hetzner"], region.cloud)])
-    error_message = "The cloud of a region is aws or hetzner."
+    condition     = alltrue([for region in var.regions : region.cloud == null ? length(local.clouds) == 1 : contains(local.clouds, region.cloud)])
+    error_message = "In this module, the cloud of a region is ${join(" or ", local.clouds)}. The module fleet has both clouds, and needs `cloud` in each region."
+  }
+
+  validation {
+    condition = alltrue([
+      for region in var.regions : coalesce(region.cloud, local.clouds[0]) == "aws" ? region.load_balancer_type == null : region.vpc == null
+    ])
+    error_message = "vpc applies only to regions on AWS, and load_balancer_type only to those on Hetzner."
+  }
+
+  validation {
+    condition     = alltrue([for region in var.regions : region.vpc == null || (region.network == null && region.zones == null)])
+    error_message = "A region in an existing vpc has the networks and zones of its subnets. Remove network and zones."
   }
 
   validation {
@@ -75,7 +94,7 @@ variable "certificates" {
   }
 
   validation {
-    condition     = var.certificates.authority == null || fileexists("${var.certificates.authority}/ca.pem")
+    condition     = var.certificates.authority == null ? true : fileexists("${var.certificates.authority}/ca.pem")
     error_message = "The directory has no ca.pem. Create it with `graticule ca init DIR --mesh MESH`."
   }
 }
@@ -105,42 +124,36 @@ variable "fleet_settings" {
 }
 
 variable "node_settings" {
-  description = "Further tables for node.toml of all nodes, such as [limits] or [otlp]."
-  type        = string
+  description = <<-TEXT
+    Further settings for node.toml of all nodes. An object, such as { mesh = { open_timeout = "1s" } }, is merged into the
+    generated tables key by key. A string of TOML is appended, so it can only add tables, such as [limits].
+  TEXT
+  type        = any
   default     = ""
   nullable    = false
+
+  validation {
+    condition = alltrue(concat(
+      [for key in ["http", "https", "ready_path"] : try(var.node_settings.ingress[key], null) == null],
+      [for key in ["listen", "advertise"] : try(var.node_settings.mesh[key], null) == null],
+      [var.metrics == null || try(var.node_settings.metrics.listen, null) == null],
+      [for region in var.regions : !region.load_balancer || try(var.node_settings.ingress.proxy_protocol, null) == null],
+    ))
+    error_message = "Firewalls and load balancers depend on ingress.http, ingress.https, ingress.ready_path, mesh.listen and mesh.advertise, with a load balancer on ingress.proxy_protocol, and with `metrics` on metrics.listen. Remove them from node_settings."
+  }
 }
 
 variable "ingress_certificates" {
-  description = "A directory on this machine with pairs of NAME.pem and NAME.key for clients. Enables HTTPS."
+  description = <<-TEXT
+    A directory on this machine with certificates for clients: pairs of NAME.pem and NAME.key, or fullchain.pem and
+    privkey.pem as certbot writes them, also in subdirectories. Enables HTTPS.
+  TEXT
   type        = string
   default     = null
 }
 
-variable "dns" {
-  description = "A Route 53 zone, and the name in it that leads clients to a healthy region, by `geoproximity` or `latency`."
-  type = object({
-    zone_id = string
-    name    = string
-    routing = optional(string, "geoproximity")
-  })
-  default = null
-
-  validation {
-    condition     = var.dns == null || contains(["geoproximity", "latency"], var.dns.routing)
-    error_message = "The routing is geoproximity or latency."
-  }
-
-  validation {
-    condition = var.dns == null || var.dns.routing != "latency" || length(var.regions) == length(distinct([
-      for region in var.regions : region.location if region.cloud == "aws"
-    ]))
-    error_message = "Latency routing needs each region in another AWS region. Use geoproximity."
-  }
-}
-
 variable "ssh_keys" {
-  description = "Public SSH keys for the user `deploy`, who may use sudo."
+  description = "Public SSH keys for the user `deploy`, who may use sudo. A rollout revokes all others."
   type        = list(string)
 
   validation {
@@ -193,5 +206,89 @@ variable "cloud_init" {
   description = "Further top-level keys for cloud-init, such as bootcmd. They replace generated keys of the same name."
   type        = any
   default     = {}
+  nullable    = false
+}
+
+variable "tags" {
+  description = "Tags for all resources on AWS, and labels for those on Hetzner."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
+
+variable "metrics" {
+  description = "Enables a listener with only /metrics on each node, and opens it to these IPv4 networks. Release 0.2.0 does not have it."
+  type        = object({ port = optional(number, 9902), networks = set(string) })
+  default     = null
+
+  validation {
+    condition     = alltrue([for port in var.metrics[*].port : port >= 1 && port <= 65535 && port % 1 == 0 && !contains([22, 80, 443, 9901], port)])
+    error_message = "The port must be 1 to 65535, and not that of SSH, clients or the admin API: 22, 80, 443 or 9901."
+  }
+}
+
+variable "access_log" {
+  description = "Whether nodes write /var/log/graticule/access.log, which the package rotates."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "admin_tokens" {
+  description = "The tokens of the admin API, as `graticule token` prints their entries. Without any, no token is required."
+  type        = list(object({ name = string, role = string, sha256 = string }))
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = length(var.admin_tokens) == 0 || strcontains(jsonencode([var.admin_tokens[*].role, var.node_settings]), "operator")
+    error_message = "A rollout needs a token with the role operator. Add one, and put it into admin_token_file."
+  }
+}
+
+variable "admin_token_file" {
+  description = "A file on this machine with an operator's token for the admin API, instead of GRATICULE_TOKEN."
+  type        = string
+  default     = null
+}
+
+variable "files" {
+  description = "Further files on this machine by NAME, such as geo databases. node_settings refers to them as \"files/NAME\"."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
+
+variable "allow_empty_documents" {
+  description = "Whether `documents` may contain no tenant, which removes all tenants from the fleet."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "usage" {
+  description = <<-TEXT
+    The directory on this machine to which usage records are exported before a node is removed; by default
+    .graticule/usage. With `accept_loss`, a node is removed even if that fails.
+  TEXT
+  type = object({
+    directory   = optional(string)
+    accept_loss = optional(bool, false)
+  })
+  default  = {}
+  nullable = false
+}
+
+variable "drained_regions" {
+  description = "The regions whose nodes are drained and kept stopped. They start when their region is taken off this list."
+  type        = set(string)
+  default     = []
+  nullable    = false
+}
+
+variable "unreachable_nodes" {
+  description = "The nodes that a rollout leaves out. They catch up when they are taken off this list."
+  type        = set(string)
+  default     = []
   nullable    = false
 }

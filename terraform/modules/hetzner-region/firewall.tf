@@ -5,7 +5,8 @@ locals {
 }
 
 resource "hcloud_firewall" "this" {
-  name = var.name
+  name   = var.name
+  labels = local.labels
 
   rule {
     description = "Operators"
@@ -25,6 +26,18 @@ resource "hcloud_firewall" "this" {
       protocol    = "udp"
       port        = "7400-7464"
       source_ips  = [for name in rule.value : "${var.mesh_peers[name]}/32"]
+    }
+  }
+
+  dynamic "rule" {
+    for_each = chunklist(flatten(var.metrics[*].networks), 100)
+
+    content {
+      description = "Scrapers of metrics"
+      direction   = "in"
+      protocol    = "tcp"
+      port        = tostring(var.metrics.port)
+      source_ips  = rule.value
     }
   }
 

@@ -5,7 +5,8 @@ resource "hcloud_load_balancer" "this" {
 
   name               = var.name
   location           = var.location
-  load_balancer_type = "lb11"
+  load_balancer_type = var.load_balancer_type
+  labels             = local.labels
 }
 
 resource "hcloud_load_balancer_network" "this" {
@@ -35,6 +36,7 @@ resource "hcloud_load_balancer_service" "this" {
   destination_port = each.value
   proxyprotocol    = true
 
+  # A check of port 443 would need a PROXY header before TLS, which Hetzner does not promise to send.
   health_check {
     protocol = "http"
     port     = local.ports.http

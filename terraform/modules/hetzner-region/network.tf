@@ -14,6 +14,7 @@ locals {
 resource "hcloud_network" "this" {
   name     = var.name
   ip_range = var.network
+  labels   = local.labels
 }
 
 resource "hcloud_network_subnet" "this" {

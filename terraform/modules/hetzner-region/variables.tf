@@ -86,3 +86,33 @@ variable "ready_path" {
   default     = "/.graticule/ready"
   nullable    = false
 }
+
+variable "load_balancer_type" {
+  description = "The type of the load balancer, which limits its connections."
+  type        = string
+  default     = "lb11"
+  nullable    = false
+
+  validation {
+    condition     = can(regex("^lb[0-9]+$", var.load_balancer_type))
+    error_message = "This must be a type of load balancer, such as lb11, lb21 or lb31."
+  }
+}
+
+variable "labels" {
+  description = "Labels for all resources."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
+
+variable "metrics" {
+  description = "The TCP port of the nodes' metrics listener, and the IPv4 networks that may scrape it."
+  type        = object({ port = number, networks = set(string) })
+  default     = null
+
+  validation {
+    condition     = alltrue([for network in flatten(var.metrics[*].networks) : can(cidrnetmask(network)) && !endswith(network, "/0")])
+    error_message = "Name IPv4 networks, such as 192.0.2.7/32, and not the whole internet: metrics need no token, and name tenants."
+  }
+}

@@ -51,7 +51,9 @@ locals {
 
   section_texts = [
     for section in local.sections : join("", concat(["${section.header}\n"], [
-      for key in distinct(concat(lookup(local.key_order, section.name, []), keys(section.values))) : format(
+      for key in flatten([
+        for first in [lookup(local.key_order, section.name, [])] : [first, [for key in keys(section.values) : key if !contains(first, key)]]
+        ]) : format(
         "%s%s\n",
         lookup(local.comments, "${section.name}/${key}", ""),
         trimprefix(trimsuffix(join("", [

@@ -1,5 +1,6 @@
 // Serves the resource schemas in the file $HCLOUD_SCHEMA as a Terraform provider that cannot manage anything. This is
-// enough for `terraform validate` and for tests with a mock provider, where the real provider is not available.
+// enough for `terraform validate`, for tests with a mock provider, and for a fleet without regions on Hetzner, where the
+// real provider is not available.
 package main
 
 import (
@@ -70,6 +71,10 @@ func (provider) ValidateProviderConfig(context.Context, *tf.ValidateProviderConf
 
 func (provider) ValidateResourceConfig(context.Context, *tf.ValidateResourceConfigRequest) (*tf.ValidateResourceConfigResponse, error) {
 	return &tf.ValidateResourceConfigResponse{}, nil
+}
+
+func (provider) ConfigureProvider(context.Context, *tf.ConfigureProviderRequest) (*tf.ConfigureProviderResponse, error) {
+	return &tf.ConfigureProviderResponse{}, nil
 }
 
 func main() {

@@ -8,6 +8,7 @@ resource "terraform_data" "keys" {
       set -e; mkdir -p "${self.input}"; cd "${self.input}"
       graticule ca init authority --mesh example
       graticule signer new root.key >root.pub
+      openssl rand -hex 32 >admin.token
     SHELL
   }
 
@@ -18,6 +19,6 @@ resource "terraform_data" "keys" {
 }
 
 output "directory" {
-  description = "The directory with authority/, root.key and root.pub."
+  description = "The directory with authority/, root.key, root.pub and admin.token."
   value       = terraform_data.keys.output
 }

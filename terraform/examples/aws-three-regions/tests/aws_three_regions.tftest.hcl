@@ -2,10 +2,6 @@ mock_provider "aws" {
   source = "../../testing/mocks/aws"
 }
 
-mock_provider "hcloud" {
-  source = "../../testing/mocks/hcloud"
-}
-
 run "keys" {
   module {
     source = "../../testing/keys"
@@ -27,6 +23,11 @@ run "fleet_is_planned" {
   assert {
     condition     = length(output.admin) == 6 && length(output.ingress) == 3
     error_message = "Each region must have two nodes and an ingress."
+  }
+
+  assert {
+    condition     = length(distinct(values(module.fleet.networks)[*].cidr)) == length(output.ingress)
+    error_message = "Each region must have its own network."
   }
 }
 

@@ -1,7 +1,3 @@
-mock_provider "aws" {
-  source = "../../testing/mocks/aws"
-}
-
 mock_provider "hcloud" {
   source = "../../testing/mocks/hcloud"
 }
@@ -26,6 +22,11 @@ run "fleet_is_planned" {
   assert {
     condition     = length(output.admin) == 4 && length(output.ingress) == 2
     error_message = "Each region must have two nodes and an ingress."
+  }
+
+  assert {
+    condition     = length(distinct(values(module.fleet.networks)[*].cidr)) == length(output.ingress)
+    error_message = "Each region must have its own network."
   }
 }
 

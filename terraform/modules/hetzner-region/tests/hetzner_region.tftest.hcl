@@ -74,3 +74,28 @@ run "with_direct_addresses" {
     error_message = "Clients must reach the nodes."
   }
 }
+
+run "options" {
+  command = plan
+
+  variables {
+    load_balancer_type = "lb21"
+    labels             = { team = "edge" }
+    metrics            = { port = 9902, networks = ["203.0.113.0/24"] }
+  }
+
+  assert {
+    condition     = hcloud_load_balancer.this[0].load_balancer_type == "lb21" && hcloud_server.node["eu-1"].labels.team == "edge"
+    error_message = "The type and the labels must be used."
+  }
+
+  assert {
+    condition     = flatten([for rule in hcloud_firewall.this.rule : rule.source_ips if rule.port == "9902"]) == ["203.0.113.0/24"]
+    error_message = "Only the scrapers may reach the metrics port."
+  }
+
+  assert {
+    condition     = alltrue([for server in hcloud_server.node : length(server.ssh_keys) == 1]) && can(regex("^ssh-ed25519 [A-Za-z0-9+/]{68}$", hcloud_ssh_key.placeholder.public_key))
+    error_message = "Without a key, Hetzner mails a root password."
+  }
+}

@@ -11,3 +11,7 @@ mock_resource "aws_lb" {
 mock_resource "aws_lb_target_group" {
   defaults = { arn = "arn:aws:elasticloadbalancing:eu-central-1:123456789012:targetgroup/test/1" }
 }
+
+mock_data "aws_subnet" {
+  defaults = { vpc_id = "vpc-1", cidr_block = "172.31.0.0/20", availability_zone = "eu-central-1a" }
+}

@@ -23,3 +23,7 @@ mock_resource "hcloud_placement_group" {
 mock_resource "hcloud_server" {
   defaults = { id = "6" }
 }
+
+mock_resource "hcloud_ssh_key" {
+  defaults = { id = "7" }
+}

@@ -1,0 +1,41 @@
+# The inputs that need the AWS provider.
+
+variable "dns" {
+  description = "A Route 53 zone, and the name in it that leads clients to a healthy region, by `geoproximity` or `latency`."
+  type = object({
+    zone_id = string
+    name    = string
+    routing = optional(string, "geoproximity")
+  })
+  default = null
+
+  validation {
+    condition     = alltrue([for dns in var.dns[*] : contains(["geoproximity", "latency"], dns.routing)])
+    error_message = "The routing is geoproximity or latency."
+  }
+
+  validation {
+    condition = !contains(var.dns[*].routing, "latency") || length(var.regions) == length(distinct([
+      for region in var.regions : region.location if region.cloud != "hetzner"
+    ]))
+    error_message = "Latency routing needs each region in another AWS region. Use geoproximity."
+  }
+}
+
+variable "instance_profile" {
+  description = "The name of an IAM instance profile for the machines on AWS."
+  type        = string
+  default     = null
+}
+
+variable "https_health_checks" {
+  description = "Whether load balancers on AWS check port 443 with TLS, instead of port 80."
+  type        = bool
+  default     = false
+  nullable    = false
+
+  validation {
+    condition     = !var.https_health_checks || try(length(fileset(var.ingress_certificates, "{default.pem,default/fullchain.pem}")) > 0, false)
+    error_message = "Health checks send no server name, so ingress_certificates needs the pair default.pem and default.key. Apply that pair first."
+  }
+}

@@ -1,0 +1,1 @@
+../fleet-aws/authority.tf

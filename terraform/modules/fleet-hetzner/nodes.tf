@@ -1,0 +1,1 @@
+../fleet/nodes.tf

@@ -1,0 +1,1 @@
+../fleet/outputs.tf

@@ -1,0 +1,7 @@
+terraform {
+  required_version = ">= 1.11"
+
+  required_providers {
+    hcloud = { source = "hetznercloud/hcloud", version = "~> 1.67" }
+  }
+}

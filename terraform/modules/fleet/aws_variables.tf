@@ -1,0 +1,1 @@
+../fleet-aws/aws_variables.tf
