@@ -1,5 +1,16 @@
+# `tofu init` reads this file, and does not accept the `source` of shared mocks. OpenTofu also mocks values in a plan.
 mock_provider "aws" {
-  source = "../../testing/mocks/aws"
+  mock_resource "aws_eip" {
+    defaults = { public_ip = "127.0.1.1" }
+  }
+
+  mock_resource "aws_lb" {
+    defaults = { arn = "arn:aws:elasticloadbalancing:eu-central-1:123456789012:loadbalancer/net/test/1" }
+  }
+
+  mock_resource "aws_lb_target_group" {
+    defaults = { arn = "arn:aws:elasticloadbalancing:eu-central-1:123456789012:targetgroup/test/1" }
+  }
 }
 
 run "keys" {

@@ -1,5 +1,32 @@
+# `tofu init` reads this file, and does not accept the `source` of shared mocks. OpenTofu also mocks values in a plan.
 mock_provider "hcloud" {
-  source = "../../testing/mocks/hcloud"
+  mock_resource "hcloud_primary_ip" {
+    defaults = { id = "1", ip_address = "127.0.2.1" }
+  }
+
+  mock_resource "hcloud_load_balancer" {
+    defaults = { id = "2", ipv4 = "127.0.2.2" }
+  }
+
+  mock_resource "hcloud_network" {
+    defaults = { id = "3" }
+  }
+
+  mock_resource "hcloud_firewall" {
+    defaults = { id = "4" }
+  }
+
+  mock_resource "hcloud_placement_group" {
+    defaults = { id = "5" }
+  }
+
+  mock_resource "hcloud_server" {
+    defaults = { id = "6" }
+  }
+
+  mock_resource "hcloud_ssh_key" {
+    defaults = { id = "7" }
+  }
 }
 
 run "keys" {
