@@ -6,36 +6,46 @@ locals {
 
   hosts = {
     for name, node in var.nodes : name => {
-      name          = name
-      region        = node.region
-      machine       = node.machine
-      admin         = node.admin
-      root          = node.root
-      ssh           = node.ssh
-      ssh_arguments = var.ssh_arguments
+      name            = name
+      region          = node.region
+      machine         = node.machine
+      admin           = node.admin
+      root            = node.root
+      ssh             = node.ssh
+      ssh_arguments   = var.ssh_arguments
+      private_address = node.private_address
     }
   }
   order = flatten([
     for region in distinct(concat(var.first_regions, keys(var.regions))) : [for name, node in var.nodes : name if node.region == region]
   ])
+  settings = { for name, node in var.nodes : name => lookup(node.files, "/etc/graticule/node.toml", "") }
 
-  fleet_document = templatefile("${path.module}/fleet.toml.tftpl", { mesh = var.mesh, regions = var.regions, settings = var.fleet_settings })
+  # Certificates from issue_command can be short-lived. Those from `graticule ca issue` last 90 days.
+  renewal_hours = coalesce(var.certificates.renewal_hours, var.certificates.issue_command == null ? 168 : 12)
+  # Changes every renewal_hours, counted from the beginning of the month. A saved plan keeps the time at which it was made.
+  hour_of_month  = (formatdate("D", plantimestamp()) - 1) * 24 + formatdate("h", plantimestamp())
+  renewal_period = timeadd("${formatdate("YYYY-MM", plantimestamp())}-01T00:00:00Z", "${local.hour_of_month - local.hour_of_month % local.renewal_hours}h")
 
-  inventory = jsonencode({
-    directory            = var.directory
-    mesh                 = var.mesh
-    nodes                = [for name in local.order : local.hosts[name]]
-    files                = { for name, node in var.nodes : name => node.files }
-    package              = var.package
-    package_sha256       = fileexists(var.package) ? filesha256(var.package) : null
-    documents            = var.documents
-    fleet_document       = local.fleet_document
-    signing_key          = var.signing.key_file
-    root_keys            = var.signing.root_keys
-    certificates         = var.certificates
-    ingress_certificates = var.ingress_certificates
-    health               = var.health
-  })
+  # Files stay out of the state and the inventory. Their digests tell when they change.
+  package_sha256 = fileexists(var.package) ? filesha256(var.package) : null
+  shipped        = { for name, path in var.files : name => { path = path, sha256 = fileexists(path) ? filesha256(path) : null } }
+  ingress_sha256 = merge([
+    for search in setproduct(var.ingress_certificates[*], ["*.pem", "*.key", "*/fullchain.pem", "*/privkey.pem"]) : {
+      for name in fileset(search[0], search[1]) : name => filesha256("${search[0]}/${name}")
+    }
+  ]...)
+
+  inventory = jsonencode(merge(local.inputs, {
+    nodes             = [for name in local.order : local.hosts[name]]
+    files             = { for name, node in var.nodes : name => node.files }
+    certificates      = merge(var.certificates, { renewal_hours = local.renewal_hours })
+    health            = var.health
+    drained_regions   = var.drained_regions
+    unreachable_nodes = var.unreachable_nodes
+    load_balancers    = var.load_balancers
+    ssh_keys          = var.ssh_keys
+  }))
 
   # Linux limits each environment variable to 128 KiB.
   part_bytes = 100000
@@ -50,7 +60,22 @@ resource "terraform_data" "node" {
   for_each = var.nodes
 
   triggers_replace = each.value.machine
-  input            = { program = local.program, directory = var.directory, nodes = [local.hosts[each.key]] }
+  input = {
+    program          = local.program
+    directory        = var.directory
+    nodes            = [local.hosts[each.key]]
+    usage            = var.usage
+    records_usage    = can(regex("(?m)^[ \\t]*(\\[[ \\t]*)?[\"']?usage[\"']?[ \\t]*[\\].=]", local.settings[each.key]))
+    admin_token_file = var.admin_token_file
+  }
+
+  provisioner "local-exec" {
+    interpreter = self.input.program
+    command     = "announce"
+    environment = { INVENTORY_0 = base64gzip(jsonencode(self.input)) }
+    # A failure would taint the resource, and Terraform runs no provisioner when it destroys a tainted one.
+    on_failure = continue
+  }
 
   provisioner "local-exec" {
     when        = destroy
@@ -62,11 +87,11 @@ resource "terraform_data" "node" {
 
 resource "terraform_data" "rollout" {
   triggers_replace = {
-    inventory = sha256(local.inventory)
-    nodes     = { for name, node in terraform_data.node : name => node.id }
-    ingress_certificates = var.ingress_certificates == null ? {} : {
-      for name in fileset(var.ingress_certificates, "*.pem") : name => filesha256("${var.ingress_certificates}/${name}")
-    }
+    inventory            = sha256(local.inventory)
+    nodes                = { for name, node in terraform_data.node : name => node.id }
+    ingress_certificates = local.ingress_sha256
+    files                = { for name, file in local.shipped : name => file.sha256 }
+    renewal_period       = local.renewal_period
   }
 
   provisioner "local-exec" {
@@ -76,11 +101,38 @@ resource "terraform_data" "rollout" {
     environment = merge(local.inventory_parts, { AUTHORITY_KEY = nonsensitive(var.authority_key) })
   }
 
+  depends_on = [terraform_data.check_inputs, terraform_data.check_settings]
+
+  # Validations of the variables would also prevent `terraform destroy`.
   lifecycle {
-    # A validation of the variable would also prevent `terraform destroy`.
     precondition {
       condition     = fileexists(var.package)
       error_message = "${var.package} does not exist. Build a package with node/packaging/build, or a binary with cargo build --release."
+    }
+
+    precondition {
+      condition     = var.documents == null || var.allow_empty_documents || anytrue([for path in keys(local.document_digests) : can(regex("^tenants/[^/]+[.]toml$", path))])
+      error_message = "documents contains no tenants/NAME.toml, so all tenants would be removed. Check the directory that they are read from, or set allow_empty_documents = true."
+    }
+
+    precondition {
+      condition     = var.ingress_certificates == null || length(local.ingress_sha256) > 0
+      error_message = "ingress_certificates is no directory with NAME.pem and NAME.key, or with fullchain.pem and privkey.pem."
+    }
+
+    precondition {
+      condition     = alltrue([for file in local.shipped : file.sha256 != null])
+      error_message = "These paths of files do not exist: ${join(", ", [for file in local.shipped : file.path if file.sha256 == null])}."
+    }
+
+    precondition {
+      condition     = length(setsubtract(var.unreachable_nodes, keys(var.nodes))) == 0
+      error_message = "unreachable_nodes names ${join(", ", setsubtract(var.unreachable_nodes, keys(var.nodes)))}, but the nodes are ${join(", ", keys(var.nodes))}."
+    }
+
+    precondition {
+      condition     = anytrue([for name, node in var.nodes : !contains(var.drained_regions, node.region) && !contains(var.unreachable_nodes, name)])
+      error_message = "drained_regions and unreachable_nodes leave no node in service. Take one off these lists."
     }
   }
 }

@@ -56,6 +56,15 @@ variable "nodes" {
   }
 }
 
+variable "sample_settings" {
+  description = <<-TEXT
+    A node.toml like those in `nodes`, but with placeholders for what depends on machines. It can be checked before a
+    machine is replaced or removed, while `nodes` is known only afterwards.
+  TEXT
+  type        = string
+  default     = null
+}
+
 variable "package" {
   description = "The file to install: a .deb for machines, or the graticule binary for local nodes."
   type        = string
@@ -108,14 +117,21 @@ variable "signing" {
 variable "certificates" {
   description = <<-TEXT
     The issuing authority's certificate and other trusted ones, as PEM. Certificates of nodes come from `issue_command`,
-    or else from `graticule ca issue` with the directory `authority`, or else with authority_key.
+    or else from `graticule ca issue` with the directory `authority`, or else with authority_key. Every `renewal_hours`,
+    the plan contains a rollout that renews them: by default 168, or 12 with `issue_command`.
   TEXT
   type = object({
     issuer        = string
     also_trusted  = optional(list(string), [])
     authority     = optional(string)
     issue_command = optional(string)
+    renewal_hours = optional(number)
   })
+
+  validation {
+    condition     = contains(range(1, 169), coalesce(var.certificates.renewal_hours, 1))
+    error_message = "renewal_hours is a whole number from 1 to 168."
+  }
 }
 
 variable "authority_key" {

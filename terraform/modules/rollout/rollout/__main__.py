@@ -1,10 +1,8 @@
-"""The program that the provisioners in main.tf run: `converge` for the fleet, and `retire` for one node."""
+"""The program that the provisioners run: checks and `converge` for the fleet, and `announce` and `retire` for one node."""
 
-import base64
+from __future__ import annotations
+
 import fcntl
-import gzip
-import json
-import os
 import shutil
 import signal
 import sys
@@ -12,34 +10,45 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
+import arrival
+import checks
+import tokens
 from commands import RolloutError
-from fleet import Fleet, retire
+from fleet import Fleet
+from inventory import read_inventory
 from node import Node
+from retirement import Usage, retire
 
 
-def main(action, cleanup):
+def main(action: str, cleanup: ExitStack) -> None:
     for program in ("graticule", "openssl"):
         if not shutil.which(program):
             raise RolloutError(f"{program} is not in PATH")
     inventory = read_inventory()
     directory = Path(inventory["directory"]).resolve()
     directory.mkdir(parents=True, exist_ok=True)
-    # Terraform destroys resources in parallel, but voters must change one at a time.
-    fcntl.flock(cleanup.enter_context(open(directory / "lock", "w")), fcntl.LOCK_EX)
-    nodes = [Node(spec, directory, cleanup) for spec in inventory["nodes"]]
-    if action == "retire":
-        retire(*nodes)
+    scratch = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+    nodes = [Node(spec, directory, cleanup) for spec in inventory.get("nodes", [])]
+    if action in checks.CHECKS:
+        checks.record(action, inventory, directory, scratch)
+    elif action == "announce":
+        arrival.announce(nodes[0], directory)
+    elif action == "retire":
+        usage = Usage.of(inventory, *checks.await_verdicts(directory))
+        lock(directory, cleanup)
+        # The state names the file of the previous apply, which may be gone.
+        file = inventory.get("admin_token_file")
+        tokens.load(file if file and Path(file).exists() else None)
+        retire(nodes[0], usage, scratch)
     else:
-        Fleet(inventory, nodes, Path(cleanup.enter_context(tempfile.TemporaryDirectory()))).converge()
+        lock(directory, cleanup)
+        tokens.load(inventory["admin_token_file"])
+        Fleet(inventory, nodes, directory, scratch).converge()
 
 
-def read_inventory():
-    parts = []
-    while part := os.environ.pop(f"INVENTORY_{len(parts)}", None):
-        parts.append(part)
-    if not parts:
-        raise RolloutError("there is no inventory; run terraform apply")
-    return json.loads(gzip.decompress(base64.b64decode("".join(parts))))
+def lock(directory: Path, cleanup: ExitStack) -> None:
+    """Terraform destroys resources in parallel, but voters must change one at a time."""
+    fcntl.flock(cleanup.enter_context(open(directory / "lock", "w")), fcntl.LOCK_EX)
 
 
 if __name__ == "__main__":

@@ -1,56 +1,61 @@
 """Issues certificates on this machine and copies them to nodes, so that their keys never enter the Terraform state."""
 
+from __future__ import annotations
+
 import os
+import re
 import tempfile
 from pathlib import Path
 
-from commands import RolloutError, run
+from commands import RolloutError, execute, run
+from inventory import Inventory
+from node import Node
 
 
 class Certificates:
     """The operator's authority. `scratch` is a private directory that is deleted after the rollout."""
 
-    def __init__(self, inventory, scratch):
-        self.settings, self.mesh, self.scratch = inventory["certificates"], inventory["mesh"], scratch
-        self.ingress = inventory["ingress_certificates"]
+    def __init__(self, inventory: Inventory, scratch: Path) -> None:
+        self.settings = inventory["certificates"]
+        self.mesh = inventory["mesh"]
+        self.scratch = scratch
         self.authority_key = os.environ.pop("AUTHORITY_KEY", "")
         self.bundle = "\n".join([self.settings["issuer"], *self.settings["also_trusted"]])
 
-    def check_rotation(self, node):
+    def check_rotation(self, node: Node) -> None:
         """Refuses to withdraw the authority of a certificate that is in use."""
         current = node.host.read(CERTIFICATE)
         if current and not self.is_issued_by(current, self.bundle):
             raise RolloutError(f"{node.name} has a certificate of another authority; add that to certificates.also_trusted")
 
-    def update_trust(self, node):
-        """Returns whether the trusted authorities of the node have changed."""
-        is_changed = node.host.read(AUTHORITIES) != self.bundle
-        if is_changed:
-            node.host.write(AUTHORITIES, self.bundle.encode())
-        return is_changed
+    def update_trust(self, node: Node, may_rotate: bool = True) -> bool:
+        """Returns whether the trusted authorities of the node have changed. Withdraws none unless it `may_rotate`."""
+        current = node.host.read(AUTHORITIES)
+        kept = [] if may_rotate else [block for block in pem_certificates(current) if block not in self.bundle]
+        bundle = "\n".join([self.bundle, *kept])
+        if current != bundle:
+            node.host.write(AUTHORITIES, bundle.encode())
+        return current != bundle
 
-    def update(self, node):
-        """Replaces a node's certificate if it is missing, expires soon or has another issuer. Copies those for clients."""
+    def update(self, node: Node, may_rotate: bool = True) -> bool:
+        """Replaces a certificate that is missing, expires soon, or has another issuer if it `may_rotate`. Says if it did."""
         current = node.host.read(CERTIFICATE)
-        is_fresh = openssl_accepts(current, "x509", "-noout", "-checkend", str(REMAINING_SECONDS_MIN))
-        if not (is_fresh and self.is_issued_by(current, self.settings["issuer"])):
-            print(f"{node.name}: issuing a certificate")
-            # An interrupted Terraform kills this process without cleanup, so keys are deleted at once.
-            with tempfile.TemporaryDirectory(dir=self.scratch) as out:
-                certificate, key = (file.read_bytes() for file in self.issue(node, Path(out)))
-            node.host.write(KEY, key)
-            node.host.write(CERTIFICATE, certificate)
-        if self.ingress:
-            files = sorted(file for file in Path(self.ingress).iterdir() if file.suffix in (".pem", ".key"))
-            for file in files:
-                node.host.write(f"{INGRESS}/{file.name}", file.read_bytes())
-            node.host.prune(INGRESS, keep=[file.name for file in files])
+        if is_valid_for(current, REMAINING_SECONDS_MIN) and (not may_rotate or self.is_issued_by(current, self.settings["issuer"])):
+            return False
+        print(f"{node.name}: issuing a certificate")
+        # An interrupted Terraform kills this process without cleanup, so keys are deleted at once.
+        with tempfile.TemporaryDirectory(dir=self.scratch) as out:
+            certificate, key = (file.read_bytes() for file in self.issue(node, Path(out)))
+        node.host.write(KEY, key)
+        node.host.write(CERTIFICATE, certificate)
+        return True
 
-    def issue(self, node, out):
-        certificate, key = out / f"{node.name}.pem", out / f"{node.name}.key"
+    def issue(self, node: Node, out: Path) -> tuple[Path, Path]:
+        certificate = out / f"{node.name}.pem"
+        key = out / f"{node.name}.key"
         uri = f"spiffe://{self.mesh}/region/{node.region}/node/{node.name}"
         if command := self.settings["issue_command"]:
-            variables = dict(NODE=node.name, REGION=node.region, URI=uri, CERTIFICATE=certificate, KEY=key)
+            variables = dict(NODE=node.name, REGION=node.region, URI=uri, CERTIFICATE=str(certificate), KEY=str(key))
             run("sh", "-ec", command, env={**os.environ, **variables})
         else:
             authority = self.settings["authority"]
@@ -69,25 +74,44 @@ class Certificates:
         public_key = run("openssl", "pkey", "-in", key, "-passin", "pass:", "-pubout")
         if public_key != run("openssl", "x509", "-in", certificate, "-noout", "-pubkey"):
             raise RolloutError(f"the new certificate of {node.name} does not match its key; check certificates.issue_command")
+        self.check_lifetime(node, certificate.read_text())
         return certificate, key
 
-    def is_issued_by(self, chain, authorities):
-        trusted, untrusted = self.scratch / "trusted.pem", self.scratch / "chain.pem"
+    def check_lifetime(self, node: Node, certificate: str) -> None:
+        """Refuses a new certificate that has expired, and warns if it can expire before the rollout that renews it."""
+        if not is_valid_for(certificate, 0):
+            raise RolloutError(f"the new certificate of {node.name} has expired; check the authority and the clocks")
+        hours = self.settings["renewal_hours"] + APPLY_INTERVAL_HOURS
+        if not is_valid_for(certificate, hours * 3600):
+            print(
+                f"warning: the new certificate of {node.name} expires within {hours} hours, so a nightly apply can be too late; "
+                "issue longer ones, or lower certificates.renewal_hours and apply as often"
+            )
+
+    def is_issued_by(self, chain: str, authorities: str) -> bool:
+        trusted = self.scratch / "trusted.pem"
+        untrusted = self.scratch / "chain.pem"
         trusted.write_text(authorities)
         untrusted.write_text(chain)
         return openssl_accepts(chain, "verify", "-no_check_time", "-trusted", trusted, "-untrusted", untrusted)
 
 
-def openssl_accepts(certificate, *arguments):
-    try:
-        run("openssl", *arguments, stdin=certificate.encode())
-    except RolloutError:
-        return False
-    return True
+def is_valid_for(certificate: str, seconds: int) -> bool:
+    return openssl_accepts(certificate, "x509", "-noout", "-checkend", str(seconds))
 
 
-AUTHORITIES = "/etc/graticule/certificates/ca.pem"
-CERTIFICATE = "/etc/graticule/certificates/node.pem"
-KEY = "/etc/graticule/certificates/node.key"
-INGRESS = "/etc/graticule/ingress"
-REMAINING_SECONDS_MIN = 30 * 86400
+def openssl_accepts(certificate: str, *arguments: str | Path) -> bool:
+    return execute("openssl", *arguments, stdin=certificate.encode()).returncode == 0
+
+
+def pem_certificates(text: str) -> list[str]:
+    return re.findall(r"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----", text)
+
+
+DIRECTORY = "/etc/graticule/certificates"
+AUTHORITIES = f"{DIRECTORY}/ca.pem"
+CERTIFICATE = f"{DIRECTORY}/node.pem"
+KEY = f"{DIRECTORY}/node.key"
+APPLY_INTERVAL_HOURS = 24
+# A weekly rollout renews before nodes warn, at 30 days, and after the timer for step-ca would have, at 45.
+REMAINING_SECONDS_MIN = 40 * 86400

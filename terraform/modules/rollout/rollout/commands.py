@@ -1,26 +1,44 @@
 """Runs programs, and retries operations."""
 
+from __future__ import annotations
+
 import subprocess
 import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TypeVar
+
+Result = TypeVar("Result")
 
 
 class RolloutError(Exception):
     """A failure that is reported to the operator without a traceback."""
 
 
-def run(*command, stdin=b"", env=None):
+def run(*command: str | Path, stdin: bytes = b"", env: Mapping[str, str] | None = None) -> str:
     """Returns the standard output of a command. Raises RolloutError with all output if it fails."""
+    return run_binary(*command, stdin=stdin, env=env).decode(errors="replace")
+
+
+def run_binary(*command: str | Path, stdin: bytes = b"", env: Mapping[str, str] | None = None) -> bytes:
+    """Like `run`, but does not decode the output. An error contains it only if it is text."""
+    result = execute(*command, stdin=stdin, env=env)
+    if result.returncode != 0:
+        text = b"" if b"\0" in result.stdout else result.stdout
+        output = (text + result.stderr).decode(errors="replace").strip()
+        raise RolloutError(f"{command[0]} exited with status {result.returncode}: {output}")
+    return result.stdout
+
+
+def execute(*command: str | Path, stdin: bytes = b"", env: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[bytes]:
+    """Runs a command, whatever its exit status."""
     try:
-        result = subprocess.run(command, input=stdin, env=env, capture_output=True, timeout=COMMAND_SECONDS_MAX)
+        return subprocess.run(command, input=stdin, env=env, capture_output=True, timeout=COMMAND_SECONDS_MAX)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RolloutError(f"cannot run {command[0]}: {error}") from error
-    if result.returncode != 0:
-        output = (result.stdout + result.stderr).decode(errors="replace").strip()
-        raise RolloutError(f"{command[0]} exited with status {result.returncode}: {output}")
-    return result.stdout.decode(errors="replace")
 
 
-def retry(operation, seconds):
+def retry(operation: Callable[[], Result], seconds: float) -> Result:
     """Repeats an operation until it succeeds. Raises its last error after this time."""
     deadline = time.monotonic() + seconds
     pause = 0.1

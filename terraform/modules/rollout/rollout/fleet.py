@@ -1,49 +1,242 @@
 """The order in which a fleet is changed. Every step can be repeated after an interruption."""
 
-import hashlib
+from __future__ import annotations
+
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import arrival
 import health
 import history
+import ingress
+import shipment
+import ssh_keys
 from certificates import Certificates
 from commands import RolloutError, retry
-from node import Revision
+from health import Health
+from inventory import Inventory, read_planned
+from node import STOPPED_BY_ROLLOUT, Node, Revision
 
 
 class Fleet:
     """The nodes of an inventory, in the order of their regions."""
 
-    def __init__(self, inventory, nodes, scratch):
-        self.nodes, self.health = nodes, inventory["health"]
+    def __init__(self, inventory: Inventory, nodes: list[Node], directory: Path, scratch: Path) -> None:
+        self.inventory = inventory
+        self.nodes = nodes
+        self.directory = directory
+        self.health = inventory["health"]
         self.certificates = Certificates(inventory, scratch)
         self.documents = history.Documents(inventory, scratch)
-        self.package = Path(inventory["package"]).read_bytes()
-        digest = hashlib.sha256(self.package).hexdigest()
-        if digest != inventory["package_sha256"]:
-            raise RolloutError(f"{inventory['package']} has changed since the plan; plan again")
-        self.desired = {node: Revision(digest, inventory["files"][node.name]) for node in nodes}
+        self.shipment = shipment.Shipment(inventory)
+        self.package = read_planned(inventory["package"], inventory["package_sha256"])
+        self.desired = {node: Revision(inventory["package_sha256"], inventory["files"][node.name]) for node in nodes}
+        # Nodes that the inputs take out of the rollout, and out of service.
+        self.left_out = [node for node in nodes if node.name in inventory["unreachable_nodes"]]
+        self.parked = [node for node in nodes if node.region in inventory["drained_regions"] and node not in self.left_out]
+        # Nodes that the rollout finds so.
+        self.unreachable: list[Node] = []
+        self.drained: list[Node] = []
+        # The regions in which a node has started, which a load balancer takes a while to notice.
+        self.started: set[str] = set()
+        # What has not been done. It does not stop the other steps, but fails the rollout at its end.
+        self.problems: list[str] = []
 
-    def converge(self):
-        for node in self.nodes:
-            print(f"{node.name}: connecting")
-            node.host.wait_for_boot()
-            self.certificates.check_rotation(node)
-            node.upload(self.desired[node], self.package)
-        members = [node for node in self.nodes if node.last_good()]
+    def converge(self) -> None:
+        reachable = self.connect()
+        try:
+            self.roll_out(reachable)
+        except RolloutError as error:
+            self.problems.append(str(error))
+        finally:
+            for node in reachable:
+                with suppress(RolloutError):
+                    shipment.discard_stage(node)
+        if self.problems:
+            raise RolloutError("\n".join(self.problems))
+
+    def connect(self) -> list[Node]:
+        """Returns the nodes whose machines respond."""
+        for node in self.left_out:
+            print(f"warning: {node.name} is in unreachable_nodes, and gets no certificate, package, settings, files or SSH keys")
+        wanted = [node for node in self.nodes if node not in self.left_out]
+        for node, reason in arrival.connect(wanted, self.directory, self.health["timeout_seconds"]).items():
+            print(f"warning: continuing without {node.name}: {reason}")
+            self.unreachable.append(node)
+            self.problems.append(
+                f"{node.name} is unreachable and was left out; apply again when it is back, or add it to unreachable_nodes: {reason}"
+            )
+        return [node for node in wanted if node not in self.unreachable]
+
+    def roll_out(self, reachable: list[Node]) -> None:
+        members = [node for node in reachable if node.last_good()]
+        for node in members:
+            node.use_installed_admin()
+            node.check_token()
+        self.find_drained(members, reachable)
+        newcomers = [node for node in self.in_service(reachable) if node not in members]
+        self.prepare(members, newcomers)
+        if self.inventory["ssh_keys"]:
+            for node in reachable:
+                with self.postponing_errors():
+                    ssh_keys.update(node, self.inventory["ssh_keys"])
         if members:
             self.update_members(members)
+            joining = newcomers
         else:
-            # An interrupted rollout may have founded the history on a node that is no longer the first.
-            founder = next((node for node in self.nodes if node.is_unconfirmed()), self.nodes[0])
+            founder = self.select_founder(newcomers)
             self.found(founder)
-            members = [founder]
+            joining = [node for node in newcomers if node is not founder]
+        serving = self.in_service(members) + newcomers
         # Peers refuse a node until its region is in the fleet document.
-        self.documents.publish(members[0])
-        self.join([node for node in self.nodes if node not in members])
-        history.update_voters(self.nodes)
+        self.publish(next(node for node in serving if node not in joining))
+        self.join(joining, serving)
+        history.update_voters(serving, absent=self.unreachable + self.drained)
+        self.verify(serving)
 
-    def found(self, node):
+    def find_drained(self, members: list[Node], reachable: list[Node]) -> None:
+        """Finds the nodes that an operator has drained. New nodes of a region that is drained wait with it."""
+        for node in self.in_service(members):
+            if node.host.is_running():
+                node.host.remove(STOPPED_BY_ROLLOUT)
+            if node.is_drained():
+                self.drained.append(node)
+        regions = {node.region for node in self.drained} - {node.region for node in self.in_service(members)}
+        self.drained += [node for node in reachable if node.region in regions and node not in members]
+        for node in self.drained:
+            print(
+                f"warning: {node.name} stays drained, without a new package or settings; to resume, start it on its machine, "
+                f"or add {node.region} to drained_regions for one apply"
+            )
+
+    def in_service(self, nodes: list[Node]) -> list[Node]:
+        return [node for node in nodes if node not in self.parked and node not in self.drained]
+
+    def prepare(self, members: list[Node], newcomers: list[Node]) -> None:
+        """Renews certificates, and lets the package check its settings and files on every machine. Stops no node."""
+        for node in members + newcomers:
+            self.certificates.check_rotation(node)
+        # All nodes must trust an authority before the first one presents its certificate.
+        may_rotate = not self.unreachable
+        if [node for node in members if self.certificates.update_trust(node, may_rotate)]:
+            time.sleep(RELOAD_SECONDS)
+        if [node for node in members if self.certificates.update(node, may_rotate)]:
+            time.sleep(RELOAD_SECONDS)
+        # `graticule` on this machine has checked the documents, but the package can be of another release.
+        unchecked = self.documents.files
+        for node in members + newcomers:
+            desired = self.desired[node]
+            node.upload(desired, self.package)
+            if self.shipment.stage(node, desired) or node.last_good() != desired:
+                self.shipment.check(node, desired, node in members, unchecked)
+                unchecked = {}
+
+    def update_members(self, members: list[Node]) -> None:
+        for node in members:
+            self.shipment.deliver(node)
+        serving = self.in_service(members)
+        if not serving:
+            raise RolloutError("every node that the rollout reaches is drained, so nothing can be published; resume a region")
+        # Stopped nodes come first, because an unconfirmed node may be the only one that serves its region.
+        for node in sorted(serving, key=lambda member: member.host.is_running()):
+            if node.is_unconfirmed() or not node.host.is_running():
+                self.replace_revision(Health(node, self.health))
+        history.remove_lost_voters(serving[0], members + self.unreachable + self.left_out)
+        self.park([node for node in members if node in self.parked], serving)
+        for node in serving:
+            self.update(node, [peer for peer in serving if peer is not node])
+
+    def park(self, nodes: list[Node], serving: list[Node]) -> None:
+        """Drains the nodes of drained_regions, after others have taken over their votes."""
+        if history.voters(serving[0]) & {node.name for node in nodes}:
+            with self.postponing_errors():
+                history.update_voters(serving, absent=self.unreachable + self.drained)
+        for node in nodes:
+            print(f"{node.name}: {'draining' if node.host.is_running() else 'stays drained'}, as drained_regions says")
+            node.park()
+
+    def update(self, node: Node, peers: list[Node]) -> None:
+        current = node.last_good()
+        desired = self.desired[node]
+        if current is None or current.restart_key() != desired.restart_key():
+            if not self.may_restart(node, peers):
+                return
+            for peer in peers:
+                Health(peer, self.health).wait()
+            self.replace_revision(Health(node, self.health, health.usable(node), peers), self.working_load_balancer(node))
+        elif current != desired:
+            node.configure(desired)
+            node.confirm(desired)
+        self.shipment.prune(node, desired)
+
+    def may_restart(self, node: Node, peers: list[Node]) -> bool:
+        """Returns whether a restart does not make an incident worse."""
+        # An operator can drain a node while a rollout runs.
+        for candidate in [node, *peers]:
+            if candidate.is_drained():
+                raise RolloutError(f"{candidate.name} was drained during the rollout; apply again to continue without it")
+        if any(peer.region == node.region for peer in peers):
+            return True
+        absent = [other.name for other in self.unreachable + self.drained if other.region == node.region or not peers]
+        if absent:
+            self.problems.append(
+                f"{node.name} was not restarted, because no other node would serve {node.region} without {', '.join(absent)}; "
+                "apply again when they are back, or name them in unreachable_nodes or drained_regions"
+            )
+        else:
+            print(f"warning: {node.region} has no other node, and is unavailable while {node.name} restarts")
+        return not absent
+
+    def working_load_balancer(self, node: Node) -> str | None:
+        """Returns the URL for the region of a node if it works now, so that a restart can be blamed if it stops to."""
+        url: str | None = self.inventory["load_balancers"].get(node.region)
+        try:
+            if url:
+                health.wait_for_load_balancer(node.region, url, health.TOLERATED_SECONDS)
+        except RolloutError:
+            return None
+        return url
+
+    def replace_revision(self, checks: Health, load_balancer: str | None = None) -> None:
+        node = checks.node
+        print(f"{node.name}: draining and restarting")
+        self.started.add(node.region)
+        previous = node.last_good() or self.desired[node]
+        try:
+            node.install(self.desired[node])
+            node.start()
+            checks.soak()
+            if load_balancer:
+                health.wait_for_load_balancer(node.region, load_balancer, self.health["timeout_seconds"] * arrival.NEW_FACTOR)
+        except RolloutError as error:
+            print(f"{node.name}: rolling back: {error}")
+            node.install(previous)
+            node.start()
+            lacking: set[str] = set()
+            try:
+                Health(node, self.health, checks.expected).wait()
+            except health.Unusable as unusable:
+                lacking = unusable.missing
+            if isinstance(error, health.Unusable) and error.missing <= lacking:
+                # The previous revision does no better, so the new one is not the cause.
+                checks.excuse(lacking)
+                return self.replace_revision(checks, load_balancer)
+            node.confirm(previous)
+            raise RolloutError(f"{node.name} failed its health check and was rolled back") from error
+        node.confirm(self.desired[node])
+
+    def select_founder(self, nodes: list[Node]) -> Node:
+        if unknown := [node.name for node in self.unreachable + self.left_out]:
+            raise RolloutError(
+                f"no machine that responds has the fleet's history, and a new one would conflict with that of {', '.join(unknown)}; "
+                "wait for these nodes, or remove them"
+            )
+        # An interrupted rollout may have founded the history on a node that is no longer the first.
+        return next((node for node in nodes if node.is_unconfirmed()), nodes[0])
+
+    def found(self, node: Node) -> None:
         self.documents.bootstrap(node)
         self.provision(node)
         try:
@@ -55,73 +248,55 @@ class Fleet:
         node.host.remove(history.BOOTSTRAP)
         node.confirm(self.desired[node])
 
-    def join(self, nodes):
+    def publish(self, contact: Node) -> None:
+        absent = {node.name for node in self.unreachable + self.left_out + self.drained + self.parked}
+        try:
+            self.documents.publish(contact)
+        except RolloutError as error:
+            voters = history.voters(contact) if absent else set()
+            if absent & voters and 2 * len(voters - absent) <= len(voters):
+                raise RolloutError(
+                    f"{error}\ndocuments need a majority of the voters; start {', '.join(sorted(absent & voters))}, "
+                    "or recover the history if they are lost"
+                ) from error
+            raise
+
+    def join(self, nodes: list[Node], serving: list[Node]) -> None:
         for node in nodes:
             self.provision(node)
-        for node in self.nodes:
-            health.wait(node, {f"region {peer.region}" for peer in self.nodes if peer.region != node.region}, self.health)
+        for node in serving:
+            Health(node, self.health, {f"region {peer.region}" for peer in serving if peer.region != node.region}).wait()
         for node in nodes:
             node.confirm(self.desired[node])
 
-    def provision(self, node):
+    def provision(self, node: Node) -> None:
         print(f"{node.name}: installing")
+        self.started.add(node.region)
         node.install(self.desired[node])
         self.certificates.update_trust(node)
         self.certificates.update(node)
-        node.host.start()
+        self.shipment.deliver(node)
+        node.start()
 
-    def update_members(self, members):
-        # All nodes must trust an authority before the first one presents its certificate.
-        changed = [node for node in members if self.certificates.update_trust(node)]
-        if changed:
-            time.sleep(RELOAD_SECONDS)
-        for node in members:
-            self.certificates.update(node)
-        # Stopped nodes come first, because an unconfirmed node may be the only one that serves its region.
-        for node in sorted(members, key=lambda member: member.host.is_running()):
-            if node.is_unconfirmed() or not node.host.is_running():
-                self.replace_revision(node, expected=set())
-        history.remove_lost_voters(members)
-        for node in members:
-            self.update(node, [peer for peer in members if peer is not node])
+    def verify(self, serving: list[Node]) -> None:
+        """Checks the ways that clients take."""
+        seconds = self.health["timeout_seconds"]
+        if self.shipment.pairs:
+            for node in serving:
+                with self.postponing_errors():
+                    ingress.verify(node, self.shipment.pairs, seconds)
+        for region, url in self.inventory["load_balancers"].items():
+            if any(node.region == region for node in serving):
+                print(f"{region}: requesting {url}")
+                with self.postponing_errors():
+                    health.wait_for_load_balancer(region, url, seconds * (arrival.NEW_FACTOR if region in self.started else 1))
 
-    def update(self, node, peers):
-        current, desired = node.last_good(), self.desired[node]
-        if current.restart_key() != desired.restart_key():
-            for peer in peers:
-                health.wait(peer, set(), self.health)
-            if all(peer.region != node.region for peer in peers):
-                print(f"warning: {node.region} has no other node, and is unavailable while {node.name} restarts")
-            self.replace_revision(node, health.usable(node))
-        elif current != desired:
-            node.configure(desired)
-            node.confirm(desired)
-
-    def replace_revision(self, node, expected):
-        print(f"{node.name}: draining and restarting")
-        previous = node.last_good()
+    @contextmanager
+    def postponing_errors(self) -> Iterator[None]:
         try:
-            node.install(self.desired[node])
-            node.host.start()
-            health.soak(node, expected, self.health)
+            yield
         except RolloutError as error:
-            print(f"{node.name}: rolling back: {error}")
-            node.install(previous)
-            node.host.start()
-            health.wait(node, expected, self.health)
-            node.confirm(previous)
-            raise RolloutError(f"{node.name} failed its health check and was rolled back") from error
-        node.confirm(self.desired[node])
-
-
-def retire(node):
-    """Drains a node before its machine is destroyed. Failures are warnings, so that a lost machine can be removed."""
-    print(f"{node.name}: draining")
-    for step in (lambda: history.resign(node), node.decommission):
-        try:
-            step()
-        except RolloutError as error:
-            print(f"warning: {error}")
+            self.problems.append(str(error))
 
 
 # A node loads changed files within two seconds.

@@ -1,37 +1,44 @@
 """Founds the document history, publishes documents, and maintains the voters."""
 
+from __future__ import annotations
+
 from collections import Counter
+from collections.abc import Collection
+from pathlib import Path
 
 from commands import RolloutError, retry, run
+from inventory import Inventory
+from node import Node
 
 
 class Documents:
     """The documents of the inventory, as a checked directory."""
 
-    def __init__(self, inventory, scratch):
-        self.directory, self.key = scratch / "documents", inventory["signing_key"]
+    def __init__(self, inventory: Inventory, scratch: Path) -> None:
+        self.directory = scratch / "documents"
+        self.key = inventory["signing_key"]
         self.manages_tenants = inventory["documents"] is not None
         self.files = {**(inventory["documents"] or {}), "fleet.toml": inventory["fleet_document"]}
         if run("graticule", "signer", "show", self.key).strip() not in inventory["root_keys"]:
             raise RolloutError(f"the public part of {self.key} is not in signing.root_keys")
         self.write(self.directory)
 
-    def write(self, directory):
+    def write(self, directory: Path) -> None:
         (directory / "tenants").mkdir(parents=True, exist_ok=True)
         for path, text in self.files.items():
             (directory / path).parent.mkdir(parents=True, exist_ok=True)
-            (directory / path).write_text(text)
+            (directory / path).write_text(text, encoding="utf-8")
         run("graticule", "check", directory)
 
-    def bootstrap(self, node):
+    def bootstrap(self, node: Node) -> None:
         """Lets a node start before the fleet has a history."""
         node.host.write(f"{BOOTSTRAP}/fleet.toml", self.files["fleet.toml"].encode())
         node.host.write(f"{BOOTSTRAP}/tenants/.keep", b"")
 
-    def found(self, node):
+    def found(self, node: Node) -> None:
         print(f"{node.name}: {node.command('history', 'found', self.directory, '--key', self.key).strip()}")
 
-    def publish(self, node):
+    def publish(self, node: Node) -> None:
         # The fleet continues the staged change of an interrupted rollout, and refuses another until that has ended.
         retry(lambda: check_idle(node), CHANGE_SECONDS_MAX)
         directory, options = self.directory, ["--sign-again"]
@@ -43,24 +50,26 @@ class Documents:
         print(node.command("apply", directory, "--key", self.key, "--note", "terraform", *options).strip())
 
 
-def check_idle(node):
+def check_idle(node: Node) -> None:
     if any(change["state"] == "rolling" for change in node.get("/v1/history")["changes"]):
         raise RolloutError("a change of documents is still being rolled out; wait, or run graticule history halt")
 
 
-def select_voters(regions, current):
+def select_voters(regions: dict[str, str], current: Collection[str]) -> set[str]:
     """Returns 1, 3 or 5 of the nodes in `regions`, which maps them to their region. Prefers `current` voters."""
     count = 5 if len(set(regions.values())) >= 5 else 3 if len(regions) >= 3 else 1
-    selected = set()
+    selected: set[str] = set()
     while len(selected) < count:
         used = Counter(regions[name] for name in selected)
         selected.add(min(regions.keys() - selected, key=lambda name: (used[regions[name]], name not in current, name)))
     return selected
 
 
-def update_voters(nodes):
-    contact, regions = nodes[0], {node.name: node.region for node in nodes}
+def update_voters(nodes: list[Node], absent: Collection[Node] = ()) -> None:
+    """Selects the voters among `nodes`. Those that are `absent` for a while can keep a vote, but get none."""
+    contact = nodes[0]
     current = voters(contact)
+    regions = {node.name: node.region for node in [*nodes, *(node for node in absent if node.name in current)]}
     selected = select_voters(regions, current)
     for name in sorted(selected - current):
         set_voter(contact, "add", name)
@@ -68,13 +77,13 @@ def update_voters(nodes):
         set_voter(contact, "remove", name)
 
 
-def remove_lost_voters(nodes):
+def remove_lost_voters(contact: Node, nodes: list[Node]) -> None:
     """Removes all voters except `nodes`. A replaced machine has lost its log, and must not count as its predecessor."""
-    for name in sorted(voters(nodes[0]) - {node.name for node in nodes}):
-        set_voter(nodes[0], "remove", name)
+    for name in sorted(voters(contact) - {node.name for node in nodes}):
+        set_voter(contact, "remove", name)
 
 
-def resign(node):
+def resign(node: Node) -> None:
     """Ends the role of a node as a voter, so that the others keep their majority without it."""
     # The admin port of a stopped local node may belong to another fleet.
     if not node.host.is_running():
@@ -87,12 +96,12 @@ def resign(node):
         set_voter(node, "remove", node.name)
 
 
-def voters(contact):
+def voters(contact: Node) -> set[str]:
     return set(contact.get("/v1/history")["voters"])
 
 
-def set_voter(contact, action, name):
-    def attempt():
+def set_voter(contact: Node, action: str, name: str) -> None:
+    def attempt() -> None:
         # An attempt that has timed out may have taken effect.
         if (name in voters(contact)) != (action == "add"):
             contact.command("voter", action, name)

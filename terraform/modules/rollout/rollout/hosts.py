@@ -1,40 +1,107 @@
 """The two places where a node can run: a machine with systemd, and a directory on this machine."""
 
-import shutil
+from __future__ import annotations
+
+import enum
+import ipaddress
+import re
 import socket
 import subprocess
 import tempfile
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
+from contextlib import ExitStack
 from pathlib import Path
 from shlex import join, quote
 
-from commands import RolloutError, retry, run
+from commands import RolloutError, retry, run, run_binary
+from inventory import Inventory
 
 
-class Host:
+class Service(enum.Enum):
+    """The state of a node's process."""
+
+    RUNNING = enum.auto()
+    # It has been drained or stopped, and nothing is going to start it.
+    STOPPED = enum.auto()
+    # It has crashed, or has not started since the machine has booted.
+    DOWN = enum.auto()
+
+
+class Host(ABC):
     """Access to the files of a node. `root` is the prefix of their paths, and `owner` the user of the node."""
 
     root = ""
-    owner = None
+    owner: str | None = None
+    admin: str
 
-    def test(self, condition):
+    @abstractmethod
+    def shell_binary(self, script: str, stdin: bytes = b"") -> bytes:
+        """Runs a script with the right to change the node's files, and returns its output."""
+
+    @abstractmethod
+    def connect(self, seconds: float) -> None:
+        """Waits until the machine responds and has booted."""
+
+    @abstractmethod
+    def forward(self, address: str) -> str:
+        """Returns the address on this machine that leads to an address of the host."""
+
+    @abstractmethod
+    def unpack(self, package: str, directory: str) -> str:
+        """Returns the `graticule` of a package as a word for the shell, without installing it."""
+
+    @abstractmethod
+    def install(self, package: str) -> None: ...
+
+    @abstractmethod
+    def service(self) -> Service: ...
+
+    @abstractmethod
+    def start(self) -> None: ...
+
+    @abstractmethod
+    def stop(self) -> None: ...
+
+    @abstractmethod
+    def disable(self) -> None:
+        """Stops the node so that a reboot does not start it."""
+
+    @abstractmethod
+    def log(self) -> str: ...
+
+    @abstractmethod
+    def erase(self, paths: Iterable[str]) -> None:
+        """Ends all services of a stopped node, and deletes at least these paths."""
+
+    def shell(self, script: str, stdin: bytes = b"") -> str:
+        return self.shell_binary(script, stdin).decode(errors="replace")
+
+    def admin_address(self) -> str:
+        return self.forward(self.admin)
+
+    def is_running(self) -> bool:
+        return self.service() is Service.RUNNING
+
+    def test(self, condition: str) -> bool:
         # The result is printed, so that it cannot be confused with a failed connection.
         return self.shell(f"if {condition}; then echo yes; fi").strip() == "yes"
 
-    def path(self, path):
+    def path(self, path: str) -> str:
         """Returns a path as a word for the shell."""
         return quote(self.root + path)
 
-    def exists(self, path):
+    def exists(self, path: str) -> bool:
         return self.test(f"test -e {self.path(path)}")
 
-    def read(self, path):
+    def read(self, path: str) -> str:
         """Returns the text of a file, which is empty if the file is missing."""
         return self.shell(f"test ! -e {self.path(path)} || cat {self.path(path)}")
 
-    def write(self, path, contents):
-        """Replaces a file atomically. Only the node can read keys."""
+    def write(self, path: str, contents: bytes) -> None:
+        """Replaces a file atomically. Only the node can read a file with a private key, whatever its name."""
         protect = 'chmod 0644 "$new"'
-        if path.endswith(".key"):
+        if path.endswith(".key") or re.search(rb"(?m)^\s*-----BEGIN [A-Z ]*PRIVATE KEY-----\s*$", contents):
             protect = f'chown -h {self.owner}: "$new"' if self.owner else ""
         script = f"""
             umask 022; file={self.path(path)}; mkdir -p "${{file%/*}}"
@@ -45,14 +112,30 @@ class Host:
         """
         self.shell(script, contents)
 
-    def prune(self, directory, keep):
+    def prune(self, directory: str, keep: Iterable[str]) -> None:
         """Deletes the files of a directory, except for those with the names in `keep`."""
         names = self.shell(f"test ! -d {self.path(directory)} || ls {self.path(directory)}").splitlines()
         for name in set(names) - set(keep):
             self.remove(f"{directory}/{name}")
 
-    def remove(self, path):
-        self.shell(f"rm -rf {self.path(path)}")
+    def remove(self, *paths: str) -> None:
+        self.shell(f"rm -rf {' '.join(map(self.path, paths))}")
+
+    def has_address(self, address: str) -> bool:
+        """Returns whether an interface has an IP address. The kernel's tables need no program that may be missing."""
+        try:
+            wanted = ipaddress.ip_address(address)
+        except ValueError as error:
+            raise RolloutError(f"private_address: {error}") from error
+        if wanted.version == 6:
+            return wanted.packed.hex() in self.shell("cat /proc/net/if_inet6").split()
+        return str(wanted) in re.findall(r"(\S+)\n(?:\s+/.*\n)*?\s+/32 host LOCAL", self.shell("cat /proc/net/fib_trie"))
+
+    def can_connect(self, address: str) -> bool:
+        """Returns whether the machine can open a TCP connection to HOST:PORT. Assumes so if it cannot try."""
+        host, _, port = address.rpartition(":")
+        attempt = join(["timeout", "3", "bash", "-c", 'exec 3<>"/dev/tcp/$0/$1"', host.strip("[]"), port])
+        return self.test(f"! command -v bash >/dev/null || {attempt}")
 
 
 class SshHost(Host):
@@ -60,35 +143,43 @@ class SshHost(Host):
 
     owner = "graticule"
 
-    def __init__(self, spec, directory, cleanup):
+    def __init__(self, spec: Inventory, directory: Path, cleanup: ExitStack) -> None:
         # A replacement keeps the address and has a new host key, so keys are recorded by machine.
         options = [f"HostKeyAlias={spec['machine']}", f'UserKnownHostsFile="{directory}/known_hosts"', *SSH_OPTIONS]
-        self.ssh = ["ssh", *spec["ssh_arguments"], *(f"-o{option}" for option in options)]
+        arguments = [*spec["ssh_arguments"], *(f"-o{option}" for option in options)]
+        self.ssh = ["ssh", "-oControlPath=none", *arguments]
         # Commands share one connection, which saves a handshake across continents for each.
         control = f"-oControlPath={cleanup.enter_context(tempfile.TemporaryDirectory())}/ssh"
-        self.shared_ssh = [*self.ssh, control, "-oControlMaster=auto", "-oControlPersist=10"]
-        self.spec, self.cleanup = spec, cleanup
-        self.tunnel = self.forwarded = None
+        self.shared_ssh = ["ssh", *arguments, control, "-oControlMaster=auto", "-oControlPersist=10"]
+        self.destination: str = spec["ssh"]
+        self.admin = spec["admin"]
+        self.cleanup = cleanup
+        self.tunnels: dict[str, tuple[str, subprocess.Popen[bytes]]] = {}
 
-    def shell(self, script, stdin=b""):
-        return run(*self.shared_ssh, self.spec["ssh"], join(["sudo", "-n", "sh", "-ec", script]), stdin=stdin)
+    def shell_binary(self, script: str, stdin: bytes = b"") -> bytes:
+        return run_binary(*self.shared_ssh, self.destination, join(["sudo", "-n", "sh", "-ec", script]), stdin=stdin)
 
-    def wait_for_boot(self):
+    def connect(self, seconds: float) -> None:
         # cloud-init is optional, and an error in an unrelated module must not block every later rollout.
-        retry(lambda: self.shell("cloud-init status --wait || true"), BOOT_SECONDS_MAX)
+        retry(lambda: self.shell("cloud-init status --wait || true"), seconds)
 
-    def admin_address(self):
-        if self.tunnel is None or self.tunnel.poll() is not None:
+    def forward(self, address: str) -> str:
+        if address not in self.tunnels or self.tunnels[address][1].poll() is not None:
             with socket.create_server(("127.0.0.1", 0)) as free:
-                self.forwarded = f"127.0.0.1:{free.getsockname()[1]}"
+                local = f"127.0.0.1:{free.getsockname()[1]}"
             # The tunnel ends when its standard input is closed, even if this process is killed.
-            command = [*self.ssh, "-q", "-L", f"{self.forwarded}:{self.spec['admin']}", self.spec["ssh"], "echo; cat"]
-            self.tunnel = self.cleanup.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
-            if not self.tunnel.stdout.readline():
-                raise RolloutError(f"cannot open an SSH tunnel to {self.spec['ssh']}")
-        return self.forwarded
+            command = [*self.ssh, "-q", "-L", f"{local}:{address}", self.destination, "echo; cat"]
+            tunnel = self.cleanup.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            if not (tunnel.stdout and tunnel.stdout.readline()):
+                raise RolloutError(f"cannot open an SSH tunnel to {self.destination}")
+            self.tunnels[address] = (local, tunnel)
+        return self.tunnels[address][0]
 
-    def install(self, package):
+    def unpack(self, package: str, directory: str) -> str:
+        self.shell(f"dpkg-deb --extract {self.path(package)} {self.path(directory)}")
+        return self.path(f"{directory}/usr/bin/graticule")
+
+    def install(self, package: str) -> None:
         # apt-get waits for unattended upgrades, and needs the extension to recognise a file.
         self.shell(f"""
             ln -f {package} {package}.deb
@@ -96,45 +187,66 @@ class SshHost(Host):
                 -o DPkg::Lock::Timeout=300 {package}.deb
         """)
 
-    def is_running(self):
-        return self.test("systemctl --quiet is-active graticule")
+    def service(self) -> Service:
+        shown = self.shell("systemctl show graticule --property ActiveState,Job,LoadState,Result")
+        unit = dict(line.partition("=")[::2] for line in shown.splitlines())
+        if unit["ActiveState"] in ("active", "reloading"):
+            return Service.RUNNING
+        # systemd starts the unit after a crash and at boot, so it is idle only because somebody has stopped it.
+        is_idle = unit["ActiveState"] == "inactive" and not unit.get("Job") and unit["LoadState"] != "not-found"
+        is_stopping = unit["ActiveState"] == "deactivating"
+        return Service.STOPPED if (is_idle or is_stopping) and unit["Result"] == "success" else Service.DOWN
 
-    def start(self):
+    def start(self) -> None:
         self.shell("systemctl daemon-reload; systemctl enable --now --no-block graticule.service graticule-renew.timer")
 
-    def stop(self):
+    def stop(self) -> None:
         self.shell("! systemctl cat graticule || systemctl stop graticule")
 
-    def log(self):
+    def disable(self) -> None:
+        self.shell("systemctl disable --now graticule.service")
+
+    def log(self) -> str:
         return self.shell("journalctl --unit graticule --lines 20 --output cat")
 
-    def decommission(self):
-        self.shell("systemctl disable --now graticule.service graticule-renew.timer")
-        self.shell("rm -f /etc/graticule/certificates/node.* /var/lib/graticule/history.redb")
+    def erase(self, paths: Iterable[str]) -> None:
+        self.shell("""
+            for unit in graticule-renew.timer graticule.socket graticule.service; do
+                ! systemctl cat "$unit" >/dev/null 2>&1 || systemctl disable --now "$unit"
+            done
+        """)
+        self.remove(*paths)
 
 
 class LocalHost(Host):
     """A directory on this machine. Its packages are `graticule` binaries."""
 
-    def __init__(self, spec):
-        self.root, self.admin = spec["root"], spec["admin"]
+    def __init__(self, spec: Inventory) -> None:
+        self.root = str(Path(spec["root"]).absolute())
+        self.admin = spec["admin"]
 
-    def shell(self, script, stdin=b""):
-        return run("sh", "-ec", script, stdin=stdin)
+    def shell_binary(self, script: str, stdin: bytes = b"") -> bytes:
+        return run_binary("sh", "-ec", script, stdin=stdin)
 
-    def wait_for_boot(self):
-        Path(self.root).mkdir(parents=True, exist_ok=True)
+    def connect(self, seconds: float) -> None:
+        self.shell(f"mkdir -p {quote(self.root)}")
 
-    def admin_address(self):
-        return self.admin
+    def forward(self, address: str) -> str:
+        return address
 
-    def install(self, package):
+    def unpack(self, package: str, directory: str) -> str:
+        self.shell(f"chmod +x {self.path(package)}")
+        return self.path(package)
+
+    def install(self, package: str) -> None:
         self.shell(f"chmod +x {self.path(package)}; ln -f {self.path(package)} {self.path('/graticule')}")
 
-    def is_running(self):
-        return self.test(join([DAEMON, "status", self.root]))
+    def service(self) -> Service:
+        if self.test(join([DAEMON, "status", self.root])):
+            return Service.RUNNING
+        return Service.STOPPED if self.test(join([DAEMON, "succeeded", self.root])) else Service.DOWN
 
-    def start(self):
+    def start(self) -> None:
         host, port = self.admin.rsplit(":", 1)
         try:
             socket.create_server((host, int(port))).close()
@@ -143,18 +255,19 @@ class LocalHost(Host):
         node = [f"{self.root}/graticule", "node", "--config", f"{self.root}/etc/graticule/node.toml"]
         run(DAEMON, "start", self.root, "env", "-i", *node)
 
-    def stop(self):
+    def stop(self) -> None:
         run(DAEMON, "stop", self.root)
 
-    def log(self):
+    def disable(self) -> None:
+        self.stop()
+
+    def log(self) -> str:
         return "\n".join(self.read("/log").splitlines()[-20:])
 
-    def decommission(self):
-        self.stop()
-        shutil.rmtree(self.root, ignore_errors=True)
+    def erase(self, paths: Iterable[str]) -> None:
+        self.remove("")
 
 
-BOOT_SECONDS_MAX = 300
 DAEMON = str(Path(__file__).resolve().parent.parent / "daemon")
 SSH_OPTIONS = [
     "BatchMode=yes",

@@ -1,14 +1,29 @@
 """One node: its admin API, and the revision that is installed on it."""
 
+from __future__ import annotations
+
 import http.client
 import json
-import os
 import re
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
 
+import settings
+import tokens
 from commands import RolloutError, run
-from hosts import LocalHost, SshHost
+from hosts import Host, LocalHost, Service, SshHost
+from inventory import Inventory
+
+
+class AdminError(RolloutError):
+    """A response of the admin API other than 200."""
+
+    def __init__(self, message: str, status: int, body: str) -> None:
+        super().__init__(message)
+        self.status = status
+        self.body = body
 
 
 @dataclass
@@ -16,72 +31,129 @@ class Revision:
     """The SHA-256 of a package, and configuration files by path."""
 
     package: str
-    files: dict
+    files: dict[str, str]
 
-    def restart_key(self):
-        """Returns what a running node depends on. Seeds matter only for its next start."""
+    def restart_key(self) -> tuple[str, dict[str, str]]:
+        """Returns what a running node depends on. Seeds matter only for its next start. plan.tf has the same rule."""
         files = {path: text for path, text in self.files.items() if not path.endswith("/renew.env")}
         return self.package, {path: re.sub(r"(?m)^seeds = .*", "", text) for path, text in files.items()}
+
+    def node_toml(self) -> str:
+        return self.files.get(settings.NODE_TOML, "")
 
 
 class Node:
     """A node of the inventory. Its host records the last revision that passed the health checks, for rollbacks."""
 
-    def __init__(self, spec, directory, cleanup):
-        self.name, self.region = spec["name"], spec["region"]
-        self.host = SshHost(spec, directory, cleanup) if spec["ssh"] else LocalHost(spec)
+    def __init__(self, spec: Inventory, directory: Path, cleanup: ExitStack) -> None:
+        self.name: str = spec["name"]
+        self.region: str = spec["region"]
+        self.private_address: str | None = spec.get("private_address")
+        self.host: Host = SshHost(spec, directory, cleanup) if spec["ssh"] else LocalHost(spec)
 
-    def get(self, path):
+    def get(self, path: str) -> Any:
         """Returns a response of the admin API."""
-        token = os.environ.get("GRATICULE_TOKEN", "").strip()
+        token = tokens.current()
         try:
             with closing(http.client.HTTPConnection(self.host.admin_address(), timeout=10)) as connection:
                 connection.request("GET", path, headers={"Authorization": f"Bearer {token}"} if token else {})
                 response = connection.getresponse()
                 if response.status != 200:
-                    raise RolloutError(f"{self.name}: {path} returned {response.status}: {response.read().decode()}")
+                    body = response.read().decode(errors="replace")
+                    raise AdminError(f"{self.name}: {path} returned {response.status}: {body}", response.status, body)
                 return json.load(response)
         except (OSError, ValueError, http.client.HTTPException) as error:
             raise RolloutError(f"{self.name}: {path} failed: {error}") from error
 
-    def command(self, *arguments):
+    def command(self, *arguments: str | Path) -> str:
         """Runs a `graticule` command on this machine against the admin API."""
         return run("graticule", *arguments, "--admin", self.host.admin_address())
 
-    def last_good(self):
+    def check_token(self) -> None:
+        """Fails if the node runs and does not accept the rollout as an operator."""
+        if not self.host.is_running():
+            return
+        try:
+            is_refused = self.get("/v1/session")["role"] != "operator"
+        except RolloutError as error:
+            # Other failures are a matter for the health checks.
+            is_refused = isinstance(error, AdminError) and error.status == 401
+        if is_refused:
+            raise RolloutError(f"{self.name} does not accept the rollout as an operator; {tokens.ADVICE} that it has now")
+
+    def use_installed_admin(self) -> None:
+        """Calls the admin API where the installed settings put it, which new settings may change."""
+        if listen := settings.value(self.host.read(settings.NODE_TOML), "admin", "listen"):
+            self.host.admin = through_loopback(listen)
+
+    def last_good(self) -> Revision | None:
         text = self.host.read(LAST_GOOD)
         return Revision(**json.loads(text)) if text else None
 
-    def is_unconfirmed(self):
+    def is_unconfirmed(self) -> bool:
         """Returns whether an earlier rollout ended between an installation and its health checks."""
         return self.host.exists(UNCONFIRMED)
 
-    def upload(self, revision, package):
+    def is_drained(self) -> bool:
+        """Returns whether an operator has drained or stopped the node, or is doing so."""
+        service = self.host.service()
+        if service is Service.DOWN or self.host.exists(STOPPED_BY_ROLLOUT):
+            return False
+        if service is Service.RUNNING:
+            try:
+                self.get("/v1/ready")
+            except RolloutError as error:
+                return isinstance(error, AdminError) and '"draining"' in error.body
+        return service is Service.STOPPED
+
+    def upload(self, revision: Revision, package: bytes) -> None:
         if not self.host.exists(f"{PACKAGES}/{revision.package}"):
             self.host.write(f"{PACKAGES}/{revision.package}", package)
 
-    def install(self, revision):
+    def start(self) -> None:
+        self.host.start()
+        self.host.remove(STOPPED_BY_ROLLOUT)
+
+    def stop(self) -> None:
+        """Drains the node. If this process ends before it starts the node again, the next rollout does."""
+        self.host.write(STOPPED_BY_ROLLOUT, b"")
+        self.host.stop()
+
+    def park(self) -> None:
+        """Drains the node until a rollout starts it."""
+        self.host.write(STOPPED_BY_ROLLOUT, b"")
+        self.host.disable()
+
+    def install(self, revision: Revision) -> None:
         """Drains the node, and installs a revision whose package has been uploaded."""
         self.host.write(UNCONFIRMED, b"")
-        self.host.stop()
+        self.stop()
         self.host.install(f"{PACKAGES}/{revision.package}")
         self.configure(revision)
+        self.use_installed_admin()
 
-    def configure(self, revision):
+    def configure(self, revision: Revision) -> None:
         for path, text in revision.files.items():
             self.host.write(path, text.encode())
 
-    def confirm(self, revision):
+    def confirm(self, revision: Revision) -> None:
         self.host.write(LAST_GOOD, json.dumps(asdict(revision)).encode())
         self.host.remove(UNCONFIRMED)
         self.host.prune(PACKAGES, keep=[revision.package])
 
-    def decommission(self):
-        self.host.remove(STATE)
-        self.host.decommission()
+    def data_directory(self) -> str:
+        """Returns the installed setting `data` as an absolute path on the host, including its `root`."""
+        data = settings.value(self.host.read(settings.NODE_TOML), "", "data") or self.host.root + "/var/lib/graticule"
+        return str(Path(self.host.root + settings.CONFIGURATION, data))
+
+
+def through_loopback(listen: str) -> str:
+    """Returns an address at which a machine reaches its own listener."""
+    return re.sub(r"^0\.0\.0\.0:", "127.0.0.1:", listen).replace("[::]:", "[::1]:")
 
 
 STATE = "/var/lib/graticule-rollout"
 LAST_GOOD = f"{STATE}/last-good.json"
 PACKAGES = f"{STATE}/packages"
+STOPPED_BY_ROLLOUT = f"{STATE}/stopped"
 UNCONFIRMED = f"{STATE}/unconfirmed"

@@ -1,0 +1,57 @@
+# Checks the inputs on this machine. These resources wait for no node, so they also run while one is about to be removed,
+# and stop that if they fail; rollout/checks.py describes how.
+#
+# For this, a caller must not use `depends_on` for machines on the whole module. `nodes` should depend on them instead.
+
+locals {
+  package_inputs = {
+    directory        = var.directory
+    package          = var.package
+    package_sha256   = local.package_sha256
+    shipped          = local.shipped
+    admin_token_file = var.admin_token_file
+  }
+
+  # Nothing here may refer to var.nodes, which depends on the machines.
+  inputs = merge(local.package_inputs, {
+    mesh                 = var.mesh
+    documents            = var.documents
+    fleet_document       = local.fleet_document
+    signing_key          = var.signing.key_file
+    root_keys            = var.signing.root_keys
+    ingress_certificates = var.ingress_certificates
+    ingress_sha256       = local.ingress_sha256
+    usage                = var.usage
+    settings             = { for text in var.sample_settings[*] : "all nodes" => text }
+  })
+
+  encoded_inputs   = base64gzip(jsonencode(local.inputs))
+  encoded_settings = base64gzip(jsonencode(merge(local.package_inputs, { settings = local.settings })))
+}
+
+resource "terraform_data" "check_inputs" {
+  # Certificates for clients expire without a change.
+  triggers_replace = sha256("${local.encoded_inputs} ${local.renewal_period}")
+
+  provisioner "local-exec" {
+    interpreter = local.program
+    command     = "check-inputs"
+    environment = {
+      for index, offset in range(0, length(local.encoded_inputs), local.part_bytes) :
+      "INVENTORY_${index}" => substr(local.encoded_inputs, offset, local.part_bytes)
+    }
+  }
+}
+
+resource "terraform_data" "check_settings" {
+  triggers_replace = sha256(local.encoded_settings)
+
+  provisioner "local-exec" {
+    interpreter = local.program
+    command     = "check-settings"
+    environment = {
+      for index, offset in range(0, length(local.encoded_settings), local.part_bytes) :
+      "INVENTORY_${index}" => substr(local.encoded_settings, offset, local.part_bytes)
+    }
+  }
+}

@@ -1,0 +1,40 @@
+# Resources without an effect, which make a plan say what the rollout is going to do.
+
+locals {
+  # The texts can contain secrets, such as headers for backends, so they stay out of plans.
+  document_digests = merge(
+    { "fleet.toml" = substr(sha256(local.fleet_document), 0, 16) },
+    [for documents in var.documents[*] : { for path, text in documents : path => substr(sha256(text), 0, 16) }]...
+  )
+
+  # Revision.restart_key in rollout/node.py has the same rule.
+  restart_keys = {
+    for name, node in var.nodes : name => merge(
+      { package = try(substr(local.package_sha256, 0, 16), "missing") },
+      {
+        for path, text in node.files : basename(path) => substr(sha256(replace(text, "/(?m)^seeds = .*/", "")), 0, 16)
+        if !endswith(path, "/renew.env")
+      },
+    )
+  }
+}
+
+# A map, because `for_each` would fail on paths that are not known before the apply.
+resource "terraform_data" "documents" {
+  triggers_replace = merge(local.document_digests, {
+    for note in var.documents == null ? ["not managed: published ones stay"] : [] : "tenants" => note
+  })
+}
+
+# An update means that the node restarts. It follows the rollout, so it stays in the plans until one has succeeded.
+resource "terraform_data" "restart" {
+  for_each = var.nodes
+
+  input = (
+    contains(var.unreachable_nodes, each.key) ? { state = "left out: does not restart" } :
+    contains(var.drained_regions, each.value.region) ? { state = "drained: stops" } :
+    local.restart_keys[each.key]
+  )
+
+  depends_on = [terraform_data.rollout]
+}

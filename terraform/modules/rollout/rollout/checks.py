@@ -1,0 +1,139 @@
+"""Checks the inputs on this machine, and tells `retire` the result.
+
+Terraform destroys a resource before it creates others, and a destroy-time provisioner sees only the previous inputs. But
+the resources of checks.tf wait for no node, so they run at the same time. Each leaves a verdict in a file, which
+`retire` waits for.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import ingress
+import tokens
+from commands import RolloutError, execute, run
+from history import Documents
+from inventory import Inventory, read_planned
+from shipment import Shipment
+
+
+def check_inputs(inventory: Inventory, scratch: Path) -> None:
+    """Checks all that does not depend on the machines."""
+    Documents(inventory, scratch)
+    ingress.check(Shipment(inventory).pairs, scratch)
+    if inventory["settings"]:
+        check_settings(inventory, scratch)
+
+
+def check_settings(inventory: Inventory, scratch: Path) -> None:
+    """Checks the texts of node.toml and the files that they name, with the package if this machine can run it."""
+    tokens.load(inventory["admin_token_file"])
+    for name, node_toml in inventory["settings"].items():
+        tokens.check_accepted(name, node_toml)
+    program = unpack(inventory, scratch)
+    with tempfile.TemporaryDirectory(dir=scratch) as directory:
+        for name, file in inventory["shipped"].items():
+            link = Path(directory, "files", name)
+            link.parent.mkdir(parents=True, exist_ok=True)
+            link.symlink_to(Path(file["path"]).absolute())
+        for name, node_toml in inventory["settings"].items():
+            Path(directory, "node.toml").write_text(node_toml, encoding="utf-8")
+            errors = settings_errors(program or "graticule", directory).replace(f"{directory}/", "")
+            if errors and program:
+                raise RolloutError(f"the package refuses the settings of {name}:\n{errors}")
+            if errors:
+                raise Doubt(f"the graticule in PATH refuses the settings of {name}, and the package does not run here:\n{errors}")
+
+
+class Doubt(RolloutError):
+    """An error that stops only the removal of nodes, because the rollout can still ask the package on a machine."""
+
+
+def unpack(inventory: Inventory, scratch: Path) -> Path | None:
+    """Returns the `graticule` of the package, or None if it does not run on this machine."""
+    contents = read_planned(inventory["package"], inventory["package_sha256"])
+    program = scratch / "package"
+    program.write_bytes(contents)
+    program.chmod(0o700)
+    try:
+        if contents.startswith(b"!<arch>"):
+            run("dpkg-deb", "--extract", program, scratch / "unpacked")
+            program = scratch / "unpacked/usr/bin/graticule"
+        run(program, "--version")
+    except RolloutError:
+        return None
+    return program
+
+
+def settings_errors(program: str | Path, directory: str) -> str:
+    """Returns the errors of the text and of `files`. Other files that the settings name exist only on the machines."""
+    written = execute(program, "check", "--written-only", f"{directory}/node.toml")
+    if written.returncode != 0:
+        return (written.stdout + written.stderr).decode(errors="replace").strip() or f"exit status {written.returncode}"
+    findings = json.loads(execute(program, "check", "--json", f"{directory}/node.toml").stdout or "[]")
+    errors = [finding["message"] for finding in findings if finding["severity"] == "error"]
+    return "\n".join(error for error in errors if f"{directory}/files/" in error)
+
+
+def record(action: str, inventory: Inventory, directory: Path, scratch: Path) -> None:
+    """Runs a check, and holds a lock on the file of its verdict until that is final."""
+    verdict = {"run": terraform_run(), "error": "it was interrupted", "usage": inventory.get("usage")}
+    with open(directory / f"{action}.json", "a+") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        try:
+            CHECKS[action](inventory, scratch)
+            verdict["error"] = None
+        except (RolloutError, OSError) as error:
+            verdict["error"] = str(error)
+            if not isinstance(error, Doubt):
+                raise
+            print(f"warning: {error}")
+        finally:
+            file.truncate(0)
+            json.dump(verdict, file)
+
+
+def await_verdicts(directory: Path) -> tuple[Inventory, bool]:
+    """Fails if a check of this apply has failed. Returns the latest `usage`, and whether it is from this apply.
+
+    A check whose inputs have not changed does not run, and neither does any in `terraform destroy`.
+    """
+    this_run = terraform_run()
+    deadline = time.monotonic() + START_SECONDS_MAX
+    while True:
+        is_late = time.monotonic() >= deadline
+        verdicts = {action: read_verdict(directory / f"{action}.json") for action in CHECKS}
+        current = {action: verdict for action, verdict in verdicts.items() if verdict.get("run") == this_run}
+        for verdict in current.values():
+            if verdict["error"]:
+                raise RolloutError(f"the node stays in service, because a check of the new inputs has failed: {verdict['error']}")
+        if is_late or len(current) == len(CHECKS):
+            return verdicts["check-inputs"].get("usage") or {}, "check-inputs" in current
+        time.sleep(0.1)
+
+
+def read_verdict(path: Path) -> Inventory:
+    """Waits while the check runs."""
+    try:
+        with open(path) as file:
+            fcntl.flock(file, fcntl.LOCK_SH)
+            verdict: Inventory = json.load(file)
+            return verdict
+    except (FileNotFoundError, ValueError):
+        return {}
+
+
+def terraform_run() -> str:
+    """Identifies the Terraform process by its id and start time. All provisioners are its children."""
+    parent = os.getppid()
+    return f"{parent} {Path(f'/proc/{parent}/stat').read_text().rpartition(')')[2].split()[19]}"
+
+
+CHECKS: dict[str, Callable[[Inventory, Path], None]] = {"check-inputs": check_inputs, "check-settings": check_settings}
+START_SECONDS_MAX = 5

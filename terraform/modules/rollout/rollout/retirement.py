@@ -1,0 +1,108 @@
+"""Takes a node out of the fleet before its machine is destroyed: its vote, its traffic, its usage records and its keys."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from shlex import quote
+
+import certificates
+import history
+from commands import RolloutError, run
+from inventory import Inventory
+from node import STATE, Node
+from settings import CONFIGURATION
+
+
+@dataclass
+class Usage:
+    """Where the usage records of a node go. A state of release 0.2.0 does not say whether it `may_record` any."""
+
+    file: Path
+    may_record: bool
+    accept_loss: bool
+
+    @staticmethod
+    def of(stored: Inventory, latest: Inventory, is_current: bool) -> Usage:
+        """Combines the input in the state with the `latest` that a check has seen, which `is_current` in this apply."""
+        name = stored["nodes"][0]["name"]
+        usage = latest if is_current else stored.get("usage", {})
+        # An apply that has withdrawn the acceptance may have failed before it updated the state.
+        accept_loss = usage.get("accept_loss", False) and latest.get("accept_loss", True)
+        directory = Path(usage.get("directory") or Path(stored["directory"], "usage"))
+        is_named = name in os.environ.get(ACCEPT_LOSS, "").replace(",", " ").split()
+        return Usage(directory / f"{name}.jsonl", stored.get("records_usage", True), accept_loss or is_named)
+
+    def lose(self, node: Node, error: Exception) -> None:
+        """Fails unless the loss of the records is accepted."""
+        if not self.accept_loss:
+            raise RolloutError(
+                f"cannot export the usage records of {node.name} to {self.file}, so it is not removed: {error}\n"
+                "Correct this and try again. To give the records up, set usage.accept_loss = true, or run Terraform with "
+                f"{ACCEPT_LOSS}={node.name}, which also works for terraform destroy."
+            ) from error
+        print(f"warning: the usage records of {node.name} that were not exported are lost: {error}")
+
+
+def retire(node: Node, usage: Usage, scratch: Path) -> None:
+    print(f"{node.name}: draining")
+    try:
+        node.host.connect(CONNECT_SECONDS_MAX)
+    except RolloutError as error:
+        if usage.may_record:
+            usage.lose(node, error)
+        print(f"warning: {node.name} is removed without draining, and keeps its keys; revoke it if it still exists: {error}")
+        return
+    node.use_installed_admin()
+    node.check_token()
+    data = node.data_directory()
+    stores = node.host.shell(f"[ ! -d {quote(data)} ] || find -H {quote(data)} -maxdepth 2 -name {STORE}").splitlines()
+    if stores and not usage.accept_loss:
+        try:
+            usage.file.parent.mkdir(parents=True, exist_ok=True)
+            os.close(os.open(usage.file, os.O_WRONLY | os.O_CREAT, 0o600))
+        except OSError as error:
+            usage.lose(node, error)
+    try:
+        history.resign(node)
+    except RolloutError as error:
+        print(f"warning: {error}")
+    was_serving = node.host.is_running() and not node.is_drained()
+    if was_serving:
+        node.stop()
+    else:
+        node.host.stop()
+    try:
+        for store in stores:
+            export(node, store, usage.file, scratch)
+    except (RolloutError, OSError) as error:
+        if was_serving and not usage.accept_loss:
+            with suppress(RolloutError):
+                node.start()
+        usage.lose(node, error)
+    else:
+        if not stores and usage.may_record:
+            print(f"{node.name}: there are no usage records in {data}")
+        # A later node on this machine would offer the records again.
+        node.host.shell("xargs -0 rm -f --", "\0".join(stores).encode())
+    node.host.shell(f"rm -f {quote(data)}/history.redb*")
+    shipped = [f"{CONFIGURATION}/{name}" for name in ("documents", "files", "files.new", "ingress", "node.toml", "renew.env")]
+    # An interrupted write can have left a copy of the key.
+    node.host.shell(f"rm -f {node.host.path(certificates.DIRECTORY)}/node.*")
+    node.host.erase([*shipped, STATE])
+
+
+def export(node: Node, store: str, file: Path, scratch: Path) -> None:
+    """Exports a copy of a stopped node's store, so that the node keeps all records until the file has them."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=scratch) as copy:
+        Path(copy, STORE).write_bytes(node.host.shell_binary(f"cat {quote(store)}"))
+        print(f"{node.name}: usage {run('graticule', 'usage', 'export', file, '--data', copy).strip()}")
+
+
+ACCEPT_LOSS = "GRATICULE_ACCEPT_USAGE_LOSS"
+CONNECT_SECONDS_MAX = 10
+STORE = "usage.redb"

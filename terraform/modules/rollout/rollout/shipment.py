@@ -1,0 +1,117 @@
+"""Copies `files` and the certificates for clients to a host, where only the node can read them.
+
+They first go to a staged copy of /etc/graticule, in which the new package checks them with the new settings.
+"""
+
+from __future__ import annotations
+
+import io
+import tarfile
+
+import ingress
+from commands import RolloutError
+from inventory import Inventory, digest, read_planned
+from node import PACKAGES, STATE, Node, Revision
+from settings import CONFIGURATION, value
+
+
+class Shipment:
+    """The contents of these files, by their path below /etc/graticule."""
+
+    def __init__(self, inventory: Inventory) -> None:
+        self.pairs = ingress.load(inventory)
+        self.files = {f"files/{name}": read_planned(file["path"], file["sha256"]) for name, file in inventory["shipped"].items()}
+        for pair in self.pairs:
+            self.files.update(pair.files())
+        self.digests = {path: digest(contents) for path, contents in self.files.items()}
+        # Without ingress_certificates, the operator may manage that directory in another way.
+        self.directories = ["files", "ingress"] if self.pairs else ["files"]
+
+    def stage(self, node: Node, revision: Revision) -> bool:
+        """Uploads the settings and the files that differ, beside links to the others. Returns whether any file differs."""
+        installed = self.installed(node)
+        changed = {path: contents for path, contents in self.files.items() if installed.get(path) != self.digests[path]}
+        obsolete = installed.keys() - self.files.keys()
+        live = node.host.path(CONFIGURATION)
+        node.host.shell(
+            f"""
+            rm -rf {node.host.path(STAGE)}; mkdir -m 0700 {node.host.path(STAGE)}; cd {node.host.path(STAGE)}
+            if [ -d {live} ]; then cp -Rs {live}/. etc; else mkdir etc; fi
+            cd etc; rm -rf documents; xargs -0 rm -f --
+            """,
+            "\0".join([*obsolete, *changed, "node.toml"]).encode(),
+        )
+        upload(node, f"{STAGE}/etc", {**changed, "node.toml": revision.node_toml().encode()})
+        return bool(changed or obsolete)
+
+    def check(self, node: Node, revision: Revision, is_installed: bool, documents: dict[str, str]) -> None:
+        """Lets the package of a revision check the stage. Before the first installation, it can check only texts."""
+        try:
+            program = node.host.unpack(f"{PACKAGES}/{revision.package}", f"{STAGE}/package")
+            options = "" if is_installed else "--written-only"
+            node.host.shell(f"cd {node.host.path(STAGE)}/etc; {program} check {options} node.toml")
+            if documents:
+                upload(node, f"{STAGE}/documents", {path: text.encode() for path, text in documents.items()})
+                node.host.shell(f"cd {node.host.path(STAGE)}; mkdir -p documents/tenants; {program} check documents")
+        except RolloutError as error:
+            raise RolloutError(f"the package refuses the settings, files or documents on {node.name}: {error}") from error
+
+    def deliver(self, node: Node) -> None:
+        """Moves the staged files into place, each atomically. The user of the node must exist."""
+        if self.pairs:
+            node.host.write(MANAGES_INGRESS, b"")
+            # A renamed pair would conflict with its predecessor.
+            self.remove_obsolete(node, "ingress/")
+        own = f"chown -h {node.host.owner}:" if node.host.owner else "true"
+        node.host.shell(f"""
+            umask 022; live={node.host.path(CONFIGURATION)}; cd {node.host.path(STAGE)}/etc
+            for directory in {" ".join(self.directories)}; do
+                [ -d "$directory" ] || continue
+                find "$directory" -type f | while IFS= read -r file; do
+                    mkdir -p "$live/${{file%/*}}"; new="$live/files.new"
+                    install -m 0600 "$file" "$new"; {own} "$new"; sync "$new"; mv -T "$new" "$live/$file"
+                done
+                [ ! -d "$live/$directory" ] || find "$live/$directory" -type f -exec chmod 0600 {{}} + -exec {own} {{}} +
+            done
+        """)
+        discard_stage(node)
+
+    def prune(self, node: Node, revision: Revision) -> None:
+        """Deletes the files that only earlier revisions need, once `revision` is confirmed."""
+        self.remove_obsolete(node, "files/")
+        if not self.pairs and not value(revision.node_toml(), "ingress", "https") and node.host.exists(MANAGES_INGRESS):
+            node.host.remove(f"{CONFIGURATION}/ingress", MANAGES_INGRESS)
+
+    def remove_obsolete(self, node: Node, prefix: str) -> None:
+        if paths := [path for path in self.installed(node) if path.startswith(prefix) and path not in self.files]:
+            node.host.shell(f"cd {node.host.path(CONFIGURATION)}; xargs -0 rm -f --", "\0".join(paths).encode())
+
+    def installed(self, node: Node) -> dict[str, str]:
+        """Returns the SHA-256 of the files that a host has, by path."""
+        listing = node.host.shell(f"""
+            cd {node.host.path(CONFIGURATION)} 2>/dev/null || exit 0
+            for directory in {" ".join(self.directories)}; do
+                [ ! -d "$directory" ] || find "$directory" -xtype f -exec sha256sum --zero {{}} +
+            done
+        """)
+        return {line[66:]: line[:64] for line in listing.split("\0") if line}
+
+
+def upload(node: Node, directory: str, files: dict[str, bytes]) -> None:
+    """Writes any number of files with one command. Only the SSH user can read them."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for path, contents in files.items():
+            entry = tarfile.TarInfo(path)
+            entry.size = len(contents)
+            entry.mode = 0o600
+            archive.addfile(entry, io.BytesIO(contents))
+    node.host.shell(f"mkdir -p {node.host.path(directory)}; tar -xmo -f - -C {node.host.path(directory)}", buffer.getvalue())
+
+
+def discard_stage(node: Node) -> None:
+    node.host.remove(STAGE)
+
+
+MANAGES_INGRESS = f"{STATE}/manages-ingress"
+STAGE = f"{STATE}/stage"

@@ -1,0 +1,84 @@
+"""Certificates for clients, shipped files and admin tokens."""
+
+import hashlib
+import socket
+import ssl
+
+from harness import Scenario
+
+
+class Secrets(Scenario):
+    def make_pair(self, chain, key, host):
+        (self.work / chain).parent.mkdir(parents=True, exist_ok=True)
+        extensions = ["-addext", f"subjectAltName=DNS:{host}", "-addext", "basicConstraints=CA:FALSE"]
+        request = ["req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", *extensions]
+        self.command("openssl", *request, "-keyout", key, "-out", chain)
+
+    def handshake(self, chain, host):
+        context = ssl.create_default_context(cafile=self.work / chain)
+        with socket.create_connection(("127.0.0.1", self.ports["eu-1"] + 8), 5) as connection:
+            context.wrap_socket(connection, server_hostname=host).close()
+
+    def modes(self, directory):
+        root = self.file("eu-1", f"etc/graticule/{directory}")
+        return {str(file.relative_to(root)): file.stat().st_mode & 0o777 for file in root.rglob("*") if file.is_file()}
+
+    def test_pairs_are_checked_served_and_removed(self):
+        self.create("eu-1", https=True, ingress_certificates="live")
+        self.make_pair("live/shop.pem", "shop.key", "shop.example")
+        self.make_pair("archive/fullchain1.pem", "archive/privkey1.pem", "*.blog.example")
+        (self.work / "live/blog").mkdir()
+        for name in ("fullchain", "privkey"):
+            (self.work / f"live/blog/{name}.pem").symlink_to(f"../../archive/{name}1.pem")
+        self.apply("has no shop.key")
+        key = self.work / "live/shop.key"
+        key.write_text((self.work / "archive/privkey1.pem").read_text())
+        self.apply("is not the key of")
+        key.write_text((self.work / "shop.key").read_text())
+        self.apply()
+        self.handshake("live/shop.pem", "shop.example")
+        self.handshake("live/blog/fullchain.pem", "www.blog.example")
+        self.assertEqual(self.modes("ingress"), dict.fromkeys(["blog.key", "blog.pem", "shop.key", "shop.pem"], 0o600))
+        self.assertNotIn(key.read_text().splitlines()[1], (self.work / "terraform.tfstate").read_text())
+
+        key.write_text(key.read_text() + "\n")
+        self.assertIn('~ "shop.key"', self.terraform("plan"))
+
+        pid = self.pid("eu-1")
+        self.make_pair("renewed/new.pem", "renewed/new.key", "shop.example")
+        self.rollout["ingress_certificates"] = "renewed"
+        self.apply()
+        self.handshake("renewed/new.pem", "shop.example")
+        self.assertEqual((self.pid("eu-1"), sorted(self.modes("ingress"))), (pid, ["new.key", "new.pem"]))
+
+        self.has_https = False
+        self.rollout["ingress_certificates"] = None
+        self.apply()
+        self.assertEqual(self.modes("ingress"), {})
+
+    def test_files_are_shipped_replaced_and_removed(self):
+        self.create("eu-1", files={"large.bin": "large", "shop/client.key": "root.key"})
+        installed = self.file("eu-1", "etc/graticule/files/large.bin")
+        for contents in (bytes(range(256)) * 20000, b"\xff\0"):
+            (self.work / "large").write_bytes(contents)
+            self.apply()
+            self.assertEqual(installed.read_bytes(), contents)
+        self.assertEqual(self.modes("files"), {"large.bin": 0o600, "shop/client.key": 0o600})
+        self.rollout["files"] = {}
+        self.apply()
+        self.assertEqual(self.modes("files"), {})
+        self.assertEqual(list(self.file("eu-1", "var").rglob("*.key")), [])
+
+    def test_token_is_used_until_destruction(self):
+        token = "graticule_" + "5e" * 32
+        self.create("eu-1")
+        self.apply()
+        self.config["admin_tokens"] = [{"name": "ci", "role": "operator", "sha256": hashlib.sha256(token.encode()).hexdigest()}]
+        (self.work / "token").write_text(f"{token}\n")
+        self.rollout["admin_token_file"] = "token"
+        self.assertNotIn(token, self.apply() + (self.work / "terraform.tfstate").read_text())
+        (self.work / "token").write_text("graticule_wrong")
+        self.terraform("destroy", "-auto-approve", error="does not accept the rollout as an operator")
+        self.assertEqual(self.status("eu-1"), 200)
+        (self.work / "token").write_text(token)
+        self.assertNotIn("warning", self.terraform("destroy", "-auto-approve"))
