@@ -118,16 +118,42 @@ use_terraform() {
 
 use_step_ca() { use_go_program step-ca github.com/smallstep/certificates/cmd/step-ca@v0.30.2; }
 
-# Creates a minimal Debian system with systemd. The download is cached.
-create_debian_root() { # DIRECTORY
-    local cached="$tools/bookworm.tar"
-    mkdir -p "$tools" "$1"
+# Fills DIRECTORY with `FUNCTION DIRECTORY`. The result is cached until the text of the function changes.
+cached_root() { # NAME DIRECTORY FUNCTION
+    local cached
+    cached="$tools/$1-$(declare -f "$3" | sha256sum | cut -c-12).tar"
+    mkdir -p "$tools" "$2"
     if [ -e "$cached" ]; then
-        tar -xf "$cached" -C "$1"
+        tar -xf "$cached" -C "$2"
     else
-        use_debian_package debootstrap && quietly unshare --mount debootstrap --variant=minbase --include=systemd bookworm "$1" &&
-            tar -cf "$cached.new" --exclude='*.deb' -C "$1" . && mv "$cached.new" "$cached"
+        use_debian_package debootstrap && "$3" "$2" &&
+            tar -cf "$cached.$$" --exclude='*.deb' -C "$2" . && mv "$cached.$$" "$cached"
     fi
+}
+
+bootstrap_minimal() { quietly unshare --mount debootstrap --variant=minbase --include=systemd,logrotate bookworm "$1"; }
+
+bootstrap_cloud() {
+    quietly unshare --mount debootstrap --variant=minbase \
+        --include=systemd,systemd-sysv,dbus,openssh-server,sudo,curl,jq,openssl,logrotate,iproute2 trixie "$1" &&
+        # debootstrap cannot resolve the virtual packages that cloud-init depends on.
+        quietly env DEBIAN_FRONTEND=noninteractive unshare --pid --kill-child --mount-proc --root "$1" \
+            sh -ec 'apt-get update; apt-get install --yes --no-install-recommends cloud-init unattended-upgrades'
+}
+
+# Creates a minimal Debian 12 with systemd and logrotate.
+create_debian_root() { cached_root bookworm "$1" bootstrap_minimal; } # DIRECTORY
+
+# Creates a Debian 13 with cloud-init and an SSH server, like the images of the clouds.
+create_cloud_root() { cached_root trixie "$1" bootstrap_cloud; } # DIRECTORY
+
+# Writes the node.toml, documents and certificate of one node, whose backend for eu-only.example is 127.0.0.1:9101.
+create_node_directory() { # DIRECTORY AUTHORITY
+    local extension
+    quietly graticule init "$1"
+    quietly graticule ca init "$2" --mesh example
+    quietly graticule ca issue --ca "$2" --region eu-central --node eu-central-1 --out "$1/certificates"
+    for extension in pem key; do mv "$1/certificates"/{eu-central-1,node}."$extension"; done
 }
 
 # Copies the modules without local state, and lets Terraform find no provider except those in DIRECTORY/providers.
