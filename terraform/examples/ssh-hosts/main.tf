@@ -1,0 +1,95 @@
+# A fleet on Debian machines that exist already, or that another configuration creates. It needs no provider.
+
+locals {
+  ssh       = { for name, host in var.hosts : name => coalesce(host.ssh, "deploy@${host.address}") }
+  root_keys = [for path in var.signing.public_key_files : trimspace(file(path))]
+
+  # Up to eight nodes from as many regions as possible. A change of seeds restarts no node.
+  members         = { for name, host in var.hosts : host.region => name... }
+  seed_candidates = flatten([for index in range(8) : [for names in local.members : names[index] if index < length(names)]])
+  seeds = [
+    for index, name in local.seed_candidates :
+    format(strcontains(var.hosts[name].address, ":") ? "[%s]:%d" : "%s:%d", var.hosts[name].address, var.hosts[name].mesh_port)
+    if index < 8
+  ]
+
+  ready_path = "/.graticule/ready"
+}
+
+module "config" {
+  source   = "../../modules/node-config"
+  for_each = var.hosts
+
+  name               = each.key
+  region             = each.value.region
+  mesh               = var.mesh
+  address            = each.value.address
+  mesh_port          = each.value.mesh_port
+  workers            = each.value.workers
+  seeds              = local.seeds
+  root_keys          = local.root_keys
+  certificates       = { renewal_url = var.certificates.renewal_url }
+  drain              = { delay_seconds = var.drain_delay_seconds }
+  settings           = var.node_settings
+  admin_tokens       = var.admin_tokens
+  metrics_listen     = var.metrics_listen
+  access_log         = var.access_log
+  ssh_keys           = var.ssh_keys
+  cloud_init         = var.cloud_init
+  files_in_user_data = false
+
+  ingress = {
+    https          = var.ingress_certificates == null ? null : "0.0.0.0:443"
+    ready_path     = local.ready_path
+    proxy_protocol = try(var.load_balancers[each.value.region].proxy_protocol, [])
+    trusted        = try(var.load_balancers[each.value.region].trusted, [])
+  }
+}
+
+module "rollout" {
+  source = "../../modules/rollout"
+
+  mesh                  = var.mesh
+  regions               = var.regions
+  package               = var.package
+  allow_empty_documents = var.allow_empty_documents
+  fleet_settings        = var.fleet_settings
+  signing               = { key_file = var.signing.key_file, root_keys = local.root_keys }
+  ingress_certificates  = var.ingress_certificates
+  files                 = var.files
+  admin_token_file      = var.admin_token_file
+  ssh_keys              = var.ssh_keys
+  ssh_arguments         = var.ssh_arguments
+  first_regions         = var.first_regions
+  health                = var.health
+  usage                 = var.usage
+  drained_regions       = var.drained_regions
+  unreachable_nodes     = var.unreachable_nodes
+
+  documents = var.tenants == null ? null : {
+    for name in fileset(var.tenants, "*.toml") : "tenants/${name}" => file("${var.tenants}/${name}")
+  }
+
+  certificates = {
+    authority     = var.certificates.authority
+    issuer        = file("${var.certificates.authority}/ca.pem")
+    also_trusted  = [for path in var.certificates.also_trusted_files : file(path)]
+    issue_command = var.certificates.issue_command
+  }
+
+  load_balancers = {
+    for region, balancer in var.load_balancers : region => "${trimsuffix(balancer.url, "/")}${local.ready_path}"
+    if balancer.url != null
+  }
+
+  nodes = {
+    for name, host in var.hosts : name => {
+      region          = host.region
+      machine         = lookup(var.machines, name, name)
+      ssh             = local.ssh[name]
+      private_address = host.private_address
+      admin           = module.config[name].admin
+      files           = module.config[name].files
+    }
+  }
+}

@@ -1,0 +1,14 @@
+output "cloud_init" {
+  description = "For each host, optional user data that creates the user `deploy` with ssh_keys. It has no settings and no secret."
+  value       = { for name, config in module.config : name => config.cloud_init }
+}
+
+output "admin" {
+  description = "For each node, its SSH destination and the address of its admin API on that machine."
+  value       = { for name, config in module.config : name => { ssh = local.ssh[name], address = config.admin } }
+}
+
+output "fleet_document" {
+  description = "The text of fleet.toml."
+  value       = module.rollout.fleet_document
+}

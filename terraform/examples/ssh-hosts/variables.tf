@@ -1,0 +1,247 @@
+# Inputs that are passed on are checked by the modules node-config and rollout. Paths are relative to the working directory.
+
+variable "mesh" {
+  description = "The name of the mesh, as in the certificate of its authority."
+  type        = string
+  default     = "example"
+  nullable    = false
+}
+
+variable "regions" {
+  description = "The regions of the fleet document, by name."
+  type = map(object({
+    country   = string
+    latitude  = number
+    longitude = number
+    labels    = optional(list(string), [])
+  }))
+}
+
+variable "hosts" {
+  description = <<-TEXT
+    The machines, by the name of their node. Other nodes reach one at the IP `address`, from the UDP port `mesh_port` up.
+    `ssh` is USER@HOST or ssh://USER@HOST:PORT; by default, the user `deploy` at `address`. With `private_address`, the
+    rollout waits until an interface has this address.
+  TEXT
+  type = map(object({
+    region          = string
+    address         = string
+    ssh             = optional(string)
+    mesh_port       = optional(number, 7400)
+    workers         = optional(number)
+    private_address = optional(string)
+  }))
+
+  validation {
+    condition     = alltrue([for host in var.hosts : can(regex("^[^-\\s]\\S*$", coalesce(host.ssh, "default")))])
+    error_message = "ssh is one destination, such as admin@192.0.2.1 or ssh://admin@192.0.2.1:2222. Put options into ssh_arguments."
+  }
+
+  validation {
+    condition     = length(distinct([for host in var.hosts : coalesce(host.ssh, "deploy@${host.address}")])) == length(var.hosts)
+    error_message = "Two hosts have the same SSH destination, and a machine runs one node. Behind one NAT, give each its own ssh, such as ssh://deploy@192.0.2.1:2201."
+  }
+
+  validation {
+    condition = alltrue(flatten([
+      for name, host in var.hosts : [
+        for other_name, other in var.hosts : other.mesh_port > host.mesh_port + coalesce(host.workers, 64)
+        if other_name != name && other.address == host.address && other.mesh_port >= host.mesh_port
+      ]
+    ]))
+    error_message = "Hosts with the same address have overlapping UDP ports. Each uses mesh_port, and one more for each of up to 64 workers: use 7400, 7500 and so on."
+  }
+}
+
+variable "machines" {
+  description = "By host, an id that changes when its machine is replaced or installed anew. The default is the name of the host."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+
+  validation {
+    condition     = length(setsubtract(keys(var.machines), keys(var.hosts))) == 0
+    error_message = "Each of these names must be in hosts."
+  }
+
+  validation {
+    condition     = length(distinct([for name in keys(var.hosts) : lookup(var.machines, name, name)])) == length(var.hosts)
+    error_message = "Each host needs another id, because SSH host keys are recorded by it. Use ids such as eu-central-1-second."
+  }
+}
+
+variable "load_balancers" {
+  description = <<-TEXT
+    By region, the load balancer in front of its hosts. A rollout requires a readiness request through `url`, such as
+    http://192.0.2.1. `proxy_protocol` are the networks from which it sends PROXY headers, and `trusted` those from which
+    it sends X-Forwarded-For.
+  TEXT
+  type = map(object({
+    url            = optional(string)
+    proxy_protocol = optional(list(string), [])
+    trusted        = optional(list(string), [])
+  }))
+  default  = {}
+  nullable = false
+
+  validation {
+    condition     = length(setsubtract(keys(var.load_balancers), keys(var.regions))) == 0
+    error_message = "Each of these regions must be in regions."
+  }
+
+  validation {
+    condition     = alltrue([for balancer in var.load_balancers : can(regex("^https?://[^/\\s]+/?$", balancer.url)) if balancer.url != null])
+    error_message = "A url has a scheme and no path, such as http://192.0.2.1."
+  }
+}
+
+variable "package" {
+  description = "The .deb file on this machine, from node/packaging/build."
+  type        = string
+}
+
+variable "tenants" {
+  description = "The directory with a NAME.toml for each tenant. With null, tenants are left to `graticule apply`."
+  type        = string
+  default     = "tenants"
+}
+
+variable "allow_empty_documents" {
+  description = "Whether that directory may be empty or missing, which removes all tenants from the fleet."
+  type        = bool
+  default     = null
+}
+
+variable "fleet_settings" {
+  description = "TOML for fleet.toml besides the mesh and its regions: revoked, [sets] and [signers]."
+  type        = string
+  default     = null
+}
+
+variable "signing" {
+  description = "The key that signs documents, and the files with the public keys of all root signers."
+  type = object({
+    key_file         = optional(string, "root.key")
+    public_key_files = optional(list(string), ["root.pub"])
+  })
+  default  = {}
+  nullable = false
+}
+
+variable "certificates" {
+  description = <<-TEXT
+    The directory of the authority that issues the certificates of nodes, the files of other trusted authorities, a
+    command that issues instead of `graticule ca issue`, and the URL of a step-ca that renews.
+  TEXT
+  type = object({
+    authority          = optional(string, "authority")
+    also_trusted_files = optional(list(string), [])
+    issue_command      = optional(string)
+    renewal_url        = optional(string)
+  })
+  default  = {}
+  nullable = false
+}
+
+variable "ingress_certificates" {
+  description = "A directory with certificates for clients: pairs of NAME.pem and NAME.key, or those of certbot. Enables HTTPS."
+  type        = string
+  default     = null
+}
+
+variable "admin_tokens" {
+  description = "The tokens of the admin API, as `graticule token` prints their entries."
+  type        = list(object({ name = string, role = string, sha256 = string }))
+
+  validation {
+    condition     = contains(var.admin_tokens[*].role, "operator")
+    error_message = "The rollout needs the token of an operator. Create one with `graticule token --name terraform --role operator`."
+  }
+}
+
+variable "admin_token_file" {
+  description = "A file with an operator's token. Without it, the rollout reads GRATICULE_TOKEN."
+  type        = string
+  default     = null
+}
+
+variable "node_settings" {
+  description = "Further settings for node.toml, as an object such as { usage = { period = \"1h\" } }."
+  type        = any
+  default     = {}
+  nullable    = false
+}
+
+variable "files" {
+  description = "Further files by NAME, such as geo databases. node_settings refers to them as \"files/NAME\"."
+  type        = map(string)
+  default     = null
+}
+
+variable "metrics_listen" {
+  description = "ADDRESS:PORT of a listener that serves only /metrics, without tokens."
+  type        = string
+  default     = null
+}
+
+variable "access_log" {
+  description = "Whether nodes write /var/log/graticule/access.log, which the package rotates."
+  type        = bool
+  default     = null
+}
+
+variable "ssh_keys" {
+  description = "The public keys that may log in as the SSH user; all others are revoked. With null, they are left as they are."
+  type        = list(string)
+  default     = null
+}
+
+variable "ssh_arguments" {
+  description = "Further arguments for ssh, such as an identity file or a jump host."
+  type        = list(string)
+  default     = null
+}
+
+variable "cloud_init" {
+  description = "Further top-level keys for the output `cloud_init`. They replace generated keys of the same name."
+  type        = any
+  default     = {}
+  nullable    = false
+}
+
+variable "drain_delay_seconds" {
+  description = "How long a stopping node still accepts requests: longer than load balancers or DNS take to avoid it."
+  type        = number
+  default     = 30
+  nullable    = false
+}
+
+variable "first_regions" {
+  description = "The regions that are updated first, in this order. The others follow by name."
+  type        = list(string)
+  default     = null
+}
+
+variable "health" {
+  description = "How long a restarted node may take to become healthy, how long it must stay so, and a command that must then succeed."
+  type        = object({ timeout_seconds = optional(number), soak_seconds = optional(number), command = optional(string) })
+  default     = null
+}
+
+variable "usage" {
+  description = "The directory for the usage records of removed nodes, and whether a node is removed even if their export fails."
+  type        = object({ directory = optional(string), accept_loss = optional(bool) })
+  default     = null
+}
+
+variable "drained_regions" {
+  description = "The regions whose nodes are drained and kept stopped."
+  type        = set(string)
+  default     = null
+}
+
+variable "unreachable_nodes" {
+  description = "The nodes that a rollout leaves out. They catch up when they are taken off this list."
+  type        = set(string)
+  default     = null
+}
