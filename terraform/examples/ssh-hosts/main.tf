@@ -14,6 +14,9 @@ locals {
   ]
 
   ready_path = "/.graticule/ready"
+
+  # The state and the nodes get only the hash.
+  rollout_token = { name = "terraform", role = "operator", sha256 = sha256(trimspace(file(var.admin_token_file))) }
 }
 
 module "config" {
@@ -31,7 +34,7 @@ module "config" {
   certificates       = { renewal_url = var.certificates.renewal_url }
   drain              = { delay_seconds = var.drain_delay_seconds }
   settings           = var.node_settings
-  admin_tokens       = var.admin_tokens
+  admin_tokens       = concat([local.rollout_token], var.admin_tokens)
   metrics_listen     = var.metrics_listen
   access_log         = var.access_log
   ssh_keys           = var.ssh_keys

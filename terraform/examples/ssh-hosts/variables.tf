@@ -149,20 +149,23 @@ variable "ingress_certificates" {
   default     = null
 }
 
-variable "admin_tokens" {
-  description = "The tokens of the admin API, as `graticule token` prints their entries."
-  type        = list(object({ name = string, role = string, sha256 = string }))
+variable "admin_token_file" {
+  description = "A file with the token that the rollout uses for the admin API."
+  type        = string
+  default     = "admin.token"
+  nullable    = false
 
   validation {
-    condition     = contains(var.admin_tokens[*].role, "operator")
-    error_message = "The rollout needs the token of an operator. Create one with `graticule token --name terraform --role operator`."
+    condition     = can(regex("^[A-Za-z0-9_-]{32,}$", trimspace(file(var.admin_token_file))))
+    error_message = "The file must contain a token of at least 32 letters and digits. Create it with `(umask 077; openssl rand -hex 32 > admin.token)`."
   }
 }
 
-variable "admin_token_file" {
-  description = "A file with an operator's token. Without it, the rollout reads GRATICULE_TOKEN."
-  type        = string
-  default     = null
+variable "admin_tokens" {
+  description = "Further tokens of the admin API, as `graticule token` prints their entries."
+  type        = list(object({ name = string, role = string, sha256 = string }))
+  default     = []
+  nullable    = false
 }
 
 variable "node_settings" {

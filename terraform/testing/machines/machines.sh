@@ -68,7 +68,7 @@ power_on() { # NAME
             sh -ec 'mount -t tmpfs tmpfs /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; "$@"; exit' - \
             systemd-nspawn --quiet --register=no --keep-unit --link-journal=no --resolv-conf=off --console=passive \
             --directory "$work/$1" --network-namespace-path "/run/netns/$1" --boot
-    ) &
+    ) >>"$work/$1.console" 2>&1 &
     containers[$1]=$!
 }
 

@@ -1,10 +1,10 @@
 # Plans a fleet of four hosts. .ci/terraform-ssh applies the example.
 
 variables {
-  package      = "main.tf"
-  certificates = { authority = ".terraform/test-keys/authority" }
-  signing      = { key_file = ".terraform/test-keys/root.key", public_key_files = [".terraform/test-keys/root.pub"] }
-  admin_tokens = [{ name = "terraform", role = "operator", sha256 = "bf7db5ba38a2ced912879cd231a43ce269440974431d106a825dea731a59ac78" }]
+  package          = "main.tf"
+  certificates     = { authority = ".terraform/test-keys/authority" }
+  signing          = { key_file = ".terraform/test-keys/root.key", public_key_files = [".terraform/test-keys/root.pub"] }
+  admin_token_file = ".terraform/test-keys/admin.token"
 
   regions = {
     eu-central = { country = "DE", latitude = 50.11, longitude = 8.68 }
@@ -42,6 +42,11 @@ run "hosts_keep_their_users_and_ports" {
     condition     = strcontains(module.config["us-east-2"].files["/etc/graticule/node.toml"], "listen = \"0.0.0.0:7500\"\nadvertise = \"198.51.100.1:7500\"")
     error_message = "A node behind NAT must advertise the public address without binding it."
   }
+
+  assert {
+    condition     = strcontains(module.config["us-east-2"].files["/etc/graticule/node.toml"], sha256(trimspace(file(var.admin_token_file))))
+    error_message = "The admin API must require the token of the rollout."
+  }
 }
 
 run "options_reach_the_nodes" {
@@ -51,6 +56,7 @@ run "options_reach_the_nodes" {
     ssh_keys       = ["ssh-ed25519 AAAA first"]
     node_settings  = { ingress = { limits = { connections_max = 4321 } }, usage = { period = "1h" } }
     files          = { "notes.txt" = "README.md" }
+    admin_tokens   = [{ name = "console", role = "viewer", sha256 = "bf7db5ba38a2ced912879cd231a43ce269440974431d106a825dea731a59ac78" }]
     metrics_listen = "0.0.0.0:9902"
     access_log     = true
     load_balancers = { eu-central = { url = "http://192.0.2.100/", proxy_protocol = ["10.1.0.0/24"] }, us-east = { trusted = ["10.2.0.0/24"] } }
@@ -58,7 +64,7 @@ run "options_reach_the_nodes" {
 
   assert {
     condition = alltrue([
-      for text in ["connections_max = 4321", "role = \"operator\"", "0.0.0.0:9902", "/var/log/graticule/access.log", "proxy_protocol = [\"10.1.0.0/24\"]"] :
+      for text in ["connections_max = 4321", "role = \"viewer\"", "0.0.0.0:9902", "/var/log/graticule/access.log", "proxy_protocol = [\"10.1.0.0/24\"]"] :
       strcontains(module.config["eu-central-1"].files["/etc/graticule/node.toml"], text)
     ])
     error_message = "Settings, tokens, the metrics listener, the access log and the load balancer must be in node.toml."
@@ -148,12 +154,12 @@ run "machines_have_different_ids" {
   expect_failures = [var.machines]
 }
 
-run "rollout_needs_an_operator" {
+run "token_file_contains_a_token" {
   command = plan
 
   variables {
-    admin_tokens = []
+    admin_token_file = "README.md"
   }
 
-  expect_failures = [var.admin_tokens]
+  expect_failures = [var.admin_token_file]
 }
