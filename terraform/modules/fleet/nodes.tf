@@ -14,14 +14,18 @@ locals {
     }
   ]...)
 
+  # `infrastructure` refers to whole modules, so each machine depends on all their resources. Routes, firewall rules and load
+  # balancers therefore exist before the nodes start, and until they are drained.
   machines = { for name, node in local.nodes : name => local.infrastructure[node.region].machines[name] }
 
   # Up to eight nodes from as many regions as possible. A change of seeds restarts no node.
   seed_candidates = flatten([for number in [1, 2, 3] : [for name, node in local.nodes : name if node.number == number]])
   seeds           = [for index, name in local.seed_candidates : "${local.addresses[name]}:7400" if index < 8]
 
-  https      = var.ingress_certificates != null
-  ready_path = "/.graticule/ready"
+  https          = var.ingress_certificates != null
+  ready_path     = "/.graticule/ready"
+  metrics_listen = one(formatlist("0.0.0.0:%d", var.metrics[*].port))
+
   readiness_urls = {
     for name, region in local.regions : name => "http://${local.infrastructure[name].load_balancer.address}${local.ready_path}" if region.load_balancer
   }
@@ -45,7 +49,7 @@ module "config" {
 
   access_log        = var.access_log
   admin_tokens      = var.admin_tokens
-  metrics_listen    = one(formatlist("0.0.0.0:%d", var.metrics[*].port))
+  metrics_listen    = local.metrics_listen
   private_interface = lookup(local.private_interfaces, each.key, null)
   # The rollout writes the files, so the clouds' limits of user data do not apply to the settings.
   files_in_user_data = false
@@ -55,6 +59,23 @@ module "config" {
     ready_path     = local.ready_path
     proxy_protocol = each.value.load_balancer ? local.load_balancer_sources[each.value.region] : []
   }
+}
+
+# The same settings without anything that depends on a machine, so that they can be checked before one is replaced.
+module "sample_config" {
+  source = "../node-config"
+
+  name           = "sample"
+  region         = "sample"
+  mesh           = var.mesh
+  address        = "127.0.0.1"
+  root_keys      = var.signing.root_keys
+  ingress        = { https = local.https ? "0.0.0.0:443" : null, ready_path = local.ready_path }
+  drain          = { delay_seconds = var.drain_delay_seconds }
+  settings       = var.node_settings
+  access_log     = var.access_log
+  admin_tokens   = var.admin_tokens
+  metrics_listen = local.metrics_listen
 }
 
 module "rollout" {
@@ -80,7 +101,8 @@ module "rollout" {
   drained_regions       = var.drained_regions
   unreachable_nodes     = var.unreachable_nodes
 
-  load_balancers = local.readiness_urls
+  load_balancers  = local.readiness_urls
+  sample_settings = module.sample_config.files["/etc/graticule/node.toml"]
 
   nodes = {
     for name, node in local.nodes : name => {
@@ -93,8 +115,4 @@ module "rollout" {
       private_address = contains(keys(local.private_interfaces), name) ? local.infrastructure[node.region].private_addresses[name] : null
     }
   }
-
-  # Routes, firewall rules and load balancers must exist before the nodes start, and until they are drained.
-  # This value refers to whole modules, so it depends on all their resources.
-  depends_on = [local.infrastructure]
 }

@@ -78,7 +78,8 @@ variable "certificates" {
   description = <<-TEXT
     `authority` is a directory from `graticule ca init`. For another CA, it contains only ca.pem, and `issue_command` writes
     the files $CERTIFICATE and $KEY for $URI. `generate` creates an authority in the Terraform state instead.
-    `also_trusted` lists further authorities as PEM, and `renewal_url` is that of a step-ca.
+    `also_trusted` lists further authorities as PEM, and `renewal_url` is that of a step-ca. Every `renewal_hours`, the
+    plan contains a rollout that renews certificates: by default 168, or 12 with `issue_command`.
   TEXT
   type = object({
     authority     = optional(string)
@@ -86,6 +87,7 @@ variable "certificates" {
     generate      = optional(bool, false)
     also_trusted  = optional(list(string), [])
     renewal_url   = optional(string)
+    renewal_hours = optional(number)
   })
 
   validation {

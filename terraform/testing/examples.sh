@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# Installs providers into $work/providers, and serves modules by git URL. Source it after .ci/lib.sh.
+# What examples need in .ci/terraform and .ci/terraform-aws: providers in $work/providers, keys, and modules at a git URL.
 
 mirror="$(realpath -m "${PROVIDER_MIRROR:-$tools/providers}")"
 
@@ -50,4 +50,11 @@ commit_modules() { # REPOSITORY TAG [COMMIT]
 # Makes the configuration in DIRECTORY fetch its modules from a tag of REPOSITORY.
 use_git_sources() { # DIRECTORY REPOSITORY TAG
     sed -i -E "s#\"(\.\./\.\.|git::[^\"]*//terraform)/(modules/[a-z-]+)[^\"]*\"#\"git::file://$2//terraform/\2?ref=$3\"#" "$1"/*.tf
+}
+
+# Creates the files that the README of an example describes, in the current directory.
+create_keys() {
+    quietly graticule ca init authority --mesh example
+    graticule signer new root.key >root.pub 2>/dev/null
+    openssl rand -hex 32 >admin.token
 }
