@@ -13,10 +13,12 @@ locals {
     if index < 8
   ]
 
+  https      = var.ingress_certificates == null ? null : "0.0.0.0:443"
   ready_path = "/.graticule/ready"
 
   # The state and the nodes get only the hash.
   rollout_token = { name = "terraform", role = "operator", sha256 = sha256(trimspace(file(var.admin_token_file))) }
+  admin_tokens  = concat([local.rollout_token], var.admin_tokens)
 }
 
 module "config" {
@@ -34,7 +36,7 @@ module "config" {
   certificates       = { renewal_url = var.certificates.renewal_url }
   drain              = { delay_seconds = var.drain_delay_seconds }
   settings           = var.node_settings
-  admin_tokens       = concat([local.rollout_token], var.admin_tokens)
+  admin_tokens       = local.admin_tokens
   metrics_listen     = var.metrics_listen
   access_log         = var.access_log
   ssh_keys           = var.ssh_keys
@@ -42,11 +44,28 @@ module "config" {
   files_in_user_data = false
 
   ingress = {
-    https          = var.ingress_certificates == null ? null : "0.0.0.0:443"
+    https          = local.https
     ready_path     = local.ready_path
     proxy_protocol = try(var.load_balancers[each.value.region].proxy_protocol, [])
     trusted        = try(var.load_balancers[each.value.region].trusted, [])
   }
+}
+
+# The same settings without anything that depends on a machine, so that they can be checked before one is replaced.
+module "sample_config" {
+  source = "../../modules/node-config"
+
+  name           = "sample"
+  region         = "sample"
+  mesh           = var.mesh
+  address        = "127.0.0.1"
+  root_keys      = local.root_keys
+  ingress        = { https = local.https, ready_path = local.ready_path }
+  drain          = { delay_seconds = var.drain_delay_seconds }
+  settings       = var.node_settings
+  admin_tokens   = local.admin_tokens
+  metrics_listen = var.metrics_listen
+  access_log     = var.access_log
 }
 
 module "rollout" {
@@ -68,6 +87,7 @@ module "rollout" {
   usage                 = var.usage
   drained_regions       = var.drained_regions
   unreachable_nodes     = var.unreachable_nodes
+  sample_settings       = module.sample_config.files["/etc/graticule/node.toml"]
 
   documents = var.tenants == null ? null : {
     for name in fileset(var.tenants, "*.toml") : "tenants/${name}" => file("${var.tenants}/${name}")
@@ -78,6 +98,7 @@ module "rollout" {
     issuer        = file("${var.certificates.authority}/ca.pem")
     also_trusted  = [for path in var.certificates.also_trusted_files : file(path)]
     issue_command = var.certificates.issue_command
+    renewal_hours = var.certificates.renewal_hours
   }
 
   load_balancers = {

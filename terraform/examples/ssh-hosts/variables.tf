@@ -131,13 +131,15 @@ variable "signing" {
 variable "certificates" {
   description = <<-TEXT
     The directory of the authority that issues the certificates of nodes, the files of other trusted authorities, a
-    command that issues instead of `graticule ca issue`, and the URL of a step-ca that renews.
+    command that issues instead of `graticule ca issue`, the URL of a step-ca that renews, and the hours after which the
+    plan contains a rollout that renews.
   TEXT
   type = object({
     authority          = optional(string, "authority")
     also_trusted_files = optional(list(string), [])
     issue_command      = optional(string)
     renewal_url        = optional(string)
+    renewal_hours      = optional(number)
   })
   default  = {}
   nullable = false

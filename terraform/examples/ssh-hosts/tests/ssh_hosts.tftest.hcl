@@ -86,17 +86,6 @@ run "options_reach_the_nodes" {
   }
 }
 
-run "documents_pass_graticule_check" {
-  module {
-    source = "../../testing/check-node"
-  }
-
-  variables {
-    fleet_document = run.hosts_keep_their_users_and_ports.fleet_document
-    tenants        = "tenants"
-  }
-}
-
 run "one_machine_runs_one_node" {
   command = plan
 
@@ -162,4 +151,15 @@ run "token_file_contains_a_token" {
   }
 
   expect_failures = [var.admin_token_file]
+}
+
+run "documents_pass_graticule_check" {
+  module {
+    source = "../../testing/check-node"
+  }
+
+  variables {
+    fleet_document = run.hosts_keep_their_users_and_ports.fleet_document
+    tenants        = "tenants"
+  }
 }
