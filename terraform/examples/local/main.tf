@@ -50,19 +50,20 @@ module "rollout" {
   certificates = { authority = "${local.directory}/authority", issuer = file("${local.directory}/authority/ca.pem") }
   health       = { timeout_seconds = 30, soak_seconds = 1, command = var.health_command }
 
+  drained_regions = var.drained_regions
+
   documents = {
     for id, tenant in local.tenants : "tenants/${id}.toml" => templatefile("${path.module}/tenant.toml.tftpl", merge(tenant, { id = id }))
   }
 
   nodes = {
     for name, node in local.nodes : name => {
-      region  = node.region
+      # The reference keeps a backend running until the nodes of its region have drained.
+      region  = terraform_data.backend[node.region].triggers_replace.REGION
       machine = node.port
       root    = "${local.directory}/${name}"
       admin   = module.config[name].admin
       files   = module.config[name].files
     }
   }
-
-  depends_on = [terraform_data.backend]
 }

@@ -37,3 +37,9 @@ variable "health_command" {
   type        = string
   default     = null
 }
+
+variable "drained_regions" {
+  description = "The regions whose nodes are drained and kept stopped."
+  type        = set(string)
+  default     = []
+}

@@ -214,15 +214,11 @@ class Fleet:
             print(f"{node.name}: rolling back: {error}")
             node.install(previous)
             node.start()
-            lacking: set[str] = set()
-            try:
-                Health(node, self.health, checks.expected).wait()
-            except health.Unusable as unusable:
-                lacking = unusable.missing
-            if isinstance(error, health.Unusable) and error.missing <= lacking:
-                # The previous revision does no better, so the new one is not the cause.
-                checks.excuse(lacking)
-                return self.replace_revision(checks, load_balancer)
+            if isinstance(error, health.Unusable) and checks.also_lacks(error.missing):
+                checks.excuse(error.missing)
+                self.replace_revision(checks, load_balancer)
+                return
+            checks.wait()
             node.confirm(previous)
             raise RolloutError(f"{node.name} failed its health check and was rolled back") from error
         node.confirm(self.desired[node])

@@ -73,6 +73,13 @@ class Health:
             raise Unusable(f"{self.node.name} cannot use {', '.join(sorted(missing))}", missing)
         return next(int(member["generation"]) for member in self.node.get("/v1/nodes") if member["this"])
 
+    def also_lacks(self, items: set[str]) -> bool:
+        """Returns whether the previous revision, which has just started, does no better with them than the new one."""
+        Health(self.node, self.settings).wait()
+        # Backends count as healthy until their first checks fail, and regions are missing until the node has met them.
+        time.sleep(self.settings["timeout_seconds"])
+        return not items & usable(self.node)
+
     def excuse(self, items: set[str]) -> None:
         print(f"warning: {self.node.name} cannot use {', '.join(sorted(items))}, for reasons other than this rollout")
         self.expected -= items

@@ -69,11 +69,14 @@ def update_voters(nodes: list[Node], absent: Collection[Node] = ()) -> None:
     """Selects the voters among `nodes`. Those that are `absent` for a while can keep a vote, but get none."""
     contact = nodes[0]
     current = voters(contact)
-    regions = {node.name: node.region for node in [*nodes, *(node for node in absent if node.name in current)]}
-    selected = select_voters(regions, current)
+    present = {node.name: node.region for node in nodes}
+    selected = select_voters({**present, **{node.name: node.region for node in absent if node.name in current}}, current)
+    if 2 * len(selected & present.keys()) <= len(selected):
+        selected = select_voters(present, current)
     for name in sorted(selected - current):
         set_voter(contact, "add", name)
-    for name in sorted(current - selected):
+    # The voters that remain after each step must have a majority that responds.
+    for name in sorted(current - selected, key=lambda voter: (voter in present, voter)):
         set_voter(contact, "remove", name)
 
 

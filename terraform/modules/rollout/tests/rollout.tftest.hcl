@@ -82,3 +82,133 @@ run "missing_package_is_rejected" {
 
   expect_failures = [terraform_data.rollout]
 }
+
+run "documents_without_tenants_are_rejected" {
+  command = plan
+
+  variables {
+    documents = { "pages/error.html" = "" }
+  }
+
+  expect_failures = [terraform_data.rollout]
+}
+
+run "empty_documents_can_be_allowed" {
+  command = plan
+
+  variables {
+    documents             = {}
+    allow_empty_documents = true
+  }
+
+  assert {
+    condition     = keys(terraform_data.documents.triggers_replace) == ["fleet.toml"]
+    error_message = "The plan must list only the fleet document."
+  }
+}
+
+run "missing_file_is_rejected" {
+  command = plan
+
+  variables {
+    files = { "geo.mmdb" = "missing" }
+  }
+
+  expect_failures = [terraform_data.rollout]
+}
+
+run "unknown_unreachable_node_is_rejected" {
+  command = plan
+
+  variables {
+    unreachable_nodes = ["d"]
+  }
+
+  expect_failures = [terraform_data.rollout]
+}
+
+run "one_node_must_stay_in_service" {
+  command = plan
+
+  variables {
+    drained_regions   = ["eu"]
+    unreachable_nodes = ["b"]
+  }
+
+  expect_failures = [terraform_data.rollout]
+}
+
+run "invalid_names_and_keys_are_rejected" {
+  command = plan
+
+  variables {
+    files           = { "../node.toml" = "main.tf" }
+    ssh_keys        = []
+    drained_regions = ["asia"]
+    load_balancers  = { eu = "lb.example" }
+    certificates    = { issuer = "", renewal_hours = 0 }
+  }
+
+  expect_failures = [var.files, var.ssh_keys, var.drained_regions, var.load_balancers, var.certificates]
+}
+
+run "renewal_period_began_within_a_week" {
+  command = plan
+
+  assert {
+    condition     = timecmp(local.renewal_period, plantimestamp()) <= 0 && timecmp(timeadd(local.renewal_period, "168h"), plantimestamp()) > 0
+    error_message = "The period must contain the time of the plan."
+  }
+}
+
+run "issue_command_renews_in_every_nightly_apply" {
+  command = plan
+
+  variables {
+    certificates = { issuer = "", issue_command = "true" }
+  }
+
+  assert {
+    condition     = timecmp(timeadd(terraform_data.rollout.triggers_replace.renewal_period, "12h"), plantimestamp()) > 0
+    error_message = "A period must last at most 12 hours."
+  }
+}
+
+run "own_sets_replace_standard_ones" {
+  command = plan
+
+  variables {
+    fleet_settings = "[sets] # ours\nEU = [\"DE\"]\n# EEA = []\n[signers.a]\nkey = \"$1\""
+  }
+
+  assert {
+    condition     = length(regexall("(?m)^EU =", output.fleet_document)) == 1 && can(regex("(?s)\\[sets\\] # ours\n.*\nEEA = .*EU = \\[\"DE\"\\].*\"\\$1\"", output.fleet_document))
+    error_message = "The table must keep its own sets, and get the others."
+  }
+}
+
+run "sets_join_dotted_keys" {
+  command = plan
+
+  variables {
+    fleet_settings = "sets.DACH = [\"DE\"]"
+  }
+
+  assert {
+    condition     = strcontains(output.fleet_document, "\nsets.EU = [") && !strcontains(output.fleet_document, "[sets]")
+    error_message = "TOML allows no header for a table that has dotted keys."
+  }
+}
+
+run "sets_join_an_inline_table" {
+  command = plan
+
+  variables {
+    fleet_settings = "sets = { EU = [\"DE\"] }"
+  }
+
+  assert {
+    condition     = can(regex("\nsets = \\{ ADEQUATE = .*\\], EU = \\[\"DE\"\\] \\}\n", output.fleet_document))
+    error_message = "An inline table cannot be extended later."
+  }
+}

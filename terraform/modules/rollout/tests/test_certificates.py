@@ -19,7 +19,8 @@ def issue(authority_mesh):
         os.environ["AUTHORITY_KEY"] = (authority / "ca.key").read_text()
         (authority / "ca.key").unlink()
         settings = dict(authority=None, issuer=(authority / "ca.pem").read_text(), also_trusted=[], issue_command=None)
-        inventory = dict(mesh="example", certificates=settings, ingress_certificates=None)
+        settings.update(renewal_hours=168)
+        inventory = dict(mesh="example", certificates=settings)
         Certificates(inventory, Path(scratch)).update(SimpleNamespace(name="eu-1", region="eu", host=Mock(read=lambda _: "")))
         return list(Path(scratch).rglob("*.key"))
 
@@ -31,3 +32,14 @@ class Issuing(unittest.TestCase):
     def test_authority_of_another_mesh_is_rejected(self):
         with self.assertRaisesRegex(RolloutError, "does not name spiffe://example/"):
             issue("other")
+
+
+class Rotation(unittest.TestCase):
+    def test_authority_is_not_withdrawn_while_a_machine_is_unreachable(self):
+        old, new = (f"-----BEGIN CERTIFICATE-----\n{name}\n-----END CERTIFICATE-----" for name in ("old", "new"))
+        certificates = Certificates(dict(mesh="example", certificates=dict(issuer=new, also_trusted=[])), Path())
+        node = Mock(host=Mock(read=lambda _: old))
+        certificates.update_trust(node, may_rotate=False)
+        self.assertEqual(node.host.write.call_args.args[1].decode(), f"{new}\n{old}")
+        certificates.update_trust(node)
+        self.assertEqual(node.host.write.call_args.args[1].decode(), new)

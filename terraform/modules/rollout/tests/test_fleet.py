@@ -3,23 +3,42 @@
 import unittest
 from unittest.mock import Mock, patch
 
+from commands import RolloutError
 from fleet import Fleet
 
 
-def node(is_member=True, is_running=True, is_unconfirmed=False):
-    return Mock(last_good=lambda: is_member, is_unconfirmed=lambda: is_unconfirmed, host=Mock(is_running=lambda: is_running))
+def node(is_running=True, is_unconfirmed=False, region="eu"):
+    mock = Mock(region=region, is_unconfirmed=lambda: is_unconfirmed, is_drained=lambda: not is_running)
+    mock.configure_mock(name=f"{region}-1", host=Mock(is_running=lambda: is_running))
+    return mock
 
 
-@patch("fleet.history")
+def mock_fleet(**attributes):
+    fleet = Mock(**{"unreachable": [], "left_out": [], "parked": [], "drained": [], **attributes})
+    fleet.in_service = lambda nodes: Fleet.in_service(fleet, nodes)
+    return fleet
+
+
 class Recovery(unittest.TestCase):
-    def test_interrupted_founder_stays_the_founder(self, _history):
-        nodes = [node(is_member=False), node(is_member=False, is_unconfirmed=True)]
-        fleet = Mock(nodes=nodes, desired=dict.fromkeys(nodes))
-        Fleet.converge(fleet)
-        fleet.found.assert_called_once_with(nodes[1])
+    def test_interrupted_founder_stays_the_founder(self):
+        nodes = [node(), node(is_unconfirmed=True)]
+        self.assertIs(Fleet.select_founder(mock_fleet(), nodes), nodes[1])
 
+    def test_no_second_history_is_founded_beside_an_unreachable_node(self):
+        with self.assertRaisesRegex(RolloutError, "conflict with that of us-1"):
+            Fleet.select_founder(mock_fleet(unreachable=[node(region="us")]), [node()])
+
+    @patch("fleet.history")
     def test_stopped_node_starts_before_an_unconfirmed_one_restarts(self, _history):
-        unconfirmed, stopped = node(is_unconfirmed=True), node(is_running=False)
-        fleet = Mock(certificates=Mock(update_trust=lambda _: False))
+        unconfirmed = node(is_unconfirmed=True)
+        stopped = node(is_running=False)
+        fleet = mock_fleet()
         Fleet.update_members(fleet, [unconfirmed, stopped])
-        self.assertEqual([call.args[0] for call in fleet.replace_revision.call_args_list], [stopped, unconfirmed])
+        self.assertEqual([call.args[0].node for call in fleet.replace_revision.call_args_list], [stopped, unconfirmed])
+
+    def test_new_node_waits_only_if_its_whole_region_is_drained(self):
+        members = [node(is_running=False), node(), node(is_running=False, region="us")]
+        new = [node(), node(region="us")]
+        fleet = mock_fleet()
+        Fleet.find_drained(fleet, members, members + new)
+        self.assertEqual(fleet.in_service(members + new), [members[1], new[0]])

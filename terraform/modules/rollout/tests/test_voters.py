@@ -1,8 +1,10 @@
 """The selection of voters. Run with ../rollout in PYTHONPATH."""
 
 import unittest
+from types import SimpleNamespace
+from unittest.mock import patch
 
-from history import select_voters
+from history import select_voters, update_voters
 
 
 def select(nodes, current=""):
@@ -20,3 +22,26 @@ class VoterSelection(unittest.TestCase):
 
     def test_new_region_takes_over_from_one_with_two_voters(self):
         self.assertEqual(select("a1 a2 b1 c1", current="a1 a2 b1"), "a1 b1 c1")
+
+
+def changes(current, present, absent=""):
+    def nodes(names):
+        return [SimpleNamespace(name=name, region=name[0]) for name in names.split()]
+
+    with patch("history.voters", return_value=set(current.split())), patch("history.set_voter") as set_voter:
+        update_voters(nodes(present), nodes(absent))
+    return ", ".join(" ".join(call.args[1:]) for call in set_voter.call_args_list)
+
+
+class AbsentVoters(unittest.TestCase):
+    def test_minority_keeps_its_votes(self):
+        self.assertEqual(changes("a1 b1 c1", present="a1 a2 b1", absent="c1"), "")
+
+    def test_absent_node_gets_no_vote(self):
+        self.assertEqual(changes("a1", present="a1 a2 b1", absent="c1"), "add a2, add b1")
+
+    def test_absent_node_does_not_become_the_only_voter(self):
+        self.assertEqual(changes("a1 b1 c1", present="b1", absent="a1"), "remove a1, remove c1")
+
+    def test_voters_that_may_not_respond_are_removed_first(self):
+        self.assertEqual(changes("a1 b1 c1", present="a1 b1"), "remove c1, remove b1")

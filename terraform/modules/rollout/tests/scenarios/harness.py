@@ -1,6 +1,6 @@
 """A fleet of local processes that Terraform runs with the modules node-config and rollout. .ci/terraform-local uses it.
 
-TERRAFORM names another program than `terraform`, such as `tofu`.
+TERRAFORM names another program than `terraform`, such as `tofu`. FIRST_PORT is the first of 100 free ports.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Scenario(unittest.TestCase):
         self.addCleanup(self.clean)
         self.modules = MODULES
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("GRATICULE_")}
-        first = int(self.command(sys.executable, MODULES.parent / "testing/free_ports.py", "100"))
+        first = int(os.environ.get("FIRST_PORT") or self.command(sys.executable, MODULES.parent / "testing/free_ports.py", "100"))
         self.ports = {name: first + 10 * index for index, name in enumerate(names)}
         self.nodes: dict[str, dict[str, Any]] = {name: {} for name in names}
         self.has_https = https
@@ -120,7 +120,7 @@ class Scenario(unittest.TestCase):
         for name, overrides in self.nodes.items():
             port = self.ports[name]
             modules[name] = {
-                "source": os.path.relpath(self.modules / "node-config", self.work),
+                "source": self.source("node-config"),
                 "name": name,
                 "region": name[:2],
                 "mesh": "example",
@@ -135,8 +135,12 @@ class Scenario(unittest.TestCase):
             }
             outputs = {output: f"${{module.{name}.{output}}}" for output in ("admin", "files")}
             nodes[name] = {"region": name[:2], "machine": name, "root": str(self.file(name)), **outputs, **overrides}
-        modules["rollout"] = {"source": os.path.relpath(self.modules / "rollout", self.work), "nodes": nodes, **self.rollout}
+        modules["rollout"] = {"source": self.source("rollout"), "nodes": nodes, **self.rollout}
         (self.work / "main.tf.json").write_text(json.dumps({"module": modules}))
+
+    def source(self, module: str) -> str:
+        # Without the dot, Terraform would take the path for the address of a module in a registry.
+        return f"./{os.path.relpath(self.modules / module, self.work)}"
 
     def command(self, *command: str | Path) -> str:
         result = subprocess.run(command, cwd=self.work, env=self.environment, capture_output=True, text=True, check=False)

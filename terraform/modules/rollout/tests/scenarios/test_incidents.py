@@ -41,23 +41,29 @@ class Incidents(Scenario):
         for name in self.nodes:
             self.assertIn("second", self.file(name, "graticule").read_text())
 
-    def upgrade_while_backend_fails(self, *names):
+    def prepare_upgrade(self, *names, previous=""):
+        """Deploys a package that runs the script `previous`. The backend fails from the start of the next one on."""
         self.create(*names)
         failure = self.work / "failure"
         self.backend = self.serve(lambda: 500 if failure.exists() else 200)
         self.rollout["documents"] = self.tenant("shop", 'check = { interval = "200ms", timeout = "200ms" }')
+        self.rollout["package"] = self.package("first", f'failure="{failure}"; {previous}')
         self.apply()
         self.eventually(lambda: all(self.status(name) == 200 for name in names))
-        self.rollout["health"] = {"timeout_seconds": 4, "soak_seconds": 2}
+        self.rollout["health"] = {"timeout_seconds": 5, "soak_seconds": 2}
         self.rollout["package"] = self.package("second", f'[ "$1" != node ] || : >"{failure}"')
-        output = self.apply()
-        self.assertIn("for reasons other than this rollout", output)
-        for name in names:
-            self.assertIn("second", self.file(name, "graticule").read_text())
-        return output
 
     def test_backend_that_fails_for_peers_too_causes_no_rollback(self):
-        self.assertNotIn("rolling back", self.upgrade_while_backend_fails("eu-1", "eu-2"))
+        self.prepare_upgrade("eu-1", "eu-2")
+        self.assertNotIn("rolling back", self.apply())
+        self.assertIn("second", self.file("eu-2", "graticule").read_text())
 
     def test_backend_that_fails_for_the_previous_package_too_does_not_stop_an_upgrade(self):
-        self.upgrade_while_backend_fails("eu-1")
+        self.prepare_upgrade("eu-1")
+        self.assertIn("cannot use pool shop/default, for reasons other than this rollout", self.apply())
+        self.assertIn("second", self.file("eu-1", "graticule").read_text())
+
+    def test_package_that_alone_loses_a_backend_is_rolled_back(self):
+        self.prepare_upgrade("eu-1", previous='rm -f "$failure"')
+        self.apply("eu-1 failed its health check and was rolled back")
+        self.assertEqual(self.status("eu-1"), 200)
