@@ -21,6 +21,8 @@ locals {
   ])
   settings = { for name, node in var.nodes : name => lookup(node.files, "/etc/graticule/node.toml", "") }
 
+  usage_table = "(?m)^[ \\t]*(\\[[ \\t]*)?[\"']?usage[\"']?[ \\t]*[\\].=]"
+
   # Certificates from issue_command can be short-lived. Those from `graticule ca issue` last 90 days.
   renewal_hours = coalesce(var.certificates.renewal_hours, var.certificates.issue_command == null ? 168 : 12)
   # Changes every renewal_hours, counted from the beginning of the month. A saved plan keeps the time at which it was made.
@@ -65,8 +67,9 @@ resource "terraform_data" "node" {
     directory        = var.directory
     nodes            = [local.hosts[each.key]]
     usage            = var.usage
-    records_usage    = can(regex("(?m)^[ \\t]*(\\[[ \\t]*)?[\"']?usage[\"']?[ \\t]*[\\].=]", local.settings[each.key]))
     admin_token_file = var.admin_token_file
+    # Sensitive settings would make this sensitive, and hide why a node cannot be removed.
+    records_usage = nonsensitive(sensitive(can(regex(local.usage_table, local.settings[each.key]))))
   }
 
   provisioner "local-exec" {

@@ -48,7 +48,10 @@ def check_settings(inventory: Inventory, scratch: Path) -> None:
             if errors and program:
                 raise RolloutError(f"the package refuses the settings of {name}:\n{errors}")
             if errors:
-                raise Doubt(f"the graticule in PATH refuses the settings of {name}, and the package does not run here:\n{errors}")
+                raise Doubt(
+                    f"the package does not run here, and the graticule in PATH refuses the settings of {name}:\n{errors}\n"
+                    "Correct them, or apply again if only the package knows them."
+                )
 
 
 class Doubt(RolloutError):

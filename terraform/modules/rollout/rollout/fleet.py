@@ -246,6 +246,9 @@ class Fleet:
 
     def publish(self, contact: Node) -> None:
         absent = {node.name for node in self.unreachable + self.left_out + self.drained + self.parked}
+        # Nodes that have just restarted, or whose certificates had expired, first have to find a leader.
+        with suppress(RolloutError):
+            retry(lambda: contact.get("/v1/history?confirmed=true"), self.health["timeout_seconds"])
         try:
             self.documents.publish(contact)
         except RolloutError as error:
