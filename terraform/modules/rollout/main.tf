@@ -81,8 +81,9 @@ resource "terraform_data" "node" {
   }
 
   provisioner "local-exec" {
-    when        = destroy
-    interpreter = self.input.program
+    when = destroy
+    # The program in the state can be that of an earlier release, or no longer exist.
+    interpreter = ["python3", "-Bu", "${path.module}/rollout"]
     command     = "retire"
     environment = { INVENTORY_0 = base64gzip(jsonencode(self.input)) }
   }
