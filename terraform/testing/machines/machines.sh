@@ -38,6 +38,7 @@ CONFIG
 
 create_machine() { # NAME BRIDGE ADDRESS
     cp -a "$work/image" "$work/$1"
+    echo "127.0.1.1 $1" >>"$work/$1/etc/hosts"
     ip netns add "$1"
     ip link add "$1" type veth peer name eth0 netns "$1"
     ip link set "$1" master "$2" up
