@@ -24,8 +24,9 @@ run "text_is_that_of_release_0_2_0" {
 
 run "objects_are_merged" {
   variables {
-    access_log   = true
-    admin_tokens = [{ name = "terraform", role = "operator", sha256 = sha256("first") }]
+    access_log     = true
+    metrics_listen = "0.0.0.0:9902"
+    admin_tokens   = [{ name = "terraform", role = "operator", sha256 = sha256("first") }]
     settings = {
       workers = 3
       ingress = { trusted = ["10.1.0.0/16"], ready_path = null, limits = { connections_max = 50000 } }
