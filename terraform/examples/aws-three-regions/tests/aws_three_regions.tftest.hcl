@@ -1,9 +1,16 @@
+# `tofu init` reads this file, and does not accept the `source` of shared mocks. OpenTofu also mocks values in a plan.
 mock_provider "aws" {
-  source = "../../testing/mocks/aws"
-}
+  mock_resource "aws_eip" {
+    defaults = { public_ip = "127.0.1.1" }
+  }
 
-mock_provider "hcloud" {
-  source = "../../testing/mocks/hcloud"
+  mock_resource "aws_lb" {
+    defaults = { arn = "arn:aws:elasticloadbalancing:eu-central-1:123456789012:loadbalancer/net/test/1" }
+  }
+
+  mock_resource "aws_lb_target_group" {
+    defaults = { arn = "arn:aws:elasticloadbalancing:eu-central-1:123456789012:targetgroup/test/1" }
+  }
 }
 
 run "keys" {
@@ -27,6 +34,11 @@ run "fleet_is_planned" {
   assert {
     condition     = length(output.admin) == 6 && length(output.ingress) == 3
     error_message = "Each region must have two nodes and an ingress."
+  }
+
+  assert {
+    condition     = length(distinct(values(module.fleet.networks)[*].cidr)) == length(output.ingress)
+    error_message = "Each region must have its own network."
   }
 }
 
