@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each says what is wrong and what to do first; docs/runbooks.md has the rest. Tested by
+# Alert rules for Prometheus. Each says what is wrong and what to do first; docs/guides/runbooks.md has the rest. Tested by
 # alerts_test.yaml: promtool test rules docs/monitoring/alerts_test.yaml
 groups:
   - name: graticule-tenants
