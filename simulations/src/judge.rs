@@ -45,7 +45,7 @@ pub enum Fate {
         /// The backend's region.
         region: String,
     },
-    /// A node refused the request, for a reason listed in docs/refusals.md.
+    /// A node refused the request, for a reason listed in docs/reference/refusals.md.
     Refused {
         /// The status.
         status: u16,

@@ -100,7 +100,7 @@ impl World {
 pub struct Violation {
     /// When it was detected.
     pub at_ms: i64,
-    /// The invariant's name, as in docs/simulations.md.
+    /// The invariant's name, as in docs/contributing/invariants.md.
     pub invariant: String,
     /// The responsible node, if there is one.
     pub node: Option<String>,
@@ -159,7 +159,7 @@ pub struct Bucket {
     pub edge: String,
     /// The region that responded, or `None` if no backend did.
     pub served_by: Option<String>,
-    /// `served`, `backend-error`, a reason from docs/refusals.md, or `no-answer`.
+    /// `served`, `backend-error`, a reason from docs/reference/refusals.md, or `no-answer`.
     pub fate: String,
     /// The number of requests.
     pub count: u64,

@@ -1,6 +1,6 @@
 //! Scenarios: a fleet, its load, the faults with their times, and the objectives to meet.
 //!
-//! A scenario is written in TOML ([docs/simulations.md](../../docs/simulations.md)). [`Scenario`] is its
+//! A scenario is written in TOML (`docs/reference/simulations.md`). [`Scenario`] is its
 //! validated form, in which all selectors are resolved to single nodes and times count from the start of
 //! load.
 

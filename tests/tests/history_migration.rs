@@ -1,4 +1,4 @@
-//! A fleet moves its documents from directories to a history and back, as docs/history.md describes, while
+//! A fleet moves its documents from directories to a history and back, as docs/guides/history.md describes, while
 //! clients use all regions.
 
 use std::collections::BTreeSet;

@@ -1,11 +1,11 @@
-//! Checks that docs/refusals.md agrees with the tables of refusal reasons and verdicts.
+//! Checks that docs/reference/refusals.md agrees with the tables of refusal reasons and verdicts.
 
 #![expect(clippy::unwrap_used, reason = "helper functions of tests may panic like tests")]
 
 use graticule_node_core::Reason;
 use graticule_node_core::decide::Verdict;
 
-const PAGE: &str = include_str!("../../../docs/refusals.md");
+const PAGE: &str = include_str!("../../../docs/reference/refusals.md");
 
 /// Returns the cells of every row of the first table below `heading`.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {

@@ -134,6 +134,6 @@ pub(super) async fn unknown(uri: Uri) -> Response {
         r#type: "urn:graticule:admin:unknown-path".to_owned(),
         title: "Unknown path".to_owned(),
         status: 404,
-        detail: format!("`{}` is not a path of the admin API; see docs/admin-api.md", uri.path()),
+        detail: format!("`{}` is not a path of the admin API; see docs/reference/admin-api.md", uri.path()),
     })
 }

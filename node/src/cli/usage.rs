@@ -191,7 +191,8 @@ mod tests {
         let us = part(vec![usage("acme", None, [120, 0, 30_720]), app([210, 113, 921_740])]);
         let text = Report { nodes: vec!["eu-central-1", "us-east-1"], usage: sum(vec![eu, us]) }.text();
         assert!(
-            include_str!("../../../docs/usage.md").contains(&format!("$ graticule usage\n{text}\n```")),
+            include_str!("../../../docs/guides/usage.md")
+                .contains(&format!("$ graticule usage\n{text}\n```")),
             "{text}"
         );
     }

@@ -48,7 +48,7 @@ written! {
         },
         /// At most this share of requests is refused, and only for these reasons.
         Refusals as "refusals" {
-            /// Reasons from docs/refusals.md, or no-answer for requests without a response.
+            /// Reasons from docs/reference/refusals.md, or no-answer for requests without a response.
             only: Vec<String> = reasons().required("[\"no-compliant-region\"]"),
             /// The share.
             most: f64 = share().or("1"),
@@ -139,7 +139,7 @@ fn check_load(context: &Context<'_>, objective: &Node, name: &Located<Option<Str
     }
 }
 
-/// Reasons from docs/refusals.md, or `no-answer`.
+/// Reasons from docs/reference/refusals.md, or `no-answer`.
 fn reasons() -> Form<Vec<String>> {
     let known = || Reason::ALL.iter().map(|reason| reason.row().label).chain([NO_ANSWER]);
     let reason = text().then(move |context, node, written| {
@@ -148,7 +148,7 @@ fn reasons() -> Form<Vec<String>> {
         }
         let help = match nearest(&written, known()) {
             Some(near) => format!("did you mean `{near}`?"),
-            None => format!("docs/refusals.md lists them; besides, there is `{NO_ANSWER}`"),
+            None => format!("docs/reference/refusals.md lists them; besides, there is `{NO_ANSWER}`"),
         };
         context.diagnostics.error_with(
             node.location,

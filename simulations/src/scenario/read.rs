@@ -81,7 +81,8 @@ struct Header {
 
 /// Returns the JSON schema of scenario files, for editors.
 pub fn schema() -> Json {
-    let about = "Explained in docs/simulations.md. `graticule-sim check` checks more than a schema can.";
+    let about =
+        "Explained in docs/reference/simulations.md. `graticule-sim check` checks more than a schema can.";
     let scenario = table::<Keys>()
         .with("$schema", "https://json-schema.org/draft/2020-12/schema")
         .with("title", "A scenario of graticule-sim")

@@ -236,7 +236,7 @@ fn objectives_that_apply_to_no_request_are_errors() {
         [
             "small.toml:36:22: error: unknown reason `over-loaded`\n  help: did you mean `overloaded`?",
             "small.toml:36:37: error: unknown reason `bad luck`\n  \
-         help: docs/refusals.md lists them; besides, there is `no-answer`",
+         help: docs/reference/refusals.md lists them; besides, there is `no-answer`",
         ]
     );
 }

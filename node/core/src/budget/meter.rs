@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn every_enforcement_is_documented_by_its_label() {
-        let page = include_str!("../../../../docs/budgets.md");
+        let page = include_str!("../../../../docs/reference/budgets.md");
         for label in Enforcement::ALL.map(Enforcement::label) {
             assert!(page.contains(&format!("\n| `{label}` | ")), "{label}");
         }

@@ -1,6 +1,6 @@
 //! The safety rules of leases. Tests of this crate disable one at a time, to show that each is needed.
 
-/// A rule, with its number in `docs/leases.md`.
+/// A rule, with its number in `docs/contributing/leases.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
     /// Rule 1: a reign begins when the first entry of the term is committed.

@@ -1,11 +1,11 @@
-//! Checks that docs/node-configuration.md has all settings, with their defaults.
+//! Checks that docs/reference/node-configuration.md has all settings, with their defaults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::document::table_reader::Key;
 
-const PAGE: &str = include_str!("../../../../../docs/node-configuration.md");
+const PAGE: &str = include_str!("../../../../../docs/reference/node-configuration.md");
 
 /// Returns the table, the key and the default value of every documented setting.
 fn documented_settings() -> Vec<(&'static str, &'static str, &'static str)> {

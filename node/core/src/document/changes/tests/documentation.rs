@@ -1,10 +1,14 @@
-//! Checks that a change of any setting in docs/formats.md is reported.
+//! Checks that a change of any setting in the reference of fleets, tenants and pools is reported.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../../../../docs/formats.md");
+const PAGE: &str = concat!(
+    include_str!("../../../../../../docs/reference/fleet.md"),
+    include_str!("../../../../../../docs/reference/tenant.md"),
+    include_str!("../../../../../../docs/reference/pools.md"),
+);
 
 /// Returns the section and name of every documented key.
 fn documented_keys() -> BTreeSet<(&'static str, &'static str)> {
@@ -292,7 +296,7 @@ const CASES: &[(&str, &[Case])] = &[
             &["pool in de: retry.retries_max 0 instead of 3"]),
         Case("backoff", "\"30ms\"", "\"50ms\"", &["pool in de: retry.backoff 50ms instead of 30ms"]),
     ]),
-    ("Content rules", &[
+    ("Routing rules", &[
         Case("path_prefix", "\"/part\"", "\"/all\"", &["rule for /all added", "rule for /part removed"]),
         Case("methods", "[\"GET\"]", "[\"PUT\", \"GET\"]", &[
             "rule for GET,PUT /api?v=2 with x-beta: 1 added",
