@@ -1,4 +1,4 @@
-# An image of a node that runs with `--read-only --cap-drop ALL`; see docs/packages.md.
+# An image of a node that runs with `--read-only --cap-drop ALL`; see docs/guides/packages.md.
 FROM rust:1.95-bookworm AS build
 # Profile-guided optimisation needs these, and two cores.
 RUN apt-get update \
