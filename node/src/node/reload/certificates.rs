@@ -159,7 +159,7 @@ impl CertificateDirectory {
         };
         if let Some(problems) = self.certificates.reload(files) {
             if problems.is_empty() {
-                tracing::info!("client certificates reloaded");
+                tracing::info!("server certificates reloaded");
             }
             for problem in problems {
                 tracing::error!(%problem, "cannot load a certificate; keeping the previous one");
