@@ -64,6 +64,10 @@ class Host(ABC):
     def stop(self) -> None: ...
 
     @abstractmethod
+    def end_socket_activation(self) -> None:
+        """Keeps the next connection from starting a stopped node."""
+
+    @abstractmethod
     def disable(self) -> None:
         """Stops the node so that a reboot does not start it."""
 
@@ -184,7 +188,7 @@ class SshHost(Host):
         self.shell(f"""
             ln -f {package} {package}.deb
             DEBIAN_FRONTEND=noninteractive apt-get install -qq --reinstall --allow-downgrades \
-                -o DPkg::Lock::Timeout=300 {package}.deb
+                -o DPkg::Lock::Timeout=300 -o DPkg::Options::=--force-confold {package}.deb
         """)
 
     def service(self) -> Service:
@@ -198,13 +202,26 @@ class SshHost(Host):
         return Service.STOPPED if (is_idle or is_stopping) and unit["Result"] == "success" else Service.DOWN
 
     def start(self) -> None:
-        self.shell("systemctl daemon-reload; systemctl enable --now --no-block graticule.service graticule-renew.timer")
+        self.shell(f"""
+            systemctl daemon-reload
+            if test -e {SOCKET_DISABLED}; then systemctl enable --now graticule.socket; rm {SOCKET_DISABLED}; fi
+            systemctl enable --now --no-block graticule.service graticule-renew.timer
+        """)
 
     def stop(self) -> None:
         self.shell("! systemctl cat graticule || systemctl stop graticule")
 
+    def end_socket_activation(self) -> None:
+        self.shell("! systemctl --quiet is-active graticule.socket || systemctl stop graticule.socket")
+
     def disable(self) -> None:
-        self.shell("systemctl disable --now graticule.service")
+        # With socket activation, the next health check would start the node.
+        self.shell(f"""
+            if systemctl --quiet is-active graticule.socket; then
+                touch {SOCKET_DISABLED}; systemctl disable --now graticule.socket
+            fi
+            systemctl disable --now graticule.service
+        """)
 
     def log(self) -> str:
         return self.shell("journalctl --unit graticule --lines 20 --output cat")
@@ -258,6 +275,9 @@ class LocalHost(Host):
     def stop(self) -> None:
         run(DAEMON, "stop", self.root)
 
+    def end_socket_activation(self) -> None:
+        """Local nodes bind their own ports."""
+
     def disable(self) -> None:
         self.stop()
 
@@ -269,6 +289,7 @@ class LocalHost(Host):
 
 
 DAEMON = str(Path(__file__).resolve().parent.parent / "daemon")
+SOCKET_DISABLED = "/var/lib/graticule-rollout/socket-disabled"
 SSH_OPTIONS = [
     "BatchMode=yes",
     "CheckHostIP=no",

@@ -70,6 +70,7 @@ def retire(node: Node, usage: Usage, scratch: Path) -> None:
         history.resign(node)
     except RolloutError as error:
         print(f"warning: {error}")
+    node.host.end_socket_activation()
     was_serving = node.host.is_running() and not node.is_drained()
     if was_serving:
         node.stop()
