@@ -25,8 +25,8 @@ locals {
     settings             = { for text in var.sample_settings[*] : "all nodes" => text }
   })
 
-  encoded_inputs   = base64gzip(jsonencode(local.inputs))
-  encoded_settings = base64gzip(jsonencode(merge(local.package_inputs, { settings = local.settings })))
+  encoded_inputs   = nonsensitive(sensitive(base64gzip(jsonencode(local.inputs))))
+  encoded_settings = nonsensitive(sensitive(base64gzip(jsonencode(merge(local.package_inputs, { settings = local.settings })))))
 }
 
 resource "terraform_data" "check_inputs" {

@@ -51,7 +51,7 @@ locals {
 
   # Linux limits each environment variable to 128 KiB.
   part_bytes = 100000
-  encoded    = base64gzip(local.inventory)
+  encoded    = nonsensitive(sensitive(base64gzip(local.inventory)))
   inventory_parts = {
     for index, offset in range(0, length(local.encoded), local.part_bytes) : "INVENTORY_${index}" => substr(local.encoded, offset, local.part_bytes)
   }
@@ -105,7 +105,7 @@ resource "terraform_data" "rollout" {
     environment = merge(local.inventory_parts, { AUTHORITY_KEY = nonsensitive(var.authority_key) })
   }
 
-  depends_on = [terraform_data.check_inputs, terraform_data.check_settings]
+  depends_on = [terraform_data.check_inputs, terraform_data.check_settings, terraform_data.attempt]
 
   # Validations of the variables would also prevent `terraform destroy`.
   lifecycle {

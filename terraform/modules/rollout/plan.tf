@@ -4,7 +4,7 @@ locals {
   # The texts can contain secrets, such as headers for backends, so they stay out of plans.
   document_digests = merge(
     { "fleet.toml" = substr(sha256(local.fleet_document), 0, 16) },
-    [for documents in var.documents[*] : { for path, text in documents : path => substr(sha256(text), 0, 16) }]...
+    [for documents in nonsensitive(sensitive(var.documents))[*] : { for path, text in documents : path => nonsensitive(sensitive(substr(sha256(text), 0, 16))) }]...
   )
 
   # Revision.restart_key in rollout/node.py has the same rule.
@@ -22,8 +22,15 @@ locals {
 # A map, because `for_each` would fail on paths that are not known before the apply.
 resource "terraform_data" "documents" {
   triggers_replace = merge(local.document_digests, {
-    for note in var.documents == null ? ["not managed: published ones stay"] : [] : "tenants" => note
+    for note in nonsensitive(sensitive(var.documents == null)) ? ["not managed: published ones stay"] : [] : "tenants" => note
   })
+}
+
+# Precedes the rollout, so that undoing a change that has reached only some nodes also plans their restart.
+resource "terraform_data" "attempt" {
+  for_each = var.nodes
+
+  triggers_replace = local.restart_keys[each.key]
 }
 
 # An update means that the node restarts. It follows the rollout, so it stays in the plans until one has succeeded.
@@ -33,7 +40,7 @@ resource "terraform_data" "restart" {
   input = (
     contains(var.unreachable_nodes, each.key) ? { state = "left out: does not restart" } :
     contains(var.drained_regions, each.value.region) ? { state = "drained: stops" } :
-    local.restart_keys[each.key]
+    merge(local.restart_keys[each.key], { attempt = terraform_data.attempt[each.key].id })
   )
 
   depends_on = [terraform_data.rollout]

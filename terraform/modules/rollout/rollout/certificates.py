@@ -96,8 +96,10 @@ class Certificates:
         return openssl_accepts(chain, "verify", "-no_check_time", "-trusted", trusted, "-untrusted", untrusted)
 
 
-def is_valid_for(certificate: str, seconds: int) -> bool:
-    return openssl_accepts(certificate, "x509", "-noout", "-checkend", str(seconds))
+def is_valid_for(chain: str, seconds: int) -> bool:
+    """An intermediate can expire before the certificate that it has issued."""
+    certificates = pem_certificates(chain)
+    return bool(certificates) and all(openssl_accepts(one, "x509", "-noout", "-checkend", str(seconds)) for one in certificates)
 
 
 def openssl_accepts(certificate: str, *arguments: str | Path) -> bool:

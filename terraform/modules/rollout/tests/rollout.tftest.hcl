@@ -152,6 +152,16 @@ run "invalid_names_and_keys_are_rejected" {
   expect_failures = [var.files, var.ssh_keys, var.drained_regions, var.load_balancers, var.certificates]
 }
 
+run "path_is_no_ssh_key" {
+  command = plan
+
+  variables {
+    ssh_keys = ["ssh-ed25519 AAAA first", "~/.ssh/id.pub"]
+  }
+
+  expect_failures = [var.ssh_keys]
+}
+
 run "renewal_period_began_within_a_week" {
   command = plan
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
-from certificates import Certificates
+from certificates import Certificates, is_valid_for
 from commands import RolloutError, run
 
 
@@ -32,6 +32,16 @@ class Issuing(unittest.TestCase):
     def test_authority_of_another_mesh_is_rejected(self):
         with self.assertRaisesRegex(RolloutError, "does not name spiffe://example/"):
             issue("other")
+
+
+class Expiry(unittest.TestCase):
+    def test_chain_ends_with_its_first_expiry(self):
+        command = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-keyout", os.devnull, "-subj", "/CN=a", "-days"]
+        leaf = run(*command, "90")
+        intermediate = run(*command, "2")
+        self.assertTrue(is_valid_for(leaf + intermediate, 86400))
+        self.assertFalse(is_valid_for(leaf + intermediate, 3 * 86400))
+        self.assertFalse(is_valid_for("", 0))
 
 
 class Rotation(unittest.TestCase):

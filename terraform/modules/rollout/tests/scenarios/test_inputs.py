@@ -28,6 +28,24 @@ class Inputs(Scenario):
         self.terraform("destroy", "-auto-approve")
         self.assertEqual(self.status("eu-1"), 0)
 
+    def test_plan_names_documents_beside_a_sensitive_one(self):
+        self.create("eu-1")
+        secret = self.tenant("bank", "# a password")
+        self.rollout["documents"].update({path: f"${{sensitive({json.dumps(text)})}}" for path, text in secret.items()})
+        plan = self.terraform("plan")
+        self.assertIn("tenants/shop.toml", plan)
+        self.assertIn("tenants/bank.toml", plan)
+        self.assertNotIn("a password", plan)
+
+    def test_plan_names_the_restarts_that_undo_a_stopped_rollout(self):
+        self.create("eu-1", "eu-2")
+        self.apply()
+        self.config["settings"] = "[usage]"
+        self.rollout["health"]["command"] = '[ "$NODE" != eu-2 ]'
+        self.apply(error="eu-2 failed its health check")
+        del self.config["settings"]
+        self.assertIn('terraform_data.restart["eu-1"] will be updated', self.terraform("plan"))
+
     def test_invalid_inputs_drain_no_node(self):
         self.create("eu-1")
         self.apply()
