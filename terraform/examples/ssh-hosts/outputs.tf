@@ -1,6 +1,6 @@
 output "cloud_init" {
-  description = "For each host, optional user data that creates the user `deploy` with ssh_keys. It has no settings and no secret."
-  value       = { for name, config in module.config : name => config.cloud_init }
+  description = "With ssh_keys, optional user data for each host that creates the user `deploy`. It has no settings and no secret."
+  value       = { for name, config in module.config : name => config.cloud_init if var.ssh_keys != null }
 }
 
 output "admin" {

@@ -144,8 +144,8 @@ variable "authority_key" {
 
 variable "ingress_certificates" {
   description = <<-TEXT
-    A directory on this machine with certificates for clients: pairs of NAME.pem and NAME.key, or fullchain.pem and
-    privkey.pem as certbot writes them, also in subdirectories. Enables HTTPS.
+    A directory on this machine with certificates for clients: pairs of NAME.pem and NAME.key, or certbot's `live` with
+    fullchain.pem and privkey.pem in each subdirectory. Nodes need `ingress.https`, which the fleet modules then set.
   TEXT
   type        = string
   default     = null

@@ -36,10 +36,9 @@ def main(action: str, cleanup: ExitStack) -> None:
     elif action == "retire":
         usage = Usage.of(inventory, *checks.await_verdicts(directory))
         lock(directory, cleanup)
-        # The state names the file of the previous apply, which may be gone.
-        file = inventory.get("admin_token_file")
-        tokens.load(file if file and Path(file).exists() else None)
-        retire(nodes[0], usage, scratch)
+        # The state has the file of the previous apply, which may be gone, or may have been refused.
+        files = [checks.latest_token_file(directory), inventory.get("admin_token_file")]
+        retire(nodes[0], usage, [file for file in dict.fromkeys(files) if file and Path(file).exists()], scratch)
     else:
         lock(directory, cleanup)
         tokens.load(inventory["admin_token_file"])

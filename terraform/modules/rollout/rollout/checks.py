@@ -81,12 +81,13 @@ def settings_errors(program: str | Path, directory: str) -> str:
         return (written.stdout + written.stderr).decode(errors="replace").strip() or f"exit status {written.returncode}"
     findings = json.loads(execute(program, "check", "--json", f"{directory}/node.toml").stdout or "[]")
     errors = [finding["message"] for finding in findings if finding["severity"] == "error"]
-    return "\n".join(error for error in errors if f"{directory}/files/" in error)
+    return "\n".join(f"{error}; check the input `files`" for error in errors if f"{directory}/files/" in error)
 
 
 def record(action: str, inventory: Inventory, directory: Path, scratch: Path) -> None:
     """Runs a check, and holds a lock on the file of its verdict until that is final."""
     verdict = {"run": terraform_run(), "error": "it was interrupted", "usage": inventory.get("usage")}
+    verdict["admin_token_file"] = inventory["admin_token_file"]
     with open(directory / f"{action}.json", "a+") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         try:
@@ -119,6 +120,11 @@ def await_verdicts(directory: Path) -> tuple[Inventory, bool]:
         if is_late or len(current) == len(CHECKS):
             return verdicts["check-inputs"].get("usage") or {}, "check-inputs" in current
         time.sleep(0.1)
+
+
+def latest_token_file(directory: Path) -> str | None:
+    """Returns the `admin_token_file` that a check has seen last, which can be newer than that in the state."""
+    return read_verdict(directory / "check-inputs.json").get("admin_token_file")
 
 
 def read_verdict(path: Path) -> Inventory:

@@ -153,6 +153,10 @@ class Fleet:
         if history.voters(serving[0]) & {node.name for node in nodes}:
             with self.postponing_errors():
                 history.update_voters(serving, absent=self.unreachable + self.drained)
+        for region in sorted({node.region for node in nodes if node.host.is_running()}):
+            # The region is drained even if the consequences are unknown.
+            with suppress(RolloutError):
+                print(f"without {region}: {serving[0].command('drain', region, '--dry-run').strip()}")
         for node in nodes:
             print(f"{node.name}: {'draining' if node.host.is_running() else 'stays drained'}, as drained_regions says")
             node.park()
@@ -201,7 +205,7 @@ class Fleet:
 
     def replace_revision(self, checks: Health, load_balancer: str | None = None) -> None:
         node = checks.node
-        print(f"{node.name}: draining and restarting")
+        print(f"{node.name}: {'draining and restarting' if node.host.is_running() else 'starting'}")
         self.started.add(node.region)
         previous = node.last_good() or self.desired[node]
         try:
@@ -281,6 +285,7 @@ class Fleet:
         """Checks the ways that clients take."""
         seconds = self.health["timeout_seconds"]
         if self.shipment.pairs:
+            print("verifying that all nodes present ingress_certificates")
             for node in serving:
                 with self.postponing_errors():
                     ingress.verify(node, self.shipment.pairs, seconds)

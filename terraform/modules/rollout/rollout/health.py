@@ -53,7 +53,10 @@ class Health:
                 raise RolloutError(f"{self.node.name} has restarted unexpectedly")
         if command := self.settings["command"]:
             variables = dict(NODE=self.node.name, REGION=self.node.region, GRATICULE_ADMIN=self.node.host.admin_address())
-            run("sh", "-ec", command, env={**os.environ, **variables})
+            try:
+                run("sh", "-ec", command, env={**os.environ, **variables})
+            except RolloutError as error:
+                raise RolloutError(f"health.command has failed: {error}") from error
 
     def check_within(self, seconds: float) -> int:
         """Repeats `check` for this time, and then once more without what has failed for reasons outside of the node."""

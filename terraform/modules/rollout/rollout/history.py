@@ -28,7 +28,10 @@ class Documents:
         for path, text in self.files.items():
             (directory / path).parent.mkdir(parents=True, exist_ok=True)
             (directory / path).write_text(text, encoding="utf-8")
-        run("graticule", "check", directory)
+        try:
+            run("graticule", "check", directory)
+        except RolloutError as error:
+            raise RolloutError(str(error).replace(f"{directory}/", "")) from error
 
     def bootstrap(self, node: Node) -> None:
         """Lets a node start before the fleet has a history."""

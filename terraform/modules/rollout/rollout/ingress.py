@@ -49,6 +49,8 @@ def load(inventory: Inventory) -> list[Pair]:
         return []
     directory = Path(inventory["ingress_certificates"])
     digests = inventory["ingress_sha256"]
+    for key in sorted(directory.glob("*/*.key")):
+        print(f"warning: {key} is ignored; in a subdirectory of ingress_certificates, name a pair fullchain.pem and privkey.pem")
     pairs = []
     for name, (chain, key) in find_pairs(directory, set(digests)).items():
         contents = [read_planned(directory / file, digests[file]) for file in (chain, key)]
@@ -109,7 +111,12 @@ def rejections(pairs: list[Pair], scratch: Path) -> list[str]:
         errors = [finding for finding in json.loads(result.stdout) if finding["severity"] == "error"]
     except ValueError as error:
         raise RolloutError(f"graticule check failed: {result.stderr.decode(errors='replace')}") from error
-    return [error["message"].replace(f"{name}/ingress/", "") for error in errors if "ingress.certificates" in str(error["help"])]
+    messages = [error["message"] for error in errors if "ingress.certificates" in str(error["help"])]
+    for pair in pairs:
+        key = pair.source.with_name("privkey.pem") if pair.source.stem != pair.name else pair.source.with_suffix(".key")
+        for path, source in zip(pair.files(), (key, pair.source)):
+            messages = [message.replace(f"{name}/{path}", str(source)) for message in messages]
+    return messages
 
 
 def read_leaf(chain: bytes) -> Leaf | None:

@@ -11,6 +11,7 @@ from shlex import quote
 
 import certificates
 import history
+import tokens
 from commands import RolloutError, run
 from inventory import Inventory
 from node import STATE, Node
@@ -47,8 +48,7 @@ class Usage:
         print(f"warning: the usage records of {node.name} that were not exported are lost: {error}")
 
 
-def retire(node: Node, usage: Usage, scratch: Path) -> None:
-    print(f"{node.name}: draining")
+def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> None:
     try:
         node.host.connect(CONNECT_SECONDS_MAX)
     except RolloutError as error:
@@ -57,7 +57,7 @@ def retire(node: Node, usage: Usage, scratch: Path) -> None:
         print(f"warning: {node.name} is removed without draining, and keeps its keys; revoke it if it still exists: {error}")
         return
     node.use_installed_admin()
-    node.check_token()
+    select_token(node, token_files)
     data = node.data_directory()
     stores = node.host.shell(f"[ ! -d {quote(data)} ] || find -H {quote(data)} -maxdepth 2 -name {STORE}").splitlines()
     if stores and not usage.accept_loss:
@@ -66,6 +66,7 @@ def retire(node: Node, usage: Usage, scratch: Path) -> None:
             os.close(os.open(usage.file, os.O_WRONLY | os.O_CREAT, 0o600))
         except OSError as error:
             usage.lose(node, error)
+    print(f"{node.name}: draining")
     try:
         history.resign(node)
     except RolloutError as error:
@@ -94,6 +95,22 @@ def retire(node: Node, usage: Usage, scratch: Path) -> None:
     # An interrupted write can have left a copy of the key.
     node.host.shell(f"rm -f {node.host.path(certificates.DIRECTORY)}/node.*")
     node.host.erase([*shipped, STATE])
+
+
+def select_token(node: Node, files: list[str]) -> None:
+    """Loads the first token that the node accepts: that of one of `files`, or else that of the environment."""
+    of_environment = tokens.current()
+    for file in files:
+        with suppress(RolloutError):
+            tokens.load(file)
+            node.check_token()
+            return
+    os.environ[tokens.VARIABLE] = of_environment
+    tokens.load(None)
+    try:
+        node.check_token()
+    except RolloutError as error:
+        raise RolloutError(f"{error} (tried {', '.join([*files, tokens.VARIABLE])})") from error
 
 
 def export(node: Node, store: str, file: Path, scratch: Path) -> None:

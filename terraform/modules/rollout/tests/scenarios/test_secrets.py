@@ -33,9 +33,10 @@ class Secrets(Scenario):
         self.apply("has no shop.key")
         key = self.work / "live/shop.key"
         key.write_text((self.work / "archive/privkey1.pem").read_text())
-        self.apply("is not the key of")
+        self.apply("live/shop.key: is not the key of live/shop.pem")
         key.write_text((self.work / "shop.key").read_text())
-        self.apply()
+        self.make_pair("live/bank/tls.crt", "live/bank/tls.key", "bank.example")
+        self.assertIn("live/bank/tls.key is ignored", self.apply())
         self.handshake("live/shop.pem", "shop.example")
         self.handshake("live/blog/fullchain.pem", "www.blog.example")
         self.assertEqual(self.modes("ingress"), dict.fromkeys(["blog.key", "blog.pem", "shop.key", "shop.pem"], 0o600))
@@ -77,6 +78,15 @@ class Secrets(Scenario):
         (self.work / "token").write_text(f"{token}\n")
         self.rollout["admin_token_file"] = "token"
         self.assertNotIn(token, self.apply() + (self.work / "terraform.tfstate").read_text())
+
+        # A refused apply leaves its file in the state.
+        (self.work / "wrong").write_text("graticule_wrong")
+        self.rollout["admin_token_file"] = "wrong"
+        self.apply("not that of an operator")
+        self.rollout["admin_token_file"] = "token"
+        self.nodes["eu-1"]["machine"] = "replacement"
+        self.apply()
+
         (self.work / "token").write_text("graticule_wrong")
         self.terraform("destroy", "-auto-approve", error="does not accept the rollout as an operator")
         self.assertEqual(self.status("eu-1"), 200)
