@@ -49,8 +49,8 @@ def load(inventory: Inventory) -> list[Pair]:
         return []
     directory = Path(inventory["ingress_certificates"])
     digests = inventory["ingress_sha256"]
-    for key in sorted(directory.glob("*/*.key")):
-        print(f"warning: {key} is ignored; in a subdirectory of ingress_certificates, name a pair fullchain.pem and privkey.pem")
+    for stray in sorted(directory.glob("*/*.key")):
+        print(f"warning: {stray} is ignored; in a subdirectory of ingress_certificates, name a pair fullchain.pem and privkey.pem")
     pairs = []
     for name, (chain, key) in find_pairs(directory, set(digests)).items():
         contents = [read_planned(directory / file, digests[file]) for file in (chain, key)]
