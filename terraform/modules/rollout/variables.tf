@@ -144,8 +144,8 @@ variable "authority_key" {
 
 variable "ingress_certificates" {
   description = <<-TEXT
-    A directory on this machine with certificates for clients: pairs of NAME.pem and NAME.key, or fullchain.pem and
-    privkey.pem as certbot writes them, also in subdirectories. Enables HTTPS.
+    A directory on this machine with certificates for clients: pairs of NAME.pem and NAME.key, or certbot's `live` with
+    fullchain.pem and privkey.pem in each subdirectory. Nodes need `ingress.https`, which the fleet modules then set.
   TEXT
   type        = string
   default     = null
@@ -218,8 +218,8 @@ variable "ssh_keys" {
   default     = null
 
   validation {
-    condition     = try(length(var.ssh_keys), 1) > 0 && alltrue([for key in coalesce(var.ssh_keys, []) : can(regex("^[^\r\n]+$", trimspace(key)))])
-    error_message = "At least one key is needed, and each is one line of authorized_keys."
+    condition     = try(length(var.ssh_keys), 1) > 0 && alltrue([for key in coalesce(var.ssh_keys, []) : can(regex("^([^\r\n]* )?(ssh|ecdsa|sk)-\\S+ AAAA[^\r\n]+$", trimspace(key)))])
+    error_message = "At least one key is needed, and each is one line of authorized_keys. To read a file, use file(PATH)."
   }
 }
 
