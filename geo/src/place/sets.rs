@@ -50,16 +50,6 @@ impl CountrySets {
         }
     }
 
-    /// Returns an error for each undefined set in `places`, once per name and in alphabetical order.
-    pub fn undefined<'a>(&self, places: impl IntoIterator<Item = &'a Place>) -> Vec<UndefinedSet> {
-        let named = places.into_iter().filter_map(|place| match place {
-            Place::Set(name) => Some(name),
-            Place::Country(_) | Place::Label(_) => None,
-        });
-        let missing: BTreeSet<&SetName> = named.filter(|name| !self.sets.contains_key(*name)).collect();
-        missing.into_iter().map(|name| self.undefined_set(name)).collect()
-    }
-
     fn undefined_set(&self, name: &SetName) -> UndefinedSet {
         let defined = self.sets.keys().take(NAMES_SHOWN_MAX);
         UndefinedSet { name: name.to_owned(), defined: defined.cloned().collect() }

@@ -89,12 +89,11 @@ impl View {
 pub struct ViewBuilder {
     view: View,
     nodes_max: usize,
-    over_limit: bool,
 }
 
 impl Default for ViewBuilder {
     fn default() -> Self {
-        Self { view: View::default(), nodes_max: NODES_MAX, over_limit: false }
+        Self { view: View::default(), nodes_max: NODES_MAX }
     }
 }
 
@@ -116,7 +115,8 @@ impl ViewBuilder {
         Ok(())
     }
 
-    /// Adds a member, unless there is a preferred one with the same name.
+    /// Adds a member, unless there is a preferred one with the same name. Over the limit, members are
+    /// dropped: dead ones first, then the last ones by name.
     pub fn add_member(&mut self, member: Member) {
         let name = &member.announcement.node;
         if self.view.members.get(name).is_some_and(|held| prefer(held, &member) != Ordering::Less) {
@@ -124,15 +124,8 @@ impl ViewBuilder {
         }
         self.view.members.insert(name.clone(), member);
         if self.view.members.len() > self.nodes_max {
-            self.over_limit = true;
             self.drop_least();
         }
-    }
-
-    /// Returns whether members were dropped because of the limit: dead ones first, then the last ones by
-    /// name.
-    pub fn is_over_limit(&self) -> bool {
-        self.over_limit
     }
 
     /// Returns the view of all added members.

@@ -69,14 +69,6 @@ fn undefined_set_is_an_error() {
 }
 
 #[test]
-fn all_undefined_sets_are_listed_once() {
-    let places = ["set:X", "set:EU", "country:DE", "set:A", "label:X", "set:X"].map(place);
-    let missing: Vec<SetName> =
-        starter_sets().undefined(&places).into_iter().map(|UndefinedSet { name, .. }| name).collect();
-    assert_eq!(missing, [name("A"), name("X")]);
-}
-
-#[test]
 fn error_lists_only_the_first_names() {
     let many = (0..1_000).map(|number| (name(&format!("set-{number:04}")), CountrySet::default()));
     let sets: CountrySets = many.collect();

@@ -49,17 +49,16 @@ fn heard() -> impl Strategy<Value = ReceivedAnnouncement> {
     )
 }
 
-fn view_of(nodes_max: usize, heard: &[ReceivedAnnouncement]) -> (View, bool) {
+fn view_of(nodes_max: usize, heard: &[ReceivedAnnouncement]) -> View {
     let mut builder = ViewBuilder { nodes_max, ..ViewBuilder::default() };
     for one in heard {
         assert_eq!(one.add_to(&mut builder).is_ok(), one.readable);
     }
-    let over_limit = builder.is_over_limit();
-    (builder.build(), over_limit)
+    builder.build()
 }
 
 fn view(heard: &[ReceivedAnnouncement]) -> View {
-    view_of(NODES_MAX, heard).0
+    view_of(NODES_MAX, heard)
 }
 
 fn name(text: &str) -> NodeName {
@@ -102,10 +101,9 @@ proptest! {
     #[test]
     fn bounded_view_keeps_live_nodes(heard in prop::collection::vec(heard(), 0..24), max in 1usize..8) {
         let all = view(&heard);
-        let (view, over_limit) = view_of(max, &heard);
+        let view = view_of(max, &heard);
         prop_assert_eq!(view.members.len(), all.members.len().min(max));
         prop_assert_eq!(view.live().count(), all.live().count().min(max));
-        prop_assert_eq!(over_limit, all.members.len() > max);
     }
 }
 

@@ -71,11 +71,6 @@ impl RegionSet {
         self.zip(other, |a, b| a & !b)
     }
 
-    /// Returns whether `other` contains all regions of this set.
-    pub fn is_subset(self, other: Self) -> bool {
-        self.difference(other).is_empty()
-    }
-
     /// Returns the regions in order.
     pub fn iter(self) -> impl Iterator<Item = RegionIndex> {
         self.words.into_iter().enumerate().flat_map(|(at, mut word)| {
@@ -161,8 +156,6 @@ mod tests {
             prop_assert_eq!(members(set(&a).union(set(&b))), of(a.union(&b).collect()));
             prop_assert_eq!(members(set(&a).intersection(set(&b))), of(a.intersection(&b).collect()));
             prop_assert_eq!(members(set(&a).difference(set(&b))), of(a.difference(&b).collect()));
-            prop_assert_eq!(set(&a).is_subset(set(&b)), a.is_subset(&b));
-            prop_assert!(set(&a).intersection(set(&b)).is_subset(set(&a)));
         }
     }
 }

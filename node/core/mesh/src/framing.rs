@@ -23,7 +23,7 @@
 //! Data is forwarded as it arrives: the payload of a data frame is never collected or copied.
 
 pub use crate::mesh::Probe;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use graticule_node_http::headers::Headers;
 
 mod admin;
@@ -188,24 +188,12 @@ impl HeadForm {
     }
 }
 
-/// Appends a complete gossip stream: the preface and `message`, which has 1 to [`GOSSIP_BYTES_MAX`]
-/// bytes.
-pub fn encode_gossip(message: &[u8], out: &mut BytesMut) -> Result<(), FramingError> {
-    check_gossip(message.len())?;
-    out.extend_from_slice(&StreamKind::Gossip.preface());
-    out.extend_from_slice(message);
-    Ok(())
-}
-
-/// Returns the message of a gossip stream, given everything after the preface.
+/// Returns the message of a gossip stream, given everything after the preface. A message has 1 to
+/// [`GOSSIP_BYTES_MAX`] bytes.
 pub fn decode_gossip(stream: Bytes) -> Result<Bytes, FramingError> {
-    check_gossip(stream.len()).map(|()| stream)
-}
-
-fn check_gossip(length: usize) -> Result<(), FramingError> {
-    match length {
+    match stream.len() {
         0 => Err(FramingError::Truncated),
-        1..=GOSSIP_BYTES_MAX => Ok(()),
+        1..=GOSSIP_BYTES_MAX => Ok(stream),
         _ => Err(FramingError::TooLarge("gossip message")),
     }
 }

@@ -9,12 +9,10 @@ use graticule_node_policy::policy::AddressMask;
 
 mod filter;
 mod json;
-mod output;
 mod timestamp;
 
 pub use filter::EntryFilter;
 use json::{Object, key};
-use output::{Output, SCRATCH_BYTES};
 pub use timestamp::{Timestamps, rfc_3339};
 
 /// An access log entry.
@@ -81,17 +79,16 @@ pub struct PersonalData<'a> {
 impl Entry<'_> {
     /// Appends the entry to `out` as one line of JSON.
     pub fn write(&self, timestamps: &mut Timestamps, out: &mut Vec<u8>) {
-        let mut scratch = [0; SCRATCH_BYTES];
-        let mut object = Object::new(Output::new(out, &mut scratch));
+        let mut object = Object::new(out);
         let (second, fraction) = timestamps.format(self.ended_us);
         object.raw("{\"time\":");
         object.raw(second);
         object.raw(fraction);
-        object.word(key!("node"), self.node);
-        object.word(key!("role"), self.outcome.role.label());
-        object.word(key!("protocol"), self.protocol.label());
+        object.label(key!("node"), self.node);
+        object.label(key!("role"), self.outcome.role.label());
+        object.label(key!("protocol"), self.protocol.label());
         object.optional(key!("tenant"), self.tenant);
-        object.words(key!("regions"), self.regions);
+        object.labels(key!("regions"), self.regions);
         self.write_result(&mut object);
         self.write_transfer(&mut object);
         if let Some(personal) = &self.personal {
@@ -103,7 +100,7 @@ impl Entry<'_> {
     /// Writes where the request was sent, and with which result.
     #[inline]
     fn write_result(&self, object: &mut Object<'_>) {
-        object.word(key!("decision"), self.decision);
+        object.label(key!("decision"), self.decision);
         object.optional(key!("reason"), self.outcome.reason.map(|reason| reason.row().label));
         match self.outcome.status {
             Some(status) => object.number(key!("status"), status.into()),
@@ -111,7 +108,7 @@ impl Entry<'_> {
         }
         object.number(key!("attempts"), self.outcome.attempts.into());
         if let Some(LastBackend { pool, address, attempts }) = self.backend {
-            object.word(key!("pool"), pool);
+            object.label(key!("pool"), pool);
             object.address(key!("backend"), address);
             object.number(key!("backend_attempts"), attempts.into());
         }
@@ -135,7 +132,7 @@ impl PersonalData<'_> {
         if let Some((address, suffix)) = self.client.and_then(|client| self.addresses.apply(client)) {
             object.network(key!("client"), address, suffix);
         }
-        object.word(key!("method"), self.method);
+        object.label(key!("method"), self.method);
         object.text(key!("host"), self.host);
         object.text(key!("path"), self.path);
         match self.request_id {
@@ -144,10 +141,10 @@ impl PersonalData<'_> {
         }
         object.optional(key!("trace_id"), self.trace_id);
         if let Some(consumer) = self.consumer {
-            object.word(key!("consumer"), consumer);
+            object.label(key!("consumer"), consumer);
         }
         if let Some(fault) = self.consumer_fault {
-            object.word(key!("consumer_fault"), fault);
+            object.label(key!("consumer_fault"), fault);
         }
     }
 }

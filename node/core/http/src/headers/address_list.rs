@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use graticule_node_base::text::parse_ipv4;
 use smallvec::SmallVec;
 
 use super::{ADDRESS_LIST_BYTES_MAX, ADDRESSES_MAX, Headers, forwarded};
@@ -97,7 +96,7 @@ const ELEMENT_BYTES_MAX: usize = 64;
 /// Parses an address in any form that is common in `X-Forwarded-For`: with or without port, IPv6 with or
 /// without brackets.
 fn loose_address(text: &[u8]) -> Option<IpAddr> {
-    if let Some(address) = parse_ipv4(text) {
+    if let Ok(address) = str::from_utf8(text).ok()?.parse() {
         return Some(IpAddr::V4(address));
     }
     let is_v6 = text.iter().filter(|byte| **byte == b':').nth(1).is_some();

@@ -1,8 +1,8 @@
 //! Determines the client's address from the headers of trusted proxies, and forwards it to backends.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
-use graticule_node_base::text::{Ipv4Text, parse_ipv4, split_ipv4};
+use graticule_node_base::text::Ipv4Text;
 use http::header::HeaderName;
 use ipnet::IpNet;
 use smallvec::SmallVec;
@@ -153,13 +153,7 @@ impl ClientAddressRule {
     /// Returns whether `address` belongs to a trusted proxy. An IPv4-mapped IPv6 address must be
     /// converted to IPv4 first.
     pub(super) fn trusts(&self, address: IpAddr) -> bool {
-        self.trusted.iter().any(|network| match (network, address) {
-            // Every request asks several times, and the library computes both ends of the network each time.
-            (IpNet::V4(network), IpAddr::V4(address)) => {
-                (network.addr().to_bits() ^ address.to_bits()).leading_zeros() >= network.prefix_len().into()
-            }
-            _ => network.contains(&address),
-        })
+        self.trusted.iter().any(|network| network.contains(&address))
     }
 
     /// Returns the client in the list of the rule's header, if there is one within its limits.
@@ -178,11 +172,10 @@ impl ClientAddressRule {
     /// Returns the client in a list of one IPv4 address, as the first proxy writes it, or of two, as the
     /// second one does. Returns `None` for any other list.
     fn client_of_short_list(&self, list: &[u8]) -> Option<IpAddr> {
-        let (first, rest) = split_ipv4(list)?;
-        if rest.is_empty() {
-            return Some(first.into());
-        }
-        let second = parse_ipv4(rest.strip_prefix(b", ")?)?;
+        let list = str::from_utf8(list).ok()?;
+        let Some((first, rest)) = list.split_once(',') else { return list.parse().ok().map(IpAddr::V4) };
+        let first: Ipv4Addr = first.parse().ok()?;
+        let second: Ipv4Addr = rest.strip_prefix(' ')?.parse().ok()?;
         Some(if self.trusts(second.into()) { first } else { second }.into())
     }
 

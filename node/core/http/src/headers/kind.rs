@@ -1,7 +1,5 @@
 //! Classifies headers by the rules that an intermediary applies to them.
 
-use graticule_node_base::text::is_same_text;
-
 /// The rule that applies to a header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -112,7 +110,7 @@ impl Kind {
     pub(super) fn of_hashed(name: &[u8], hash: u8) -> Self {
         let mut at = usize::from(hash);
         while let Some((known, kind)) = KINDS.get(usize::from(TABLE[at])) {
-            if is_same_text(known.as_bytes(), name) {
+            if known.as_bytes() == name {
                 return *kind;
             }
             at = (at + 1) % SLOTS;

@@ -6,7 +6,6 @@ use bytes::BytesMut;
 
 use super::kind::{Kind, KindSet, KnownName, hash};
 use line::{LINE_END, Line, SEPARATOR};
-use reader::make_lower_case;
 use storage::{PooledStorage, Storage};
 
 mod conversions;
@@ -103,7 +102,7 @@ impl Headers {
         storage.text.extend_from_slice(name.text.as_bytes());
         storage.text.extend_from_slice(value);
         storage.text.extend_from_slice(LINE_END);
-        storage.push(start, (name.name().len(), value.len()), (name.hash, name.kind, false));
+        storage.push(start, name.name().len(), value.len(), name.hash, name.kind, false);
     }
 
     /// Adds a line that is known to be valid.
@@ -171,8 +170,9 @@ impl Storage {
 
     /// Adds a line that is in the buffer.
     fn add(&mut self, start: usize, name_bytes: usize, value_bytes: usize) {
-        let has_underscore = make_lower_case(&mut self.text[start..], name_bytes);
-        let name = &self.text[start..start + name_bytes];
+        let name = &mut self.text[start..start + name_bytes];
+        name.make_ascii_lowercase();
+        let has_underscore = name.contains(&b'_');
         let hash = hash(name);
         let kind = match has_underscore {
             false => Kind::of_hashed(name, hash),
@@ -180,7 +180,7 @@ impl Storage {
             true if Kind::of_alias(name) == Kind::ForwardedFor => Kind::Address,
             true => Kind::of_alias(name),
         };
-        self.push(start, (name_bytes, value_bytes), (hash, kind, has_underscore));
+        self.push(start, name_bytes, value_bytes, hash, kind, has_underscore);
     }
 
     /// Adds the place of a line that is in the buffer, with the lengths of its name and value.
@@ -188,8 +188,8 @@ impl Storage {
     fn push(
         &mut self,
         start: usize,
-        (name_bytes, value_bytes): (usize, usize),
-        (hash, kind, is_alias): (u8, Kind, bool),
+        name_bytes: usize, value_bytes: usize,
+        hash: u8, kind: Kind, is_alias: bool,
     ) {
         self.may_repeat |= self.names & bit(hash) != 0 && self.lines.iter().any(|line| line.hash == hash);
         self.names |= bit(hash);

@@ -35,7 +35,7 @@ impl RecentHosts {
 }
 
 fn slot(value: &[u8]) -> usize {
-    (text_hash(value) >> (u64::BITS - SLOTS.ilog2())) as usize
+    text_hash(value) as usize % SLOTS
 }
 
 const SLOTS: usize = 256;

@@ -1,6 +1,6 @@
 //! Propagates the ids that identify a request in traces and logs: `traceparent` and `x-request-id`.
 
-use graticule_node_base::text::{HIGH_BITS, ONES, hex_digits};
+use graticule_node_base::text::hex_digits;
 use http::HeaderName;
 
 use super::{Headers, KnownName, REQUEST_ID_BYTES_MAX};
@@ -110,6 +110,11 @@ fn number(word: u64) -> u64 {
     let fours = (pairs | pairs >> 8) & 0x0000_ffff_0000_ffff;
     (fours | fours >> 16) & 0xffff_ffff
 }
+
+/// A word with 1 in each byte.
+const ONES: u64 = u64::from_ne_bytes([1; 8]);
+/// A word with the highest bit of each byte.
+const HIGH_BITS: u64 = 0x80 * ONES;
 
 /// Parses a few hexadecimal digits in lower case. Returns `None` for any other character.
 fn hex(digits: &[u8]) -> Option<u64> {

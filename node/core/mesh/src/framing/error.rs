@@ -1,6 +1,6 @@
 //! Errors in decoding and encoding frames.
 
-use super::{FRAMING_VERSION, reset};
+use super::FRAMING_VERSION;
 
 /// An error in decoding or encoding frames.
 ///
@@ -40,26 +40,9 @@ pub enum FramingError {
     Truncated,
 }
 
-impl FramingError {
-    /// Returns the code to reset the stream with.
-    pub fn reset_code(self) -> u32 {
-        match self {
-            Self::TooLarge(_) => reset::LIMIT,
-            _ => reset::PROTOCOL,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn reset_code_distinguishes_exceeded_limits_from_protocol_errors() {
-        assert_eq!(FramingError::TooLarge("head").reset_code(), reset::LIMIT);
-        assert_eq!(FramingError::Malformed("head").reset_code(), reset::PROTOCOL);
-        assert_eq!(FramingError::Truncated.reset_code(), reset::PROTOCOL);
-    }
 
     #[test]
     fn message_names_the_invalid_part() {

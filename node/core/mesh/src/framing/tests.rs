@@ -141,9 +141,6 @@ fn preface_contains_kind_and_version() {
 fn length_of_gossip_messages_is_checked() {
     for (length, fits) in [(0, false), (1, true), (GOSSIP_BYTES_MAX, true), (GOSSIP_BYTES_MAX + 1, false)] {
         let message = Bytes::from(vec![5; length]);
-        let mut out = BytesMut::new();
-        assert_eq!(encode_gossip(&message, &mut out).is_ok(), fits, "{length}");
-        assert_eq!(out.len(), if fits { PREFACE_BYTES + length } else { 0 });
         assert_eq!(decode_gossip(message.clone()).ok(), fits.then_some(message));
     }
 }

@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use graticule_node_base::text::{Ipv4Text, is_plain_json};
 
-use super::output::{CONSTANT_BYTES_MAX, Output};
-
 /// A key with the punctuation around it, as literals: each is copied in one operation of known length.
 #[derive(Clone, Copy)]
 pub(super) struct Key {
@@ -20,8 +18,6 @@ pub(super) struct Key {
 
 impl Key {
     pub(super) const fn new(plain: &'static str, quoted: &'static str) -> Self {
-        // No constant after a value is longer than `null`.
-        assert!(quoted.len() + "null".len() <= CONSTANT_BYTES_MAX, "the key is too long");
         Self { plain, quoted }
     }
 }
@@ -35,26 +31,24 @@ macro_rules! key {
 pub(super) use key;
 
 /// A JSON object under construction. Its keys are created with [`key!`].
-pub(super) struct Object<'o>(Output<'o>);
+pub(super) struct Object<'o>(&'o mut Vec<u8>);
 
 impl<'o> Object<'o> {
     /// Begins an object. The literal of the first key must include the opening brace.
-    #[inline(always)]
-    pub(super) fn new(output: Output<'o>) -> Self {
-        Self(output)
+    pub(super) fn new(out: &'o mut Vec<u8>) -> Self {
+        Self(out)
     }
 
     /// Ends the object and its line.
     #[inline(always)]
     pub(super) fn end(mut self) {
         self.raw("}\n");
-        self.0.flush();
     }
 
     /// Writes JSON text as it is.
     #[inline(always)]
     pub(super) fn raw(&mut self, text: impl AsRef<[u8]>) {
-        self.0.put(text.as_ref());
+        self.0.extend_from_slice(text.as_ref());
     }
 
     /// Writes a string, with escapes if it needs any.
@@ -62,30 +56,30 @@ impl<'o> Object<'o> {
     pub(super) fn text(&mut self, key: Key, value: impl AsRef<[u8]>) {
         let value = value.as_ref();
         if is_plain_json(value) {
-            self.word(key, value);
+            self.label(key, value);
         } else {
             self.raw(key.plain);
-            escape(value, self.0.flush());
+            escape(value, self.0);
         }
     }
 
     /// Writes a string that needs no escapes: a name, an id or a label.
     #[inline(always)]
-    pub(super) fn word(&mut self, key: Key, value: impl AsRef<[u8]>) {
-        self.0.put_between(key.quoted.as_bytes(), value.as_ref(), b"\"");
+    pub(super) fn label(&mut self, key: Key, value: impl AsRef<[u8]>) {
+        self.put_between(key.quoted.as_bytes(), value.as_ref(), b"\"");
     }
 
     #[inline(always)]
     pub(super) fn optional(&mut self, key: Key, value: Option<impl AsRef<[u8]>>) {
         match value {
-            Some(value) => self.word(key, value),
+            Some(value) => self.label(key, value),
             None => self.null(key),
         }
     }
 
     #[inline(always)]
     pub(super) fn null(&mut self, key: Key) {
-        self.0.put_between(key.plain.as_bytes(), &[], b"null");
+        self.put_between(key.plain.as_bytes(), &[], b"null");
     }
 
     #[inline(always)]
@@ -98,23 +92,23 @@ impl<'o> Object<'o> {
     pub(super) fn network(&mut self, key: Key, address: IpAddr, suffix: &str) {
         let key = key.quoted.as_bytes();
         match address {
-            IpAddr::V4(address) => self.0.put_between(key, Ipv4Text::new(address).as_bytes(), &[]),
-            IpAddr::V6(address) => self.0.put_between(key, address.to_string().as_bytes(), &[]),
+            IpAddr::V4(address) => self.put_between(key, Ipv4Text::new(address).as_bytes(), &[]),
+            IpAddr::V6(address) => self.put_between(key, address.to_string().as_bytes(), &[]),
         }
-        self.0.put_between(&[], suffix.as_bytes(), b"\"");
+        self.put_between(&[], suffix.as_bytes(), b"\"");
     }
 
     /// Writes the address of a socket.
     #[inline(always)]
     pub(super) fn address(&mut self, key: Key, value: SocketAddr) {
-        let SocketAddr::V4(value) = value else { return self.word(key, value.to_string()) };
-        self.0.put_between(key.quoted.as_bytes(), Ipv4Text::new(*value.ip()).as_bytes(), &[]);
+        let SocketAddr::V4(value) = value else { return self.label(key, value.to_string()) };
+        self.put_between(key.quoted.as_bytes(), Ipv4Text::new(*value.ip()).as_bytes(), &[]);
         self.digits(":", value.port().into(), b"\"");
     }
 
     #[inline(always)]
     pub(super) fn boolean(&mut self, key: Key, value: bool) {
-        self.0.put_between(key.plain.as_bytes(), if value { b"true" } else { b"false" }, &[]);
+        self.put_between(key.plain.as_bytes(), if value { b"true" } else { b"false" }, &[]);
     }
 
     /// Writes a duration in milliseconds with three decimal places, or `null`.
@@ -128,13 +122,13 @@ impl<'o> Object<'o> {
 
     /// Writes a list of those strings that are present, which need no escapes.
     #[inline(always)]
-    pub(super) fn words(&mut self, key: Key, [first, second]: [Option<&str>; 2]) {
-        self.0.put_between(key.plain.as_bytes(), &[], b"[");
+    pub(super) fn labels(&mut self, key: Key, [first, second]: [Option<&str>; 2]) {
+        self.put_between(key.plain.as_bytes(), &[], b"[");
         if let Some(first) = first.or(second) {
-            self.0.put_between(b"\"", first.as_bytes(), b"\"");
+            self.put_between(b"\"", first.as_bytes(), b"\"");
         }
         if let Some(second) = first.and(second) {
-            self.0.put_between(b",\"", second.as_bytes(), b"\"");
+            self.put_between(b",\"", second.as_bytes(), b"\"");
         }
         self.raw("]");
     }
@@ -144,11 +138,18 @@ impl<'o> Object<'o> {
     fn digits(&mut self, before: &str, value: u64, after: &[u8]) {
         let before = before.as_bytes();
         match value {
-            0..10 => self.0.put_between(before, &[b'0' + value as u8], after),
-            10..100 => self.0.put_between(before, &three_digits(value)[1..], after),
-            100..1_000 => self.0.put_between(before, &three_digits(value), after),
-            _ => self.0.put_between(before, itoa::Buffer::new().format(value).as_bytes(), after),
+            0..10 => self.put_between(before, &[b'0' + value as u8], after),
+            10..100 => self.put_between(before, &three_digits(value)[1..], after),
+            100..1_000 => self.put_between(before, &three_digits(value), after),
+            _ => self.put_between(before, itoa::Buffer::new().format(value).as_bytes(), after),
         }
+    }
+
+    #[inline(always)]
+    fn put_between(&mut self, before: &[u8], value: &[u8], after: &[u8]) {
+        self.raw(before);
+        self.raw(value);
+        self.raw(after);
     }
 }
 
@@ -194,13 +195,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::access_log::output::SCRATCH_BYTES;
 
     /// Returns the text of the value that `write` adds with the given key.
     fn written(write: impl FnOnce(&mut Object<'_>, Key)) -> String {
         let mut out = Vec::new();
-        let mut scratch = [0; SCRATCH_BYTES];
-        let mut object = Object::new(Output::new(&mut out, &mut scratch));
+        let mut object = Object::new(&mut out);
         write(&mut object, key!("a"));
         object.end();
         let line = String::from_utf8(out).unwrap();
@@ -239,7 +238,7 @@ mod tests {
 
     #[test]
     fn list_contains_the_values_that_are_present() {
-        let list = |values: [Option<&str>; 2]| written(|object, key| object.words(key, values));
+        let list = |values: [Option<&str>; 2]| written(|object, key| object.labels(key, values));
         assert_eq!(list([None, None]), "[]");
         assert_eq!(list([None, Some("b")]), r#"["b"]"#);
         assert_eq!(list([Some("a"), Some("b")]), r#"["a","b"]"#);

@@ -284,14 +284,6 @@ fn headers_about_the_original_request_are_kept_only_from_trusted_proxies() {
 
 proptest! {
     #[test]
-    fn address_is_trusted_if_the_network_contains_it(bits: u32, flipped in 0..=32_u32, length in 0..=32_u8) {
-        let network = IpNet::new(std::net::Ipv4Addr::from_bits(bits).into(), length).unwrap();
-        let address = IpAddr::V4((bits ^ 1_u32.checked_shl(flipped).unwrap_or(0)).into());
-        let rule = ClientAddressRule { trusted: vec![network], ..xff() };
-        prop_assert_eq!(rule.trusts(address), network.contains(&address));
-    }
-
-    #[test]
     fn next_proxy_determines_the_same_client(
         front in prop::collection::vec("[ -+\\--~]{0,12}", 0..4),
         client in prop_oneof![any::<[u8; 2]>().prop_map(|[a, b]| IpAddr::from([192, 0, a, b])),

@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use graticule_node_base::text::is_same_text;
-
 use crate::headers::kind::Kind;
 
 /// The place of one line in the buffer.
@@ -22,7 +20,7 @@ pub(super) struct Line {
 impl Line {
     #[inline]
     pub(super) fn is_named(&self, name: &str, text: &[u8]) -> bool {
-        self.name_bytes as usize == name.len() && is_same_text(self.name(text), name.as_bytes())
+        self.name_bytes as usize == name.len() && self.name(text) == name.as_bytes()
     }
 
     #[inline]

@@ -1,7 +1,7 @@
 //! Reads header lines from the text of a message.
 
 use graticule_node_base::text::{
-    BLOCK_BYTES, HIGH_BITS, ONES, WORD_BYTES, lower_case_name_bytes, make_name_lower_case, visible_bytes,
+    BLOCK_BYTES, lower_case_name_bytes, make_name_lower_case, visible_bytes,
 };
 
 use super::{ADDED_BYTES, ADDED_LINES, Headers, LINE_END, SEPARATOR, Storage, hash};
@@ -105,7 +105,7 @@ impl Storage {
     #[inline(always)]
     fn push_usual(&mut self, start: usize, name: &[u8], value_bytes: usize) {
         let hash = hash(name);
-        self.push(start, (name.len(), value_bytes), (hash, Kind::of_hashed(name, hash), false));
+        self.push(start, name.len(), value_bytes, hash, Kind::of_hashed(name, hash), false);
     }
 }
 
@@ -135,37 +135,6 @@ fn split_value(text: &[u8], name_bytes: usize) -> Option<(&[u8], usize)> {
     (name_bytes > 0 && *separator == *b": " && *end == *b"\r\n").then_some((value, text.len() - rest.len()))
 }
 
-/// Makes the name at the beginning of `text` lower case, eight bytes at a time. Returns whether it
-/// contains `_`. The name must be a token (RFC 9110, section 5.6.2).
-pub(super) fn make_lower_case(text: &mut [u8], name_bytes: usize) -> bool {
-    let mut at = 0;
-    while at < name_bytes {
-        let word = text.get_mut(at..).and_then(<[u8]>::first_chunk_mut);
-        let Some(word) = word else { return make_lower_case_slowly(&mut text[..name_bytes]) };
-        let bytes = u64::from_le_bytes(*word);
-        let unused_bits = (WORD_BYTES - (name_bytes - at).min(WORD_BYTES)) * 8;
-        let of_name = u64::MAX >> unused_bits;
-        // Of all characters of tokens, only upper-case letters, `^` and `_` do not have this bit.
-        let lower = bytes | CASE_BITS & of_name;
-        let is_special = (bytes & !(HIGH_BITS | ONES)) ^ (ONES * u64::from(b'^'));
-        if is_special.wrapping_sub(ONES) & !is_special & HIGH_BITS & of_name != 0 {
-            return make_lower_case_slowly(&mut text[..name_bytes]);
-        }
-        *word = lower.to_le_bytes();
-        at += WORD_BYTES;
-    }
-    false
-}
-
-/// Like [`make_lower_case`], for short lines at the end of the buffer and names with special characters.
-#[cold]
-fn make_lower_case_slowly(name: &mut [u8]) -> bool {
-    name.make_ascii_lowercase();
-    name.contains(&b'_')
-}
-
-/// The bit that distinguishes lower-case letters from upper-case ones.
-const CASE_BITS: u64 = 0x20 * ONES;
 /// Longer heads are read by `httparse`. What follows a head is copied with it, up to this length.
 const USUAL_BYTES_MAX: usize = 4 * 1024;
 /// The number of received lines for which capacity is reserved.
@@ -256,14 +225,6 @@ mod tests {
             let is_usual = lines.iter().all(|(name, value)| name.bytes().all(is_name) && value.bytes().all(is_value));
             let read = Headers::read_with_lengths(text.as_bytes(), lengths);
             prop_assert_eq!(read, is_usual.then(|| Headers::from_iter(lines)));
-        }
-
-        #[test]
-        fn make_lower_case_matches_the_standard_library(name in "[!#$%&'*+.^_`|~0-9A-Za-z-]{0,40}", more in "[ -~]{0,12}") {
-            let mut text = [&name[..], &more].concat().into_bytes();
-            let has_underscore = make_lower_case(&mut text, name.len());
-            prop_assert_eq!(has_underscore, name.contains('_'));
-            prop_assert_eq!(text, [name.to_ascii_lowercase(), more].concat().into_bytes());
         }
     }
 }
