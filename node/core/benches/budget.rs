@@ -53,16 +53,16 @@ fn admit_many(budgets: &Budgets, start: Instant) -> Vec<Duration> {
     let content = Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() };
     let admit = |client| {
         let client = ClientKey::of(Ipv4Addr::from_bits(client).into());
-        let begun = Instant::now();
+        let started = Instant::now();
         let request = BudgetRequest {
             content,
             alternatives: &[],
             client,
             consumer: None,
-            now: Moment::default() + (begun - start),
+            now: Moment::default() + (started - start),
         };
         drop(black_box(budgets.admit(TenantIndex(0), &request)));
-        begun.elapsed()
+        started.elapsed()
     };
     (0..1_000_000).map(admit).collect()
 }

@@ -21,7 +21,7 @@ impl ClientKey {
         }
     }
 
-    /// Returns the key as a number.
+    #[inline]
     pub fn number(self) -> u64 {
         self.0
     }

@@ -12,12 +12,14 @@ pub struct NetworkSet(Arc<[IpNet]>);
 
 impl NetworkSet {
     /// Returns whether a connection to `address` stays within the networks.
+    #[inline]
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = reached_address(address);
         self.0.iter().any(|network| network.contains(&address))
     }
 
     /// Returns whether `other` has all addresses of this set.
+    #[inline]
     pub fn is_within(&self, other: &Self) -> bool {
         self.0.iter().all(|inner| other.0.iter().any(|outer| outer.contains(inner)))
     }
@@ -38,6 +40,7 @@ impl fmt::Display for NetworkSet {
 
 /// Returns the address that a connection to `address` arrives at: IPv4 that is mapped into IPv6 is IPv4, and
 /// `0.0.0.0` and `::` are loopback.
+#[inline]
 pub fn reached_address(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
@@ -49,6 +52,7 @@ pub fn reached_address(address: IpAddr) -> IpAddr {
 #[cfg(any(test, feature = "testing"))]
 impl NetworkSet {
     /// Parses networks that are separated by spaces.
+    #[inline]
     pub fn of(networks: &str) -> Self {
         networks
             .split_whitespace()

@@ -20,6 +20,7 @@ impl Role {
     pub const ALL: [Self; 2] = [Self::Edge, Self::Serving];
 
     /// Returns the role in one word, for logs and metrics.
+    #[inline]
     pub const fn label(self) -> &'static str {
         match self {
             Self::Edge => "edge",
@@ -43,6 +44,7 @@ pub enum Protocol {
 
 impl Protocol {
     /// Returns the protocol of client requests with this HTTP version.
+    #[inline]
     pub fn of(version: Version) -> Self {
         match version {
             Version::HTTP_2 => Self::Http2,
@@ -52,6 +54,7 @@ impl Protocol {
     }
 
     /// Returns the role of this node for requests of this protocol.
+    #[inline]
     pub const fn role(self) -> Role {
         match self {
             Self::Tunnel => Role::Serving,
@@ -60,6 +63,7 @@ impl Protocol {
     }
 
     /// Returns the client's HTTP version; `None` for requests from another node.
+    #[inline]
     pub const fn version(self) -> Option<&'static str> {
         match self {
             Self::Http10 => Some("1.0"),
@@ -70,6 +74,7 @@ impl Protocol {
     }
 
     /// Returns the name of the protocol in logs.
+    #[inline]
     pub const fn label(self) -> &'static str {
         match self {
             Self::Http10 => "HTTP/1.0",
@@ -143,6 +148,7 @@ impl Class {
         [Self::Switched, Self::Success, Self::Redirect, Self::ClientError, Self::ServerError, Self::Gone];
 
     /// Returns the class of a status.
+    #[inline]
     pub const fn of(status: Option<u16>) -> Self {
         match status {
             None => Self::Gone,
@@ -157,6 +163,7 @@ impl Class {
     }
 
     /// Returns the label of the class in metrics.
+    #[inline]
     pub const fn label(self) -> &'static str {
         match self {
             Self::Switched => "1xx",

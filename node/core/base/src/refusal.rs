@@ -17,6 +17,7 @@ macro_rules! reasons {
             pub const ALL: [Self; [$(stringify!($name)),*].len()] = [$(Self::$name),*];
 
             /// Returns the row of this reason.
+            #[inline]
             pub const fn row(self) -> Row {
                 let mut row = UNSET;
                 match self {

@@ -11,11 +11,13 @@ pub struct RegionIndex(u8);
 
 impl RegionIndex {
     /// Returns the index of the region at `position`; `None` if that is above the limit.
+    #[inline]
     pub fn new(position: usize) -> Option<Self> {
         (position < RegionSet::REGIONS_MAX).then_some(Self(position as u8))
     }
 
     /// Returns the position in the fleet's list.
+    #[inline]
     pub fn position(self) -> usize {
         usize::from(self.0)
     }
@@ -33,40 +35,46 @@ impl RegionSet {
     /// Maximum number of regions in a fleet.
     pub const REGIONS_MAX: usize = 256;
 
-    /// The empty set.
     pub const EMPTY: Self = Self { words: [0; WORDS] };
 
     /// Adds a region.
+    #[inline]
     pub fn insert(&mut self, region: RegionIndex) {
         self.words[region.position() / 64] |= 1 << (region.position() % 64);
     }
 
     /// Returns whether the set contains `region`.
+    #[inline]
     pub fn contains(&self, region: RegionIndex) -> bool {
         self.words[region.position() / 64] & (1 << (region.position() % 64)) != 0
     }
 
     /// Returns whether the set is empty.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.words.iter().all(|word| *word == 0)
     }
 
     /// Returns the number of regions in the set.
+    #[inline]
     pub fn len(&self) -> usize {
         self.words.iter().map(|word| word.count_ones() as usize).sum()
     }
 
     /// Returns the regions that are in both sets.
+    #[inline]
     pub fn intersection(self, other: Self) -> Self {
         self.zip(other, |a, b| a & b)
     }
 
     /// Returns the regions that are in either set.
+    #[inline]
     pub fn union(self, other: Self) -> Self {
         self.zip(other, |a, b| a | b)
     }
 
     /// Returns the regions of this set that are not in `other`.
+    #[inline]
     pub fn difference(self, other: Self) -> Self {
         self.zip(other, |a, b| a & !b)
     }
@@ -94,7 +102,9 @@ impl RegionSet {
 impl FromIterator<RegionIndex> for RegionSet {
     fn from_iter<I: IntoIterator<Item = RegionIndex>>(regions: I) -> Self {
         let mut set = Self::EMPTY;
-        regions.into_iter().for_each(|region| set.insert(region));
+        for region in regions {
+            set.insert(region);
+        }
         set
     }
 }

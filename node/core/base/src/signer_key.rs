@@ -33,7 +33,6 @@ impl SignerKey {
         Self(bytes)
     }
 
-    /// Returns its bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

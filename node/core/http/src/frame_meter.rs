@@ -62,7 +62,6 @@ impl Flood {
 pub struct FloodCounts([AtomicU64; Flood::ALL.len()]);
 
 impl FloodCounts {
-    /// Counts a flood.
     pub fn count(&self, flood: Flood) {
         self.0[flood as usize].fetch_add(1, Ordering::Relaxed);
     }
@@ -105,6 +104,7 @@ impl FrameMeter {
     }
 
     /// Returns whether the client has acknowledged a SETTINGS frame.
+    #[inline]
     pub fn has_settings_ack(&self) -> bool {
         self.has_settings_ack
     }
@@ -113,7 +113,10 @@ impl FrameMeter {
     /// number of [small DATA frames](FrameHeader::is_small_data), or the limit that the client exceeds.
     pub fn read(&mut self, mut bytes: &[u8], second: u32) -> Result<u32, Flood> {
         if second != self.second {
-            (self.second, self.control_frames, self.resets, self.empty_frames) = (second, 0, 0, 0);
+            self.second = second;
+            self.control_frames = 0;
+            self.resets = 0;
+            self.empty_frames = 0;
         }
         let mut small_frames = 0;
         while let Some(header) = self.received.next_header(&mut bytes) {

@@ -81,6 +81,7 @@ impl ConnectionWindows {
     }
 
     /// Returns the sizes that the windows should have.
+    #[inline]
     pub fn sizes(&self) -> WindowSizes {
         WindowSizes {
             stream_bytes: self.initial.stream_bytes + self.growth_bytes,
@@ -89,6 +90,7 @@ impl ConnectionWindows {
     }
 
     /// Returns whether the windows are larger than at first.
+    #[inline]
     pub fn has_grown(&self) -> bool {
         self.growth_bytes > 0
     }
@@ -123,6 +125,7 @@ impl ConnectionWindows {
     }
 
     /// Counts a new stream to a backend, unless the budget does not cover its window.
+    #[inline]
     pub fn try_open_stream(&mut self, budget: &mut GrowthBudget) -> bool {
         let is_covered = self.growth_bytes <= budget.free_bytes();
         if is_covered {
@@ -132,6 +135,7 @@ impl ConnectionWindows {
     }
 
     /// Records the end of a stream to a backend. After the last one, the windows have their initial sizes.
+    #[inline]
     pub fn close_stream(&mut self, budget: &mut GrowthBudget) {
         let growth_bytes = if self.streams == 1 { 0 } else { self.growth_bytes };
         self.charge(growth_bytes, self.streams - 1, budget);
@@ -139,6 +143,7 @@ impl ConnectionWindows {
 
     /// Returns whether a client's connection should be closed, because it holds growth that it no longer
     /// needs while the budget is scarce.
+    #[inline]
     pub fn should_close(&self, budget: &GrowthBudget, now: Moment) -> bool {
         self.has_grown()
             && budget.used_bytes > GROWTH_BYTES_MAX / 2
@@ -170,6 +175,7 @@ impl ReadMeter {
 
     /// Counts bytes that were read. Returns whether the body is long enough to be
     /// [measured](Self::measure); short ones need no clock.
+    #[inline]
     pub fn handle_read(&mut self, bytes: usize) -> bool {
         self.bytes = self.bytes.saturating_add(u32::try_from(bytes).unwrap_or(u32::MAX));
         self.sample_start.is_some() || self.bytes > UNMEASURED_BYTES

@@ -88,16 +88,16 @@ enum Parameters {
     /// end them, and an encoded `;` does not begin them.
     RemovedBeforeDecoding,
     /// Parameters are part of the segment.
-    Kept,
+    Retained,
 }
 
 fn normalize_all(path: &str) -> Result<NormalizedPath<'_>, Reason> {
     let decoded = decode(path)?;
     let has = |byte| decoded.iter().any(|path_byte| path_byte.byte == byte);
     let parameters = if has(b';') {
-        &[Parameters::RemovedAfterDecoding, Parameters::RemovedBeforeDecoding, Parameters::Kept][..]
+        &[Parameters::RemovedAfterDecoding, Parameters::RemovedBeforeDecoding, Parameters::Retained][..]
     } else {
-        &[Parameters::Kept]
+        &[Parameters::Retained]
     };
     let backslashes = if has(b'\\') { &[true, false][..] } else { &[false] };
     let interpretations = parameters.iter().flat_map(|parameters| {
@@ -182,7 +182,7 @@ impl Interpretation {
             && match self.parameters {
                 Parameters::RemovedAfterDecoding => true,
                 Parameters::RemovedBeforeDecoding => !path_byte.is_encoded,
-                Parameters::Kept => false,
+                Parameters::Retained => false,
             }
     }
 }

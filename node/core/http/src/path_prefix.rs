@@ -13,16 +13,19 @@ impl PathPrefix {
     }
 
     /// Returns whether `path` begins with the prefix.
+    #[inline]
     pub fn matches(&self, path: &str) -> bool {
         path.strip_prefix(self.0.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
     /// Returns the prefix without a trailing `/`, so that the root is empty.
+    #[inline]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Returns the prefix as a path, so that the root is `/`.
+    #[inline]
     pub fn as_path(&self) -> &str {
         if self.0.is_empty() { "/" } else { &self.0 }
     }
@@ -40,9 +43,9 @@ mod tests {
 
         #[test]
         fn prefix_matches_the_paths_that_begin_with_its_segments(prefix in "(/[aA]{1,2}){0,2}", path in "(/[aA]{1,2}){1,3}/?") {
-            let [wanted, found] = [&prefix, &path].map(|text| text.split('/').collect::<Vec<_>>());
+            let [expected, found] = [&prefix, &path].map(|text| text.split('/').collect::<Vec<_>>());
             let prefix = PathPrefix::new(&format!("{prefix}/")).unwrap();
-            prop_assert_eq!(prefix.matches(&path), found.starts_with(&wanted));
+            prop_assert_eq!(prefix.matches(&path), found.starts_with(&expected));
             prop_assert_eq!(PathPrefix::new(prefix.as_path()), Some(prefix));
         }
     }

@@ -20,7 +20,6 @@ pub struct IssuerUrl {
 }
 
 impl IssuerUrl {
-    /// Parses a URL.
     pub fn parse(text: &str) -> Option<Self> {
         let uri = text
             .parse::<Uri>()
@@ -41,7 +40,6 @@ impl IssuerUrl {
         format!("{}:{}", self.authority.host(), self.port())
     }
 
-    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.authority.port_u16().unwrap_or(if self.is_cleartext { HTTP_PORT } else { HTTPS_PORT })
     }

@@ -55,6 +55,7 @@ impl Progress {
     }
 
     /// Records that the reader has taken `bytes`.
+    #[inline]
     pub fn take(&mut self, bytes: u64) {
         self.taken_bytes = self.taken_bytes.saturating_add(bytes);
         self.left_bytes = self.left_bytes.saturating_sub(bytes);
@@ -69,7 +70,8 @@ impl Progress {
     /// check.
     pub fn check(&mut self, has_caught_up: bool) {
         if has_caught_up {
-            (self.checks_behind, self.taken_bytes) = (0, 0);
+            self.checks_behind = 0;
+            self.taken_bytes = 0;
         } else {
             self.checks_behind = self.checks_behind.saturating_add(1);
         }

@@ -110,6 +110,7 @@ impl Backbone {
     }
 
     /// Returns how many bytes may be in flight.
+    #[inline]
     pub fn window(&self) -> u64 {
         let ceiling = self.ceiling.map_or(u64::MAX, Ceiling::bytes);
         self.window.min(ceiling).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
@@ -121,6 +122,7 @@ impl Backbone {
     }
 
     /// Handles the sending of packets. A tunnel that has not filled its path for a while takes a burst like a new one.
+    #[inline]
     pub fn handle_sent(&mut self, now: Moment) {
         if self.full_at.is_some_and(|full_at| now.since(full_at) > FULL_MEMORY) {
             self.full_at = None;
@@ -131,7 +133,6 @@ impl Backbone {
         }
     }
 
-    /// Handles an acknowledgement.
     pub fn handle_acknowledgement(&mut self, acknowledgement: Acknowledgement, now: Moment) {
         let rtt = now.since(acknowledgement.sent_at);
         self.rtt_min = Some(self.rtt_min.map_or(rtt, |rtt_min| rtt_min.min(rtt)));

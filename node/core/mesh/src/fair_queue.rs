@@ -44,6 +44,7 @@ impl<W> Default for FairQueue<W> {
 
 impl<W> FairQueue<W> {
     /// Returns whether no part waits.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

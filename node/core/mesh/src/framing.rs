@@ -80,7 +80,6 @@ pub enum StreamKind {
 }
 
 impl StreamKind {
-    /// All kinds of streams.
     pub const ALL: [Self; 7] = [
         Self::Request,
         Self::Gossip,
@@ -92,12 +91,14 @@ impl StreamKind {
     ];
 
     /// Returns the two bytes that the opener of a stream of this kind sends first.
+    #[inline]
     pub const fn preface(self) -> [u8; PREFACE_BYTES] {
         [self as u8, FRAMING_VERSION]
     }
 
     /// Returns the kind of a stream that begins with `preface`, or an error if the kind or the version
     /// is unknown.
+    #[inline]
     pub fn from_preface(preface: [u8; PREFACE_BYTES]) -> Result<Self, FramingError> {
         let [kind, version] = preface;
         let known = Self::ALL.into_iter().find(|known| *known as u8 == kind);
@@ -153,11 +154,13 @@ impl ProtocolVersion {
     }
 
     /// Returns whether an upgrade can have a body, and a response with status 426 can name the protocol.
+    #[inline]
     pub fn has_all_upgrades(self) -> bool {
         self >= Self::V3
     }
 
     /// Returns whether long bodies need [`Credit`].
+    #[inline]
     pub fn has_credit(self) -> bool {
         self >= Self::V3
     }

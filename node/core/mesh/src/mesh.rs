@@ -56,6 +56,7 @@ pub struct MeshState {
 
 impl MeshState {
     /// Returns the state of `region`; `None` if this state belongs to another fleet document.
+    #[inline]
     pub fn region(&self, region: RegionIndex) -> Option<&RegionState> {
         self.regions.get(region.position())
     }
@@ -84,6 +85,7 @@ pub struct RegionState {
 
 impl RegionState {
     /// Returns whether the load is at or above [`LOAD_HARD_LIMIT`].
+    #[inline]
     pub fn is_overloaded(&self) -> bool {
         self.load >= LOAD_HARD_LIMIT
     }
@@ -94,7 +96,6 @@ impl RegionState {
 pub struct PeerState {
     /// The peer's number in this process.
     pub id: PeerId,
-    /// The node's name.
     pub node: NodeName,
     /// Whether the peer can receive requests.
     pub condition: Condition,
@@ -114,6 +115,7 @@ pub struct PeerState {
 
 impl PeerState {
     /// Returns whether a request of `tenant` can be sent to the peer.
+    #[inline]
     pub fn can_serve(&self, tenant: &TenantLookup<'_>) -> bool {
         self.condition == Condition::Usable && !self.exceptions.contains(tenant)
     }

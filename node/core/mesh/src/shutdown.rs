@@ -53,7 +53,6 @@ pub enum ShutdownOutput {
     End(ShutdownOutcome),
 }
 
-/// The outcome of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShutdownOutcome {
     /// All accepted connections and requests were finished.
@@ -64,7 +63,6 @@ pub enum ShutdownOutcome {
     Interrupted(Occupancy),
 }
 
-/// The stage of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShutdownStage {
     /// The node is not shutting down.
@@ -170,7 +168,6 @@ impl ShutdownMachine {
         self.outputs.pop_front()
     }
 
-    /// Returns the stage of the shutdown.
     pub fn stage(&self) -> ShutdownStage {
         match self.stage {
             Stage::Staying => ShutdownStage::Staying,
@@ -183,7 +180,7 @@ impl ShutdownMachine {
     fn begin(&mut self, now: Moment) {
         if matches!(self.stage, Stage::Staying) {
             self.stage = Stage::Announced { since: now };
-            self.say(ShutdownOutput::Announce, ShutdownOutput::Retract);
+            self.queue_output(ShutdownOutput::Announce, ShutdownOutput::Retract);
         }
     }
 
@@ -193,7 +190,7 @@ impl ShutdownMachine {
             Stage::Announced { .. } if self.signalled => Err(UndrainError::Signalled),
             Stage::Announced { .. } => {
                 self.stage = Stage::Staying;
-                self.say(ShutdownOutput::Retract, ShutdownOutput::Announce);
+                self.queue_output(ShutdownOutput::Retract, ShutdownOutput::Announce);
                 Ok(())
             }
             Stage::Closing { .. } | Stage::Ended => Err(UndrainError::Closing),
@@ -202,7 +199,7 @@ impl ShutdownMachine {
 
     /// Queues an output. If the opposite one is still queued, removes that instead, so that the queue
     /// stays short.
-    fn say(&mut self, output: ShutdownOutput, opposite: ShutdownOutput) {
+    fn queue_output(&mut self, output: ShutdownOutput, opposite: ShutdownOutput) {
         if self.outputs.back() == Some(&opposite) {
             self.outputs.pop_back();
         } else {

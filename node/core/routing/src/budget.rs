@@ -54,6 +54,7 @@ impl Budgets {
     }
 
     /// Returns the limiters of a tenant.
+    #[inline]
     pub fn of(&self, tenant: TenantIndex) -> &[Arc<Limiter>] {
         self.by_tenant.get(tenant.0 as usize).map_or(&[], |limiters| limiters)
     }

@@ -41,6 +41,7 @@ pub use request::{ClientTransport, RelayedRequest, Request};
 /// Never blocks or allocates. To retry a request, call this again with the failed region in
 /// [`Request::tried`]: every attempt is checked against the residency rules. The rationale has no
 /// candidates, because only [`explain`] evaluates the regions that the decision does not depend on.
+#[inline]
 pub fn decide(snapshot: &Snapshot, request: &Request<'_>) -> ExplainedDecision {
     identify_and_route(snapshot, request, false)
 }
@@ -121,9 +122,10 @@ impl Stages<'_> {
     #[inline]
     fn route(&self, permission: &Permission, rationale: &mut Rationale) -> Result<Decision, Reason> {
         let Self { snapshot, request, tenant, document, .. } = *self;
-        let sought = TenantLookup::new(&document.id);
+        let tenant_lookup = TenantLookup::new(&document.id);
         let split = document.split_for(&request.content());
-        let input = routing::RoutingInput { snapshot, tenant, document, sought, split, permission, request };
+        let input =
+            routing::RoutingInput { snapshot, tenant, document, tenant_lookup, split, permission, request };
         let region = routing::choose(&input);
         if self.is_explained {
             rationale.candidates = routing::candidates(&input, region);
@@ -170,7 +172,7 @@ pub fn awaited_until(
     // While a region is down, its requests are refused without the cost of an explanation.
     snapshot.mesh.regions.iter().flat_map(|region| &region.peers).find_map(awaited)?;
     let rationale = identify_and_route(snapshot, request, true).rationale;
-    let sought = TenantLookup::new(&snapshot.policy.tenant(rationale.tenant?)?.id);
+    let tenant_lookup = TenantLookup::new(&snapshot.policy.tenant(rationale.tenant?)?.id);
     // A region has no healthy backend if its usable nodes have none. A suspect one may have.
     let regions = rationale.candidates.iter().filter(|candidate| {
         matches!(candidate.verdict, Verdict::Suspect | Verdict::NoHealthyBackend)
@@ -179,7 +181,7 @@ pub fn awaited_until(
     let peers = regions
         .filter_map(|candidate| snapshot.mesh.region(candidate.region))
         .flat_map(|region| &region.peers);
-    peers.filter(|peer| !peer.exceptions.contains(&sought)).filter_map(awaited).max()
+    peers.filter(|peer| !peer.exceptions.contains(&tenant_lookup)).filter_map(awaited).max()
 }
 
 /// Decides whether this node serves a request that another node has relayed to it. It never relays it

@@ -24,7 +24,6 @@ pub struct RegionNodes {
 /// The rate at which a region serves requests of one tenant.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ServedRate {
-    /// The tenant.
     pub tenant: TenantIndex,
     /// The region that serves the requests.
     pub region: RegionIndex,

@@ -96,6 +96,7 @@ impl RequestCounters {
     }
 
     /// Counts a request at a worker. `tenant` is `None` if the tenant is unknown.
+    #[inline]
     pub fn count(&self, tenant: Option<TenantIndex>, worker: usize, outcome: &Outcome) {
         let counters = match tenant {
             Some(TenantIndex(at)) => self.tenants.get(at as usize),

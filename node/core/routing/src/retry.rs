@@ -52,7 +52,6 @@ pub enum Target<'a> {
 pub struct Attempt<'a> {
     /// What the request was sent to.
     pub target: Target<'a>,
-    /// The outcome.
     pub outcome: Outcome,
     /// Whether the request can be sent again.
     pub replay: Replay,
@@ -218,6 +217,7 @@ impl Retries {
     /// Returns the failure of a pool, given that of the last attempt at one of its backends. A request
     /// that has reached a backend in any attempt does not fail like one that has reached none, nor the
     /// other way round.
+    #[inline]
     pub fn pool_failure(&self, last: Failure) -> Failure {
         match (self.is_processed, last.reach) {
             (true, Reach::NotSent | Reach::Unprocessed) => Failure::sent(Reason::BackendFailed),
@@ -228,6 +228,7 @@ impl Retries {
 
     /// Returns the reason to refuse the request with, given that of the last decision or attempt. If no
     /// region is left, a limit or a failure of backends says more about the cause.
+    #[inline]
     pub fn refusal(&self, last: Reason) -> Reason {
         if last != Reason::NoCompliantRegion && !self.is_exhausted {
             last
@@ -239,6 +240,7 @@ impl Retries {
     }
 
     /// Returns whether backends have failed in an attempt.
+    #[inline]
     pub fn has_backend_failure(&self) -> bool {
         self.backend_failure.is_some()
     }

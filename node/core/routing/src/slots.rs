@@ -55,10 +55,11 @@ pub enum Admission {
 }
 
 /// Decides whether a request gets a slot, is queued or is refused.
-pub fn admit(ask: SlotUsage) -> Admission {
-    if !ask.is_full && !ask.others_wait {
+#[inline]
+pub fn admit(usage: SlotUsage) -> Admission {
+    if !usage.is_full && !usage.others_wait {
         Admission::Enter
-    } else if ask.held < share(ask.slots_max) && (ask.is_blocked_by_clients || ask.others_wait) {
+    } else if usage.held < share(usage.slots_max) && (usage.is_blocked_by_clients || usage.others_wait) {
         Admission::Queue
     } else {
         Admission::Refuse
@@ -67,6 +68,7 @@ pub fn admit(ask: SlotUsage) -> Admission {
 
 /// Returns how many of `slots_max` slots one client may hold while slots are short: half of them,
 /// rounded up.
+#[inline]
 pub fn share(slots_max: u32) -> u32 {
     slots_max.div_ceil(2)
 }

@@ -46,7 +46,9 @@ fn total_stays_between_zero_and_limit() {
             })
             .collect();
         assert!(gauges.total() <= 2);
-        threads.into_iter().for_each(|thread| thread.join().unwrap());
+        for thread in threads {
+            thread.join().unwrap();
+        }
         assert_eq!(gauges.total(), 0);
     });
 }

@@ -72,9 +72,9 @@ mod tests {
             let pace = RateLimit::new(rate);
             let mut now_ms = 0;
             let mut taken = Vec::new();
-            for (pause_ms, asked) in steps {
+            for (pause_ms, requested) in steps {
                 now_ms += pause_ms;
-                let count = (0..asked).filter(|_| pace.take(Moment::from_millis(now_ms))).count();
+                let count = (0..requested).filter(|_| pace.take(Moment::from_millis(now_ms))).count();
                 taken.push((now_ms, count as f64));
             }
             for (at, (from_ms, _)) in taken.iter().enumerate() {

@@ -73,9 +73,10 @@ impl TokenBucket {
     pub fn set(&self, refill: Refill, now: Moment) {
         loop {
             let (spent, supply) = self.load();
-            let kept = supply.content(spent, now).min(supply.capacity_at(now)).min(refill.capacity_units());
+            let carried_over =
+                supply.content(spent, now).min(supply.capacity_at(now)).min(refill.capacity_units());
             let next = spent.wrapping_add(1);
-            let supply = Supply { refill, since: now, initial: next.wrapping_add_signed(kept) };
+            let supply = Supply { refill, since: now, initial: next.wrapping_add_signed(carried_over) };
             for (word, value) in self.slot(next).iter().zip(supply.words()) {
                 word.store(value, Ordering::Release);
             }

@@ -47,7 +47,6 @@ pub struct Entry<'a> {
 pub struct LastBackend<'a> {
     /// The name of its pool.
     pub pool: &'a str,
-    /// Its address.
     pub address: SocketAddr,
     /// Number of backend attempts for the request, including this one.
     pub attempts: u8,
@@ -60,15 +59,12 @@ pub struct PersonalData<'a> {
     pub client: Option<IpAddr>,
     /// The part of the client's address that may be recorded.
     pub addresses: AddressMask,
-    /// The method.
     pub method: &'a str,
-    /// The host.
     pub host: &'a str,
     /// The path without the query, because queries often contain secrets.
     pub path: &'a str,
     /// The request id that the client received with the response, in ASCII characters.
     pub request_id: Option<&'a [u8]>,
-    /// The trace id.
     pub trace_id: Option<TraceId>,
     /// The name of the authenticated consumer.
     pub consumer: Option<&'a str>,

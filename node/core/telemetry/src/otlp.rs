@@ -14,9 +14,7 @@ use crate::metrics::{self, Family, Kind, Sample};
 /// The node that telemetry data describes.
 #[derive(Debug, Clone)]
 pub struct Resource {
-    /// The node's name.
     pub node: NodeName,
-    /// Its region.
     pub region: RegionName,
 }
 
@@ -27,7 +25,6 @@ pub struct Span {
     pub trace: u128,
     /// The parent span, or `None` for the root span.
     pub parent: Option<u64>,
-    /// The span id.
     pub id: u64,
     /// The end of the span, as the time since 1970.
     pub ended: Duration,
@@ -43,9 +40,7 @@ pub struct Span {
     pub region: Option<RegionName>,
     /// The client's address, and how much of it may be exported.
     pub client: Option<(IpAddr, AddressMask)>,
-    /// The method.
     pub method: String,
-    /// The host.
     pub host: String,
     /// The path, without the query.
     pub path: String,
@@ -60,8 +55,9 @@ pub fn traces(resource: &Resource, spans: &[Span]) -> Value {
 /// Returns the content of a request to `/v1/metrics`: counters since the first time, gauges at the
 /// second. Both are times since 1970.
 pub fn metrics(resource: &Resource, families: &[Family], times: (Duration, Duration)) -> Value {
-    let times = (nanos(times.0), nanos(times.1));
-    let metrics: Vec<_> = families.iter().map(|family| metric(family, &times)).collect();
+    let start = nanos(times.0);
+    let now = nanos(times.1);
+    let metrics: Vec<_> = families.iter().map(|family| metric(family, &start, &now)).collect();
     json!({ "resourceMetrics": [{ "resource": describe(resource), "scopeMetrics": [{ "scope": scope(), "metrics": metrics }] }] })
 }
 
@@ -72,7 +68,7 @@ fn describe(resource: &Resource) -> Value {
         ("service.instance.id", text(resource.node.as_str())),
         ("cloud.region", text(resource.region.as_str())),
     ];
-    json!({ "attributes": attributes.map(attribute) })
+    json!({ "attributes": attributes.map(|(key, value)| attribute(key, value)) })
 }
 
 fn scope() -> Value {
@@ -89,7 +85,7 @@ impl Span {
             "kind": SERVER,
             "startTimeUnixNano": nanos(self.ended.saturating_sub(self.outcome.total)),
             "endTimeUnixNano": nanos(self.ended),
-            "attributes": attributes.map(attribute).collect::<Vec<_>>(),
+            "attributes": attributes.map(|(key, value)| attribute(key, value)).collect::<Vec<_>>(),
             "status": { "code": if self.has_failed() { ERROR } else { UNSET } },
         });
         if let Some(parent) = self.parent {
@@ -152,8 +148,8 @@ fn known_method(method: &str) -> Option<&str> {
     KNOWN_METHODS.contains(&method).then_some(method)
 }
 
-fn metric(family: &Family, times: &(String, String)) -> Value {
-    let points: Vec<_> = family.samples.iter().map(|sample| point(sample, times)).collect();
+fn metric(family: &Family, start: &str, now: &str) -> Value {
+    let points: Vec<_> = family.samples.iter().map(|sample| point(sample, start, now)).collect();
     let mut metric = json!({ "name": family.name, "description": family.help });
     match family.kind {
         Kind::Gauge => metric["gauge"] = json!({ "dataPoints": points }),
@@ -169,8 +165,8 @@ fn metric(family: &Family, times: &(String, String)) -> Value {
     metric
 }
 
-fn point(sample: &Sample, (begun, now): &(String, String)) -> Value {
-    let labels: Vec<_> = sample.labels.iter().map(|(name, value)| attribute((*name, text(value)))).collect();
+fn point(sample: &Sample, start: &str, now: &str) -> Value {
+    let labels: Vec<_> = sample.labels.iter().map(|(name, value)| attribute(name, text(value))).collect();
     let mut point = match &sample.value {
         metrics::Value::Number(value) => json!({ "asDouble": value }),
         metrics::Value::Histogram { bounds_ms, counts, sum_us } => {
@@ -182,13 +178,15 @@ fn point(sample: &Sample, (begun, now): &(String, String)) -> Value {
         }
     };
     point["attributes"] = labels.into();
-    point["startTimeUnixNano"] = begun.as_str().into();
-    point["timeUnixNano"] = now.as_str().into();
+    point["startTimeUnixNano"] = start.into();
+    point["timeUnixNano"] = now.into();
     point
 }
 
-fn attribute((key, value): (&str, Value)) -> Value {
-    json!({ "key": key, "value": value })
+fn attribute(key: &str, value: Value) -> Value {
+    let mut attribute = json!({ "key": key });
+    attribute["value"] = value;
+    attribute
 }
 
 fn text(value: &str) -> Value {
@@ -270,7 +268,7 @@ mod tests {
 
     #[test]
     fn unknown_method_is_not_part_of_span_name() {
-        for (method, name, told, original) in [
+        for (method, name, reported, original) in [
             ("POST", "POST edge", "POST", None),
             ("BREW", "HTTP edge", "_OTHER", Some("BREW")),
             ("get", "HTTP edge", "_OTHER", Some("get")),
@@ -283,7 +281,7 @@ mod tests {
                 let found = attributes.iter().find(|attribute| attribute["key"] == key);
                 found.and_then(|attribute| attribute["value"]["stringValue"].as_str())
             };
-            assert_eq!(value("http.request.method"), Some(told));
+            assert_eq!(value("http.request.method"), Some(reported));
             assert_eq!(value("http.request.method_original"), original);
         }
     }
@@ -302,7 +300,8 @@ mod tests {
             [(Some(499), true, 0), (Some(500), true, 2), (Some(200), false, 2), (None, true, 2)]
         {
             let mut span = span(None);
-            (span.outcome.status, span.outcome.complete) = (status, complete);
+            span.outcome.status = status;
+            span.outcome.complete = complete;
             assert_eq!(span.encode()["status"]["code"], code, "{status:?} {complete}");
         }
     }
@@ -353,7 +352,7 @@ mod tests {
     fn histogram_has_separate_buckets_in_seconds() {
         let mut page = metrics::Exposition::default();
         page.family("a_seconds", Kind::Histogram, "Help.");
-        page.histogram(&[], &[5, 250], (&[1, 2, 4], 1_500_000));
+        page.histogram(&[], &[5, 250], &[1, 2, 4], 1_500_000);
         let point = &exported(&page)["histogram"]["dataPoints"][0];
         assert_eq!(point["explicitBounds"], json!([0.005, 0.25]));
         assert_eq!(point["bucketCounts"], json!(["1", "2", "4"]));

@@ -12,7 +12,6 @@ use crate::access_log::rfc_3339;
 /// The tenant and consumer that usage is counted for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UsageKey {
-    /// The tenant.
     pub tenant: TenantId,
     /// The consumer; `None` for anonymous requests.
     pub consumer: Option<ConsumerName>,

@@ -41,6 +41,7 @@ pub enum ClientAddressHeader {
 /// are trusted. The client is unknown if an element that has to be evaluated is not an address. It is
 /// also unknown if a trusted proxy sends no list, because using the proxy's own address would locate
 /// every client of a misconfigured proxy in the proxy's country.
+#[inline]
 pub fn client_address(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule) -> Option<IpAddr> {
     let peer = peer.to_canonical();
     if rule.header == ClientAddressHeader::None || !rule.trusts(peer) {
@@ -122,6 +123,7 @@ enum Change {
 
 /// Returns the client's address from headers that the edge node has rewritten with
 /// [`forward_client_address`].
+#[inline]
 pub fn forwarded_client_address(headers: &Headers, rule: &ClientAddressRule) -> Option<IpAddr> {
     match &rule.header {
         ClientAddressHeader::Single(name) => address_list::single_address(headers, name.as_str()),

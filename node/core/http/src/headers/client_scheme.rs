@@ -16,6 +16,7 @@ use super::forwarded::Element;
 /// that of the next proxy that has one. In `X-Forwarded-Proto`, the first element counts. If both
 /// headers are present, `Forwarded` takes precedence if `rule` also reads the client's address from it,
 /// and `X-Forwarded-Proto` otherwise.
+#[inline]
 pub fn client_used_tls(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule) -> Option<bool> {
     let is_reported = headers.contains(X_FORWARDED_PROTO) || headers.contains("forwarded");
     if !is_reported || !rule.trusts(peer.to_canonical()) {
@@ -31,6 +32,7 @@ pub fn client_used_tls(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule
 }
 
 /// Returns whether `X-Forwarded-Proto` reports that the client connected with TLS.
+#[inline]
 pub fn forwarded_proto_is_tls(headers: &Headers) -> bool {
     x_forwarded_proto(headers) == Some(Scheme::Secure)
 }
@@ -138,12 +140,12 @@ mod tests {
     fn cleartext_is_reported_only_if_a_trusted_proxy_reports_it() {
         let header = ClientAddressHeader::XForwardedFor;
         let rule = ClientAddressRule { header, trusted: vec!["10.0.0.0/8".parse().unwrap()] };
-        let told = |peer: &str, lines: &[(&str, &str)]| {
+        let reported = |peer: &str, lines: &[(&str, &str)]| {
             client_used_tls(&lines.iter().copied().collect(), peer.parse().unwrap(), &rule)
         };
-        assert_eq!(told(PROXY, &[("x-forwarded-proto", "http")]), Some(false));
-        assert_eq!(told(PROXY, &[]), None);
-        assert_eq!(told("192.0.2.9", &[("x-forwarded-proto", "http")]), None);
+        assert_eq!(reported(PROXY, &[("x-forwarded-proto", "http")]), Some(false));
+        assert_eq!(reported(PROXY, &[]), None);
+        assert_eq!(reported("192.0.2.9", &[("x-forwarded-proto", "http")]), None);
     }
 
     #[test]

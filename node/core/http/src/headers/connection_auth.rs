@@ -41,6 +41,7 @@ impl ConnectionAuth {
 /// Returns whether the headers of a response indicate that its connection is authenticated or in the
 /// middle of a handshake: by `Persistent-Auth`, or by a challenge with a token. A challenge without a
 /// token only asks for credentials.
+#[inline]
 pub fn is_connection_authenticated(headers: &Headers) -> bool {
     headers.get("persistent-auth").is_some_and(|value| !value.eq_ignore_ascii_case(b"false"))
         || headers.contains("www-authenticate")

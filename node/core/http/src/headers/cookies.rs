@@ -20,6 +20,7 @@ pub fn join_cookies(headers: &mut Headers) {
 
 /// Returns whether a request has at most `headers_max` headers. All lines of a split `Cookie` header
 /// count as one.
+#[inline]
 pub fn has_at_most_headers(headers: &Headers, headers_max: usize) -> bool {
     // The first comparison avoids counting cookies in nearly all cases.
     headers.len() <= headers_max

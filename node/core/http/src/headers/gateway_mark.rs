@@ -7,6 +7,7 @@ use bytes::BytesMut;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// Marks a request that the HTTP library writes.
+#[inline]
 pub fn add(headers: &mut HeaderMap) {
     headers.insert(NAME, VALUE);
 }
@@ -24,9 +25,7 @@ pub fn is_in(headers: &HeaderMap) -> bool {
     headers.contains_key(NAME)
 }
 
-/// The name of the header.
 pub const NAME: HeaderName = HeaderName::from_static("x-graticule-gateway");
-/// The value of the header.
 pub const VALUE: HeaderValue = HeaderValue::from_static("1");
 const END_OF_HEAD: &[u8] = b"x-graticule-gateway: 1\r\n\r\n";
 

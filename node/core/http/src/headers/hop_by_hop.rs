@@ -11,6 +11,7 @@ use super::{Headers, NOMINATIONS_MAX};
 /// Upgrades to HTTP/2 and TLS cannot be forwarded, because further requests on the connection would
 /// bypass the decision that was made for one request. They are ignored, as the protocol allows: the
 /// request is answered without an upgrade.
+#[inline]
 pub fn has_forwardable_upgrade(headers: &Headers) -> bool {
     // Nearly all requests have no `Upgrade` header.
     if !headers.contains("upgrade") {
@@ -25,6 +26,7 @@ pub fn has_forwardable_upgrade(headers: &Headers) -> bool {
 
 /// Returns whether the body has a transfer coding other than `chunked` alone. Transfer codings apply to
 /// a single connection, so the next recipient would misinterpret a body that is still encoded.
+#[inline]
 pub fn has_unsupported_coding(headers: &Headers) -> bool {
     let mut lines = headers.get_all("transfer-encoding");
     let Some(first) = lines.next() else { return false };
@@ -34,6 +36,7 @@ pub fn has_unsupported_coding(headers: &Headers) -> bool {
 /// Returns whether the length of the body is declared twice, by `Content-Length` and by a transfer
 /// coding. Recipients that disagree about which one applies find different ends of the message (RFC
 /// 9112, section 6.3).
+#[inline]
 pub fn has_ambiguous_length(headers: &Headers) -> bool {
     headers.contains("transfer-encoding") && headers.contains("content-length")
 }

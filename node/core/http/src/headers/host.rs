@@ -31,6 +31,7 @@ enum Name {
 
 impl HostName {
     /// Returns the name. `authority` must be the one that belongs to it.
+    #[inline]
     pub fn of<'a>(&'a self, authority: &'a Authority) -> &'a str {
         self.0.of(authority)
     }
@@ -48,17 +49,20 @@ impl Name {
 impl Host {
     /// Returns the host and port as the client wrote them, without user information. Backends get this
     /// value in `Host`, regardless of the `Host` that was received.
+    #[inline]
     pub fn authority(&self) -> &Authority {
         &self.authority
     }
 
     /// Returns the host in lower case, without port and trailing dot. An IPv6 address is in brackets and
     /// in its shortest form; an IPv4-mapped one is written as IPv4. Empty if the request has no host.
+    #[inline]
     pub fn name(&self) -> &str {
         self.name.of(&self.authority)
     }
 
     /// Returns the authority and the name separately.
+    #[inline]
     pub fn into_parts(self) -> (Authority, HostName) {
         (self.authority, HostName(self.name))
     }

@@ -24,12 +24,10 @@ pub enum Kind {
     Host,
 }
 
-/// A set of kinds.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KindSet(u16);
 
 impl KindSet {
-    /// The empty set.
     pub const EMPTY: Self = Self(0);
 
     /// Returns the set with one more kind.

@@ -28,6 +28,7 @@ pub struct Headers {
 
 impl Headers {
     /// Creates an empty set of headers.
+    #[inline]
     pub fn new() -> Self {
         Self::default()
     }
@@ -51,11 +52,13 @@ impl Headers {
     }
 
     /// Returns the number of lines.
+    #[inline]
     pub fn len(&self) -> usize {
         self.storage.lines.len()
     }
 
     /// Returns whether there are no lines.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.storage.lines.is_empty()
     }
@@ -188,8 +191,11 @@ impl Storage {
     fn push(
         &mut self,
         start: usize,
-        name_bytes: usize, value_bytes: usize,
-        hash: u8, kind: Kind, is_alias: bool,
+        name_bytes: usize,
+        value_bytes: usize,
+        hash: u8,
+        kind: Kind,
+        is_alias: bool,
     ) {
         self.may_repeat |= self.names & bit(hash) != 0 && self.lines.iter().any(|line| line.hash == hash);
         self.names |= bit(hash);
@@ -210,8 +216,8 @@ const fn bit(hash: u8) -> u64 {
 /// Headers are equal if each name has the same values in the same order.
 impl PartialEq for Headers {
     fn eq(&self, other: &Self) -> bool {
-        let values = |headers: &Self, wanted: &[u8]| -> Vec<Vec<u8>> {
-            headers.iter().filter(|(name, _)| *name == wanted).map(|(_, value)| value.to_vec()).collect()
+        let values = |headers: &Self, header_name: &[u8]| -> Vec<Vec<u8>> {
+            headers.iter().filter(|(name, _)| *name == header_name).map(|(_, value)| value.to_vec()).collect()
         };
         self.len() == other.len() && self.iter().all(|(name, _)| values(self, name) == values(other, name))
     }

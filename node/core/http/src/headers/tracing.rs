@@ -24,14 +24,15 @@ pub fn ensure_trace_context(headers: &mut Headers, new: NewTrace) -> TraceContex
         return carried;
     }
     // Ids of zero are invalid.
-    let begun = TraceContext { trace: new.trace.max(1), parent: new.parent.max(1), sampled: new.sampled };
+    let new_context =
+        TraceContext { trace: new.trace.max(1), parent: new.parent.max(1), sampled: new.sampled };
     let mut value = *b"00-00000000000000000000000000000000-0000000000000000-00";
-    value[3..35].copy_from_slice(hex_digits(begun.trace).as_flattened());
-    value[36..52].copy_from_slice(&hex_digits(begun.parent.into())[1]);
-    value[54] = b'0' + u8::from(begun.sampled);
+    value[3..35].copy_from_slice(hex_digits(new_context.trace).as_flattened());
+    value[36..52].copy_from_slice(&hex_digits(new_context.parent.into())[1]);
+    value[54] = b'0' + u8::from(new_context.sampled);
     headers.insert_known(TRACEPARENT, value);
     headers.remove("tracestate");
-    begun
+    new_context
 }
 
 /// The trace context of a request, as in its `traceparent`.
@@ -140,6 +141,7 @@ pub fn set_trace_parent(headers: &mut Headers, parent: u64) {
 
 /// Keeps a valid `x-request-id`: one line of 1 to [`REQUEST_ID_BYTES_MAX`] visible ASCII characters.
 /// Replaces any other by `random` in hexadecimal digits.
+#[inline]
 pub fn request_id(headers: &mut Headers, random: u128) {
     let is_valid =
         |id: &[u8]| (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic);

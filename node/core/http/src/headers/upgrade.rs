@@ -71,6 +71,7 @@ pub fn upgrade_to_connect(method: &Method, headers: &Headers) -> Result<UpgradeC
 
 impl UpgradeConversion {
     /// Returns whether the extended `CONNECT` contains this header of the upgrade request.
+    #[inline]
     pub fn has_header(name: &[u8]) -> bool {
         !matches!(name, b"connection" | b"content-length" | b"sec-websocket-key" | b"upgrade")
     }
@@ -139,7 +140,7 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 mod tests {
     use super::*;
 
-    fn asked(lines: &[(&str, &str)]) -> (Method, Headers) {
+    fn upgrade_request(lines: &[(&str, &str)]) -> (Method, Headers) {
         (Method::GET, lines.iter().copied().collect())
     }
 
@@ -176,7 +177,7 @@ mod tests {
             let mut headers = Headers::new();
             let to_http1 = connect_to_upgrade(&mut method, &mut headers, protocol, 0);
             assert_eq!(to_http1, Err(Reason::NotSupported), "{protocol}");
-            let (method, headers) = asked(&[("upgrade", protocol)]);
+            let (method, headers) = upgrade_request(&[("upgrade", protocol)]);
             let to_http2 = upgrade_to_connect(&method, &headers);
             assert_eq!(to_http2.unwrap_err(), Reason::NotSupported, "{protocol}");
         }
@@ -195,7 +196,7 @@ mod tests {
 
     #[test]
     fn upgrade_request_is_converted_to_connect_and_its_response_back() {
-        let (method, headers) = asked(&[
+        let (method, headers) = upgrade_request(&[
             ("connection", "upgrade"),
             ("content-length", "0"),
             ("upgrade", "WebSocket"),
@@ -210,7 +211,7 @@ mod tests {
         assert_eq!(sent, [&b"sec-websocket-version"[..], b"cookie"]);
 
         let mut status = StatusCode::OK;
-        let mut headers = asked(&[("sec-websocket-protocol", "chat")]).1;
+        let mut headers = upgrade_request(&[("sec-websocket-protocol", "chat")]).1;
         upgrade.answer(&mut status, &mut headers);
         assert_eq!(status, StatusCode::SWITCHING_PROTOCOLS);
         // The accept value of the example in RFC 6455, section 1.3.
@@ -219,12 +220,12 @@ mod tests {
             ("upgrade", "WebSocket"),
             ("sec-websocket-accept", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="),
         ];
-        assert_eq!(headers, asked(&answered).1);
+        assert_eq!(headers, upgrade_request(&answered).1);
     }
 
     #[test]
     fn websocket_accept_must_match_the_key() {
-        let proves = |lines| is_websocket_accepted(&asked(lines).1, KEY);
+        let proves = |lines| is_websocket_accepted(&upgrade_request(lines).1, KEY);
         assert!(proves(&[("sec-websocket-accept", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")]));
         assert!(!proves(&[("sec-websocket-accept", "s3pPLMBiTxaQ9kYGzzhZRbK+xOp=")]));
         assert!(!proves(&[("sec-websocket-accept", KEY)]));
@@ -241,17 +242,18 @@ mod tests {
             &[("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZSE=")],
             &[("sec-websocket-key", "dGhlIHNhbXBsZSBub25j!Q==")],
         ] {
-            let (method, mut headers) = asked(keys);
+            let (method, mut headers) = upgrade_request(keys);
             headers.insert(upgrade.0, upgrade.1);
             assert_eq!(upgrade_to_connect(&method, &headers).unwrap_err(), Reason::BadRequest, "{keys:?}");
         }
-        let (method, headers) = asked(&[upgrade, ("sec-websocket-key", KEY), ("sec-websocket-key", KEY)]);
+        let (method, headers) =
+            upgrade_request(&[upgrade, ("sec-websocket-key", KEY), ("sec-websocket-key", KEY)]);
         assert_eq!(upgrade_to_connect(&method, &headers).unwrap_err(), Reason::BadRequest);
     }
 
     #[test]
     fn only_get_requests_are_converted_to_connect() {
-        let (_, headers) = asked(&[("upgrade", "echo")]);
+        let (_, headers) = upgrade_request(&[("upgrade", "echo")]);
         assert_eq!(upgrade_to_connect(&Method::POST, &headers).unwrap_err(), Reason::NotSupported);
     }
 

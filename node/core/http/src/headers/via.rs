@@ -34,6 +34,7 @@ impl NodeHeaders {
     }
 
     /// Returns the `via` and `proxy-status` of a response to a client (RFC 9209).
+    #[inline]
     pub fn response(&self) -> &Headers {
         &self.response
     }
@@ -41,6 +42,7 @@ impl NodeHeaders {
 
 /// Returns whether a request has passed this node more than [`VIA_OWN_MAX`] times, or more than
 /// [`VIA_HOPS_MAX`] proxies. Must be called before this node's [`NodeHeaders::via`] is added.
+#[inline]
 pub fn is_loop(headers: &Headers, node: &str) -> bool {
     if !headers.contains("via") {
         return false;
@@ -59,7 +61,7 @@ pub fn is_loop(headers: &Headers, node: &str) -> bool {
 
 /// Returns the name of the proxy in an element of `Via`, which is `1.1 name` or `1.1 name (comment)`.
 fn received_by(hop: &[u8]) -> Option<&[u8]> {
-    hop.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).nth(1)
+    hop.split(u8::is_ascii_whitespace).filter(|part| !part.is_empty()).nth(1)
 }
 
 #[cfg(test)]

@@ -13,7 +13,6 @@ pub struct BodyDecoder {
     trailers: HeadReader,
 }
 
-/// A part of a body.
 #[derive(Debug, PartialEq, Eq)]
 pub enum BodyPart {
     /// Data, never empty.
@@ -40,6 +39,7 @@ enum State {
 
 impl BodyDecoder {
     /// Creates a decoder at the beginning of a body.
+    #[inline]
     pub fn new(framing: Framing) -> Self {
         let state = match framing {
             Framing::Length(0) => State::Ended,
@@ -51,11 +51,13 @@ impl BodyDecoder {
     }
 
     /// Returns whether the whole body has been read.
+    #[inline]
     pub fn has_ended(&self) -> bool {
         self.state == State::Ended
     }
 
     /// Returns how many bytes of the body are left; `None` if that is unknown.
+    #[inline]
     pub fn remaining(&self) -> Option<u64> {
         match self.state {
             State::Length(length) => Some(length),
@@ -91,6 +93,7 @@ impl BodyDecoder {
     }
 
     /// Must be called when the connection has ended. Returns whether the body is complete.
+    #[inline]
     pub fn finish(&mut self) -> bool {
         let is_complete = matches!(self.state, State::UntilClose | State::Ended);
         self.state = State::Ended;

@@ -21,6 +21,7 @@ impl Default for HeadReader {
 
 impl HeadReader {
     /// Creates a reader of heads with at most `bytes_max` bytes.
+    #[inline]
     pub fn new(bytes_max: usize) -> Self {
         Self { searched: 0, bytes_max }
     }

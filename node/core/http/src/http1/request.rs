@@ -13,10 +13,8 @@ use super::head::parsed_length;
 use super::{Framing, MessageError};
 use crate::headers::Headers;
 
-/// The head of a request.
 #[derive(Debug)]
 pub struct RequestHead {
-    /// The method.
     pub method: Method,
     /// The target, in any form.
     pub target: uri::Parts,
@@ -149,7 +147,6 @@ fn framing(version: Version, headers: &mut Headers) -> Result<Framing, MessageEr
 /// The first line of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct RequestLine<'a> {
-    /// The method.
     pub method: &'a Method,
     /// The path and query, or another form of the target.
     pub target: &'a str,

@@ -16,10 +16,8 @@ use super::request::HEAD_BYTES_EXPECTED;
 use super::{Framing, MessageError, RESPONSE_HEADERS_MAX};
 use crate::headers::{Headers, has_ambiguous_length, has_unsupported_coding};
 
-/// The head of a response.
 #[derive(Debug)]
 pub struct ResponseHead {
-    /// The status.
     pub status: StatusCode,
     /// All headers, including those that concern only the connection.
     pub headers: Headers,
@@ -36,7 +34,7 @@ pub fn read_response(input: &[u8], is_head: bool) -> Result<Option<(ResponseHead
     if let Some((status, line_bytes)) = read_line(input)
         && let Some((headers, lines_bytes)) = Headers::read(&input[line_bytes..], RESPONSE_HEADERS_MAX)
     {
-        let head = finish((Version::HTTP_11, status), headers, is_head)?;
+        let head = finish(Version::HTTP_11, status, headers, is_head)?;
         return Ok(Some((head, line_bytes + lines_bytes)));
     }
     // Most responses have few headers. Only for others, memory is allocated.
@@ -81,7 +79,7 @@ fn parse<'h>(
     } else {
         Headers::parsed(&input[..length], response.headers)
     };
-    let mut head = finish((version, status), headers, is_head)?;
+    let mut head = finish(version, status, headers, is_head)?;
     // HTTP/1.0 has no transfer codings, so the sender may not have framed the body as declared (RFC 9112,
     // section 6.1).
     head.keep_alive &= version != Version::HTTP_10 || !head.headers.contains("transfer-encoding");
@@ -91,7 +89,8 @@ fn parse<'h>(
 /// Determines what the headers say about the response itself.
 #[inline]
 fn finish(
-    (version, status): (Version, StatusCode),
+    version: Version,
+    status: StatusCode,
     mut headers: Headers,
     is_head: bool,
 ) -> Result<ResponseHead, MessageError> {
@@ -149,7 +148,8 @@ pub fn has_body(status: StatusCode) -> bool {
 /// with another method or status.
 pub fn write_response_head(
     output: &mut BytesMut,
-    (version, status): (Version, StatusCode),
+    version: Version,
+    status: StatusCode,
     headers: &Headers,
     framing: Option<Framing>,
 ) {

@@ -281,7 +281,7 @@ fn response_head_declares_length_where_it_may() {
     ] {
         let mut output = BytesMut::new();
         let status = StatusCode::from_u16(status).unwrap();
-        write_response_head(&mut output, (version, status), &headers, framing);
+        write_response_head(&mut output, version, status, &headers, framing);
         assert_eq!(output, expected);
     }
 }
@@ -299,8 +299,8 @@ fn content_length_of_response_is_kept_once_and_only_with_content() {
         let lines =
             lines.iter().map(|line| format!("content-length: {line}\r\n")).collect::<Vec<_>>().concat();
         let response = head(&format!("HTTP/1.1 {status} x\r\n{lines}\r\n")).unwrap();
-        let kept: Vec<_> = response.headers.get_all("content-length").collect();
-        assert_eq!(kept, expected.map(str::as_bytes).as_slice(), "{status} with {lines:?}");
+        let remaining: Vec<_> = response.headers.get_all("content-length").collect();
+        assert_eq!(remaining, expected.map(str::as_bytes).as_slice(), "{status} with {lines:?}");
     }
 }
 

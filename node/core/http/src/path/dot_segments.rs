@@ -50,27 +50,27 @@ impl Resolver {
     const THOROUGH: Self = Self { decodes_dots: true, decodes_separators: true, merges_slashes: true };
 
     fn resolve<'a>(self, segments: &[Segment<'a>]) -> Result<Resolved<'a>, Reason> {
-        let mut kept: Vec<&[Segment<'a>]> = Vec::new();
+        let mut retained: Vec<&[Segment<'a>]> = Vec::new();
         let mut lowest: Option<usize> = None;
         let mut is_directory = false;
         for unit in segments.chunk_by(|_, next| next.follows_escape && !self.decodes_separators) {
             is_directory = match unit {
                 [segment] if self.counts_as_dots(segment) => {
                     if segment.text.len() == 2 {
-                        kept.pop().ok_or(Reason::BadRequest)?;
-                        lowest = Some(lowest.map_or(kept.len(), |lowest| lowest.min(kept.len())));
+                        retained.pop().ok_or(Reason::BadRequest)?;
+                        lowest = Some(lowest.map_or(retained.len(), |lowest| lowest.min(retained.len())));
                     }
                     true
                 }
                 [segment] if segment.text.is_empty() && self.merges_slashes => true,
                 _ => {
-                    kept.push(unit);
+                    retained.push(unit);
                     false
                 }
             };
         }
-        let lowest = lowest.map(|units| kept[..units].iter().map(|unit| unit.len()).sum());
-        let mut segments = kept.concat();
+        let lowest = lowest.map(|units| retained[..units].iter().map(|unit| unit.len()).sum());
+        let mut segments = retained.concat();
         segments.extend(is_directory.then_some(Segment::EMPTY));
         Ok(Resolved { segments, lowest })
     }

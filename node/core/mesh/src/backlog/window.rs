@@ -40,6 +40,7 @@ impl Window {
     }
 
     /// Returns whether [`update`](Self::update) must be called, now that the stream has been read up to `offset`.
+    #[inline]
     pub fn is_due(&self, offset: u64) -> bool {
         offset >= Credit::FIRST_GRANT_OFFSET_MIN && offset.saturating_sub(self.offset) >= UPDATE_BYTES
     }
@@ -49,9 +50,10 @@ impl Window {
     pub fn update(&mut self, offset: u64, rtt: Duration, growth_bytes_max: u64, now: Moment) -> Option<u64> {
         self.measure(offset, rtt.max(PATH_RTT_MIN), now);
         // The first bytes only fill the buffers of the reader's socket.
-        let wanted = if offset < Self::BYTES_MIN { 0 } else { self.pace_bytes.saturating_mul(ROUND_TRIPS) };
+        let target_bytes =
+            if offset < Self::BYTES_MIN { 0 } else { self.pace_bytes.saturating_mul(ROUND_TRIPS) };
         let bytes_max = Self::BYTES_MIN.saturating_add(growth_bytes_max).min(Self::BYTES_MAX);
-        let window = wanted.clamp(Self::BYTES_MIN, bytes_max);
+        let window = target_bytes.clamp(Self::BYTES_MIN, bytes_max);
         let limit = offset.saturating_add(window);
         let gain = limit.saturating_sub(self.limit);
         let is_worth = gain >= window / 8 || gain > 0 && now.since(self.granted_at) >= GRANT_INTERVAL;
@@ -96,6 +98,7 @@ impl GrowthBudget {
 
     /// Returns how much a stream of `client` may use if it uses `own_bytes` now: half of what other streams leave. So
     /// there is always room for another stream, and those that want more converge to equal windows.
+    #[inline]
     pub fn available(&self, client: ClientKey, own_bytes: u64) -> u64 {
         let of_client = self.by_client.get(&client).copied().unwrap_or_default();
         let left = |bytes_max: u64, bytes: u64| bytes_max.saturating_sub(bytes.saturating_sub(own_bytes));

@@ -28,10 +28,10 @@ impl LossModel {
     pub(super) fn detect_congestion(&mut self, round: &Round, is_shared: bool) -> bool {
         let tolerated = if is_shared { SHARED_TOLERATED_SHARE } else { TOLERATED_SHARE };
         let packets = Packets::of(round);
-        let kept = RECENT_PACKETS / (RECENT_PACKETS + packets.sent);
+        let decay = RECENT_PACKETS / (RECENT_PACKETS + packets.sent);
         let recent = Packets {
-            sent: self.recent.sent * kept + packets.sent,
-            lost: self.recent.lost * kept + packets.lost,
+            sent: self.recent.sent * decay + packets.sent,
+            lost: self.recent.lost * decay + packets.lost,
         };
         let is_congested = Self::is_heavy(round)
             || self.is_excessive(packets, tolerated)

@@ -21,6 +21,7 @@ pub enum BodyLength {
 
 /// Appends `data` as a data frame, as several frames if it is longer than [`DATA_BYTES_MAX`], or as none
 /// if it is empty.
+#[inline]
 pub fn encode_data(data: &[u8], out: &mut BytesMut) {
     for part in data.chunks(DATA_BYTES_MAX) {
         frame::encode_header(FrameKind::Data, part.len(), out);
@@ -30,6 +31,7 @@ pub fn encode_data(data: &[u8], out: &mut BytesMut) {
 
 /// Appends the header of a data frame of `length` bytes (1 to [`DATA_BYTES_MAX`]). The caller must write
 /// the payload.
+#[inline]
 pub fn encode_data_header(length: usize, out: &mut BytesMut) -> Result<(), FramingError> {
     check_data(length)?;
     frame::encode_header(FrameKind::Data, length, out);
@@ -38,6 +40,7 @@ pub fn encode_data_header(length: usize, out: &mut BytesMut) -> Result<(), Frami
 
 /// Appends the frame that ends a body. It is required after a body of unknown length and in each
 /// direction of an upgraded connection, and allowed after any other body.
+#[inline]
 pub fn encode_end(out: &mut BytesMut) {
     frame::encode_header(FrameKind::End, 0, out);
 }

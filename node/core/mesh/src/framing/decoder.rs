@@ -45,6 +45,7 @@ impl<P: Protocol> Decoder<P> {
 
     /// Adds received bytes. This is cheap if everything pushed before has been decoded; otherwise both
     /// chunks are copied into one buffer.
+    #[inline]
     pub fn push(&mut self, chunk: Bytes) {
         self.frames.push(chunk);
     }
@@ -63,18 +64,21 @@ impl<P: Protocol> Decoder<P> {
     }
 
     /// Returns the number of pushed bytes that follow the frame that was returned last.
+    #[inline]
     pub fn undecoded_bytes(&self) -> usize {
         self.frames.undecoded_bytes()
     }
 
     /// Returns whether the whole message has been received: a body of known length up to its last byte
     /// (trailers may follow), any other body up to its end frame.
+    #[inline]
     pub fn is_complete(&self) -> bool {
         self.failed.is_none() && !self.frames.is_within_payload() && self.protocol.is_complete()
     }
 
     /// Returns an error if the message is incomplete. Must be called when the stream has ended and
     /// [`next`](Self::next) has returned `None`.
+    #[inline]
     pub fn finish(&self) -> Result<(), FramingError> {
         match self.failed {
             Some(failed) => Err(failed),

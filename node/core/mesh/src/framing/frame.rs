@@ -208,8 +208,8 @@ impl Frames {
         if self.partial.is_empty() && self.chunk.len() >= length {
             return Some(self.chunk.split_to(length));
         }
-        let wanted = length - self.partial.len();
-        let more = self.chunk.split_to(wanted.min(self.chunk.len()));
+        let missing_bytes = length - self.partial.len();
+        let more = self.chunk.split_to(missing_bytes.min(self.chunk.len()));
         self.partial.extend_from_slice(&more);
         (self.partial.len() == length).then(|| std::mem::take(&mut self.partial).freeze())
     }

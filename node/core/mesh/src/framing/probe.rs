@@ -17,7 +17,7 @@ impl Probe {
         out.put_u64(self.heard);
         let flags = [
             (self.at_once, AT_ONCE),
-            (self.wanted, WANTED),
+            (self.wanted, ANSWER_WANTED),
             (self.report.draining, DRAINING),
             (self.deaf, DEAF),
         ];
@@ -47,7 +47,7 @@ impl Probe {
         let exceptions = ExceptionsDigest(payload.u64()?);
         let is = |flag| flags & flag != 0;
         let report = Report { load, draining: is(DRAINING), fleet_version, policy_digest, exceptions };
-        Ok(Self { seq, heard, at_once: is(AT_ONCE), wanted: is(WANTED), deaf: is(DEAF), report })
+        Ok(Self { seq, heard, at_once: is(AT_ONCE), wanted: is(ANSWER_WANTED), deaf: is(DEAF), report })
     }
 }
 
@@ -56,7 +56,7 @@ fn check_load(load: f32) -> Result<(), FramingError> {
 }
 
 const AT_ONCE: u8 = 1;
-const WANTED: u8 = 2;
+const ANSWER_WANTED: u8 = 2;
 const DRAINING: u8 = 4;
 const DEAF: u8 = 8;
 /// The length of a probe: version, two sequence numbers, flags, load, fleet version, policy digest,
@@ -89,8 +89,8 @@ mod tests {
         for flags in 0..16u8 {
             let [at_once, wanted, draining, deaf] = [1, 2, 4, 8].map(|flag| flags & flag != 0);
             let report = Report { draining, ..probe().report };
-            let said = Probe { at_once, wanted, deaf, report, ..probe() };
-            assert_eq!(Probe::decode(said.encode().unwrap()), Ok(said));
+            let original = Probe { at_once, wanted, deaf, report, ..probe() };
+            assert_eq!(Probe::decode(original.encode().unwrap()), Ok(original));
         }
     }
 

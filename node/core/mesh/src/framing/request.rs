@@ -19,6 +19,7 @@ pub type RequestDecoder = Decoder<RequestProtocol>;
 
 impl RequestDecoder {
     /// Creates a decoder at the beginning of a request.
+    #[inline]
     pub fn new() -> Self {
         Self::with_protocol(RequestProtocol::default())
     }
@@ -27,7 +28,6 @@ impl RequestDecoder {
 /// A frame from the edge node. The order is one head, data, and an end where one is required.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RequestFrame {
-    /// The head of the request.
     Head(RequestHead),
     /// A piece of the body, or of the data on an upgraded connection.
     Data(Bytes),
@@ -48,7 +48,6 @@ pub struct RequestHead {
     pub fleet_version: u64,
     /// The client's country, if the rules at the edge node depend on it.
     pub client: ClientCountry,
-    /// The method.
     pub method: Method,
     /// The host and port that the client requested, without user information. Replaces `host`.
     pub authority: Authority,
@@ -56,7 +55,6 @@ pub struct RequestHead {
     pub target: PathAndQuery,
     /// All headers except `host` and those that apply to a single connection.
     pub headers: Headers,
-    /// The length of the body.
     pub body: BodyLength,
     /// Whether the client asks for an upgrade, in which case no body follows. `headers` contains
     /// `upgrade`, and the serving node has to add `connection`. Data after the head belongs to the
@@ -77,7 +75,6 @@ pub struct RequestHeadRef<'a> {
     pub fleet_version: u64,
     /// The client's country, if the rules at the edge node depend on it.
     pub client: ClientCountry,
-    /// The method.
     pub method: &'a Method,
     /// The host and port that the client requested, without user information.
     pub authority: &'a Authority,

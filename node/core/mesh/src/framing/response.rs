@@ -20,6 +20,7 @@ pub type ResponseDecoder = Decoder<ResponseProtocol>;
 impl ResponseDecoder {
     /// Creates a decoder for a response. `upgrade` is whether the request asked for an upgrade; only
     /// then may the status be 101.
+    #[inline]
     pub fn new(upgrade: bool) -> Self {
         Self::with_protocol(ResponseProtocol { upgrade, phase: Phase::Opening })
     }
@@ -43,7 +44,6 @@ pub enum ResponseFrame {
     Accepted,
     /// A 1xx response other than 101; its body is [`BodyLength::None`].
     Informational(ResponseHead),
-    /// The head of the response.
     Head(ResponseHead),
     /// A piece of the body, or of the data on an upgraded connection.
     Data(Bytes),
@@ -56,7 +56,6 @@ pub enum ResponseFrame {
 /// The head of a backend's response.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ResponseHead {
-    /// The status.
     pub status: StatusCode,
     /// All headers except those that apply to a single connection.
     pub headers: Headers,
@@ -80,6 +79,7 @@ pub struct ResponseHeadRef<'a> {
 pub const ACCEPTED: [u8; 5] = [FrameKind::Accepted as u8, 0, 0, 0, 0];
 
 /// Appends [`ACCEPTED`].
+#[inline]
 pub fn encode_accepted(out: &mut BytesMut) {
     out.extend_from_slice(&ACCEPTED);
 }

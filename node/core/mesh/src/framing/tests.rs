@@ -350,10 +350,10 @@ fn contradictory_content_length_is_neither_encoded_nor_decoded() {
 #[test]
 fn upgraded_connection_carries_data_in_both_directions() {
     let upgrade = Headers::from_iter([(http::header::UPGRADE, HeaderValue::from_static("websocket"))]);
-    let asked = RequestHead { headers: upgrade.clone(), upgrade: true, ..head() };
-    let sent = Wire::default().request(&asked).data(b"\x81\x00");
+    let upgrade_head = RequestHead { headers: upgrade.clone(), upgrade: true, ..head() };
+    let sent = Wire::default().request(&upgrade_head).data(b"\x81\x00");
     assert_eq!(requests(sent.bytes()), Err(FramingError::Truncated));
-    let frames = requests(Wire::default().request(&asked).data(b"\x81\x00").end().bytes()).unwrap();
+    let frames = requests(Wire::default().request(&upgrade_head).data(b"\x81\x00").end().bytes()).unwrap();
     assert_eq!(frames[1..], [RequestFrame::Data(Bytes::from_static(b"\x81\x00")), RequestFrame::End]);
 
     let switched =
@@ -362,7 +362,7 @@ fn upgraded_connection_carries_data_in_both_directions() {
     assert_eq!(decode(ResponseDecoder::new(true), answer(), &[]).map(|frames| frames.len()), Ok(4));
     assert_eq!(responses(answer()), Err(FramingError::OutOfOrder("upgrade")));
 
-    let with_body = RequestHead { body: BodyLength::Known(1), ..asked };
+    let with_body = RequestHead { body: BodyLength::Known(1), ..upgrade_head };
     assert_eq!(
         with_body.as_ref().encode(HeadForm::Texts, &mut BytesMut::new()),
         Err(FramingError::Malformed("upgrade"))

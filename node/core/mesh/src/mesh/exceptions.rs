@@ -48,6 +48,7 @@ impl Exceptions {
     }
 
     /// Returns whether `tenant` is listed.
+    #[inline]
     pub fn contains(&self, tenant: &TenantId) -> bool {
         self.tenants.binary_search(tenant).is_ok()
     }
@@ -55,9 +56,9 @@ impl Exceptions {
     /// Normalizes a list received from a peer, which may have any order and length, as
     /// [`Exceptions::new`] does.
     pub(super) fn checked(self) -> Self {
-        let said = self.many;
+        let claims_many = self.many;
         let checked = Self::new(self.tenants);
-        Self { many: said || checked.many, ..checked }
+        Self { many: claims_many || checked.many, ..checked }
     }
 
     /// Returns the list with `more` tenants, regardless of the limit for reports.
@@ -84,6 +85,7 @@ impl ExceptionSet {
     }
 
     /// Returns whether `tenant` is listed.
+    #[inline]
     pub fn contains(&self, tenant: &TenantLookup<'_>) -> bool {
         let (word, bit) = tenant.place;
         self.filter[word] & bit != 0 && self.listed.contains(tenant.id)
@@ -181,9 +183,9 @@ mod tests {
     #[test]
     fn filter_rejects_most_unlisted_tenants() {
         let excepted = ExceptionSet::from(Exceptions::new(ids(&(0..500).collect::<Vec<_>>())));
-        let strangers = ids(&(1_000..2_000).collect::<Vec<_>>());
-        let passed = strangers.iter().map(TenantLookup::new).filter(|sought| {
-            let (word, bit) = sought.place;
+        let unlisted = ids(&(1_000..2_000).collect::<Vec<_>>());
+        let passed = unlisted.iter().map(TenantLookup::new).filter(|lookup| {
+            let (word, bit) = lookup.place;
             excepted.filter[word] & bit != 0
         });
         // 500 of 4,096 bits: 115 expected, with a standard deviation of 10.

@@ -67,7 +67,9 @@ impl Peer {
     /// Handles a new tunnel. The handshake counts as a response, and reports from earlier tunnels are
     /// discarded.
     pub fn connected(&mut self, now: Moment) {
-        (self.connected, self.suspect_since, self.deaf) = (true, None, false);
+        self.connected = true;
+        self.suspect_since = None;
+        self.deaf = false;
         self.waiting = Waiting::since(now);
         self.report = None;
         self.set_exceptions(Exceptions::default());
@@ -75,7 +77,9 @@ impl Peer {
 
     /// Handles the loss of the tunnel.
     pub fn disconnected(&mut self) {
-        (self.connected, self.suspect_since, self.deaf) = (false, None, false);
+        self.connected = false;
+        self.suspect_since = None;
+        self.deaf = false;
         self.waiting = Waiting::default();
     }
 

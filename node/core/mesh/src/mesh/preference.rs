@@ -24,6 +24,7 @@ impl Preference {
     ///
     /// Use the same `random` for all pairs of a request. A region that sheds half of its requests then
     /// keeps the other half, regardless of the number of regions that the shed requests can go to.
+    #[inline]
     pub fn first(&self, a: RegionIndex, b: RegionIndex, random: u32) -> Option<RegionIndex> {
         let first = a.min(b);
         let second = a.max(b);
@@ -32,6 +33,7 @@ impl Preference {
     }
 
     /// Returns the share of requests that prefer `a` to `b`, from 0 to 1; `None` if the pair is unknown.
+    #[inline]
     pub fn share(&self, a: RegionIndex, b: RegionIndex) -> Option<f64> {
         let lean = self.leans.get(position(a.min(b), a.max(b))?)?;
         let share = lean.share_of_first();
@@ -44,7 +46,6 @@ impl Preference {
 pub struct RegionMetrics {
     /// The cost of routing requests to the region.
     pub cost: Cost,
-    /// The load of the region.
     pub load: f32,
     /// Whether the cost was measured, and not only estimated from the distance.
     pub measured: bool,

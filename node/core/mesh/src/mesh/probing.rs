@@ -23,7 +23,7 @@ pub struct Probing {
     /// The number of the last probe sent.
     seq: u64,
     /// The number of the last probe received.
-    heard: u64,
+    last_received_seq: u64,
     /// When the last probe was sent, over any tunnel.
     sent_at: Option<Moment>,
     /// When the last probe arrived over a tunnel that the peer dialled.
@@ -39,11 +39,11 @@ pub struct Probing {
 #[derive(Debug, Clone)]
 pub struct ProbedTunnel {
     /// Whether this node uses the tunnel to probe the peer. On other tunnels, it only answers.
-    kept: bool,
+    is_probing: bool,
     sent_at: Option<Moment>,
-    heard_at: Option<Moment>,
+    received_at: Option<Moment>,
     /// Whether this node's report has changed since it was last sent on this tunnel.
-    untold: bool,
+    has_unsent_news: bool,
     /// The highest probe number received on this tunnel.
     newest: u64,
     /// A token bucket for received probes: the number of tokens, and when it was last updated.
@@ -56,7 +56,7 @@ impl Probing {
         Self {
             leads: own < peer,
             seq: 0,
-            heard: 0,
+            last_received_seq: 0,
             sent_at: None,
             led_at: None,
             measured_at: None,
@@ -64,42 +64,49 @@ impl Probing {
         }
     }
 
-    /// Adds a tunnel. `kept` is whether this node uses it to probe the peer.
-    pub fn tunnel(&mut self, kept: bool) -> ProbedTunnel {
-        if kept {
+    /// Adds a tunnel. `is_probing` is whether this node uses it to probe the peer.
+    pub fn tunnel(&mut self, is_probing: bool) -> ProbedTunnel {
+        if is_probing {
             self.measured_at = None;
         }
         let allowed = (PROBES_BURST, Moment::default());
-        ProbedTunnel { kept, sent_at: None, heard_at: None, untold: false, newest: 0, allowed }
+        ProbedTunnel {
+            is_probing,
+            sent_at: None,
+            received_at: None,
+            has_unsent_news: false,
+            newest: 0,
+            allowed,
+        }
     }
 
     /// Handles the end of a tunnel. If it was the peer's, this node does not wait for further probes
     /// over it.
     pub fn ended(&mut self, tunnel: &ProbedTunnel) {
-        if !tunnel.kept {
+        if !tunnel.is_probing {
             self.led_at = None;
         }
     }
 
     /// Returns when to send the next probe on a tunnel, unless one arrives before.
     pub fn due(&self, tunnel: &ProbedTunnel, interval: Duration) -> Option<Moment> {
-        if tunnel.untold {
+        if tunnel.has_unsent_news {
             return Some(after(tunnel.sent_at, ANSWER_INTERVAL_MIN));
         }
-        if tunnel.kept {
+        if tunnel.is_probing {
             return Some(after(tunnel.sent_at, interval).max(self.led_until(interval)));
         }
-        let heard_at = tunnel.heard_at?;
-        let due = after(self.sent_at, interval * 5 / 4).max(heard_at);
-        (due < heard_at + ANSWER_PERIOD).then_some(due)
+        let received_at = tunnel.received_at?;
+        let due = after(self.sent_at, interval * 5 / 4).max(received_at);
+        (due < received_at + ANSWER_PERIOD).then_some(due)
     }
 
     /// Handles a change of this node's report. It is sent immediately if this tunnel is used for probes.
     pub fn news(&self, tunnel: &mut ProbedTunnel, interval: Duration, now: Moment) {
-        tunnel.untold |= if tunnel.kept {
+        tunnel.has_unsent_news |= if tunnel.is_probing {
             self.led_until(interval) <= now
         } else {
-            is_within(tunnel.heard_at, interval * 2, now)
+            is_within(tunnel.received_at, interval * 2, now)
         };
     }
 
@@ -124,9 +131,9 @@ impl Probing {
     /// Handles a probe that [`admits`](Self::admits) has accepted. Returns whether to answer it
     /// immediately.
     pub fn heard(&mut self, tunnel: &mut ProbedTunnel, probe: &Probe, now: Moment) -> bool {
-        self.heard = probe.seq;
-        tunnel.heard_at = Some(now);
-        if tunnel.kept {
+        self.last_received_seq = probe.seq;
+        tunnel.received_at = Some(now);
+        if tunnel.is_probing {
             if probe.at_once {
                 self.measured_at = Some(now);
             }
@@ -144,22 +151,23 @@ impl Probing {
     pub fn next(
         &mut self,
         tunnel: &mut ProbedTunnel,
-        (at_once, follows): (bool, bool),
+        at_once: bool,
+        follows: bool,
         report: Report,
         now: Moment,
     ) -> Probe {
         self.seq += 1;
         self.sent_at = Some(now);
-        tunnel.untold = false;
+        tunnel.has_unsent_news = false;
         // Immediate answers that the peer requests are sent in addition to regular probes.
-        if !(tunnel.kept && at_once) {
+        if !(tunnel.is_probing && at_once) {
             tunnel.sent_at = Some(now);
         }
-        let wanted = !tunnel.kept && follows && !is_within(self.measured_at, RTT_REQUEST_INTERVAL, now);
+        let wanted = !tunnel.is_probing && follows && !is_within(self.measured_at, RTT_REQUEST_INTERVAL, now);
         if wanted {
             self.measured_at = Some(now);
         }
-        Probe { seq: self.seq, heard: self.heard, at_once, wanted, deaf: false, report }
+        Probe { seq: self.seq, heard: self.last_received_seq, at_once, wanted, deaf: false, report }
     }
 }
 

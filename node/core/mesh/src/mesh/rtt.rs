@@ -15,7 +15,7 @@ pub(super) struct LowestRtt {
 impl LowestRtt {
     /// Adds a sample measured at `now`.
     pub(super) fn record(&mut self, rtt: Duration, now: Moment) {
-        while self.samples.back().is_some_and(|(_, kept)| *kept >= rtt) {
+        while self.samples.back().is_some_and(|(_, sample_rtt)| *sample_rtt >= rtt) {
             self.samples.pop_back();
         }
         let is_full = self.samples.len() >= SAMPLES_MAX;

@@ -63,8 +63,8 @@ mod tests {
             let remaining: Vec<_> = all.iter().filter(|node| *node != left).cloned().collect();
             let before: BTreeSet<_> = select(&node(own), &all, 4).into_iter().collect();
             let after: BTreeSet<_> = select(&node(own), &remaining, 4).into_iter().collect();
-            let kept: BTreeSet<_> = before.iter().copied().filter(|node| *node != left).collect();
-            prop_assert!(kept.is_subset(&after));
+            let retained: BTreeSet<_> = before.iter().copied().filter(|node| *node != left).collect();
+            prop_assert!(retained.is_subset(&after));
             prop_assert!(before.contains(left) || before == after);
         }
 

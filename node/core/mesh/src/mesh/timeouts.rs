@@ -11,8 +11,8 @@ use std::time::Duration;
 /// round-trip times of 50 to 100 ms, that leaves less than two regular intervals plus jitter, so these
 /// peers are probed slightly more often.
 pub fn probe_interval(rtt: Duration) -> Duration {
-    let wanted = (rtt.saturating_mul(11) / 10).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX);
-    wanted.min(silence(rtt).saturating_sub(3 * SLACK) / 2)
+    let by_rtt = (rtt.saturating_mul(11) / 10).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX);
+    by_rtt.min(silence(rtt).saturating_sub(3 * SLACK) / 2)
 }
 
 /// Returns how long a peer with this lowest round-trip time may take to accept a request.

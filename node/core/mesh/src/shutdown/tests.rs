@@ -151,7 +151,7 @@ fn node_without_a_delay_closes_immediately() {
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
-    Told(ShutdownInput),
+    Input(ShutdownInput),
     Passed(u16),
     Occupied(bool),
 }
@@ -159,7 +159,7 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         prop::sample::select(vec![ShutdownInput::Drain, ShutdownInput::Undrain, ShutdownInput::Signal])
-            .prop_map(Step::Told),
+            .prop_map(Step::Input),
         (0u16..6_000).prop_map(Step::Passed),
         any::<bool>().prop_map(Step::Occupied),
     ]
@@ -172,18 +172,18 @@ proptest! {
         let mut now = at(0);
         let mut occupancy = BUSY;
         let mut began = None;
-        let mut told = Vec::new();
+        let mut emitted = Vec::new();
         for step in steps {
             match step {
-                Step::Told(input) => drop(node.handle_input(input, occupancy, now)),
+                Step::Input(input) => drop(node.handle_input(input, occupancy, now)),
                 Step::Occupied(busy) => occupancy = if busy { BUSY } else { NOTHING },
                 Step::Passed(millis) => {
                     let until = now + Duration::from_millis(millis.into());
-                    told.extend(pass(&mut node, until, |_| occupancy).into_iter().map(|(_, output)| output));
+                    emitted.extend(pass(&mut node, until, |_| occupancy).into_iter().map(|(_, output)| output));
                     now = until;
                 }
             }
-            told.extend(outputs(&mut node));
+            emitted.extend(outputs(&mut node));
             began = if node.stage() == ShutdownStage::Staying { None } else { began.or(Some(now)) };
             let overdue = began.is_some_and(|began| now >= began + DEADLINE);
             prop_assert!(!overdue || node.stage() == ShutdownStage::Ended);
@@ -194,14 +194,14 @@ proptest! {
             ShutdownOutput::Close => 1,
             ShutdownOutput::End(_) => 2,
         };
-        prop_assert!(told.is_sorted_by_key(rank), "{told:?}");
-        prop_assert!(told.iter().filter(|output| rank(output) > 0).count() <= 2);
-        let said = told.iter().filter(|output| rank(output) == 0);
-        for (at, output) in said.enumerate() {
+        prop_assert!(emitted.is_sorted_by_key(rank), "{emitted:?}");
+        prop_assert!(emitted.iter().filter(|output| rank(output) > 0).count() <= 2);
+        let announcements = emitted.iter().filter(|output| rank(output) == 0);
+        for (at, output) in announcements.enumerate() {
             let expected = if at % 2 == 0 { ShutdownOutput::Announce } else { ShutdownOutput::Retract };
             prop_assert_eq!(*output, expected);
         }
-        let finished = told.contains(&ShutdownOutput::End(ShutdownOutcome::Finished));
-        prop_assert!(!finished || told.contains(&ShutdownOutput::Close), "{told:?}");
+        let finished = emitted.contains(&ShutdownOutput::End(ShutdownOutcome::Finished));
+        prop_assert!(!finished || emitted.contains(&ShutdownOutput::Close), "{emitted:?}");
     }
 }

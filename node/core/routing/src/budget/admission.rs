@@ -20,7 +20,6 @@ pub struct BudgetRequest<'a> {
     pub content: Content<'a>,
     /// Other paths that backends may interpret its path as.
     pub alternatives: &'a [String],
-    /// The client.
     pub client: ClientKey,
     /// The authenticated consumer, if there is one.
     pub consumer: Option<&'a ConsumerName>,

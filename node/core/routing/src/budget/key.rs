@@ -19,6 +19,7 @@ impl BudgetKey {
     }
 
     /// Returns the id of the tenant.
+    #[inline]
     pub fn tenant(&self) -> &str {
         self.0.split('/').next().unwrap_or_default()
     }

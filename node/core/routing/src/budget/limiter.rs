@@ -15,7 +15,6 @@ use super::meter::Meter;
 pub struct Limiter {
     /// The names of tenant and budget.
     pub key: BudgetKey,
-    /// The budget.
     pub budget: Budget,
     /// The value of the header `RateLimit-Policy`.
     pub policy_header: Box<str>,
@@ -39,7 +38,6 @@ impl Limiter {
         Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher }
     }
 
-    /// Returns the key of a client's bucket.
     pub(super) fn bucket_of(&self, client: ClientKey, consumer: Option<&ConsumerName>) -> u64 {
         let mut hasher = self.hasher.clone();
         match consumer.filter(|_| matches!(self.budget.limit, BudgetLimit::PerConsumer(_))) {

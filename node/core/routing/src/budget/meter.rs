@@ -61,6 +61,7 @@ impl Meter {
     }
 
     /// Returns the number of requests that were within the budget.
+    #[inline]
     pub fn admitted(&self) -> u64 {
         self.admitted.load(Ordering::Relaxed)
     }
@@ -71,6 +72,7 @@ impl Meter {
     }
 
     /// Returns the number of requests in flight, if the budget limits it; otherwise 0.
+    #[inline]
     pub fn in_flight(&self) -> u32 {
         self.in_flight.in_flight()
     }
@@ -88,6 +90,7 @@ impl Meter {
         self.gauges.iter().zip(values).for_each(|(gauge, value)| gauge.store(value, Ordering::Relaxed));
     }
 
+    #[inline]
     pub fn count(&self, is_admitted: bool) {
         (if is_admitted { &self.admitted } else { &self.exceeded }).fetch_add(1, Ordering::Relaxed);
     }

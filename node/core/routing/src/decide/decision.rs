@@ -11,38 +11,30 @@ use super::rationale::Rationale;
 pub enum Decision {
     /// Serve it from one of the tenant's pools in this region.
     Local {
-        /// The tenant.
         tenant: TenantIndex,
-        /// The pool.
         pool: PoolIndex,
     },
     /// Relay it through a tunnel to a node of another region.
     Relay {
-        /// The tenant.
         tenant: TenantIndex,
-        /// The region.
         region: RegionIndex,
     },
     /// Redirect the client to HTTPS.
     Redirect {
-        /// The tenant.
         tenant: TenantIndex,
     },
     /// Respond without a backend, as the tenant's request policies demand.
     Respond {
-        /// The tenant.
         tenant: TenantIndex,
         /// The response.
         answer: Answer,
     },
-    /// Refuse it.
     Refuse(Reason),
 }
 
 /// A decision with its rationale.
 #[derive(Debug, Clone)]
 pub struct ExplainedDecision {
-    /// The decision.
     pub decision: Decision,
     /// The reasons for it.
     pub rationale: Rationale,
@@ -50,6 +42,7 @@ pub struct ExplainedDecision {
 
 impl Decision {
     /// Returns the decision's label for the admin API, logs and metrics.
+    #[inline]
     pub fn label(self) -> &'static str {
         match self {
             Self::Local { .. } => "local",

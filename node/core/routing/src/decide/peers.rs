@@ -17,8 +17,8 @@ pub fn choose<'r>(
     in_flight: impl Fn(PeerId) -> u32,
     random: u32,
 ) -> Option<&'r PeerState> {
-    let sought = TenantLookup::new(tenant);
-    let able = region.peers.iter().filter(|peer| peer.can_serve(&sought) && !tried.contains(&peer.id));
+    let tenant_lookup = TenantLookup::new(tenant);
+    let able = region.peers.iter().filter(|peer| peer.can_serve(&tenant_lookup) && !tried.contains(&peer.id));
     two_choices::pick(able, |peer| in_flight(peer.id), random)
 }
 

@@ -32,7 +32,6 @@ impl Rationale {
 /// One region in a rationale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate {
-    /// The region.
     pub region: RegionIndex,
     /// Its tier, 0 first; `None` if residency forbids it.
     pub tier: Option<u8>,
@@ -71,7 +70,6 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// All verdicts.
     pub const ALL: [Self; 11] = [
         Self::Chosen,
         Self::Forbidden,

@@ -12,7 +12,6 @@ use http::Method;
 pub struct Request<'a> {
     /// The requested host, in lower case and without port; empty if the request has none.
     pub host: &'a str,
-    /// The method.
     pub method: &'a Method,
     /// The normalized path without query: [`NormalizedPath::path`](graticule_node_http::path::NormalizedPath::path).
     pub path: &'a str,
@@ -20,7 +19,6 @@ pub struct Request<'a> {
     pub alternatives: &'a [String],
     /// The part of the target after `?`, unchanged; empty if there is none.
     pub query: &'a str,
-    /// The headers.
     pub headers: &'a Headers,
     /// The security of the connection to the client.
     pub arrival: ClientTransport<'a>,

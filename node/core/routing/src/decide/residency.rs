@@ -45,7 +45,7 @@ pub(super) fn permits_relayed(rules: &Residency, carried: ClientCountry, here: R
     let client = match (rules.by_client.is_empty(), carried) {
         (true, _) => ClientCountry::NotAsked,
         (false, ClientCountry::NotAsked) => return false,
-        (false, asked) => asked,
+        (false, client_country) => client_country,
     };
     permission(rules, client).is_ok_and(|permission| permission.all.contains(here))
 }

@@ -7,12 +7,11 @@ use graticule_node_policy::policy::{Permission, Tenant, TenantIndex, TrafficSpli
 
 use super::{Availability, Candidate, Request, Snapshot, Verdict};
 
-/// The input of routing.
 pub(super) struct RoutingInput<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) tenant: TenantIndex,
     pub(super) document: &'a Tenant,
-    pub(super) sought: TenantLookup<'a>,
+    pub(super) tenant_lookup: TenantLookup<'a>,
     /// The pools that the request may go to.
     pub(super) split: &'a TrafficSplit,
     pub(super) permission: &'a Permission,
@@ -20,47 +19,47 @@ pub(super) struct RoutingInput<'a> {
 }
 
 /// Returns the preferred region of the first tier that has one that is able to serve.
-pub(super) fn choose(question: &RoutingInput<'_>) -> Option<RegionIndex> {
-    question.permission.tiers.iter().find_map(|tier| {
-        let able = tier.iter().filter(|region| obstacle(question, *region).is_none());
-        able.reduce(|a, b| question.snapshot.mesh.prefer(a, b, question.request.random))
+pub(super) fn choose(input: &RoutingInput<'_>) -> Option<RegionIndex> {
+    input.permission.tiers.iter().find_map(|tier| {
+        let able = tier.iter().filter(|region| obstacle(input, *region).is_none());
+        able.reduce(|a, b| input.snapshot.mesh.prefer(a, b, input.request.random))
     })
 }
 
 /// Returns every region of the fleet with its verdict, given the chosen one.
-pub(super) fn candidates(question: &RoutingInput<'_>, winner: Option<RegionIndex>) -> Vec<Candidate> {
-    let regions = 0..question.snapshot.policy.fleet.regions.len();
-    regions.filter_map(RegionIndex::new).map(|region| assess(question, region, winner)).collect()
+pub(super) fn candidates(input: &RoutingInput<'_>, winner: Option<RegionIndex>) -> Vec<Candidate> {
+    let regions = 0..input.snapshot.policy.fleet.regions.len();
+    regions.filter_map(RegionIndex::new).map(|region| assess(input, region, winner)).collect()
 }
 
-fn assess(question: &RoutingInput<'_>, region: RegionIndex, winner: Option<RegionIndex>) -> Candidate {
-    let tier = tier_of(question.permission, region);
-    let obstacle = if tier.is_none() { Some(Verdict::Forbidden) } else { obstacle(question, region) };
-    let cost = question.snapshot.mesh.region(region).map_or(Cost::MAX, |state| state.cost);
+fn assess(input: &RoutingInput<'_>, region: RegionIndex, winner: Option<RegionIndex>) -> Candidate {
+    let tier = tier_of(input.permission, region);
+    let obstacle = if tier.is_none() { Some(Verdict::Forbidden) } else { obstacle(input, region) };
+    let cost = input.snapshot.mesh.region(region).map_or(Cost::MAX, |state| state.cost);
     // An able region exists only if one was chosen.
-    let verdict = obstacle.or_else(|| Some(final_verdict(question, region, winner?)));
+    let verdict = obstacle.or_else(|| Some(final_verdict(input, region, winner?)));
     Candidate { region, tier, cost, verdict: verdict.unwrap_or(Verdict::CostsMore) }
 }
 
 /// Returns why a permitted region cannot serve this request; `None` if it can.
-fn obstacle(question: &RoutingInput<'_>, region: RegionIndex) -> Option<Verdict> {
-    let RoutingInput { snapshot, document, split, .. } = question;
+fn obstacle(input: &RoutingInput<'_>, region: RegionIndex) -> Option<Verdict> {
+    let RoutingInput { snapshot, document, split, .. } = input;
     if !split.shares().iter().any(|share| document.regions_of(share.pool).contains(region)) {
         Some(Verdict::NoPool)
-    } else if question.request.tried.contains(region) {
+    } else if input.request.tried.contains(region) {
         Some(Verdict::Tried)
     } else if region == snapshot.here.region {
-        own_obstacle(question)
+        own_obstacle(input)
     } else {
         snapshot
             .mesh
             .region(region)
-            .map_or(Some(Verdict::Unreachable), |state| peers_obstacle(state, &question.sought))
+            .map_or(Some(Verdict::Unreachable), |state| peers_obstacle(state, &input.tenant_lookup))
     }
 }
 
-fn own_obstacle(question: &RoutingInput<'_>) -> Option<Verdict> {
-    match question.snapshot.pools.availability(question.tenant, question.split) {
+fn own_obstacle(input: &RoutingInput<'_>) -> Option<Verdict> {
+    match input.snapshot.pools.availability(input.tenant, input.split) {
         Availability::NoPool => Some(Verdict::NoPool),
         Availability::NoBackend => Some(Verdict::NoHealthyBackend),
         Availability::Able => None,
@@ -83,9 +82,9 @@ fn peers_obstacle(region: &RegionState, tenant: &TenantLookup<'_>) -> Option<Ver
 }
 
 /// Returns the final verdict on an able region, given the chosen one.
-fn final_verdict(question: &RoutingInput<'_>, region: RegionIndex, winner: RegionIndex) -> Verdict {
-    let tier = |region| tier_of(question.permission, region);
-    let overloaded = |region| question.snapshot.mesh.region(region).is_some_and(RegionState::is_overloaded);
+fn final_verdict(input: &RoutingInput<'_>, region: RegionIndex, winner: RegionIndex) -> Verdict {
+    let tier = |region| tier_of(input.permission, region);
+    let overloaded = |region| input.snapshot.mesh.region(region).is_some_and(RegionState::is_overloaded);
     if region == winner {
         Verdict::Chosen
     } else if tier(region) != tier(winner) {

@@ -315,10 +315,10 @@ const REGIONS: usize = 6;
 fn any_permission() -> impl Strategy<Value = Permission> {
     // The tier of every region; 3 means none.
     proptest::collection::vec(0usize..4, REGIONS).prop_map(|tiers| {
-        let tier = |wanted| {
-            tiers.iter().enumerate().filter(move |(_, tier)| **tier == wanted).map(|(at, _)| region(at))
+        let tier = |expected| {
+            tiers.iter().enumerate().filter(move |(_, tier)| **tier == expected).map(|(at, _)| region(at))
         };
-        let tiers: Vec<RegionSet> = (0..3).map(|wanted| tier(wanted).collect()).collect();
+        let tiers: Vec<RegionSet> = (0..3).map(|expected| tier(expected).collect()).collect();
         Permission { all: tiers.iter().copied().fold(RegionSet::EMPTY, RegionSet::union), tiers }
     })
 }
@@ -475,7 +475,8 @@ mod content {
             },
             split,
         };
-        (tenant.named, tenant.content) = (vec![named], vec![rule]);
+        tenant.named = vec![named];
+        tenant.content = vec![rule];
         tenant
     }
 

@@ -10,7 +10,6 @@ use graticule_node_policy::policy::EjectionRule;
 pub(super) struct Ejection {
     /// When the ejection ends; `None` if the backend is not ejected.
     until: Option<Moment>,
-    /// The duration of the last ejection.
     last: Duration,
     /// When the last ejection ended.
     back: Moment,
@@ -41,7 +40,8 @@ impl Ejection {
     pub(super) fn handle_timeout(&mut self, now: Moment) -> bool {
         let over = self.until.is_some_and(|until| until <= now);
         if over {
-            (self.until, self.back) = (None, now);
+            self.until = None;
+            self.back = now;
         }
         over
     }

@@ -39,7 +39,6 @@ pub enum PoolEvent {
     /// Requests to the backend fail. This is reported at most once per
     /// [`Pools::FAILING_PAUSE`](super::Pools::FAILING_PAUSE).
     BackendFailing {
-        /// The pool.
         pool: PoolId,
         /// The address of the backend.
         address: SocketAddr,
@@ -48,7 +47,6 @@ pub enum PoolEvent {
     },
     /// The backend was ejected because too many consecutive requests failed.
     BackendEjected {
-        /// The pool.
         pool: PoolId,
         /// The address of the backend.
         address: SocketAddr,
@@ -59,7 +57,6 @@ pub enum PoolEvent {
     },
     /// The ejection of the backend has ended.
     BackendReturned {
-        /// The pool.
         pool: PoolId,
         /// The address of the backend.
         address: SocketAddr,
@@ -71,7 +68,6 @@ pub enum PoolEvent {
 pub struct PoolEventCounts([AtomicU64; LABELS.len()]);
 
 impl PoolEventCounts {
-    /// Counts an event.
     pub fn count(&self, event: &PoolEvent) {
         let at = match event {
             PoolEvent::BackendFailed { .. } => 0,
@@ -103,7 +99,6 @@ pub struct AffectedPools {
 /// Identifies a pool of this region.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PoolId {
-    /// The tenant.
     pub tenant: TenantId,
     /// The name of the pool; `None` for the tenant's unnamed pool.
     pub name: Option<PoolName>,

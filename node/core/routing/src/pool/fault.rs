@@ -33,6 +33,7 @@ const PLAIN: [Fault; 6] = [
 
 impl Fault {
     /// Returns the fault of a backend that responds with this status; `None` if it is not to blame.
+    #[inline]
     pub fn of_status(status: u16) -> Option<Self> {
         (500..600).contains(&status).then_some(Self::Status(status))
     }

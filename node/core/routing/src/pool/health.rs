@@ -11,8 +11,8 @@ use graticule_node_policy::policy::HealthCheck;
 /// consecutive successes make a failed target healthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Health {
-    belief: HealthStatus,
-    /// Consecutive results that contradict `belief`.
+    status: HealthStatus,
+    /// Consecutive results that contradict `status`.
     against: u32,
     checking: bool,
     due: Moment,
@@ -39,7 +39,7 @@ pub(super) enum HealthStatus {
 impl Health {
     /// Creates an unknown health. The first check is due at `first`.
     pub fn new(first: Moment) -> Self {
-        Self { belief: HealthStatus::Unknown, against: 0, checking: false, due: first }
+        Self { status: HealthStatus::Unknown, against: 0, checking: false, due: first }
     }
 
     /// Carries the health over to a check with another schedule, which is first due at `first`.
@@ -49,12 +49,12 @@ impl Health {
 
     /// Returns whether the target may receive requests.
     pub fn is_healthy(&self) -> bool {
-        self.belief != HealthStatus::Failed
+        self.status != HealthStatus::Failed
     }
 
     /// Returns the health according to the results so far.
     pub(super) fn health_status(&self) -> HealthStatus {
-        self.belief
+        self.status
     }
 
     /// Returns when the next check is due; `None` while one is running.
@@ -72,7 +72,7 @@ impl Health {
     /// Handles the result of a check. Returns whether the target has failed or recovered.
     pub fn handle_result(&mut self, check: &HealthCheck, success: bool) -> Option<Transition> {
         self.checking = false;
-        let (confirms, needed) = match self.belief {
+        let (confirms, needed) = match self.status {
             HealthStatus::Unknown => (false, 1),
             HealthStatus::Healthy => (success, check.fall),
             HealthStatus::Failed => (!success, check.rise),
@@ -83,7 +83,7 @@ impl Health {
 
     fn set_health_status(&mut self, healthy: bool) -> Option<Transition> {
         let before = self.is_healthy();
-        self.belief = if healthy { HealthStatus::Healthy } else { HealthStatus::Failed };
+        self.status = if healthy { HealthStatus::Healthy } else { HealthStatus::Failed };
         self.against = 0;
         match (before, healthy) {
             (true, false) => Some(Transition::Failed),

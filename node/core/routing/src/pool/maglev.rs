@@ -28,13 +28,14 @@ impl Maglev {
     /// Creates the table of these members; `None` if none is usable.
     pub(super) fn new(members: &[TableMember]) -> Option<Self> {
         // The smallest weight is one unit, so that equal weights do not enlarge the table.
-        let least = members.iter().map(|placed| placed.weight.max(1)).min()?;
-        let units = |placed: &TableMember| placed.weight.div_ceil(least).min(UNITS_MAX);
-        let wanted = members.iter().map(units).sum::<u32>() as usize * PLACES_PER_UNIT;
-        let size = SIZES.into_iter().find(|size| *size >= wanted).unwrap_or(PLACES_MAX);
-        let usable = members.iter().filter(|placed| placed.usable);
-        let mut walks: Vec<_> =
-            usable.map(|placed| (Permutation::new(placed, size), units(placed))).collect();
+        let least = members.iter().map(|table_members| table_members.weight.max(1)).min()?;
+        let units = |table_members: &TableMember| table_members.weight.div_ceil(least).min(UNITS_MAX);
+        let size_min = members.iter().map(units).sum::<u32>() as usize * PLACES_PER_UNIT;
+        let size = SIZES.into_iter().find(|size| *size >= size_min).unwrap_or(PLACES_MAX);
+        let usable = members.iter().filter(|table_members| table_members.usable);
+        let mut walks: Vec<_> = usable
+            .map(|table_members| (Permutation::new(table_members, size), units(table_members)))
+            .collect();
         (!walks.is_empty()).then(|| Self::fill(&mut walks, size))
     }
 
@@ -70,10 +71,10 @@ struct Permutation {
 }
 
 impl Permutation {
-    fn new(placed: &TableMember, size: usize) -> Self {
-        let hash = address_hash(placed.address);
+    fn new(table_members: &TableMember, size: usize) -> Self {
+        let hash = address_hash(table_members.address);
         let skip = mixed(hash ^ SKIP) % (size as u64 - 1) + 1;
-        Self { member: placed.member, at: (mixed(hash) % size as u64) as usize, skip: skip as usize }
+        Self { member: table_members.member, at: (mixed(hash) % size as u64) as usize, skip: skip as usize }
     }
 
     /// Takes the next free place. There must be one: the table's size is prime, so any step visits every
@@ -142,19 +143,21 @@ mod tests {
 
     fn members(weights: &[u32]) -> Vec<TableMember> {
         let address = |at: usize| SocketAddr::from(([10, 0, (at >> 8) as u8, at as u8], 80));
-        let placed = |(at, weight): (usize, &u32)| TableMember {
+        let table_members = |(at, weight): (usize, &u32)| TableMember {
             member: at as u16,
             address: address(at),
             weight: *weight,
             usable: true,
         };
-        weights.iter().enumerate().map(placed).collect()
+        weights.iter().enumerate().map(table_members).collect()
     }
 
     fn without(members: &[TableMember], gone: usize) -> Vec<TableMember> {
-        let kept =
-            |placed: &TableMember| TableMember { usable: usize::from(placed.member) != gone, ..*placed };
-        members.iter().map(kept).collect()
+        let unchanged = |table_members: &TableMember| TableMember {
+            usable: usize::from(table_members.member) != gone,
+            ..*table_members
+        };
+        members.iter().map(unchanged).collect()
     }
 
     fn of(table: &Maglev, key: u64) -> usize {

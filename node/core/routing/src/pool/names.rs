@@ -71,7 +71,7 @@ impl Names {
     /// state.
     pub fn adopt(&mut self, policy: &Policy, region: Option<RegionIndex>, now: Moment) {
         let here: RegionSet = region.into_iter().collect();
-        let mut wanted = BTreeMap::new();
+        let mut required = BTreeMap::new();
         for tenant in &policy.tenants {
             let indexes = tenant.pool_indexes().flat_map(|index| here.iter().map(move |at| (at, index)));
             let pools = indexes.filter_map(|(at, index)| Some((index, tenant.pool_at(at, index)?)));
@@ -82,11 +82,11 @@ impl Names {
                     let asker =
                         || PoolId { tenant: tenant.id.clone(), name: tenant.pool_name(index).cloned() };
                     let fresh = || Name { asker: Some(asker()), ..known.unwrap_or_else(|| Name::new(now)) };
-                    wanted.entry(name.clone()).or_insert_with(fresh);
+                    required.entry(name.clone()).or_insert_with(fresh);
                 }
             }
         }
-        self.names = wanted;
+        self.names = required;
         self.index();
     }
 

@@ -47,12 +47,15 @@ impl PeakEwma {
         // The latency must not be 0, because it is multiplied by the number of requests in flight.
         let latency = micros(latency).max(1.0);
         if self.remembered(now).is_some_and(|expected| latency < expected) {
-            let kept = kept(self.at.map_or(Duration::ZERO, |at| now.since(at)));
-            self.mean = Some(self.mean.map_or(latency, |mean| mean * kept + latency * (1.0 - kept)));
+            let decay = decay(self.at.map_or(Duration::ZERO, |at| now.since(at)));
+            self.mean = Some(self.mean.map_or(latency, |mean| mean * decay + latency * (1.0 - decay)));
         } else {
-            (self.peak, self.peak_at, self.mean) = (latency, now, None);
+            self.peak = latency;
+            self.peak_at = now;
+            self.mean = None;
         }
-        (self.at, self.tried) = (Some(now), None);
+        self.at = Some(now);
+        self.tried = None;
     }
 
     /// Records a request that failed after `latency`.
@@ -62,6 +65,7 @@ impl PeakEwma {
 
     /// Returns the estimate in microseconds; `None` if the latency is unknown and a request should be
     /// sent as a trial.
+    #[inline]
     pub fn expected(&self, now: Moment) -> Option<f32> {
         let on_trial = || self.tried.filter(|tried| now.since(*tried) < Self::TRIAL);
         // During a trial, it is unknown whether the backend responds at all.
@@ -91,7 +95,7 @@ pub(super) fn first_is_better(first: (Option<f32>, u32), second: (Option<f32>, u
 
 /// Returns the weight of older latencies after `passed`: close to `exp(-passed / MEMORY)`, but cheaper
 /// to compute.
-fn kept(passed: Duration) -> f32 {
+fn decay(passed: Duration) -> f32 {
     let parts = micros(passed) / micros(PeakEwma::MEMORY);
     1.0 / (1.0 + parts + parts * parts / 2.0)
 }

@@ -17,7 +17,6 @@ use super::Names;
 pub struct CheckTarget {
     /// The address of the backend.
     pub address: SocketAddr,
-    /// The check.
     pub check: HealthCheck,
 }
 
@@ -27,13 +26,12 @@ pub struct Plan {
     targets: Vec<Arc<CheckTarget>>,
     pools: Vec<PlannedPool>,
     /// For each target, the positions of the pools that use it.
-    askers: Vec<Vec<usize>>,
+    checking_pools: Vec<Vec<usize>>,
 }
 
 /// A pool of the region.
 #[derive(Debug, Clone)]
 pub(super) struct PlannedPool {
-    /// The tenant.
     pub(super) tenant: TenantIndex,
     /// The index of the pool among those of the tenant.
     pub(super) index: PoolIndex,
@@ -63,11 +61,15 @@ impl Plan {
         let mut pools = planned_pools(policy, region, names, destinations);
         let check =
             |pool: &PlannedPool| policy.tenant(pool.tenant)?.pool_at(region, pool.index)?.check.as_ref();
-        let askers = assign_targets(&mut pools, check);
+        let checking_pools = assign_targets(&mut pools, check);
         let target = |(address, check): &(SocketAddr, &HealthCheck)| {
             Arc::new(CheckTarget { address: *address, check: HealthCheck::clone(check) })
         };
-        Self { targets: askers.keys().map(target).collect(), askers: askers.into_values().collect(), pools }
+        Self {
+            targets: checking_pools.keys().map(target).collect(),
+            checking_pools: checking_pools.into_values().collect(),
+            pools,
+        }
     }
 
     /// Returns the distinct targets in sort order.
@@ -93,8 +95,8 @@ impl Plan {
     }
 
     /// Returns the positions of the pools that use the target at a position.
-    pub(super) fn askers(&self, target: usize) -> &[usize] {
-        self.askers.get(target).map_or(&[], |askers| askers)
+    pub(super) fn checking_pools(&self, target: usize) -> &[usize] {
+        self.checking_pools.get(target).map_or(&[], |checking_pools| checking_pools)
     }
 }
 
@@ -130,21 +132,21 @@ fn assign_targets<'p>(
     pools: &mut [PlannedPool],
     check_of: impl Fn(&PlannedPool) -> Option<&'p HealthCheck>,
 ) -> BTreeMap<(SocketAddr, &'p HealthCheck), Vec<usize>> {
-    let mut askers: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    let mut checking_pools: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (at, pool) in pools.iter().enumerate() {
         let Some(check) = check_of(pool) else { continue };
         for member in pool.members.iter().filter(|member| member.refusal.is_none()) {
-            askers.entry((member.address, check)).or_default().push(at);
+            checking_pools.entry((member.address, check)).or_default().push(at);
         }
     }
-    let positions: BTreeMap<_, _> = askers.keys().enumerate().map(|(at, key)| (*key, at)).collect();
+    let positions: BTreeMap<_, _> = checking_pools.keys().enumerate().map(|(at, key)| (*key, at)).collect();
     for pool in pools {
         let Some(check) = check_of(pool) else { continue };
         for member in pool.members.iter_mut().filter(|member| member.refusal.is_none()) {
             member.target = positions.get(&(member.address, check)).copied();
         }
     }
-    askers
+    checking_pools
 }
 
 /// Returns the backends of a pool without duplicate addresses.
@@ -195,7 +197,7 @@ mod tests {
         let plan = plan(vec![Some(shared.clone()), Some(shared)]);
         let addresses: Vec<_> = plan.targets().iter().map(|target| target.address).collect();
         assert_eq!(addresses, [address(1), address(2)]);
-        assert_eq!(plan.askers(0), [0, 1]);
+        assert_eq!(plan.checking_pools(0), [0, 1]);
     }
 
     #[test]
@@ -204,7 +206,7 @@ mod tests {
         assert_eq!(plan.targets().iter().map(path).collect::<Vec<_>>(), ["/a", "/b"]);
         assert_eq!(plan.positions_at(address(1)).collect::<Vec<_>>(), [0, 1]);
         assert_eq!(plan.positions_at(address(2)).count(), 0);
-        assert_eq!((plan.askers(0), plan.askers(1)), ([0].as_slice(), [1].as_slice()));
+        assert_eq!((plan.checking_pools(0), plan.checking_pools(1)), ([0].as_slice(), [1].as_slice()));
     }
 
     #[test]
@@ -250,7 +252,7 @@ mod tests {
             |at: usize| plan.pools()[at].members.iter().map(|member| member.refusal).collect::<Vec<_>>();
         assert_eq!(refusals(0), [None, None, Some(DestinationRefusal::OutsideSignerNetworks)]);
         assert_eq!(refusals(1), [None; 3]);
-        assert_eq!(plan.askers(2), [1]);
+        assert_eq!(plan.checking_pools(2), [1]);
         assert_eq!(plan.pools()[0].members[2].target, None);
     }
 
@@ -283,8 +285,8 @@ mod tests {
             prop_assert_eq!(targets, expected.into_iter().collect::<Vec<_>>());
             for (position, target) in plan.targets().iter().enumerate() {
                 prop_assert_eq!(plan.position(target), Some(position));
-                for asker in plan.askers(position) {
-                    let members = &plan.pools()[*asker].members;
+                for pool_index in plan.checking_pools(position) {
+                    let members = &plan.pools()[*pool_index].members;
                     prop_assert!(members.iter().any(|member| member.target == Some(position)));
                 }
             }

@@ -52,9 +52,7 @@ pub struct Pools {
 /// A backend that the node does not connect to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RefusedBackend {
-    /// The pool.
     pub pool: PoolId,
-    /// The address of the backend.
     pub address: SocketAddr,
     /// The reason.
     pub refusal: DestinationRefusal,
@@ -91,7 +89,7 @@ impl Pools {
         for planned in plan {
             let Some((id, pool)) = describe(policy, region, planned) else { continue };
             let before = known.get(&id).and_then(|at| old.get_mut(*at)).and_then(Option::take);
-            let mut entry = Entry::new((id, pool.clone()), planned, before, &mut self.next, now);
+            let mut entry = Entry::new(id, pool.clone(), planned, before, &mut self.next, now);
             entry.await_checks(|target| self.checks.health_status(target));
             entry.rebuild(|target| self.checks.health_status(target), now);
             entries.push(entry);
@@ -137,7 +135,7 @@ impl Pools {
         }
         let waited = self.update_askers(position, HealthChange { is_first, transition }, now);
         let target = Arc::clone(target);
-        let askers = self.askers(position)?;
+        let askers = self.affected_pools(position)?;
         match (transition, result) {
             (Some(Transition::Failed), Err(failure)) => {
                 Some(PoolEvent::BackendFailed { target, askers, failure })
@@ -150,13 +148,13 @@ impl Pools {
     /// Updates the pools that use the target at `position`. Returns whether a backend was waiting for its first check.
     fn update_askers(&mut self, position: usize, change: HealthChange, now: Moment) -> bool {
         let mut waited = false;
-        for asker in self.checks.plan().askers(position).to_vec() {
-            let Some(entry) = self.entries.get_mut(asker) else { continue };
+        for pool_index in self.checks.plan().checking_pools(position).to_vec() {
+            let Some(entry) = self.entries.get_mut(pool_index) else { continue };
             waited |= change.is_first && entry.handle_first_check(position, now);
             if change.transition == Some(Transition::Recovered) {
                 entry.mark_usable(|member| member.target == Some(position), now);
             }
-            self.rebuild(asker, now);
+            self.rebuild(pool_index, now);
         }
         waited
     }
@@ -223,10 +221,10 @@ impl Pools {
         self.states.replace(planned.tenant, planned.index, Arc::clone(entry.state()));
     }
 
-    fn askers(&self, target: usize) -> Option<AffectedPools> {
-        let askers = self.checks.plan().askers(target);
-        let first = self.entries.get(*askers.first()?)?.id().clone();
-        Some(AffectedPools { first, count: askers.len() })
+    fn affected_pools(&self, target: usize) -> Option<AffectedPools> {
+        let pools = self.checks.plan().checking_pools(target);
+        let first = self.entries.get(*pools.first()?)?.id().clone();
+        Some(AffectedPools { first, count: pools.len() })
     }
 
     fn end_ejection(&mut self, id: MemberId, now: Moment) -> Option<PoolEvent> {

@@ -81,6 +81,7 @@ pub struct PoolCounts {
 
 impl PoolCounts {
     /// Returns a key that is unique among the pools of this process for as long as the pool exists.
+    #[inline]
     pub fn key(&self) -> NonZeroU64 {
         // The address is unique and stable, because the counts are shared behind an `Arc`.
         NonZeroU64::new(std::ptr::from_ref(self).addr() as u64).unwrap_or(NonZeroU64::MIN)
@@ -116,6 +117,7 @@ pub trait Loads {
 
 impl Member {
     /// Returns why the node does not connect to the backend, if it does not.
+    #[inline]
     pub fn refusal(&self) -> Option<DestinationRefusal> {
         if let Condition::Refused(refusal) = self.condition { Some(refusal) } else { None }
     }
@@ -162,6 +164,7 @@ impl PoolState {
     }
 
     /// Returns all backends, in the order of the document and of the addresses of host names.
+    #[inline]
     pub fn members(&self) -> &[Member] {
         &self.members
     }
@@ -172,6 +175,7 @@ impl PoolState {
     }
 
     /// Returns whether ejections are ignored, because too few backends are left.
+    #[inline]
     pub fn is_panic(&self) -> bool {
         self.panic
     }
@@ -182,48 +186,53 @@ impl PoolState {
     }
 
     /// Returns whether this backend receives requests.
+    #[inline]
     pub fn is_usable(&self, member: usize) -> bool {
         self.usable.members().binary_search(&(member as u16)).is_ok()
     }
 
     /// Selects a backend for a request. Returns its position; `None` if the request has tried all usable
     /// ones.
-    pub fn choose(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
-        if !ask.tried.is_empty() {
-            return self.choose_another(ask, loads);
+    pub fn choose(&self, context: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        if !context.tried.is_empty() {
+            return self.choose_another(context, loads);
         }
         match self.balance {
-            Balance::PeakEwma => self.lowest_latency(ask, loads),
-            Balance::LeastRequests => self.least_requests(ask, loads),
-            Balance::RoundRobin => self.in_turn(ask, |turn| self.usable.in_turn(turn)),
-            Balance::Weighted => self.in_turn(ask, |turn| self.usable.in_weighted_turn(turn)),
+            Balance::PeakEwma => self.lowest_latency(context, loads),
+            Balance::LeastRequests => self.least_requests(context, loads),
+            Balance::RoundRobin => self.in_turn(context, |turn| self.usable.in_turn(turn)),
+            Balance::Weighted => self.in_turn(context, |turn| self.usable.in_weighted_turn(turn)),
             Balance::Maglev(_) => {
-                self.consistent_hash_member(ask, loads).or_else(|| self.lowest_latency(ask, loads))
+                self.consistent_hash_member(context, loads).or_else(|| self.lowest_latency(context, loads))
             }
         }
     }
 
-    fn lowest_latency(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
-        let (one, other) = self.usable.draw_two(ask.random)?;
-        let seen = |member| (loads.expected_micros(member, ask.now), loads.requests(member));
-        Some(self.better(ask, (one, other), || peak_ewma::first_is_better(seen(one), seen(other))))
+    fn lowest_latency(&self, context: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        let (one, other) = self.usable.draw_two(context.random)?;
+        let seen = |member| (loads.expected_micros(member, context.now), loads.requests(member));
+        Some(self.better(context, one, other, || peak_ewma::first_is_better(seen(one), seen(other))))
     }
 
-    fn least_requests(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
-        let (one, other) = self.usable.draw_two(ask.random)?;
-        Some(self.better(ask, (one, other), || loads.requests(one) <= loads.requests(other)))
+    fn least_requests(&self, context: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        let (one, other) = self.usable.draw_two(context.random)?;
+        Some(self.better(context, one, other, || loads.requests(one) <= loads.requests(other)))
     }
 
     /// Returns the better one of two selected members, unless only one of them takes the request.
     fn better(
         &self,
-        ask: &SelectionContext<'_>,
-        (one, other): (usize, usize),
+        context: &SelectionContext<'_>,
+        one: usize,
+        other: usize,
         first: impl Fn() -> bool,
     ) -> usize {
         if !self.warming.is_empty() {
-            let random = derive_chance(ask.random);
-            match (self.takes(one, ask.now, random), self.takes(other, ask.now, derive_chance(random))) {
+            let random = derive_chance(context.random);
+            match (
+                self.takes(one, context.now, random),
+                self.takes(other, context.now, derive_chance(random)),
+            ) {
                 (true, false) => return one,
                 (false, true) => return other,
                 _ => {}
@@ -238,23 +247,27 @@ impl PoolState {
         new.is_none_or(|(_, since)| slow_start::takes(*since, self.slow_start, now, random))
     }
 
-    fn in_turn(&self, ask: &SelectionContext<'_>, member: impl Fn(u32) -> Option<usize>) -> Option<usize> {
-        let own = member(ask.turn)?;
+    fn in_turn(
+        &self,
+        context: &SelectionContext<'_>,
+        member: impl Fn(u32) -> Option<usize>,
+    ) -> Option<usize> {
+        let own = member(context.turn)?;
         if self.warming.is_empty() {
             return Some(own);
         }
-        let mut random = ask.random;
-        let turns = (ask.turn..).take(self.members.len()).filter_map(member);
+        let mut random = context.random;
+        let turns = (context.turn..).take(self.members.len()).filter_map(member);
         let taking = turns.into_iter().find(|member| {
             random = derive_chance(random);
-            self.takes(*member, ask.now, random)
+            self.takes(*member, context.now, random)
         });
         taking.or(Some(own))
     }
 
     /// Returns the first member for the request's key that is within its bound; `None` without a key.
-    fn consistent_hash_member(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
-        let mut places = self.table.as_ref()?.members(ask.key?);
+    fn consistent_hash_member(&self, context: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        let mut places = self.table.as_ref()?.members(context.key?);
         let all = loads.all_requests();
         places.find(|member| {
             let weight = self.members.get(*member).map_or(0, |member| member.weight);
@@ -263,11 +276,11 @@ impl PoolState {
     }
 
     /// Selects a backend for a retry: the less busy of two that the request has not tried.
-    fn choose_another(&self, ask: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
-        let untried = self.usable.members().iter().filter(|member| !ask.tried.contains(member));
+    fn choose_another(&self, context: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
+        let untried = self.usable.members().iter().filter(|member| !context.tried.contains(member));
         let untried: SmallVec<[u16; 16]> = untried.copied().collect();
         let (one, other) =
-            WeightedMembers::new(untried.iter().map(|member| (*member, 1))).draw_two(ask.random)?;
+            WeightedMembers::new(untried.iter().map(|member| (*member, 1))).draw_two(context.random)?;
         Some(if loads.requests(one) <= loads.requests(other) { one } else { other })
     }
 }

@@ -31,7 +31,6 @@ pub struct TenantPools {
     /// Indexed by [`PoolIndex`], up to the last pool in this region; `None` if the region has no pool of
     /// that name.
     pub pools: Box<[Option<Arc<PoolState>>]>,
-    /// The tenant's retry budget.
     pub budget: Arc<RetryBudget>,
 }
 
@@ -58,12 +57,14 @@ impl PoolStates {
     }
 
     /// Returns the tenant's pools in this region; `None` if the index is out of range.
+    #[inline]
     pub fn of(&self, tenant: TenantIndex) -> Option<&TenantPools> {
         let at = tenant.0 as usize;
         self.pages.get(at / PAGE_TENANTS)?.tenants.get(at % PAGE_TENANTS)
     }
 
     /// Returns one pool; `None` if this region does not have it.
+    #[inline]
     pub fn pool(&self, tenant: TenantIndex, index: PoolIndex) -> Option<&Arc<PoolState>> {
         self.of(tenant)?.pool(index)
     }
@@ -83,6 +84,7 @@ impl PoolStates {
 
     /// Selects a pool for a request by the shares of `split`, among the pools that have a usable
     /// backend. `random` is uniform over all values.
+    #[inline]
     pub fn draw(&self, tenant: TenantIndex, split: &TrafficSplit, random: u32) -> Option<PoolIndex> {
         let pools = self.of(tenant)?;
         split.draw(
@@ -131,11 +133,13 @@ impl Page {
 
 impl TenantPools {
     /// Returns one pool; `None` if this region does not have it.
+    #[inline]
     pub fn pool(&self, index: PoolIndex) -> Option<&Arc<PoolState>> {
         self.pools.get(usize::from(index.0))?.as_ref()
     }
 
     /// Returns whether the tenant has pools in this region, but no usable backend in any of them.
+    #[inline]
     pub fn is_exhausted(&self) -> bool {
         let mut here = self.pools.iter().flatten().peekable();
         here.peek().is_some() && !here.any(|pool| pool.has_usable_backend())

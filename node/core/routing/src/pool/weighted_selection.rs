@@ -23,7 +23,6 @@ impl WeightedMembers {
         Self { members, sums: if is_equal { Box::default() } else { running.collect() } }
     }
 
-    /// Returns the members.
     pub(super) fn members(&self) -> &[u16] {
         &self.members
     }

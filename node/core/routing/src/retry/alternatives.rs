@@ -22,7 +22,6 @@ pub enum Alternative {
 /// The alternatives to what has failed for one reason, and what the reason says about backends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Alternatives {
-    /// The alternative to the backend.
     pub(super) to_backend: Option<Alternative>,
     /// The alternative to a pool of this region.
     pub(super) to_pool: Option<Alternative>,

@@ -19,12 +19,14 @@ impl Crowding {
     }
 
     /// Returns whether the reserve is in use if `taken` of `slots_max` slots are.
+    #[inline]
     pub fn is_in_reserve(taken: u32, slots_max: u32) -> bool {
         slots_max.saturating_sub(taken) < slots_max / RESERVE_DIVISOR
     }
 
     /// Returns whether a request is part of the flood, and must not use the reserve. If a single client
     /// causes the flood, the tenant's other clients are not.
+    #[inline]
     pub fn includes(self, tenant: TenantIndex, client: ClientKey) -> bool {
         self.tenant == Some(tenant) && self.client.is_none_or(|flooding| flooding == client)
     }

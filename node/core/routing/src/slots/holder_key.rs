@@ -20,6 +20,7 @@ pub struct HolderKey(NonZeroU64);
 
 impl HolderKey {
     /// Returns the key for the slots of `client` at `resource`.
+    #[inline]
     pub fn new(resource: Resource, client: ClientKey) -> Self {
         let resource = match resource {
             Resource::Worker => 0,
@@ -39,6 +40,7 @@ impl HolderKey {
     }
 
     /// Returns the key as a number. Every bit depends on both the client and the resource.
+    #[inline]
     pub fn number(self) -> u64 {
         self.0.get()
     }

@@ -32,13 +32,13 @@ struct Set([Entry; SET_HOLDERS_MAX]);
 /// The slot count of one holding. The entry is free while the count is 0.
 #[derive(Debug)]
 struct Entry {
-    holding: AtomicU64,
+    holder_key: AtomicU64,
     slots: AtomicU32,
 }
 
 impl Default for Entry {
     fn default() -> Self {
-        Self { holding: AtomicU64::new(0), slots: AtomicU32::new(0) }
+        Self { holder_key: AtomicU64::new(0), slots: AtomicU32::new(0) }
     }
 }
 
@@ -57,33 +57,36 @@ impl SlotHolders {
 
 impl WorkerSlotHolders {
     /// Adds one slot to a holding.
-    pub fn enter(&self, holding: HolderKey) {
-        let entries = self.entries(self.worker, holding);
-        if let Some(entry) = entries.iter().find(|entry| entry.is_of(holding)) {
+    #[inline]
+    pub fn enter(&self, holder_key: HolderKey) {
+        let entries = self.entries(self.worker, holder_key);
+        if let Some(entry) = entries.iter().find(|entry| entry.is_of(holder_key)) {
             entry.slots.store(entry.slots() + 1, Ordering::Relaxed);
         } else if let Some(entry) = entries.iter().min_by_key(|entry| entry.slots()) {
-            entry.holding.store(holding.number(), Ordering::Relaxed);
+            entry.holder_key.store(holder_key.number(), Ordering::Relaxed);
             entry.slots.store(1, Ordering::Relaxed);
         }
     }
 
     /// Removes one slot from a holding.
-    pub fn leave(&self, holding: HolderKey) {
-        let entries = self.entries(self.worker, holding);
+    #[inline]
+    pub fn leave(&self, holder_key: HolderKey) {
+        let entries = self.entries(self.worker, holder_key);
         // The holding is missing if another one has replaced it.
-        if let Some(entry) = entries.iter().find(|entry| entry.is_of(holding)) {
+        if let Some(entry) = entries.iter().find(|entry| entry.is_of(holder_key)) {
             entry.slots.store(entry.slots().saturating_sub(1), Ordering::Relaxed);
         }
     }
 
     /// Returns the number of slots of a holding at this worker.
-    pub fn on_this_worker(&self, holding: HolderKey) -> u32 {
-        self.at(self.worker, holding)
+    #[inline]
+    pub fn on_this_worker(&self, holder_key: HolderKey) -> u32 {
+        self.at(self.worker, holder_key)
     }
 
     /// Returns the number of slots of a holding at all workers.
-    pub fn on_all_workers(&self, holding: HolderKey) -> u32 {
-        (0..self.tables.workers.len()).map(|worker| self.at(worker, holding)).sum()
+    pub fn on_all_workers(&self, holder_key: HolderKey) -> u32 {
+        (0..self.tables.workers.len()).map(|worker| self.at(worker, holder_key)).sum()
     }
 
     /// Returns the number of workers.
@@ -91,22 +94,23 @@ impl WorkerSlotHolders {
         self.tables.workers.len() as u32
     }
 
-    fn at(&self, worker: usize, holding: HolderKey) -> u32 {
-        let entries = self.entries(worker, holding);
-        entries.iter().find(|entry| entry.is_of(holding)).map_or(0, Entry::slots)
+    fn at(&self, worker: usize, holder_key: HolderKey) -> u32 {
+        let entries = self.entries(worker, holder_key);
+        entries.iter().find(|entry| entry.is_of(holder_key)).map_or(0, Entry::slots)
     }
 
     /// Returns the entries that may contain a holding in a worker's table; empty if there is no such
     /// worker.
-    fn entries(&self, worker: usize, holding: HolderKey) -> &[Entry] {
-        let set = self.tables.workers.get(worker).and_then(|sets| sets.get(holding.number() as usize % SETS));
+    fn entries(&self, worker: usize, holder_key: HolderKey) -> &[Entry] {
+        let set =
+            self.tables.workers.get(worker).and_then(|sets| sets.get(holder_key.number() as usize % SETS));
         set.map_or(&[], |Set(entries)| entries)
     }
 }
 
 impl Entry {
-    fn is_of(&self, holding: HolderKey) -> bool {
-        self.holding.load(Ordering::Relaxed) == holding.number()
+    fn is_of(&self, holder_key: HolderKey) -> bool {
+        self.holder_key.load(Ordering::Relaxed) == holder_key.number()
     }
 
     fn slots(&self) -> u32 {
@@ -128,7 +132,7 @@ mod tests {
     use super::*;
     use crate::slots::Resource;
 
-    fn holding(client: u32) -> HolderKey {
+    fn holder_key(client: u32) -> HolderKey {
         HolderKey::new(Resource::Worker, ClientKey::of(IpAddr::V4(Ipv4Addr::from_bits(client))))
     }
 
@@ -136,33 +140,33 @@ mod tests {
     fn slots_are_summed_over_all_workers() {
         let holders = SlotHolders::new(2);
         let [first, second] = [0, 1].map(|worker| holders.worker(worker));
-        (0..3).for_each(|_| first.enter(holding(1)));
-        second.enter(holding(1));
-        second.enter(holding(2));
-        assert_eq!((first.on_this_worker(holding(1)), first.on_all_workers(holding(1))), (3, 4));
-        first.leave(holding(1));
-        assert_eq!((second.on_this_worker(holding(1)), second.on_all_workers(holding(1))), (1, 3));
-        assert_eq!(first.on_all_workers(holding(2)), 1);
-        holders.worker(2).enter(holding(3));
-        assert_eq!(first.on_all_workers(holding(3)), 0, "there is no third worker");
+        (0..3).for_each(|_| first.enter(holder_key(1)));
+        second.enter(holder_key(1));
+        second.enter(holder_key(2));
+        assert_eq!((first.on_this_worker(holder_key(1)), first.on_all_workers(holder_key(1))), (3, 4));
+        first.leave(holder_key(1));
+        assert_eq!((second.on_this_worker(holder_key(1)), second.on_all_workers(holder_key(1))), (1, 3));
+        assert_eq!(first.on_all_workers(holder_key(2)), 1);
+        holders.worker(2).enter(holder_key(3));
+        assert_eq!(first.on_all_workers(holder_key(3)), 0, "there is no third worker");
     }
 
     #[test]
     fn client_with_most_slots_is_never_replaced() {
         let holders = SlotHolders::new(1).worker(0);
-        (0..10).for_each(|_| holders.enter(holding(0)));
-        (1..100_000).for_each(|client| holders.enter(holding(client)));
-        assert_eq!(holders.on_this_worker(holding(0)), 10);
+        (0..10).for_each(|_| holders.enter(holder_key(0)));
+        (1..100_000).for_each(|client| holders.enter(holder_key(client)));
+        assert_eq!(holders.on_this_worker(holder_key(0)), 10);
     }
 
     #[test]
     fn replaced_client_restarts_at_zero_without_underflow() {
         let holders = SlotHolders::new(1).worker(0);
-        (0..100_000).for_each(|client| holders.enter(holding(client)));
-        (0..100_000).for_each(|client| holders.leave(holding(client)));
-        assert!((0..100_000).all(|client| holders.on_this_worker(holding(client)) == 0));
-        holders.leave(holding(7));
-        holders.enter(holding(7));
-        assert_eq!(holders.on_this_worker(holding(7)), 1);
+        (0..100_000).for_each(|client| holders.enter(holder_key(client)));
+        (0..100_000).for_each(|client| holders.leave(holder_key(client)));
+        assert!((0..100_000).all(|client| holders.on_this_worker(holder_key(client)) == 0));
+        holders.leave(holder_key(7));
+        holders.enter(holder_key(7));
+        assert_eq!(holders.on_this_worker(holder_key(7)), 1);
     }
 }

@@ -39,12 +39,12 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Records one sample.
     pub fn record(&mut self, sample: Sample) {
         let moves = sample.moved.saturating_sub(self.moved) >= BYTES_PER_SAMPLE_MIN;
         let same = sample.turn == self.turn && sample.turn != Turn::Node;
         self.idle_samples = if moves || !same { 0 } else { self.idle_samples.saturating_add(1) };
-        (self.moved, self.turn) = (sample.moved, sample.turn);
+        self.moved = sample.moved;
+        self.turn = sample.turn;
     }
 
     /// Returns the number of consecutive samples without progress. It is always 0 while this node or a

@@ -71,7 +71,7 @@ impl<T> Requests<T> {
         RequestId(at)
     }
 
-    /// Sets the tenant of a request.
+    #[inline]
     pub fn set_tenant(&mut self, id: RequestId, tenant: TenantIndex) {
         if let Some(Some(request)) = self.slots.get_mut(id.0 as usize) {
             request.tenant = Some(tenant);
@@ -79,24 +79,27 @@ impl<T> Requests<T> {
     }
 
     /// Returns which tenant and client hold most of the slots. This looks at every request.
+    #[inline]
     pub fn crowding(&self) -> Crowding {
         Crowding::of(self.slots.iter().flatten().map(|request| (request.tenant, request.client)))
     }
 
     /// Moves the request's pool slot to `pool`, and releases the slot of the previous pool.
+    #[inline]
     pub fn set_pool(&mut self, id: RequestId, pool: Option<NonZeroU64>) {
         let Some(request) = self.slots.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
         let before = std::mem::replace(&mut request.pool, pool);
         if before == pool {
             return;
         }
-        let holding = |pool| HolderKey::new(Resource::Pool(pool), request.client);
-        before.map(holding).iter().for_each(|holding| self.holders.leave(*holding));
-        pool.map(holding).iter().for_each(|holding| self.holders.enter(*holding));
+        let holder_key = |pool| HolderKey::new(Resource::Pool(pool), request.client);
+        before.map(holder_key).iter().for_each(|holder_key| self.holders.leave(*holder_key));
+        pool.map(holder_key).iter().for_each(|holder_key| self.holders.enter(*holder_key));
     }
 
     /// Removes a finished request and releases its slots. Returns its state; `None` if there is no such
     /// request.
+    #[inline]
     pub fn leave(&mut self, id: RequestId) -> Option<T> {
         self.set_pool(id, None);
         let request = self.slots.get_mut(id.0 as usize)?.take()?;
@@ -107,11 +110,13 @@ impl<T> Requests<T> {
     }
 
     /// Returns the worker's own state of a request.
+    #[inline]
     pub fn get_mut(&mut self, id: RequestId) -> Option<&mut T> {
         self.slots.get_mut(id.0 as usize)?.as_mut().map(|request| &mut request.own)
     }
 
     /// Returns whether no request is in flight.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.free.len() == self.slots.len()
     }
@@ -201,6 +206,7 @@ impl<T> Requests<T> {
     }
 
     /// Returns whether a request is marked as evicted.
+    #[inline]
     pub fn is_evicted(&self, id: RequestId) -> bool {
         self.slots.get(id.0 as usize).and_then(Option::as_ref).is_some_and(|request| request.is_evicted)
     }

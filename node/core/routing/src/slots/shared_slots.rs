@@ -45,6 +45,7 @@ impl SharedSlots {
 
 impl EvictionCounts {
     /// Counts one evicted request.
+    #[inline]
     pub fn count(&self, stalled: Stalled) {
         self.0[stalled as usize].fetch_add(1, Ordering::Relaxed);
     }

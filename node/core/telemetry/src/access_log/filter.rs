@@ -22,6 +22,7 @@ impl EntryFilter {
     pub const REFUSED: &str = "refused";
 
     /// Returns whether any request can have this outcome.
+    #[inline]
     pub fn is_outcome(text: &str) -> bool {
         text == Self::REFUSED
             || DECISIONS.contains(&text)
@@ -33,13 +34,13 @@ impl EntryFilter {
     pub fn admits(&self, entry: &Entry<'_>) -> bool {
         let status = entry.outcome.status;
         let reason = entry.outcome.reason;
-        let is_outcome = |wanted: &str| {
-            wanted == Class::of(status).label()
-                || wanted == entry.decision
-                || reason.is_some_and(|reason| wanted == Self::REFUSED || wanted == reason.row().label)
+        let is_outcome = |criterion: &str| {
+            criterion == Class::of(status).label()
+                || criterion == entry.decision
+                || reason.is_some_and(|reason| criterion == Self::REFUSED || criterion == reason.row().label)
         };
-        let is_region = |wanted: &str| entry.regions.iter().flatten().any(|region| *region == wanted);
-        self.tenant.as_deref().is_none_or(|wanted| entry.tenant == Some(wanted))
+        let is_region = |criterion: &str| entry.regions.iter().flatten().any(|region| *region == criterion);
+        self.tenant.as_deref().is_none_or(|criterion| entry.tenant == Some(criterion))
             && self.region.as_deref().is_none_or(is_region)
             && self.outcome.as_deref().is_none_or(is_outcome)
     }
@@ -72,8 +73,8 @@ mod tests {
             personal: None,
         };
         let admits = |[tenant, region, outcome]: [&str; 3], entry: Entry<'_>| {
-            let wanted = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-            EntryFilter { tenant: wanted(tenant), region: wanted(region), outcome: wanted(outcome) }
+            let criterion = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+            EntryFilter { tenant: criterion(tenant), region: criterion(region), outcome: criterion(outcome) }
                 .admits(&entry)
         };
         for selecting in [["", "", ""], ["acme", "us", "4xx"], ["", "eu", "relay"]] {

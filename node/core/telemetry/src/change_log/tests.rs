@@ -70,8 +70,8 @@ proptest! {
                         entries.into_iter().map(|(at, value)| (key(at + offset), value.to_string())).collect();
                     let prefix = if is_first { "a/" } else { "b/" };
                     log.replace(prefix, &entries);
-                    let kept = log.entries().filter(|(key, _)| key.starts_with(prefix)).count();
-                    prop_assert_eq!(kept, entries.len());
+                    let retained = log.entries().filter(|(key, _)| key.starts_with(prefix)).count();
+                    prop_assert_eq!(retained, entries.len());
                 }
                 Step::Read(reader, bytes_max) => drop(readers[reader].read(&log, bytes_max)),
             }

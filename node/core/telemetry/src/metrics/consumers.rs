@@ -14,7 +14,6 @@ use super::{Exposition, Kind, TenantSeries};
 pub struct ConsumerRequests([[u64; Class::ALL.len()]; Role::ALL.len()]);
 
 impl ConsumerRequests {
-    /// Counts one request.
     pub fn count(&mut self, role: Role, class: Class) {
         self.0[role as usize][class as usize] += 1;
     }
@@ -59,9 +58,9 @@ impl ConsumerSeries {
         requests: &ConsumerRequests,
         now: Moment,
     ) {
-        let has_room = self.labelled.len() < self.labels_max;
+        let has_capacity = self.labelled.len() < self.labels_max;
         let key = consumer.map(|consumer| (tenant, consumer));
-        let Some(key) = key.filter(|key| has_room || self.labelled.contains_key(key)) else {
+        let Some(key) = key.filter(|key| has_capacity || self.labelled.contains_key(key)) else {
             return self.rest.add(requests);
         };
         let (sum, last_request) = self.labelled.entry(key).or_default();

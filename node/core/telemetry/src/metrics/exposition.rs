@@ -17,7 +17,6 @@ pub struct Family {
     pub kind: Kind,
     /// The help text.
     pub help: &'static str,
-    /// The samples.
     pub samples: Vec<Sample>,
 }
 
@@ -26,14 +25,12 @@ pub struct Family {
 pub struct Sample {
     /// The labels that distinguish the sample from others of the family.
     pub labels: Vec<(&'static str, String)>,
-    /// The value.
     pub value: Value,
 }
 
 /// The value of a sample.
 #[derive(Debug)]
 pub enum Value {
-    /// A number.
     Number(f64),
     /// A distribution of durations.
     Histogram {
@@ -77,7 +74,9 @@ impl Exposition {
 
     /// Adds one sample for each value of a label.
     pub fn samples(&mut self, label: &'static str, counts: impl IntoIterator<Item = (&'static str, u64)>) {
-        counts.into_iter().for_each(|(value, count)| self.sample(&[(label, value)], count as f64));
+        for (value, count) in counts {
+            self.sample(&[(label, value)], count as f64);
+        }
     }
 
     /// Adds a family with a single sample.
@@ -92,7 +91,8 @@ impl Exposition {
         &mut self,
         labels: &[Label<'_>],
         bounds_ms: &'static [u64],
-        (counts, sum_us): (&[u64], u64),
+        counts: &[u64],
+        sum_us: u64,
     ) {
         self.push(labels, Value::Histogram { bounds_ms, counts: counts.to_vec(), sum_us });
     }
@@ -209,7 +209,7 @@ mod tests {
     fn histogram_buckets_are_cumulative() {
         let mut page = Exposition::default();
         page.family("took_seconds", Kind::Histogram, "Time.");
-        page.histogram(&[("t", "a")], &[5, 1_000], (&[2, 3, 1], 1_500_000));
+        page.histogram(&[("t", "a")], &[5, 1_000], &[2, 3, 1], 1_500_000);
         let page = page.text();
         let samples: Vec<_> = page.lines().filter(|line| !line.starts_with('#')).collect();
         assert_eq!(

@@ -9,12 +9,12 @@ pub(super) struct MonotonicSums<S, L, const N: usize> {
     /// The counters of each source at the last collection. Sources that have counted nothing are left
     /// out.
     seen: BTreeMap<S, [u64; N]>,
-    told: BTreeMap<L, [u64; N]>,
+    reported: BTreeMap<L, [u64; N]>,
 }
 
 impl<S: Ord, L: Ord, const N: usize> Default for MonotonicSums<S, L, N> {
     fn default() -> Self {
-        Self { seen: BTreeMap::new(), told: BTreeMap::new() }
+        Self { seen: BTreeMap::new(), reported: BTreeMap::new() }
     }
 }
 
@@ -28,24 +28,24 @@ impl<S: Ord, L: Ord, const N: usize> MonotonicSums<S, L, N> {
         stays: impl Fn(&L) -> bool,
     ) {
         let before = std::mem::take(&mut self.seen);
-        let mut known = std::mem::take(&mut self.told);
+        let mut known = std::mem::take(&mut self.reported);
         for (source, label, counts) in now {
             let old = known.remove(&label).unwrap_or([0; N]);
-            let told = self.told.entry(label).or_insert(old);
+            let reported = self.reported.entry(label).or_insert(old);
             let was = before.get(&source).unwrap_or(&[0; N]);
-            for ((told, now), was) in told.iter_mut().zip(counts).zip(was) {
-                *told += now.checked_sub(*was).unwrap_or(now);
+            for ((reported, now), was) in reported.iter_mut().zip(counts).zip(was) {
+                *reported += now.checked_sub(*was).unwrap_or(now);
             }
             if counts != [0; N] {
                 self.seen.insert(source, counts);
             }
         }
-        self.told.extend(known.into_iter().filter(|(label, _)| stays(label)));
+        self.reported.extend(known.into_iter().filter(|(label, _)| stays(label)));
     }
 
     /// Returns all labels with their counters.
-    pub(super) fn told(&self) -> impl Iterator<Item = (&L, &[u64; N])> {
-        self.told.iter()
+    pub(super) fn reported(&self) -> impl Iterator<Item = (&L, &[u64; N])> {
+        self.reported.iter()
     }
 }
 
@@ -61,7 +61,7 @@ mod tests {
         rising.collect(now.iter().map(|(source, label, count)| (*source, *label, [*count])), |label| {
             *label == "rest"
         });
-        rising.told().map(|(label, [count])| (*label, *count)).collect()
+        rising.reported().map(|(label, [count])| (*label, *count)).collect()
     }
 
     #[test]
@@ -88,7 +88,7 @@ mod tests {
         ) {
             let mut rising = Labels::default();
             let mut counts = [0; 5];
-            let mut told = BTreeMap::new();
+            let mut reported = BTreeMap::new();
             for round in rounds {
                 // An additional source keeps the label `own` in use.
                 let mut now = vec![(4, "own", 0)];
@@ -99,8 +99,8 @@ mod tests {
                 }
                 let seen = BTreeMap::from_iter(collect(&mut rising, &now));
                 prop_assert_eq!(seen.values().sum::<u64>(), counts.iter().sum::<u64>());
-                prop_assert!(told.iter().all(|(label, count)| seen[label] >= *count), "{told:?}, {seen:?}");
-                told = seen;
+                prop_assert!(reported.iter().all(|(label, count)| seen[label] >= *count), "{reported:?}, {seen:?}");
+                reported = seen;
             }
         }
     }

@@ -63,8 +63,9 @@ fn refusals(pools: &PoolSums<'_>, tenants: &TenantSeries, counters: &PoolCounter
     let counted: BTreeSet<_> = tenants.series().map(|(label, _)| label).collect();
     let counted = pools.keys().filter(|(tenant, _)| counted.contains(tenant));
     let mut refusals: BTreeMap<_, _> = counted.map(|(tenant, pool)| ((*tenant, pool), 0)).collect();
-    refusals
-        .extend(counters.refusals.told().map(|((tenant, pool), [count])| ((tenant.as_str(), pool), *count)));
+    refusals.extend(
+        counters.refusals.reported().map(|((tenant, pool), [count])| ((tenant.as_str(), pool), *count)),
+    );
     for ((tenant, pool), count) in refusals {
         page.sample(&[("tenant", tenant), ("pool", pool)], count as f64);
     }
@@ -72,7 +73,7 @@ fn refusals(pools: &PoolSums<'_>, tenants: &TenantSeries, counters: &PoolCounter
 
 fn retries(saved: &BTreeMap<&str, u64>, counters: &PoolCounters, page: &mut Exposition) {
     let mut retries: BTreeMap<_, _> = saved.keys().map(|tenant| (*tenant, [0; 2])).collect();
-    retries.extend(counters.retries.told().map(|(tenant, counts)| (tenant.as_str(), *counts)));
+    retries.extend(counters.retries.reported().map(|(tenant, counts)| (tenant.as_str(), *counts)));
     for (at, (name, help)) in RETRIES.into_iter().enumerate() {
         page.family(name, Kind::Counter, help);
         for (tenant, counts) in &retries {

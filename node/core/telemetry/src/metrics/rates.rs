@@ -37,13 +37,13 @@ pub fn quantile_ms(counted: &Totals, share: f64) -> Option<f64> {
         return None;
     }
     let mut below = 0.0;
-    let wanted = total as f64 * share;
+    let rank = total as f64 * share;
     let mut lower = 0.0;
     for (count, bound) in counted.durations.iter().zip(DURATION_BOUNDS_MS) {
         let count = *count as f64;
         let upper = bound as f64;
-        if count > 0.0 && below + count >= wanted {
-            return Some(significant(lower + (upper - lower) * (wanted - below) / count));
+        if count > 0.0 && below + count >= rank {
+            return Some(significant(lower + (upper - lower) * (rank - below) / count));
         }
         below += count;
         lower = upper;

@@ -60,11 +60,7 @@ fn write_reasons(series: &Series<'_>, page: &mut Exposition) {
 }
 
 fn write_durations(series: &Series<'_>, page: &mut Exposition) {
-    page.histogram(
-        &series.labels,
-        &DURATION_BOUNDS_MS,
-        (&series.totals.durations, series.totals.duration_us),
-    );
+    page.histogram(&series.labels, &DURATION_BOUNDS_MS, &series.totals.durations, series.totals.duration_us);
 }
 
 const FAMILIES: [FamilyRow; 3] = [

@@ -80,7 +80,6 @@ impl TenantSeries {
         (self.labels_max, self.labels_max.saturating_sub(self.labelled.len()))
     }
 
-    /// Returns the label of a tenant.
     pub fn label<'t>(&self, tenant: &'t TenantId) -> &'t str {
         if self.labelled.contains_key(tenant) { tenant.as_str() } else { Self::OTHER }
     }

@@ -196,28 +196,28 @@ fn limits_are_exact() {
 
 #[test]
 fn headers_of_untrusted_peers_are_replaced_by_the_peer_address() {
-    let said = [
+    let lines = [
         ("x-forwarded-for", "192.0.2.1"),
         ("x-forwarded-for", "192.0.2.2"),
         ("forwarded", "for=192.0.2.1"),
         ("accept", "*/*"),
     ];
-    let kept = |name, value| map(&[("accept", "*/*"), (name, value)]);
-    assert_eq!(forwarded(&said, &xff(), STRANGER), kept("x-forwarded-for", STRANGER));
-    assert_eq!(forwarded(&said, &rfc(), STRANGER), kept("forwarded", "for=198.51.100.9"));
-    assert_eq!(forwarded(&said, &rfc(), "2001:db8::7"), kept("forwarded", "for=\"[2001:db8::7]\""));
-    assert_eq!(forwarded(&said, &single(), STRANGER), kept("x-real-ip", STRANGER));
+    let expected_with = |name, value| map(&[("accept", "*/*"), (name, value)]);
+    assert_eq!(forwarded(&lines, &xff(), STRANGER), expected_with("x-forwarded-for", STRANGER));
+    assert_eq!(forwarded(&lines, &rfc(), STRANGER), expected_with("forwarded", "for=198.51.100.9"));
+    assert_eq!(forwarded(&lines, &rfc(), "2001:db8::7"), expected_with("forwarded", "for=\"[2001:db8::7]\""));
+    assert_eq!(forwarded(&lines, &single(), STRANGER), expected_with("x-real-ip", STRANGER));
 }
 
 #[test]
 fn trusted_list_is_forwarded_in_one_line_with_the_peer_appended() {
-    let said = [("x-forwarded-for", "203.0.113.5"), ("x-forwarded-for", "192.0.2.1, 10.1.1.1")];
+    let lines = [("x-forwarded-for", "203.0.113.5"), ("x-forwarded-for", "192.0.2.1, 10.1.1.1")];
     assert_eq!(
-        forwarded(&said, &xff(), PROXY),
+        forwarded(&lines, &xff(), PROXY),
         map(&[("x-forwarded-for", "203.0.113.5, 192.0.2.1, 10.1.1.1, 10.0.0.1")])
     );
-    let said = [("forwarded", "for=192.0.2.1;proto=https")];
-    let sent = forwarded(&said, &rfc(), "2001:db8:ffff::1");
+    let lines = [("forwarded", "for=192.0.2.1;proto=https")];
+    let sent = forwarded(&lines, &rfc(), "2001:db8:ffff::1");
     assert_eq!(sent, map(&[("forwarded", "for=192.0.2.1;proto=https, for=\"[2001:db8:ffff::1]\"")]));
 }
 
@@ -234,13 +234,13 @@ fn trusted_single_address_is_forwarded_unchanged_or_removed() {
 #[test]
 fn next_proxy_does_not_mistake_a_trusted_proxy_for_the_client() {
     let long = vec!["10.1.1.1"; ADDRESSES_MAX + 1].join(",");
-    for said in [vec![], vec![("x-forwarded-for", &long[..])]] {
-        let sent = forwarded(&said, &xff(), PROXY);
+    for lines in [vec![], vec![("x-forwarded-for", &long[..])]] {
+        let sent = forwarded(&lines, &xff(), PROXY);
         assert_eq!(sent, map(&[("x-forwarded-for", "unknown, 10.0.0.1")]));
         assert_eq!(client_address(&sent, ip("10.7.7.7"), &xff()), None);
     }
-    for said in [vec![], vec![("forwarded", "for=\"")]] {
-        let sent = forwarded(&said, &rfc(), PROXY);
+    for lines in [vec![], vec![("forwarded", "for=\"")]] {
+        let sent = forwarded(&lines, &rfc(), PROXY);
         assert_eq!(sent, map(&[("forwarded", "for=unknown, for=10.0.0.1")]));
         assert_eq!(client_address(&sent, ip("10.7.7.7"), &rfc()), None);
     }

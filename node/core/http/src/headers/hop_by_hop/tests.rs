@@ -38,7 +38,7 @@ fn content_length_together_with_a_transfer_coding_is_detected() {
 
 #[test]
 fn hop_by_hop_headers_are_removed() {
-    let kept = stripped(&[
+    let remaining = stripped(&[
         ("Connection", "close"),
         ("Keep-Alive", "timeout=5"),
         ("Proxy-Connection", "keep-alive"),
@@ -53,12 +53,12 @@ fn hop_by_hop_headers_are_removed() {
         ("Accept", "*/*"),
         ("Trailer", "x-sum"),
     ]);
-    assert_eq!(kept, map(&[("accept", "*/*"), ("trailer", "x-sum")]));
+    assert_eq!(remaining, map(&[("accept", "*/*"), ("trailer", "x-sum")]));
 }
 
 #[test]
 fn headers_nominated_in_any_connection_line_are_removed() {
-    let kept = stripped(&[
+    let remaining = stripped(&[
         ("connection", "X-One , close"),
         ("connection", ",,x-two"),
         ("x-one", "1"),
@@ -66,7 +66,7 @@ fn headers_nominated_in_any_connection_line_are_removed() {
         ("x-two", "2"),
         ("x-three", "3"),
     ]);
-    assert_eq!(kept, map(&[("x-three", "3")]));
+    assert_eq!(remaining, map(&[("x-three", "3")]));
 }
 
 #[test]
@@ -85,8 +85,8 @@ fn protected_headers_cannot_be_nominated_for_removal() {
         ("x-request-id", "1"),
     ];
     for (name, value) in relied_on {
-        let kept = stripped(&[(name, value), ("connection", name)]);
-        assert_eq!(kept, map(&[(name, value)]), "{name}");
+        let remaining = stripped(&[(name, value), ("connection", name)]);
+        assert_eq!(remaining, map(&[(name, value)]), "{name}");
     }
 }
 
@@ -120,8 +120,8 @@ fn number_of_nominations_is_limited() {
     let mut names: Vec<String> = (0..NOMINATIONS_MAX).map(|at| format!("y-{at}")).collect();
     names[NOMINATIONS_MAX - 1] = "x-last".into();
     names.push("x-over".into());
-    let kept = stripped(&[("connection", &names.join(",")), ("x-last", "1"), ("x-over", "1")]);
-    assert_eq!(kept, map(&[("x-over", "1")]));
+    let remaining = stripped(&[("connection", &names.join(",")), ("x-last", "1"), ("x-over", "1")]);
+    assert_eq!(remaining, map(&[("x-over", "1")]));
 }
 
 #[test]

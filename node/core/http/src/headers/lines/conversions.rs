@@ -10,7 +10,9 @@ use super::{ADDED_BYTES, ADDED_LINES, Headers};
 impl<N: AsRef<str>, V: AsRef<[u8]>> FromIterator<(N, V)> for Headers {
     fn from_iter<I: IntoIterator<Item = (N, V)>>(lines: I) -> Self {
         let mut headers = Self::new();
-        lines.into_iter().for_each(|(name, value)| headers.append(name, value));
+        for (name, value) in lines {
+            headers.append(name, value);
+        }
         headers
     }
 }

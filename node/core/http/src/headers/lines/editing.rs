@@ -27,9 +27,9 @@ impl Headers {
 
     fn replace(&mut self, name: &str, value: &[u8]) {
         let storage = &mut *self.storage;
-        let is_wanted = |line: &Line| line.is_named(name, &storage.text);
-        let Some(at) = storage.lines.iter().position(is_wanted) else { return self.append(name, value) };
-        let is_repeated = storage.lines[at + 1..].iter().any(is_wanted);
+        let has_name = |line: &Line| line.is_named(name, &storage.text);
+        let Some(at) = storage.lines.iter().position(has_name) else { return self.append(name, value) };
+        let is_repeated = storage.lines[at + 1..].iter().any(has_name);
         let start = storage.text.len() as u32;
         let (_, value_bytes) = storage.write_line(name.as_bytes(), value);
         storage.lines[at] = Line { start, value_bytes: value_bytes as u32, ..storage.lines[at] };
@@ -111,9 +111,9 @@ impl Headers {
         // Later lookups of the removed names then need no search.
         *names = 0;
         lines.retain(|line| {
-            let is_kept = !kinds.contains(line.kind);
-            *names |= if is_kept { bit(line.hash) } else { 0 };
-            is_kept
+            let is_retained = !kinds.contains(line.kind);
+            *names |= if is_retained { bit(line.hash) } else { 0 };
+            is_retained
         });
     }
 
@@ -165,7 +165,7 @@ impl Storage {
     #[inline]
     fn gather_values(&mut self, name: &str) -> Option<usize> {
         let mut first = None;
-        let mut kept = 0;
+        let mut retained = 0;
         for at in 0..self.lines.len() {
             let line = self.lines[at];
             if line.is_named(name, &self.text) {
@@ -175,10 +175,10 @@ impl Storage {
                     continue;
                 }
             }
-            self.lines[kept] = line;
-            kept += 1;
+            self.lines[retained] = line;
+            retained += 1;
         }
-        self.lines.truncate(kept);
+        self.lines.truncate(retained);
         first
     }
 }

@@ -29,8 +29,8 @@ impl Headers {
     }
 
     /// Returns whether such a list has an element, in any letter case.
-    pub fn has_element(&self, name: &str, wanted: &str) -> bool {
-        self.elements(name).any(|element| element.eq_ignore_ascii_case(wanted.as_bytes()))
+    pub fn has_element(&self, name: &str, expected: &str) -> bool {
+        self.elements(name).any(|element| element.eq_ignore_ascii_case(expected.as_bytes()))
     }
 
     /// Returns the value of a header that has exactly one line. `name` must be in lower case.
@@ -47,6 +47,7 @@ impl Headers {
     }
 
     /// Like [`get_only`](Self::get_only), for the only name of a kind.
+    #[inline]
     pub fn only(&self, kind: Kind) -> Option<&[u8]> {
         let storage = &*self.storage;
         if !storage.kinds.contains(kind) {
@@ -59,6 +60,7 @@ impl Headers {
     }
 
     /// Returns the value of `host` if it has exactly one line.
+    #[inline]
     pub fn host(&self) -> Option<&[u8]> {
         self.only(Kind::Host)
     }

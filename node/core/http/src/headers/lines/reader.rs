@@ -1,8 +1,6 @@
 //! Reads header lines from the text of a message.
 
-use graticule_node_base::text::{
-    BLOCK_BYTES, lower_case_name_bytes, make_name_lower_case, visible_bytes,
-};
+use graticule_node_base::text::{BLOCK_BYTES, lower_case_name_bytes, make_name_lower_case, visible_bytes};
 
 use super::{ADDED_BYTES, ADDED_LINES, Headers, LINE_END, SEPARATOR, Storage, hash};
 use crate::headers::kind::Kind;

@@ -6,6 +6,7 @@ use super::Headers;
 
 impl Headers {
     /// Remembers the spelling of the names in the HTTP/1.1 head that these headers were read from.
+    #[inline]
     pub fn keep_spellings(&mut self, head: &[u8]) {
         let names = head.split(|byte| *byte == b'\n').skip(1).map(|line| &line[..name_bytes(line)]);
         for name in names.filter(|name| name.iter().any(u8::is_ascii_uppercase)) {
@@ -34,16 +35,19 @@ impl Headers {
     }
 
     /// Forgets all spellings.
+    #[inline]
     pub fn forget_spellings(&mut self) {
         self.set_spellings(&[]);
     }
 
     /// Returns the remembered names, each followed by a line feed.
+    #[inline]
     pub fn spellings(&self) -> &[u8] {
         &self.storage.spellings
     }
 
     /// Replaces the remembered names. Any bytes are safe.
+    #[inline]
     pub fn set_spellings(&mut self, spellings: &[u8]) {
         spellings.clone_into(&mut self.storage.spellings);
     }

@@ -49,7 +49,9 @@ impl Storage {
         self.text.clear();
         self.lines.clear();
         self.spellings.clear();
-        (self.names, self.kinds, self.may_repeat) = (0, KindSet::EMPTY, false);
+        self.names = 0;
+        self.kinds = KindSet::EMPTY;
+        self.may_repeat = false;
     }
 }
 

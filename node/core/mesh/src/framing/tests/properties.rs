@@ -277,18 +277,18 @@ proptest! {
     ) {
         let call = AdminCall { path, token };
         let answer = AdminAnswer { status, body: body.into() };
-        let mut asked = BytesMut::new();
+        let mut request_bytes = BytesMut::new();
         let mut answered = BytesMut::new();
-        call.encode(&mut asked).unwrap();
+        call.encode(&mut request_bytes).unwrap();
         answer.encode(&mut answered).unwrap();
-        prop_assert_eq!(decode(AdminCallDecoder::new(), asked.freeze(), &cuts), Ok(vec![call]));
+        prop_assert_eq!(decode(AdminCallDecoder::new(), request_bytes.freeze(), &cuts), Ok(vec![call]));
         prop_assert_eq!(decode(AdminAnswerDecoder::new(), answered.freeze(), &cuts), Ok(vec![answer]));
     }
 
     #[test]
     fn arbitrary_bytes_do_not_panic(bytes in any_hostile_bytes(), cuts in any_cuts(), accepted in any::<bool>()) {
-        let begun = if accepted { Wire::default().accepted() } else { Wire::default().request(&head()) };
-        let bytes: Bytes = [&begun.bytes()[..], &bytes[..]].concat().into();
+        let opening = if accepted { Wire::default().accepted() } else { Wire::default().request(&head()) };
+        let bytes: Bytes = [&opening.bytes()[..], &bytes[..]].concat().into();
         survives(RequestDecoder::new(), &bytes, &cuts);
         survives(ResponseDecoder::new(accepted), &bytes, &cuts);
         survives(ExceptionsDecoder::new(), &bytes, &cuts);

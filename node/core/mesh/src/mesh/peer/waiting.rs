@@ -16,7 +16,7 @@ pub(super) struct Waiting {
     /// When the latest answered probe was sent. Everything that was sent before it counts as answered.
     answered: Moment,
     /// When the last probe of the peer arrived.
-    heard: Option<Pending>,
+    last_probe: Option<Pending>,
 }
 
 /// The timeouts of one peer.
@@ -51,7 +51,7 @@ impl Waiting {
     /// Starts without unanswered probes or requests. Everything that was sent up to `now` counts as
     /// answered.
     pub(super) fn since(now: Moment) -> Self {
-        Self { answered: now, heard: Some(Pending::new(now)), ..Self::default() }
+        Self { answered: now, last_probe: Some(Pending::new(now)), ..Self::default() }
     }
 
     pub(super) fn probe_sent(&mut self, seq: u64, now: Moment) {
@@ -63,7 +63,7 @@ impl Waiting {
 
     /// Records that a probe of the peer has arrived.
     pub(super) fn heard(&mut self, now: Moment) {
-        self.heard = Some(Pending::new(now));
+        self.last_probe = Some(Pending::new(now));
     }
 
     /// Returns when the answered probe was sent, if it was pending. Earlier probes count as answered,
@@ -86,19 +86,19 @@ impl Waiting {
     /// Extends all pending timeouts by `lag`, up to a limit.
     pub(super) fn extend_timeouts(&mut self, lag: Duration) {
         let probes = self.probes.iter_mut().map(|(_, pending)| pending);
-        for pending in probes.chain(&mut self.request).chain(&mut self.heard) {
+        for pending in probes.chain(&mut self.request).chain(&mut self.last_probe) {
             pending.widened = (pending.widened + lag.min(EXTENSION_MAX)).min(EXTENSION_MAX);
         }
     }
 
     /// Returns whether the last probe of the peer arrived more than `silence` ago.
     pub(super) fn is_silent(&self, silence: Duration, now: Moment) -> bool {
-        self.heard.is_some_and(|heard| heard.deadline(silence) <= now)
+        self.last_probe.is_some_and(|probe| probe.deadline(silence) <= now)
     }
 
     /// Returns when the first of the timeouts expires.
     pub(super) fn deadline(&self, limits: Limits) -> Option<Moment> {
-        let silence = self.heard.map(|heard| heard.deadline(limits.silence));
+        let silence = self.last_probe.map(|probe| probe.deadline(limits.silence));
         let probe = self.unanswered_probes().map(|probe| probe.deadline(limits.answer)).min();
         let request = self.request.map(|request| request.deadline(limits.request));
         [silence, probe, request].into_iter().flatten().min()
@@ -107,7 +107,7 @@ impl Waiting {
     /// Returns when the oldest unanswered probe or request was sent, or when the last probe arrived if
     /// that is earlier.
     pub(super) fn oldest(&self) -> Option<Moment> {
-        let waiting = [self.heard, self.unanswered_probes().next().copied(), self.request];
+        let waiting = [self.last_probe, self.unanswered_probes().next().copied(), self.request];
         waiting.into_iter().flatten().map(|pending| pending.since).min()
     }
 

@@ -41,12 +41,12 @@ impl Run {
     }
 }
 
-/// Returns how many of 1,000 requests with evenly distributed `random` prefer `wanted` to all other
+/// Returns how many of 1,000 requests with evenly distributed `random` prefer `region_number` to all other
 /// regions.
-fn of_a_thousand(preference: &Preference, regions: usize, wanted: usize) -> usize {
+fn of_a_thousand(preference: &Preference, regions: usize, region_number: usize) -> usize {
     let winner = |random| {
         (0..regions).map(region).reduce(|a, b| preference.first(a, b, random).unwrap())
-            == Some(region(wanted))
+            == Some(region(region_number))
     };
     (0..1_000u32).filter(|draw| winner(draw * (u32::MAX / 1_000))).count()
 }
@@ -147,8 +147,8 @@ fn overloaded_region_keeps_same_requests_for_all_alternatives() {
         let mut run = Run::settled(&standings);
         standings[spilling].load = 1.0;
         run.for_ms(4_000, &standings);
-        let kept = of_a_thousand(&run.machine.preference(), 3, spilling);
-        assert!(kept.abs_diff(600) <= 10, "region {spilling} keeps {kept} of 1000");
+        let retained = of_a_thousand(&run.machine.preference(), 3, spilling);
+        assert!(retained.abs_diff(600) <= 10, "region {spilling} keeps {retained} of 1000");
     }
 }
 
@@ -168,7 +168,8 @@ fn region_sheds_requests_only_until_load_falls() {
             RegionMetrics { cost: Cost::of(Duration::ZERO, load as f32), load: load as f32, measured: true };
         run.for_ms(TICK_MS, &standings);
         if tick > 300 {
-            (lowest_late, highest_late) = (lowest_late.min(load), highest_late.max(load));
+            lowest_late = lowest_late.min(load);
+            highest_late = highest_late.max(load);
         }
     }
     assert!(highest_late < 1.05 && lowest_late > 0.7, "between {lowest_late} and {highest_late}");

@@ -92,7 +92,7 @@ impl Two {
 
     fn send(&mut self, from: usize, tunnel: usize, at_once: bool, loses: &mut impl FnMut(&Crossed) -> bool) {
         let Some(probed) = self.tunnels[from][tunnel].as_mut() else { return };
-        let probe = self.sides[from].next(probed, (at_once, true), report(), self.now);
+        let probe = self.sides[from].next(probed, at_once, true, report(), self.now);
         let mut crossed = Crossed { left: self.now, from, tunnel, probe, lost: false };
         crossed.lost = loses(&crossed);
         if !crossed.lost {
@@ -114,7 +114,7 @@ impl Two {
     }
 
     /// Returns the longest time without a received probe at one side, between two moments.
-    fn longest_silence(&self, side: usize, (from, to): (Moment, Moment)) -> Duration {
+    fn longest_silence(&self, side: usize, from: Moment, to: Moment) -> Duration {
         let heard = self.heard[side].iter().copied().filter(|at| (from..to).contains(at));
         let moments: Vec<_> = [from].into_iter().chain(heard).chain([to]).collect();
         moments.windows(2).map(|two| two[1].since(two[0])).max().unwrap()
@@ -135,7 +135,7 @@ fn probes_use_leaders_tunnel_if_both_have_dialled() {
     assert!((100..=112).contains(&by_leader) && (98..=102).contains(&by_other), "{by_leader}, {by_other}");
     assert!(two.count(B, B) <= 2 && two.count(A, B) <= 2, "the other tunnel is used before that only");
     for side in [A, B] {
-        assert!(two.longest_silence(side, (at(1_000), at(10_000))) <= ms(101));
+        assert!(two.longest_silence(side, at(1_000), at(10_000)) <= ms(101));
     }
 }
 
@@ -145,12 +145,12 @@ fn immediate_answers_measure_round_trips_of_both_sides() {
     two.run(ms(10_000), |_| false);
     let measured = |side: usize| {
         let answers = two.crossed.iter().filter(|answer| answer.from != side && answer.probe.at_once);
-        let asked = |answer: &Crossed| {
-            let asked =
+        let requested = |answer: &Crossed| {
+            let requested =
                 two.crossed.iter().find(|ask| ask.from == side && ask.probe.seq == answer.probe.heard);
-            asked.map(|asked| answer.left.since(asked.left))
+            requested.map(|requested| answer.left.since(requested.left))
         };
-        answers.map(|answer| asked(answer).unwrap()).collect::<Vec<_>>()
+        answers.map(|answer| requested(answer).unwrap()).collect::<Vec<_>>()
     };
     let leader = measured(A);
     let other = measured(B);
@@ -165,9 +165,9 @@ fn node_without_own_tunnel_only_answers() {
         dialled[dialler] = true;
         let mut two = Two::new(ms(30), dialled);
         two.run(ms(10_000), |_| false);
-        let asked = two.count(dialler, dialler);
+        let requested = two.count(dialler, dialler);
         let answered = two.count(1 - dialler, dialler);
-        assert!(asked >= 100 && answered.abs_diff(100) <= 2, "{asked}, {answered}");
+        assert!(requested >= 100 && answered.abs_diff(100) <= 2, "{requested}, {answered}");
     }
 }
 
@@ -182,7 +182,7 @@ fn other_tunnel_replaces_closed_one_immediately() {
     two.run(ms(2_000), |_| false);
     // Probes in transit are lost with the tunnel, which adds a round trip.
     for side in [A, B] {
-        let silence = two.longest_silence(side, (at(950), at(3_000)));
+        let silence = two.longest_silence(side, at(950), at(3_000));
         assert!(silence <= ms(100) + ms(100), "{side} was silent for {silence:?}");
     }
 }
@@ -193,11 +193,11 @@ fn probes_in_one_direction_continue_if_the_other_fails() {
     two.run(ms(1_000), |_| false);
     // From here on, nothing reaches the leader.
     two.run(ms(2_000), |crossed| crossed.from == B);
-    assert!(two.longest_silence(B, (at(1_000), at(3_000))) <= ms(110));
+    assert!(two.longest_silence(B, at(1_000), at(3_000)) <= ms(110));
     // Then, nothing reaches the follower.
     two.run(ms(1_000), |_| false);
     two.run(ms(1_500), |crossed| crossed.from == A);
-    assert!(two.longest_silence(A, (at(4_100), at(5_500))) <= ms(150));
+    assert!(two.longest_silence(A, at(4_100), at(5_500)) <= ms(150));
 }
 
 #[test]
@@ -207,11 +207,11 @@ fn answers_are_not_answered_and_requested_ones_are_limited() {
     let mut accepted = sides[B].tunnel(false);
     assert!(!sides[B].heard(&mut accepted, &probe(true, true), at(1)));
     assert!(sides[B].heard(&mut accepted, &probe(false, false), at(1)));
-    let mut kept = sides[A].tunnel(true);
-    assert!(!sides[A].heard(&mut kept, &probe(false, false), at(1)));
-    assert!(sides[A].heard(&mut kept, &probe(true, true), at(1)));
-    assert!(!sides[A].heard(&mut kept, &probe(true, true), at(500)));
-    assert!(sides[A].heard(&mut kept, &probe(true, true), at(501)));
+    let mut probing_tunnel = sides[A].tunnel(true);
+    assert!(!sides[A].heard(&mut probing_tunnel, &probe(false, false), at(1)));
+    assert!(sides[A].heard(&mut probing_tunnel, &probe(true, true), at(1)));
+    assert!(!sides[A].heard(&mut probing_tunnel, &probe(true, true), at(500)));
+    assert!(sides[A].heard(&mut probing_tunnel, &probe(true, true), at(501)));
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn answers_to_excessive_probes_are_limited() {
         let probe =
             Probe { seq: moment, heard: 0, at_once: false, wanted: false, deaf: false, report: report() };
         if side.heard(&mut accepted, &probe, at(moment)) {
-            side.next(&mut accepted, (true, true), report(), at(moment));
+            side.next(&mut accepted, true, true, report(), at(moment));
             answered += 1;
         }
     }
@@ -268,7 +268,7 @@ fn changed_report_is_sent_once() {
     let now = two.now;
     let tunnel = two.tunnels[A][A].as_mut().unwrap();
     two.sides[A].news(tunnel, INTERVAL, now);
-    two.sides[A].next(tunnel, (false, true), report(), now);
+    two.sides[A].next(tunnel, false, true, report(), now);
     assert_eq!(two.sides[A].due(tunnel, INTERVAL), Some(now + INTERVAL));
 }
 

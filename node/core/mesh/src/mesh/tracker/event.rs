@@ -48,15 +48,9 @@ pub enum MeshEvent {
         node: NodeName,
     },
     /// The first node of a region has become reachable.
-    RegionReached {
-        /// The region's name.
-        region: RegionName,
-    },
+    RegionReached { region: RegionName },
     /// The last reachable node of a region has become unreachable.
-    RegionLost {
-        /// The region's name.
-        region: RegionName,
-    },
+    RegionLost { region: RegionName },
     /// Events were dropped because they were not polled in time.
     EventsLost {
         /// The number of dropped events.

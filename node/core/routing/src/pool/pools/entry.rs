@@ -37,7 +37,7 @@ pub(super) struct EntryMember {
     /// Whether it was added while others were known to be healthy, and its first check has not ended.
     waits: bool,
     /// When it was last reported that requests to it fail.
-    told: Option<Moment>,
+    reported_at: Option<Moment>,
     /// When it became usable; `None` if it has been since the pool was created.
     since: Option<Moment>,
 }
@@ -45,7 +45,8 @@ pub(super) struct EntryMember {
 impl Entry {
     /// Creates the planned pool. Backends that were in `before` keep their state.
     pub(super) fn new(
-        (id, pool): (PoolId, Pool),
+        id: PoolId,
+        pool: Pool,
         planned: &PlannedPool,
         before: Option<Self>,
         next: &mut u64,
@@ -105,7 +106,9 @@ impl Entry {
     pub(super) fn handle_first_check(&mut self, target: usize, now: Moment) -> bool {
         let mut waited = false;
         for member in self.members.iter_mut().filter(|member| member.waits && member.target == Some(target)) {
-            (member.waits, member.since, waited) = (false, Some(now), true);
+            member.waits = false;
+            member.since = Some(now);
+            waited = true;
         }
         waited
     }
@@ -128,11 +131,12 @@ impl Entry {
     /// Returns whether to report now that requests fail at a member.
     pub(super) fn should_report_failures(&mut self, member: usize, now: Moment) -> bool {
         let Some(member) = self.members.get_mut(member) else { return false };
-        let tells = member.told.is_none_or(|told| now.since(told) >= Pools::FAILING_PAUSE);
-        if tells {
-            member.told = Some(now);
+        let should_report =
+            member.reported_at.is_none_or(|reported_at| now.since(reported_at) >= Pools::FAILING_PAUSE);
+        if should_report {
+            member.reported_at = Some(now);
         }
-        tells
+        should_report
     }
 
     /// Ejects a backend, if possible. Returns when the ejection ends.
@@ -188,7 +192,7 @@ impl EntryMember {
             refusal: None,
             streak: Arc::default(),
             waits: true,
-            told: None,
+            reported_at: None,
             since,
         }
     }

@@ -16,13 +16,13 @@ fn seconds(seconds: u64) -> Moment {
     START + Duration::from_secs(seconds)
 }
 
-fn adopt(pools: &mut Pools, wanted: Vec<Option<Pool>>, now: Moment) {
-    pools.adopt(&policy(wanted), Some(region(0)), &Names::default(), now);
+fn adopt(pools: &mut Pools, configured: Vec<Option<Pool>>, now: Moment) {
+    pools.adopt(&policy(configured), Some(region(0)), &Names::default(), now);
 }
 
-fn adopted(wanted: Vec<Option<Pool>>) -> Pools {
+fn adopted(configured: Vec<Option<Pool>>) -> Pools {
     let mut pools = Pools::default();
-    adopt(&mut pools, wanted, START);
+    adopt(&mut pools, configured, START);
     pools
 }
 
@@ -121,12 +121,12 @@ fn only_backend_without_responses_is_reported_once_a_minute() {
     let first = id(&pools, 1);
     let second = id(&pools, 2);
     let pool = PoolId { tenant: "tenant-00000".parse().unwrap(), name: None };
-    let told = PoolEvent::BackendFailing { pool, address: address(1), fault: Fault::Refused };
-    assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(0)), Some(told.clone()));
+    let failing = PoolEvent::BackendFailing { pool, address: address(1), fault: Fault::Refused };
+    assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(0)), Some(failing.clone()));
     assert_eq!(pools.handle_failures(second, StreakEvent::Begun, seconds(0)), None);
     assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(59)), None);
     assert_eq!(usable(&pools, 0), addresses(&[1, 2]), "the first failure ejects no backend");
-    assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(60)), Some(told));
+    assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(60)), Some(failing));
 }
 
 #[test]

@@ -164,8 +164,8 @@ proptest! {
                 prop_assert!(worker.requests.leave(id).is_some());
             }
             for (client, held) in (0..).zip(&held) {
-                let holding = HolderKey::new(Resource::Worker, key(client));
-                prop_assert_eq!(worker.holders.on_this_worker(holding) as usize, held.len());
+                let holder_key = HolderKey::new(Resource::Worker, key(client));
+                prop_assert_eq!(worker.holders.on_this_worker(holder_key) as usize, held.len());
             }
         }
         for id in held.iter().flatten() { worker.requests.leave(*id); }
