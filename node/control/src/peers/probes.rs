@@ -108,7 +108,7 @@ impl Mesh {
         let report = self.tracking.report();
         let mut probing = link.pair.probing.borrow_mut();
         let mut tunnel = link.probed.borrow_mut();
-        let probe = probing.next(&mut tunnel, (at_once, peer.is_some()), report, now);
+        let probe = probing.next(&mut tunnel, at_once, peer.is_some(), report, now);
         let probe = Probe { deaf: peer.is_some_and(|peer| self.tracking.is_silent(peer)), ..probe };
         if let Some(peer) = peer {
             self.tracking.probe_sent(peer, probe.seq);

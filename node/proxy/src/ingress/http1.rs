@@ -153,7 +153,7 @@ impl<H: Handler> Server<H> {
         set_connection_option(status, &mut fields, version, closes);
 
         let mut output = buffers::take();
-        write_response_head(&mut output, (version, status), &fields, framing);
+        write_response_head(&mut output, version, status, &fields, framing);
         if fields.has_spellings() {
             fields.restore_spellings(&mut output);
         }
