@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::fleet::{Answer, DrainResult};
 use crate::state::{Event, Link};
-use crate::wanted::{Command, Subscriptions, Told};
+use crate::subscriptions::{Command, DrainAction, Subscriptions};
 
 mod orders;
 mod updates;
@@ -52,7 +52,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 /// The connection's ends of the channels to the console.
 pub struct ConnectionChannels {
     /// The data that the console subscribes to.
-    pub wanted: watch::Receiver<Subscriptions>,
+    pub subscriptions: watch::Receiver<Subscriptions>,
     /// One-off requests of the operator.
     pub commands: mpsc::Receiver<Command>,
     /// Responses and connection changes.
@@ -61,7 +61,7 @@ pub struct ConnectionChannels {
 
 /// Forwards data from the admin API until the receiver of events is dropped. Returns an error message if
 /// the authorities cannot be loaded.
-pub async fn run(access: Access, mut ends: ConnectionChannels) -> Result<(), String> {
+pub async fn run(access: Access, mut channels: ConnectionChannels) -> Result<(), String> {
     let tls = client_tls(access.authorities.as_deref())
         .map_err(|error| format!("cannot load the certificate authorities: {error}"))?;
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
@@ -69,9 +69,9 @@ pub async fn run(access: Access, mut ends: ConnectionChannels) -> Result<(), Str
     let mut pause = PAUSE_MIN;
     for address in access.addresses.iter().cycle() {
         let node = Node { client: client.clone(), address, token: access.token.as_deref() };
-        let Err(error) = node.follow(&mut ends, &mut pause).await else { return Ok(()) };
+        let Err(error) = node.follow(&mut channels, &mut pause).await else { return Ok(()) };
         let lost = Link::Lost(address.clone(), root_cause(&*error));
-        if ends.events.send(Event::Link(lost)).await.is_err() {
+        if channels.events.send(Event::Link(lost)).await.is_err() {
             return Ok(());
         }
         sleep(pause).await;
@@ -99,15 +99,15 @@ struct Node<'a> {
 impl Node<'_> {
     /// Sends requests until the node fails or the receiver of events is dropped. Resets `pause` if the
     /// node answers.
-    async fn follow(&self, ends: &mut ConnectionChannels, pause: &mut Duration) -> Result<(), BoxError> {
+    async fn follow(&self, channels: &mut ConnectionChannels, pause: &mut Duration) -> Result<(), BoxError> {
         let first = self.first_events().await?;
         *pause = PAUSE_MIN;
         for event in first {
-            if ends.events.send(event).await.is_err() {
+            if channels.events.send(event).await.is_err() {
                 return Ok(());
             }
         }
-        self.serve(ends).await
+        self.serve(channels).await
     }
 
     /// Checks that the node can serve this console, and returns the events that describe it.
@@ -126,34 +126,34 @@ impl Node<'_> {
     /// Serves the subscriptions and commands of the console.
     async fn serve(
         &self,
-        ConnectionChannels { wanted, commands, events }: &mut ConnectionChannels,
+        ConnectionChannels { subscriptions, commands, events }: &mut ConnectionChannels,
     ) -> Result<(), BoxError> {
         let orders = DrainRequests::default();
         let ended = tokio::select! {
-            ended = ListWatcher::new(self, wanted.clone(), events).run() => ended,
-            () = self.explain(wanted.clone(), events) => Ok(()),
+            ended = ListWatcher::new(self, subscriptions.clone(), events).run() => ended,
+            () = self.explain(subscriptions.clone(), events) => Ok(()),
             () = self.run_commands(commands, &orders, events) => Ok(()),
         };
         // Pending commands are cancelled: carried out after a reconnect, they would surprise the
         // operator.
         let waiting = std::iter::from_fn(|| commands.try_recv().ok());
         for replies in orders.cancel_all(waiting) {
-            let _ = events.send(Answer::Told(replies).into()).await;
+            let _ = events.send(Answer::DrainResults(replies).into()).await;
         }
         ended
     }
 
     /// Requests the wanted routing decision periodically, and whenever the query changes.
-    async fn explain(&self, mut wanted: watch::Receiver<Subscriptions>, events: &mpsc::Sender<Event>) {
+    async fn explain(&self, mut subscriptions: watch::Receiver<Subscriptions>, events: &mpsc::Sender<Event>) {
         loop {
-            let query = wanted.borrow_and_update().why.clone();
+            let query = subscriptions.borrow_and_update().why.clone();
             if let Some(query) = query {
-                let why = self.ask(&client::why(&query)).await;
+                let why = self.call_api(&client::why(&query)).await;
                 if events.send(Answer::Why(why).into()).await.is_err() {
                     return;
                 }
             }
-            if matches!(timeout(WHY_INTERVAL, wanted.changed()).await, Ok(Err(_))) {
+            if matches!(timeout(WHY_INTERVAL, subscriptions.changed()).await, Ok(Err(_))) {
                 return;
             }
         }
@@ -169,10 +169,12 @@ impl Node<'_> {
         while let Some(command) = commands.recv().await {
             let answer = match command {
                 Command::Forecast(query) => {
-                    let forecast = self.ask(&client::forecast(&query)).await;
+                    let forecast = self.call_api(&client::forecast(&query)).await;
                     Answer::Forecast(query, forecast)
                 }
-                Command::Tell(told, queries) => Answer::Told(self.tell(told, &queries, orders).await),
+                Command::Drain(action, queries) => {
+                    Answer::DrainResults(self.send_drain_action(action, &queries, orders).await)
+                }
             };
             if events.send(answer.into()).await.is_err() {
                 return;
@@ -181,20 +183,25 @@ impl Node<'_> {
     }
 
     /// Drains or undrains the targets one after the other.
-    async fn tell(&self, told: Told, queries: &[DrainQuery], orders: &DrainRequests) -> Vec<DrainResult> {
+    async fn send_drain_action(
+        &self,
+        action: DrainAction,
+        queries: &[DrainQuery],
+        orders: &DrainRequests,
+    ) -> Vec<DrainResult> {
         orders.begin(queries);
         for query in queries {
-            let call = match told {
-                Told::Drain => client::drain(query),
-                Told::Undrain => client::undrain(query),
+            let call = match action {
+                DrainAction::Drain => client::drain(query),
+                DrainAction::Undrain => client::undrain(query),
             };
-            orders.answered(self.ask(&call).await);
+            orders.answered(self.call_api(&call).await);
         }
         orders.take()
     }
 
     /// Performs a call. Errors are messages for the operator.
-    async fn ask<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, String> {
+    async fn call_api<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, String> {
         self.call(call).await.map_err(|error| root_cause(&*error))
     }
 

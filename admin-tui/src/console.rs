@@ -13,8 +13,8 @@ use crate::connection::ConnectionChannels;
 use crate::options::Options;
 use crate::recording::{Player, Recorder};
 use crate::state::{Event, State};
+use crate::subscriptions::{Command, Subscriptions};
 use crate::theme::Level;
-use crate::wanted::{Command, Subscriptions};
 
 mod interaction;
 mod playback;
@@ -75,28 +75,28 @@ fn unusable(error: impl Display) -> String {
 
 /// The console's ends of the channels to the connection.
 struct Channels {
-    wanted: watch::Sender<Subscriptions>,
+    subscriptions: watch::Sender<Subscriptions>,
     commands: mpsc::Sender<Command>,
     events: mpsc::Receiver<Event>,
 }
 
 fn channels(state: &State) -> (Channels, ConnectionChannels) {
     let (sender, events) = mpsc::channel(EVENTS_MAX);
-    let (wanted, wants) = watch::channel(state.wanted());
+    let (subscriptions, wants) = watch::channel(state.subscriptions());
     let (commands, received) = mpsc::channel(COMMANDS_MAX);
     (
-        Channels { wanted, commands, events },
-        ConnectionChannels { wanted: wants, commands: received, events: sender },
+        Channels { subscriptions, commands, events },
+        ConnectionChannels { subscriptions: wants, commands: received, events: sender },
     )
 }
 
 impl Channels {
     /// Sends changed subscriptions and new commands to the connection.
     fn update(&self, state: &mut State) {
-        let new = state.wanted();
-        self.wanted.send_if_modified(|wanted| {
-            let is_changed = *wanted != new;
-            *wanted = new;
+        let new = state.subscriptions();
+        self.subscriptions.send_if_modified(|subscriptions| {
+            let is_changed = *subscriptions != new;
+            *subscriptions = new;
             is_changed
         });
         for command in state.take_commands() {

@@ -13,10 +13,10 @@ pub struct Filter {
 impl Filter {
     /// Parses a filter. Text that is not a valid regular expression is matched literally.
     pub fn new(text: &str) -> Self {
-        let (is_inverted, wanted) = text.strip_prefix('!').map_or((false, text), |wanted| (true, wanted));
+        let (is_inverted, pattern) = text.strip_prefix('!').map_or((false, text), |pattern| (true, pattern));
         let build = |pattern: &str| RegexBuilder::new(pattern).case_insensitive(true).build().ok();
-        let pattern = build(wanted).or_else(|| build(&regex::escape(wanted)));
-        Self { text: text.to_owned(), pattern: pattern.filter(|_| !wanted.is_empty()), is_inverted }
+        let regex = build(pattern).or_else(|| build(&regex::escape(pattern)));
+        Self { text: text.to_owned(), pattern: regex.filter(|_| !pattern.is_empty()), is_inverted }
     }
 
     /// Returns the filter as it was typed.

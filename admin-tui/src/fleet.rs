@@ -28,7 +28,8 @@ pub enum Answer {
     /// The query for a forecast, with its result or an error message.
     Forecast(ForecastQuery, Result<Forecast, String>),
     /// The results of a drain or undrain command.
-    Told(Vec<DrainResult>),
+    #[serde(rename = "told")]
+    DrainResults(Vec<DrainResult>),
 }
 
 /// The result of one drain or undrain request.
@@ -144,7 +145,7 @@ impl Fleet {
             Answer::Forecast(query, forecast) => self.forecast = Some((query, forecast)),
             Answer::List(update) => self.update(update, now),
             // `State` shows these results as a notice.
-            Answer::Told(_) => {}
+            Answer::DrainResults(_) => {}
         }
     }
 

@@ -14,6 +14,9 @@ pub mod options;
 pub mod recording;
 pub mod screens;
 pub mod state;
+pub mod subscriptions;
 pub mod theme;
 pub mod view;
-pub mod wanted;
+
+#[doc(hidden)]
+pub use subscriptions as wanted;

@@ -32,8 +32,8 @@ struct Entry {
 enum Recorded {
     Answer(Box<Answer>),
     Link(Link),
-    /// A keep-alive.
-    Heard(()),
+    #[serde(rename = "heard")]
+    KeepAlive(()),
 }
 
 /// Writes a recording.
@@ -58,7 +58,7 @@ impl<W: Write> Recorder<W> {
                 None => return Ok(()),
             },
             Event::Link(link) => Recorded::Link(link.clone()),
-            Event::Heard => Recorded::Heard(()),
+            Event::KeepAlive => Recorded::KeepAlive(()),
             _ => return Ok(()),
         };
         serde_json::to_writer(&mut self.file, &Entry { ms: now.as_millis() as u64, event })?;
@@ -89,7 +89,7 @@ fn without_personal_data(answer: &Answer) -> Option<Answer> {
         }
         Answer::Health(_) | Answer::List(_) => Some(answer.clone()),
         // Responses to the operator's own requests.
-        Answer::Session(_) | Answer::Why(_) | Answer::Forecast(..) | Answer::Told(_) => None,
+        Answer::Session(_) | Answer::Why(_) | Answer::Forecast(..) | Answer::DrainResults(_) => None,
     }
 }
 
@@ -160,15 +160,17 @@ impl Player {
     fn play_to(&mut self, end: usize, state: &mut State) {
         if end < self.played {
             // Events cannot be undone, so playback restarts from the beginning.
-            (self.played, state.fleet, state.link) = (0, Fleet::default(), Link::Connecting);
-            state.heard = Duration::ZERO;
+            self.played = 0;
+            state.fleet = Fleet::default();
+            state.link = Link::Connecting;
+            state.last_message_at = Duration::ZERO;
         }
         for entry in &self.entries[self.played..end] {
             self.time = Duration::from_millis(entry.ms);
             let event = match entry.event.clone() {
                 Recorded::Answer(answer) => Event::Answer(answer),
                 Recorded::Link(link) => Event::Link(link),
-                Recorded::Heard(()) => Event::Heard,
+                Recorded::KeepAlive(()) => Event::KeepAlive,
             };
             let _ = state.handle(event, self.time);
         }
@@ -250,7 +252,7 @@ mod tests {
     fn other_files_are_refused_and_an_unfinished_line_is_left_out() {
         assert!(Player::read(&b"hello\n"[..]).unwrap_err().contains("no recording"));
         assert!(Player::read(&b"{\"graticule_recording\":9}\n"[..]).unwrap_err().contains("format 9"));
-        let mut file = recorded(&[(0, Event::Heard), (1, Event::Heard)]);
+        let mut file = recorded(&[(0, Event::KeepAlive), (1, Event::KeepAlive)]);
         file.truncate(file.len() - 4);
         assert_eq!(Player::read(&file[..]).unwrap().entries.len(), 1);
         file.extend_from_slice(b"x\n{}\n");

@@ -45,7 +45,6 @@ pub const SCREENS: [Screen; 13] = [
     why::SCREEN,
 ];
 
-/// One screen.
 #[derive(Debug, Clone, Copy)]
 pub struct Screen {
     /// The name that the operator types after `:`.
@@ -62,7 +61,6 @@ pub struct Screen {
     pub has_history: bool,
     /// Returns the title of its rows, which otherwise is their number.
     pub note: Option<fn(&Fleet) -> String>,
-    /// Returns its rows.
     pub rows: fn(&Fleet, Duration) -> Vec<Row>,
     /// Returns the details of the row with this key.
     pub detail: fn(&Fleet, &str) -> Option<Value>,
@@ -91,7 +89,6 @@ fn titles(titles: &[&'static str]) -> Vec<Cow<'static, str>> {
     titles.iter().copied().map(Cow::Borrowed).collect()
 }
 
-/// One row.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Row {
     /// Identifies the row while its contents change.

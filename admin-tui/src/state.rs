@@ -9,8 +9,8 @@ use ratatui::crossterm::event::KeyEvent;
 use crate::fleet::{Answer, Fleet};
 use crate::keys;
 use crate::screens::{Row, SCREENS, Screen};
+use crate::subscriptions::{Command, RequestFilter, Subscriptions};
 use crate::theme::{Level, Theme};
-use crate::wanted::{Command, RequestFilter, Subscriptions};
 
 mod changes;
 mod input;
@@ -38,7 +38,7 @@ pub enum Event {
     /// The admin API has sent a response or a list update.
     Answer(Box<Answer>),
     /// The admin API has sent a keep-alive.
-    Heard,
+    KeepAlive,
     /// The admin API has rejected the filter for requests for this reason.
     Unselected(String),
     /// The connection has changed.
@@ -68,11 +68,9 @@ pub enum Link {
 /// The contents of the screen below its header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Mode {
-    /// The rows.
     Rows,
     /// The details of the row with this key, from this line on.
     Detail(String, u16),
-    /// The help.
     Help,
     /// The rows, and a prompt with the text typed so far.
     Prompt(Prompt, String),
@@ -85,7 +83,6 @@ pub enum Mode {
 pub enum Prompt {
     /// The name of a screen.
     Screen,
-    /// A filter.
     Filter,
 }
 
@@ -99,7 +96,7 @@ pub struct State {
     /// The data at the time of the pause, while the console is paused.
     paused: Option<Box<Fleet>>,
     /// When the last message from the admin API arrived.
-    pub heard: Duration,
+    pub last_message_at: Duration,
     /// The state of the connection.
     pub link: Link,
     /// The contents of the screen.
@@ -131,7 +128,7 @@ impl State {
             now: Duration::ZERO,
             fleet: Fleet::default(),
             paused: None,
-            heard: Duration::ZERO,
+            last_message_at: Duration::ZERO,
             link: Link::Connecting,
             mode: Mode::Rows,
             theme,
@@ -183,7 +180,7 @@ impl State {
     }
 
     /// Returns the data that the current screen needs.
-    pub fn wanted(&self) -> Subscriptions {
+    pub fn subscriptions(&self) -> Subscriptions {
         let mut lists: Vec<_> = ALWAYS.into_iter().chain(self.screen().lists.iter().copied()).collect();
         lists.sort_unstable();
         lists.dedup();
@@ -217,7 +214,7 @@ impl State {
             Event::Wheel(_) => self.step(Step::Back(WHEEL_LINES)),
             Event::Resized(lines) => self.lines = lines,
             Event::Answer(answer) => self.handle_answer(*answer),
-            Event::Heard => self.heard = now,
+            Event::KeepAlive => self.last_message_at = now,
             Event::Unselected(reason) => {
                 self.notice = Some((reason, Level::Warning));
                 self.requests = RequestFilter::default();
@@ -229,8 +226,8 @@ impl State {
     }
 
     fn handle_answer(&mut self, answer: Answer) {
-        self.heard = self.now;
-        if let Answer::Told(replies) = &answer {
+        self.last_message_at = self.now;
+        if let Answer::DrainResults(replies) = &answer {
             self.notice = Some(changes::result(replies));
         }
         self.fleet.apply_response(answer, self.now);

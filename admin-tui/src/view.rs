@@ -10,8 +10,8 @@ use ratatui::widgets::{Block, Clear, Paragraph, Wrap};
 
 use crate::screens::{SCREENS, format_duration};
 use crate::state::{Link, Mode, Prompt, State};
+use crate::subscriptions::DrainAction;
 use crate::theme::Level;
-use crate::wanted::Told;
 
 mod detail;
 mod help;
@@ -72,14 +72,16 @@ impl Areas {
         let mut map = None;
         if screen.has_history && body.height >= HISTORY_BODY_LINES_MIN {
             let [first, rest] = Layout::vertical([Constraint::Length(1), Constraint::Fill(1)]).areas(rows);
-            (history, rows) = (Some(first), rest);
+            history = Some(first);
+            rows = rest;
         }
         if screen.has_map && rows.height >= MAP_LINES_MIN + ROWS_LINES_MIN {
             let regions = state.shown().regions.items.len() as u16 + FRAME_LINES;
             let below = regions.clamp(ROWS_LINES_MIN, rows.height - MAP_LINES_MIN);
             let [above, rest] =
                 Layout::vertical([Constraint::Fill(1), Constraint::Length(below)]).areas(rows);
-            (map, rows) = (Some(above), rest);
+            map = Some(above);
+            rows = rest;
         }
         Self { header, body, history, map, rows, footer }
     }
@@ -119,7 +121,7 @@ fn connection_text(state: &State) -> (String, Level) {
 
 /// Returns the age of the shown data, if it is old enough to warn about it.
 fn stale_age(state: &State) -> Option<Duration> {
-    let age = state.now.saturating_sub(state.heard);
+    let age = state.now.saturating_sub(state.last_message_at);
     let is_stale =
         age >= STALE_AFTER || matches!(state.link, Link::Lost(..)) && age >= Duration::from_secs(1);
     (is_stale && state.shown().health.is_some()).then_some(age)
@@ -138,7 +140,7 @@ fn footer(state: &State) -> Line<'_> {
             let keys = format!(": screen   / filter   Enter open   s sort   {drain}? help   q quit");
             Line::styled(keys, state.theme.faint())
         }
-        Mode::Confirm(change) if change.told == Told::Drain && state.forecast(change).is_none() => {
+        Mode::Confirm(change) if change.action == DrainAction::Drain && state.forecast(change).is_none() => {
             Line::styled("Esc no", state.theme.faint())
         }
         Mode::Confirm(_) => Line::styled("y yes   Esc no", state.theme.faint()),

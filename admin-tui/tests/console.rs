@@ -129,12 +129,12 @@ impl Terminal {
         self.tmux(&["capture-pane", "-p"])
     }
 
-    /// Waits until `is_wanted` accepts the screen, for 20 s at most. Returns how long that took.
-    fn wait_for(&self, what: &str, is_wanted: impl Fn(&str) -> bool) -> Duration {
+    /// Waits until `is_expected` accepts the screen, for 20 s at most. Returns how long that took.
+    fn wait_for(&self, what: &str, is_expected: impl Fn(&str) -> bool) -> Duration {
         let start = Instant::now();
         loop {
             let screen = self.screen();
-            if is_wanted(&screen) {
+            if is_expected(&screen) {
                 return start.elapsed();
             }
             assert!(start.elapsed() < Duration::from_secs(20), "no {what}:\n{screen}");

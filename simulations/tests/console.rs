@@ -95,7 +95,7 @@ async fn lose_region(simulation: Simulation) -> Seen {
             }));
             next = match messages.next().await.unwrap() {
                 Message::Update { update, .. } => Event::Answer(Box::new(Answer::List(*update))),
-                Message::Nothing => Event::Heard,
+                Message::Nothing => Event::KeepAlive,
                 Message::End => panic!("the node closed the stream"),
             };
         }

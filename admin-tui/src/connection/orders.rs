@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use graticule_node_api::{DrainQuery, Drained};
 
 use crate::fleet::DrainResult;
-use crate::wanted::{Command, target};
+use crate::subscriptions::{Command, target};
 
 /// The requests of one drain or undrain command.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl DrainRequests {
         // The first request without a response may have been received.
         let mut unknown = "it is not known whether the node received the request: the connection was lost";
         let reply = |Order { target, result }| {
-            let result = result.unwrap_or_else(|| Err(std::mem::replace(&mut unknown, NOT_TOLD).to_owned()));
+            let result = result.unwrap_or_else(|| Err(std::mem::replace(&mut unknown, NOT_SENT).to_owned()));
             DrainResult { target, result }
         };
         self.0.take().into_iter().map(reply).collect()
@@ -45,8 +45,8 @@ impl DrainRequests {
     /// Cancels this command and those that are `waiting`, and returns the results of each.
     pub(super) fn cancel_all(&self, waiting: impl Iterator<Item = Command>) -> Vec<Vec<DrainResult>> {
         let refused = |command| match command {
-            Command::Tell(_, queries) => {
-                let reply = |query| DrainResult { target: target(query), result: Err(NOT_TOLD.to_owned()) };
+            Command::Drain(_, queries) => {
+                let reply = |query| DrainResult { target: target(query), result: Err(NOT_SENT.to_owned()) };
                 Some(queries.iter().map(reply).collect())
             }
             Command::Forecast(_) => None,
@@ -59,12 +59,12 @@ impl DrainRequests {
     }
 }
 
-const NOT_TOLD: &str = "the request was not sent: the connection was lost";
+const NOT_SENT: &str = "the request was not sent: the connection was lost";
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wanted::Told;
+    use crate::subscriptions::DrainAction;
 
     #[test]
     fn lost_connection_leaves_no_order_without_a_reply() {
@@ -74,14 +74,14 @@ mod tests {
         orders.answered(Ok(Vec::new()));
         let waiting = [
             Command::Forecast(graticule_node_api::ForecastQuery::default()),
-            Command::Tell(Told::Drain, vec![query("d")]),
+            Command::Drain(DrainAction::Drain, vec![query("d")]),
         ];
         let replies: Vec<_> = orders.cancel_all(waiting.into_iter()).into_iter().flatten().collect();
-        let said =
+        let messages =
             |at: usize| (replies[at].target.as_str(), replies[at].result.clone().err().unwrap_or_default());
-        assert_eq!(said(0), ("a", String::new()));
-        assert!(said(1).1.starts_with("it is not known whether"), "{replies:?}");
-        assert_eq!([said(2), said(3)], [("c", NOT_TOLD.to_owned()), ("d", NOT_TOLD.to_owned())]);
+        assert_eq!(messages(0), ("a", String::new()));
+        assert!(messages(1).1.starts_with("it is not known whether"), "{replies:?}");
+        assert_eq!([messages(2), messages(3)], [("c", NOT_SENT.to_owned()), ("d", NOT_SENT.to_owned())]);
         assert!(orders.cancel_all(std::iter::empty()).is_empty());
     }
 }

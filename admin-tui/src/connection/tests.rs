@@ -48,20 +48,20 @@ async fn next_address_is_asked_if_one_fails_and_streams_are_resumed() {
     });
     let addresses = vec![free.clone(), good.clone()];
     let access = Access { addresses, token: Some("secret\n".into()), authorities: None };
-    let (events, mut received) = mpsc::channel(8);
-    let (_wanted, wanted) =
+    let (events, mut receiver) = mpsc::channel(8);
+    let (_subscriptions, subscriptions) =
         watch::channel(Subscriptions { lists: vec![List::Nodes], ..Subscriptions::default() });
     let (_commands, commands) = mpsc::channel(1);
-    let told = async {
-        let mut told = Vec::new();
-        while told.len() < 6 {
-            told.push(received.recv().await.unwrap());
+    let collect = async {
+        let mut seen = Vec::new();
+        while seen.len() < 6 {
+            seen.push(receiver.recv().await.unwrap());
         }
-        told
+        seen
     };
-    let ends = ConnectionChannels { wanted, commands, events };
-    let told = tokio::select! { told = told => told, ended = run(access, ends) => panic!("{ended:?}") };
-    let [lost, link, health, session, nodes, again] = &told[..] else { panic!("{told:?}") };
+    let channels = ConnectionChannels { subscriptions, commands, events };
+    let seen = tokio::select! { seen = collect => seen, ended = run(access, channels) => panic!("{ended:?}") };
+    let [lost, link, health, session, nodes, again] = &seen[..] else { panic!("{seen:?}") };
     assert!(matches!(lost, Event::Link(Link::Lost(address, _)) if *address == free), "{lost:?}");
     assert!(matches!(link, Event::Link(Link::Connected(address)) if *address == good), "{link:?}");
     let answer = |event: &Event| match event {

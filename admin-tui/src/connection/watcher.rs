@@ -12,12 +12,12 @@ use tokio::time::{sleep, timeout};
 use super::{BoxError, Message, Messages, Node, PAUSE_MIN, root_cause};
 use crate::fleet::Answer;
 use crate::state::Event;
-use crate::wanted::{RequestFilter, Subscriptions};
+use crate::subscriptions::{RequestFilter, Subscriptions};
 
 /// The subscription to the lists of one node. Its steps return `Break` when the console has ended.
 pub(super) struct ListWatcher<'w> {
     node: &'w Node<'w>,
-    wanted: watch::Receiver<Subscriptions>,
+    subscriptions: watch::Receiver<Subscriptions>,
     events: &'w mpsc::Sender<Event>,
     cursor: Cursor,
 }
@@ -25,17 +25,17 @@ pub(super) struct ListWatcher<'w> {
 /// What the current stream was opened for, and how far each list has been received.
 #[derive(Default)]
 struct Cursor {
-    asked: Subscriptions,
+    subscribed: Subscriptions,
     positions: BTreeMap<List, String>,
 }
 
 impl<'w> ListWatcher<'w> {
     pub(super) fn new(
         node: &'w Node<'w>,
-        wanted: watch::Receiver<Subscriptions>,
+        subscriptions: watch::Receiver<Subscriptions>,
         events: &'w mpsc::Sender<Event>,
     ) -> Self {
-        Self { node, wanted, events, cursor: Cursor::default() }
+        Self { node, subscriptions, events, cursor: Cursor::default() }
     }
 
     /// Opens one stream after the other, until the node fails or the console ends.
@@ -45,8 +45,8 @@ impl<'w> ListWatcher<'w> {
     }
 
     async fn stream(&mut self) -> Result<ControlFlow<()>, BoxError> {
-        let query = self.cursor.resume(self.wanted.borrow_and_update().clone());
-        let has_filter = self.cursor.asked.requests != RequestFilter::default();
+        let query = self.cursor.resume(self.subscriptions.borrow_and_update().clone());
+        let has_filter = self.cursor.subscribed.requests != RequestFilter::default();
         match self.node.open(&client::watch_path(&query)).await {
             Err(error) if has_filter && error.is::<ClientError>() => {
                 Ok(self.reject_filter(root_cause(&*error)).await)
@@ -58,7 +58,7 @@ impl<'w> ListWatcher<'w> {
     /// Reports that the operator's filter is invalid, and waits for another one.
     async fn reject_filter(&mut self, reason: String) -> ControlFlow<()> {
         let has_ended = self.events.send(Event::Unselected(reason)).await.is_err()
-            || self.wanted.changed().await.is_err();
+            || self.subscriptions.changed().await.is_err();
         if has_ended { Break(()) } else { Continue(()) }
     }
 
@@ -67,9 +67,9 @@ impl<'w> ListWatcher<'w> {
         loop {
             let message = tokio::select! {
                 message = timeout(SILENCE_MAX, messages.next()) => message.map_err(|_| "the event stream has stalled")??,
-                changed = self.wanted.changed() => match changed {
+                changed = self.subscriptions.changed() => match changed {
                     Err(_) => return Ok(Break(())),
-                    Ok(()) if self.cursor.serves(&self.wanted.borrow()) => continue,
+                    Ok(()) if self.cursor.serves(&self.subscriptions.borrow()) => continue,
                     Ok(()) => return Ok(Continue(())),
                 },
             };
@@ -87,19 +87,19 @@ impl<'w> ListWatcher<'w> {
 
 impl Cursor {
     /// Returns the query for a new stream. Requests are sent from the beginning if their filter has changed.
-    fn resume(&mut self, wanted: Subscriptions) -> WatchQuery {
-        if wanted.requests != self.asked.requests {
+    fn resume(&mut self, subscriptions: Subscriptions) -> WatchQuery {
+        if subscriptions.requests != self.subscribed.requests {
             self.positions.remove(&List::Requests);
         }
-        self.asked = wanted;
+        self.subscribed = subscriptions;
         let position = |list: &List| Some(format!("{}:{}", list.name(), self.positions.get(list)?));
-        let positions = self.asked.lists.iter().filter_map(position).collect::<Vec<_>>().join(",");
-        self.asked.query((!positions.is_empty()).then_some(positions))
+        let positions = self.subscribed.lists.iter().filter_map(position).collect::<Vec<_>>().join(",");
+        self.subscribed.query((!positions.is_empty()).then_some(positions))
     }
 
     /// Returns whether the current stream provides the wanted lists.
-    fn serves(&self, wanted: &Subscriptions) -> bool {
-        wanted.lists == self.asked.lists && wanted.requests == self.asked.requests
+    fn serves(&self, subscriptions: &Subscriptions) -> bool {
+        subscriptions.lists == self.subscribed.lists && subscriptions.requests == self.subscribed.requests
     }
 
     /// Records the positions in a message, and returns its event; `None` at the end of the stream.
@@ -109,7 +109,7 @@ impl Cursor {
                 self.positions.extend(positions);
                 Some(Answer::List(*update).into())
             }
-            Message::Nothing => Some(Event::Heard),
+            Message::Nothing => Some(Event::KeepAlive),
             Message::End => None,
         }
     }
@@ -151,10 +151,10 @@ mod tests {
     #[test]
     fn other_filter_needs_a_new_stream_in_which_requests_start_again() {
         let mut cursor = cursor();
-        let mut wanted = lists(&[List::Nodes, List::Requests]);
-        wanted.requests.tenant = Some("acme".to_owned());
-        assert!(!cursor.serves(&wanted));
-        assert_eq!(cursor.resume(wanted).after.unwrap(), "nodes:1-2");
+        let mut subscriptions = lists(&[List::Nodes, List::Requests]);
+        subscriptions.requests.tenant = Some("acme".to_owned());
+        assert!(!cursor.serves(&subscriptions));
+        assert_eq!(cursor.resume(subscriptions).after.unwrap(), "nodes:1-2");
     }
 
     #[test]

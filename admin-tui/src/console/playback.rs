@@ -109,7 +109,7 @@ mod tests {
         let mut file = Vec::new();
         let mut recorder = Recorder::new(&mut file).unwrap();
         let first = testing::events().into_iter().map(|event| (0, event));
-        for (second, event) in first.chain([(3, Event::Heard), (25, Event::Heard)]) {
+        for (second, event) in first.chain([(3, Event::KeepAlive), (25, Event::KeepAlive)]) {
             recorder.record(&event, Duration::from_secs(second)).unwrap();
         }
         Playback::new(testing::state_after("nodes", []), Player::read(&file[..]).unwrap())

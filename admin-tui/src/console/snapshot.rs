@@ -11,8 +11,8 @@ use super::channels;
 use crate::connection::{self, Access};
 use crate::options::Options;
 use crate::state::{Event, Link, State};
+use crate::subscriptions::Subscriptions;
 use crate::view;
-use crate::wanted::Subscriptions;
 
 /// Updates the state until the data of its screen has arrived. Returns an error message if it does not.
 pub(super) async fn load(state: &mut State, access: Access) -> Result<(), String> {
@@ -64,7 +64,7 @@ impl Loader<'_> {
 
 /// Returns whether all data that the current screen needs has arrived.
 fn is_complete(state: &State) -> bool {
-    let Subscriptions { lists, why, .. } = state.wanted();
+    let Subscriptions { lists, why, .. } = state.subscriptions();
     state.fleet.health.is_some()
         && lists.iter().all(|list| state.fleet.updated(*list).is_some())
         && (why.is_none() || state.fleet.why.is_some())

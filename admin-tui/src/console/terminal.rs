@@ -73,7 +73,7 @@ impl Screen {
                 MouseEventKind::ScrollUp => Event::Wheel(-1),
                 MouseEventKind::Down(MouseButton::Left) => {
                     let size = self.terminal.size().unwrap_or_default();
-                    match view::hit(state, size, (mouse.column, mouse.row)) {
+                    match view::hit(state, size, (mouse.column, mouse.row).into()) {
                         Some(Hit::Row(position)) => Event::Row(position),
                         Some(Hit::Title(column)) => Event::Title(column),
                         None => Event::Tick,

@@ -15,8 +15,9 @@ pub(super) const SCREEN: Screen = Screen {
     columns: |_| titles(&["REGION", "TENANT", "POOL", "BACKEND", "CONDITION", "FAILURES", "LAST FAILURE"]),
     lists: &[List::Pools],
     rows: |fleet, _| backends(fleet).map(|(pool, backend)| row(pool, backend)).collect(),
-    detail: |fleet, wanted| {
-        let (reported, backend) = backends(fleet).find(|(pool, backend)| key(pool, backend) == wanted)?;
+    detail: |fleet, selected_key| {
+        let (reported, backend) =
+            backends(fleet).find(|(pool, backend)| key(pool, backend) == selected_key)?;
         let Pool { tenant, requests, requests_max, connecting, connecting_max, panic, .. } = &reported.item;
         let name = name(&reported.item);
         let limits = format!("{requests} of {requests_max}");

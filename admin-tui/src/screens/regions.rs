@@ -72,7 +72,8 @@ pub(crate) fn state(fleet: &Fleet, region: &Region) -> (&'static str, Level) {
     };
     let all = nodes(fleet, region).count();
     let serving = nodes(fleet, region).filter(serving).collect::<Vec<_>>();
-    let (serving, answering) = (serving.len(), serving.into_iter().filter(|node| answers(node)).count());
+    let answering = serving.iter().filter(|node| answers(node)).count();
+    let serving = serving.len();
     match (all, serving, answering) {
         (0, ..) => ("no nodes", Level::Error),
         (_, 0, _) if nodes(fleet, region).any(|node| node.alive) => ("draining", Level::Warning),

@@ -5,14 +5,14 @@ use ratatui::crossterm::event::KeyCode;
 
 use super::{Link, Mode, State};
 use crate::fleet::DrainResult;
+use crate::subscriptions::{Command, DrainAction, target};
 use crate::theme::Level;
-use crate::wanted::{Command, Told, target};
 
 /// A drain or undrain command that the operator has to confirm.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     /// The command.
-    pub told: Told,
+    pub action: DrainAction,
     /// The nodes and regions that it applies to.
     pub targets: Vec<DrainQuery>,
 }
@@ -35,9 +35,10 @@ impl Change {
 
 impl State {
     /// Opens the confirmation dialog for the marked rows, or for the selected one.
-    pub(super) fn open_confirmation(&mut self, told: Told) {
+    pub(super) fn open_confirmation(&mut self, action: DrainAction) {
         let Some(drained) = self.screen().target else {
-            self.notice = Some((format!("go to :nodes or :fleet to {} there", told.label()), Level::Warning));
+            self.notice =
+                Some((format!("go to :nodes or :fleet to {} there", action.label()), Level::Warning));
             return;
         };
         if let Some(reason) = self.obstacle() {
@@ -49,8 +50,8 @@ impl State {
         if targets.is_empty() {
             return;
         }
-        let change = Change { told, targets };
-        if told == Told::Drain {
+        let change = Change { action, targets };
+        if action == DrainAction::Drain {
             self.commands.push(Command::Forecast(change.forecast()));
         }
         self.mode = Mode::Confirm(change);
@@ -58,8 +59,8 @@ impl State {
 
     /// Returns the forecast for a change, if it has arrived.
     pub fn forecast(&self, change: &Change) -> Option<&Result<Forecast, String>> {
-        let (asked, forecast) = self.fleet.forecast.as_ref()?;
-        (*asked == change.forecast()).then_some(forecast)
+        let (forecast_query, forecast) = self.fleet.forecast.as_ref()?;
+        (*forecast_query == change.forecast()).then_some(forecast)
     }
 
     /// Returns why draining is not possible, if it is not.
@@ -82,7 +83,8 @@ impl State {
         let Mode::Confirm(change) = &self.mode else { return };
         match key {
             // A drain can only be confirmed when its forecast is shown.
-            KeyCode::Char('y' | 'Y') if change.told == Told::Drain && self.forecast(change).is_none() => {}
+            KeyCode::Char('y' | 'Y')
+                if change.action == DrainAction::Drain && self.forecast(change).is_none() => {}
             KeyCode::Char('y' | 'Y') => self.confirm(),
             KeyCode::Esc | KeyCode::Char('n' | 'N' | 'q') => self.mode = Mode::Rows,
             _ => {}
@@ -96,8 +98,8 @@ impl State {
             self.notice = Some((reason, Level::Warning));
             return;
         }
-        self.notice = Some((format!("{}: sent to {}", change.told.label(), change.names()), Level::Normal));
-        self.commands.push(Command::Tell(change.told, change.targets));
+        self.notice = Some((format!("{}: sent to {}", change.action.label(), change.names()), Level::Normal));
+        self.commands.push(Command::Drain(change.action, change.targets));
         self.table_mut().marked.clear();
     }
 }
@@ -107,15 +109,15 @@ pub(super) fn result(replies: &[DrainResult]) -> (String, Level) {
     let mut texts = Vec::new();
     let mut level = Level::Normal;
     for DrainResult { target, result } in replies {
-        let told = match result {
-            Ok(told) => told,
+        let replies = match result {
+            Ok(replies) => replies,
             Err(error) => {
                 level = Level::Error;
                 texts.push(format!("{target}: {error}"));
                 continue;
             }
         };
-        for Drained { node, stage, error, .. } in told {
+        for Drained { node, stage, error, .. } in replies {
             if let Some(error) = error {
                 level = Level::Error;
                 texts.push(format!("{node}: {error}"));

@@ -8,7 +8,7 @@ use super::table::Step;
 use super::{Mode, Prompt, State};
 use crate::filter::Filter;
 use crate::keys::{self, Action};
-use crate::wanted::Told;
+use crate::subscriptions::DrainAction;
 
 impl State {
     /// Handles a key according to the mode. Returns `Break` if the operator quits.
@@ -41,8 +41,8 @@ impl State {
             Action::PageDown => self.step(Step::On(self.page())),
             Action::First => self.step(Step::To(0)),
             Action::Last => self.step(Step::To(usize::MAX)),
-            Action::Drain => self.open_confirmation(Told::Drain),
-            Action::Undrain => self.open_confirmation(Told::Undrain),
+            Action::Drain => self.open_confirmation(DrainAction::Drain),
+            Action::Undrain => self.open_confirmation(DrainAction::Undrain),
             // During a replay, the event loop has already handled these keys.
             Action::StepForward | Action::StepBack | Action::JumpForward | Action::JumpBack => {}
         }

@@ -4,7 +4,7 @@ use graticule_node_api::WhyQuery;
 
 use super::State;
 use crate::screens::{SCREENS, Screen};
-use crate::wanted::RequestFilter;
+use crate::subscriptions::RequestFilter;
 
 impl State {
     /// Switches to the screen that `command` names. The arguments of `why` describe a request, and those
@@ -15,7 +15,8 @@ impl State {
         match SCREENS[screen].name {
             "requests" => self.filter_requests(RequestFilter::parse(words)?),
             "why" if let Some(tenant) = words.next() => {
-                (self.why, self.fleet.why) = (Some(why(tenant, words)?), None);
+                self.why = Some(why(tenant, words)?);
+                self.fleet.why = None;
             }
             _ => {}
         }
@@ -69,7 +70,7 @@ mod tests {
 
     #[test]
     fn arguments_of_why_may_have_any_order() {
-        let query = |command| testing::state_after(command, []).wanted().why.unwrap();
+        let query = |command| testing::state_after(command, []).subscriptions().why.unwrap();
         assert_eq!(query("why acme eu-1 /a 192.0.2.1"), query("why acme 192.0.2.1 /a eu-1"));
     }
 
@@ -78,7 +79,7 @@ mod tests {
         let mut state = testing::state("why acme");
         state.go("nodes").unwrap();
         state.go("why").unwrap();
-        assert!(state.fleet.why.is_some() && state.wanted().why.unwrap().tenant == "acme");
+        assert!(state.fleet.why.is_some() && state.subscriptions().why.unwrap().tenant == "acme");
         state.go("why globex").unwrap();
         assert!(state.fleet.why.is_none());
     }
@@ -112,7 +113,7 @@ mod tests {
     fn requests_are_only_watched_while_their_screen_is_open() {
         let mut state = testing::state("requests tenant=acme");
         state.go("nodes").unwrap();
-        let wanted = state.wanted();
-        assert!(!wanted.lists.contains(&List::Requests) && wanted.requests.tenant.is_none());
+        let subscriptions = state.subscriptions();
+        assert!(!subscriptions.lists.contains(&List::Requests) && subscriptions.requests.tenant.is_none());
     }
 }

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::*;
 use crate::fleet::DrainResult;
+use crate::subscriptions::DrainAction;
 use crate::view::testing;
-use crate::wanted::Told;
 
 pub(super) fn press(state: &mut State, keys: &str) -> ControlFlow<()> {
     let code = |key| match key {
@@ -40,12 +40,12 @@ fn screens_are_found_by_the_beginning_of_their_names_and_left_again() {
 fn request_is_described_after_the_name_of_its_screen() {
     let mut state = testing::state("fleet");
     let _ = press(&mut state, ":why acme 2001:db8::1 /a eu-1\n");
-    let wanted = state.wanted().why.unwrap();
-    assert_eq!((wanted.tenant.as_str(), wanted.path.as_deref()), ("acme", Some("/a")));
-    assert_eq!((wanted.ip, wanted.edge), ("2001:db8::1".parse().ok(), "eu-1".parse().ok()));
+    let subscriptions = state.subscriptions().why.unwrap();
+    assert_eq!((subscriptions.tenant.as_str(), subscriptions.path.as_deref()), ("acme", Some("/a")));
+    assert_eq!((subscriptions.ip, subscriptions.edge), ("2001:db8::1".parse().ok(), "eu-1".parse().ok()));
     assert!(state.go("why acme 10.0.0.300").unwrap_err().contains("10.0.0.300"));
     let _ = press(&mut state, ":nodes\n");
-    assert_eq!(state.wanted().why, None);
+    assert_eq!(state.subscriptions().why, None);
 }
 
 #[test]
@@ -54,15 +54,15 @@ fn requests_are_selected_by_the_server_and_among_those_that_are_known() {
     assert_eq!(keys(&state).len(), 3);
     let _ = press(&mut state, ":requests tenant=acme outcome=5xx\n");
     assert_eq!(keys(&state).len(), 1, "one of them was refused");
-    let wanted = state.wanted();
-    assert!(wanted.lists.contains(&List::Requests));
-    assert_eq!(wanted.query(None).outcome.as_deref(), Some("5xx"));
+    let subscriptions = state.subscriptions();
+    assert!(subscriptions.lists.contains(&List::Requests));
+    assert_eq!(subscriptions.query(None).outcome.as_deref(), Some("5xx"));
     let _ = press(&mut state, ":requests acme\n");
     assert!(state.notice.as_ref().unwrap().0.contains("expected tenant="));
-    assert_eq!(state.wanted(), wanted);
+    assert_eq!(state.subscriptions(), subscriptions);
     let _ = state.handle(Event::Unselected("no such outcome".into()), Duration::ZERO);
     assert_eq!(
-        (state.notice.clone().unwrap().0.as_str(), state.wanted().requests.outcome),
+        (state.notice.clone().unwrap().0.as_str(), state.subscriptions().requests.outcome),
         ("no such outcome", None)
     );
 }
@@ -129,8 +129,8 @@ fn marks_follow_their_rows_and_q_ends_the_console() {
 fn marked_nodes_leave_when_the_operator_has_seen_what_happens() {
     let mut state = testing::state("nodes");
     let _ = press(&mut state, "gj  d");
-    let [Command::Forecast(asked)] = &state.take_commands()[..] else { panic!("no forecast") };
-    assert_eq!(asked.nodes.as_deref(), Some("eu-central-1,eu-central-2"));
+    let [Command::Forecast(requested)] = &state.take_commands()[..] else { panic!("no forecast") };
+    assert_eq!(requested.nodes.as_deref(), Some("eu-central-1,eu-central-2"));
     let _ = press(&mut state, "yx\u{1b}");
     assert_eq!((state.mode.clone(), state.take_commands()), (Mode::Rows, Vec::new()), "there is no forecast");
     let _ = press(&mut state, "d");
@@ -139,14 +139,16 @@ fn marked_nodes_leave_when_the_operator_has_seen_what_happens() {
     assert_eq!(state.take_commands().len(), 1, "the forecast is about another node");
     let _ = state.handle(testing::forecast("eu-central-1,eu-central-2"), Duration::ZERO);
     let _ = press(&mut state, "y");
-    let [Command::Tell(Told::Drain, targets)] = &state.take_commands()[..] else { panic!("no drain") };
+    let [Command::Drain(DrainAction::Drain, targets)] = &state.take_commands()[..] else {
+        panic!("no drain")
+    };
     assert_eq!((targets.len(), state.table().marked.len()), (2, 0));
     let drained =
         serde_json::from_value(json!([{"node": "eu-central-1", "stage": "draining", "error": null}]));
     let reply = |target: &str, result| DrainResult { target: target.to_owned(), result };
     let replies =
         vec![reply("eu-central-1", Ok(drained.unwrap())), reply("eu-central-2", Err("no answer".into()))];
-    let _ = state.handle(Event::Answer(Box::new(Answer::Told(replies))), Duration::ZERO);
+    let _ = state.handle(Event::Answer(Box::new(Answer::DrainResults(replies))), Duration::ZERO);
     let (notice, level) = state.notice.clone().unwrap();
     assert_eq!((notice.as_str(), level), ("eu-central-1 draining, eu-central-2: no answer", Level::Error));
 }
@@ -155,11 +157,11 @@ fn marked_nodes_leave_when_the_operator_has_seen_what_happens() {
 fn rows_that_a_filter_hides_do_not_leave_and_marks_can_be_removed() {
     let mut state = testing::state("nodes");
     let _ = press(&mut state, "g /us-\nd");
-    let asked = |state: &mut State| match &state.take_commands()[..] {
-        [Command::Forecast(asked)] => asked.nodes.clone().unwrap(),
+    let requested = |state: &mut State| match &state.take_commands()[..] {
+        [Command::Forecast(requested)] => requested.nodes.clone().unwrap(),
         other => panic!("{other:?}"),
     };
-    assert_eq!(asked(&mut state), "us-east-1");
+    assert_eq!(requested(&mut state), "us-east-1");
     let _ = press(&mut state, "\u{1b}\u{1b}");
     assert_eq!((keys(&state).len(), state.table().marked.len()), (4, 1));
     let _ = press(&mut state, "\u{1b}");
@@ -170,7 +172,9 @@ fn rows_that_a_filter_hides_do_not_leave_and_marks_can_be_removed() {
 fn regions_can_leave_and_come_back() {
     let mut state = testing::state("fleet");
     let _ = press(&mut state, "uy");
-    let [Command::Tell(Told::Undrain, targets)] = &state.take_commands()[..] else { panic!("no undrain") };
+    let [Command::Drain(DrainAction::Undrain, targets)] = &state.take_commands()[..] else {
+        panic!("no undrain")
+    };
     assert_eq!(targets[0].region.as_ref().unwrap().as_str(), "ap-south");
 }
 

@@ -14,8 +14,8 @@ pub(super) fn draw(state: &State, frame: &mut Frame<'_>, area: Rect) {
     for ((label, value), area) in PARTS.into_iter().zip(areas) {
         let last = history.last().map_or_else(|| "-".to_owned(), |sample| short(value(&sample)));
         let text = format!(" {label} {last} ");
-        let room = usize::from(area.width).saturating_sub(text.chars().count());
-        let bars = bars(&history.values(room, value));
+        let free_columns = usize::from(area.width).saturating_sub(text.chars().count());
+        let bars = bars(&history.values(free_columns, value));
         frame.render_widget(Line::from(vec![Span::raw(text), Span::styled(bars, state.theme.title())]), area);
     }
 }

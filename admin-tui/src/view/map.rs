@@ -54,7 +54,7 @@ fn draw_links(state: &State, context: &mut Context<'_>) {
 fn label(state: &State, context: &mut Context<'_>, region: &Region) {
     let text = match region_state(state.shown(), region) {
         ("ok", _) => format!("o {}", region.name),
-        (word, _) => format!("x {} {word}", region.name),
+        (condition_text, _) => format!("x {} {condition_text}", region.name),
     };
     let (_, level) = region_state(state.shown(), region);
     // Without the reset, the text would have the colour of the coastline below it.

@@ -5,21 +5,21 @@ use ratatui::widgets::Paragraph;
 
 use super::framed;
 use crate::state::{Change, State};
-use crate::wanted::Told;
+use crate::subscriptions::DrainAction;
 
 /// Returns the question with the forecast, and the area in which to draw it.
 pub(super) fn draw(state: &State, change: &Change, body: Rect) -> (Paragraph<'static>, Rect) {
     let names = change.names();
-    let text = match change.told {
-        Told::Undrain => format!("Undrain {names}?"),
-        Told::Drain => format!("Drain {names}?\n\n{}", consequences(state, change)),
+    let text = match change.action {
+        DrainAction::Undrain => format!("Undrain {names}?"),
+        DrainAction::Drain => format!("Drain {names}?\n\n{}", consequences(state, change)),
     };
     let width = body.width.min(WIDTH_MAX);
     let text = wrapped(&text, usize::from(width.saturating_sub(2)).max(1));
     let height = (text.lines().count() as u16 + 2).min(body.height);
     let x = body.x + (body.width - width) / 2;
     let y = body.y + (body.height - height) / 2;
-    (framed(text, format!(" {} ", change.told.label())), Rect { x, y, width, height })
+    (framed(text, format!(" {} ", change.action.label())), Rect { x, y, width, height })
 }
 
 fn consequences(state: &State, change: &Change) -> String {

@@ -1,7 +1,7 @@
 //! Draws the rows of a screen.
 
 use ratatui::Frame;
-use ratatui::layout::{Constraint, Rect, Size};
+use ratatui::layout::{Constraint, Position, Rect, Size};
 use ratatui::style::Modifier;
 use ratatui::text::Line;
 use ratatui::widgets::{self, Block, Paragraph, Table, TableState};
@@ -19,7 +19,6 @@ pub enum Hit {
     Title(usize),
 }
 
-/// The layout of the rows.
 struct RowLayout {
     rows: Vec<Row>,
     titles: Vec<String>,
@@ -66,7 +65,8 @@ impl RowLayout {
 }
 
 /// Returns the part at a position of a terminal with this size.
-pub fn hit(state: &State, size: Size, (column, line): (u16, u16)) -> Option<Hit> {
+pub fn hit(state: &State, size: Size, position: Position) -> Option<Hit> {
+    let Position { x: column, y: line } = position;
     let area = Areas::of(state, Rect::new(0, 0, size.width, size.height)).rows;
     let layout = RowLayout::of(state, area);
     if !layout.inner.contains((column, line).into()) || state.mode != Mode::Rows {
@@ -102,21 +102,22 @@ fn frame_title(state: &State, rows: &[Row]) -> String {
     let table = state.table();
     let filter = table.filter.text();
     let filter = if filter.is_empty() { String::new() } else { format!(" /{filter}") };
-    let wanted = if screen.name == "requests" { state.request_filter().to_string() } else { String::new() };
+    let request_filter =
+        if screen.name == "requests" { state.request_filter().to_string() } else { String::new() };
     let title = screen.note.map_or_else(|| rows.len().to_string(), |note| note(state.shown()));
     let marked = match rows.iter().filter(|row| table.marked.contains(&row.key)).count() {
         0 => String::new(),
         marked => format!(", {marked} marked"),
     };
-    format!(" {}{wanted} {title}{marked}{filter} ", screen.name)
+    format!(" {}{request_filter} {title}{marked}{filter} ", screen.name)
 }
 
 fn why_empty(state: &State) -> &'static str {
-    let is_asked = state.screen().lists.first().is_some_and(|list| state.shown().updated(*list).is_none());
+    let is_loading = state.screen().lists.first().is_some_and(|list| state.shown().updated(*list).is_none());
     match &state.link {
-        _ if is_asked && state.is_replay() => "not in the recording",
+        _ if is_loading && state.is_replay() => "not in the recording",
         _ if !state.table().filter.text().is_empty() => "no row matches the filter; Esc removes it",
-        Link::Connected(_) if is_asked => "loading",
+        Link::Connected(_) if is_loading => "loading",
         Link::Connected(_) if state.screen().name == "requests" => {
             "none yet; requests that a node may not record are not shown"
         }

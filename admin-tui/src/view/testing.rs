@@ -112,9 +112,9 @@ pub(crate) fn events() -> Vec<Event> {
         list(
             List::Tunnels,
             [
-                tunnel(("eu-central-1", "eu-central"), ("us-east-1", "us-east"), "usable", Some(88.4), 0.0),
-                tunnel(("us-east-1", "us-east"), ("eu-central-1", "eu-central"), "usable", Some(88.6), 0.02),
-                tunnel(("eu-central-1", "eu-central"), ("ap-south-1", "ap-south"), "unreachable", None, 0.0),
+                tunnel("eu-central-1", "eu-central", "us-east-1", "us-east", "usable", Some(88.4), 0.0),
+                tunnel("us-east-1", "us-east", "eu-central-1", "eu-central", "usable", Some(88.6), 0.02),
+                tunnel("eu-central-1", "eu-central", "ap-south-1", "ap-south", "unreachable", None, 0.0),
             ],
         ),
         list(List::Pools, [reported("eu-central-1", "eu-central", "acme/", &pool())]),
@@ -202,7 +202,7 @@ pub(crate) fn large() -> Vec<Event> {
         [1, 7, 11].map(|step| {
             let (from, from_region) = name(number);
             let (to, to_region) = peer(step);
-            tunnel((&from, &from_region), (&to, &to_region), "usable", Some((step * 20) as f64), 0.0)
+            tunnel(&from, &from_region, &to, &to_region, "usable", Some((step * 20) as f64), 0.0)
         })
     });
     let traffic = (0..400).map(|number| {
@@ -264,8 +264,10 @@ fn status(load: f32, received: f64, dead: &[&str]) -> Value {
 }
 
 fn tunnel(
-    (from, from_region): (&str, &str),
-    (to, to_region): (&str, &str),
+    from: &str,
+    from_region: &str,
+    to: &str,
+    to_region: &str,
     condition: &str,
     rtt_ms: Option<f64>,
     loss: f64,

@@ -74,17 +74,17 @@ fn clicks_hit_what_is_drawn_there() {
     let state = testing::state("tenants");
     let size = Size { width: 80, height: 24 };
     let text = as_text(&state, (80, 24));
-    let place = |wanted: &str| {
+    let place = |needle: &str| {
         let (line, found) =
-            text.lines().enumerate().find_map(|(at, line)| Some((at, line.find(wanted)?))).unwrap();
+            text.lines().enumerate().find_map(|(at, line)| Some((at, line.find(needle)?))).unwrap();
         let column = text.lines().nth(line).unwrap()[..found].chars().count();
         (column as u16, line as u16)
     };
-    assert_eq!(hit(&state, size, place("globex ")), Some(Hit::Row(1)));
-    assert_eq!(hit(&state, size, place("TENANT")), Some(Hit::Title(0)));
-    assert_eq!(hit(&state, size, place("POOLS")), Some(Hit::Title(4)));
-    assert_eq!(hit(&state, size, (0, 0)), None);
-    assert_eq!(hit(&state, size, (5, 20)), None, "below the last row");
+    assert_eq!(hit(&state, size, place("globex ").into()), Some(Hit::Row(1)));
+    assert_eq!(hit(&state, size, place("TENANT").into()), Some(Hit::Title(0)));
+    assert_eq!(hit(&state, size, place("POOLS").into()), Some(Hit::Title(4)));
+    assert_eq!(hit(&state, size, (0, 0).into()), None);
+    assert_eq!(hit(&state, size, (5, 20).into()), None, "below the last row");
 }
 
 #[test]

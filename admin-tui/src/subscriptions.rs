@@ -32,17 +32,19 @@ pub enum Command {
     /// Requests a forecast for draining nodes.
     Forecast(ForecastQuery),
     /// Drains or undrains nodes.
-    Tell(Told, Vec<DrainQuery>),
+    Drain(DrainAction, Vec<DrainQuery>),
 }
 
-/// A command for nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Told {
+pub enum DrainAction {
     /// Drain the nodes: they finish their requests and exit.
     Drain,
     /// Cancel a drain.
     Undrain,
 }
+
+#[doc(hidden)]
+pub use DrainAction as Told;
 
 /// Returns the target of a query for display.
 pub fn target(query: &DrainQuery) -> String {
@@ -53,7 +55,7 @@ pub fn target(query: &DrainQuery) -> String {
     }
 }
 
-impl Told {
+impl DrainAction {
     /// Returns the name of the command.
     pub fn label(self) -> &'static str {
         match self {
@@ -92,16 +94,14 @@ impl RequestFilter {
         }
         Ok(filter)
     }
-}
 
-impl RequestFilter {
     /// Returns whether a request matches.
     pub fn admits(&self, request: &LoggedRequest) -> bool {
         let class = request.status.map_or_else(|| "gone".to_owned(), |status| format!("{}xx", status / 100));
-        let is_outcome = |wanted: &String| {
-            *wanted == class
-                || *wanted == request.decision
-                || request.reason.as_ref().is_some_and(|reason| wanted == "refused" || wanted == reason)
+        let is_outcome = |criterion: &String| {
+            *criterion == class
+                || *criterion == request.decision
+                || request.reason.as_ref().is_some_and(|reason| criterion == "refused" || criterion == reason)
         };
         self.tenant.as_ref().is_none_or(|tenant| request.tenant.as_ref() == Some(tenant))
             && self.region.as_ref().is_none_or(|region| request.regions.contains(region))
