@@ -8,7 +8,6 @@ use graticule::world::Clock;
 use graticule_node_core::Moment;
 use tokio::time::Instant;
 
-/// The clocks of one host.
 #[derive(Debug)]
 pub(crate) struct HostClock {
     origin: Instant,

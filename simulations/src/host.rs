@@ -50,7 +50,6 @@ impl Host {
         }
     }
 
-    /// Returns the host's name.
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -40,18 +40,12 @@ pub struct Sample {
 pub enum Fate {
     /// A backend responded.
     Answered {
-        /// The status.
         status: u16,
         /// The backend's region.
         region: String,
     },
     /// A node refused the request, for a reason listed in docs/refusals.md.
-    Refused {
-        /// The status.
-        status: u16,
-        /// The reason.
-        reason: String,
-    },
+    Refused { status: u16, reason: String },
     /// There was no complete response.
     NoAnswer,
 }
@@ -80,7 +74,7 @@ impl Sample {
             tenant: scenario.loads[self.load].tenant.clone(),
             edge: scenario.fleet.region_of(&self.edge).map_or("", |region| &region.name).to_owned(),
             served_by: self.fate.region().map(str::to_owned),
-            fate: self.fate.word().to_owned(),
+            fate: self.fate.label().to_owned(),
             count: 0,
             slowest_ms: 0,
         }
@@ -100,7 +94,7 @@ impl Fate {
 
     /// Returns the result as an identifier: `served`, `backend-error`, the reason of a refusal, or
     /// `no-answer`.
-    pub fn word(&self) -> &str {
+    pub fn label(&self) -> &str {
         match self {
             Self::Answered { .. } if self.is_served() => "served",
             Self::Answered { .. } => "backend-error",

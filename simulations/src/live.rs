@@ -57,7 +57,6 @@ pub enum Phase {
 /// The result of a live run.
 #[derive(Debug)]
 pub struct LiveRun {
-    /// The outcome.
     pub outcome: Outcome,
     /// The maximum timer delay on this machine, if it was long enough for healthy nodes to suspect each
     /// other.
@@ -88,6 +87,6 @@ pub async fn run(
     phase.set(Phase::Playing(Instant::now()));
     let live = Live::new(Rc::clone(&fleet), recorder.clone());
     let outcome = perform(scenario.clone(), seed, Box::new(live), recorder).await;
-    let late = Some(latest.get()).filter(|late| *late >= lag::TOLD_FROM);
+    let late = Some(latest.get()).filter(|late| *late >= lag::REPORTED_LAG_MIN);
     Ok(LiveRun { outcome, late })
 }

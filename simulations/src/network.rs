@@ -113,7 +113,9 @@ impl Network {
         if sooner {
             self.sooner.notify_one();
         }
-        wakes.into_iter().for_each(Waker::wake);
+        for waker in wakes {
+            waker.wake();
+        }
         result
     }
 
@@ -164,7 +166,7 @@ impl State {
 impl Wire {
     /// Returns how a datagram of this many bytes, sent now, is delivered; `None` if it is lost.
     pub(crate) fn cross(&mut self, from: HostId, to: HostId, bytes: usize) -> Option<Delivery> {
-        self.links.cross(&self.hosts, (from, to), (bytes, self.now))
+        self.links.cross(&self.hosts, from, to, bytes, self.now)
     }
 
     /// Schedules `event` for `due`.

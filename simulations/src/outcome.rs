@@ -111,9 +111,7 @@ pub struct Violation {
 /// A node of the fleet.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeFacts {
-    /// The node's name.
     pub name: String,
-    /// The node's region.
     pub region: String,
     /// The country whose law applies.
     pub country: String,
@@ -153,7 +151,6 @@ pub struct FaultFacts {
 pub struct Bucket {
     /// The start of the interval.
     pub at_ms: i64,
-    /// The tenant.
     pub tenant: String,
     /// The region of the edge that they were sent to.
     pub edge: String,

@@ -12,10 +12,8 @@ mod node;
 
 pub(crate) use node::NodePlan;
 
-/// The plan of a fleet.
 #[derive(Debug, Clone)]
 pub struct FleetPlan {
-    /// The regions.
     pub regions: Vec<RegionPlan>,
     /// The tenants whose requests are served.
     pub tenants: Vec<TenantPlan>,
@@ -44,7 +42,6 @@ pub struct IssuerPlan {
 /// A region. Its nodes are named `<region>-1`, `<region>-2` and so on.
 #[derive(Debug, Clone)]
 pub struct RegionPlan {
-    /// The name of the region.
     pub name: String,
     /// The country whose law applies.
     pub country: Country,
@@ -60,7 +57,6 @@ pub struct RegionPlan {
     pub backend_latency: Duration,
 }
 
-/// A tenant.
 #[derive(Debug, Clone)]
 pub struct TenantPlan {
     /// The tenant's ID; its requests are sent to the host `<id>.example`.
@@ -114,7 +110,6 @@ impl RegionPlan {
         }
     }
 
-    /// Returns the names of the region's nodes.
     pub fn node_names(&self) -> impl Iterator<Item = String> {
         (1..=self.nodes).map(|number| format!("{}-{number}", self.name))
     }
@@ -129,7 +124,6 @@ impl FleetPlan {
         self.regions.iter().find(|region| region.name == name)
     }
 
-    /// Returns the region of a node.
     pub fn region_of(&self, node: &str) -> Option<&RegionPlan> {
         self.regions.iter().find(|region| region.node_names().any(|name| name == node))
     }
@@ -200,7 +194,6 @@ pub(crate) fn tenant_path(tenant: &str) -> String {
     format!("tenants/{tenant}.toml")
 }
 
-/// Returns the DNS name of a node.
 pub(crate) fn dns_name(node: &str) -> String {
     format!("{node}.nodes.example")
 }

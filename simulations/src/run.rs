@@ -149,27 +149,27 @@ pub(crate) async fn perform(
     recorder: EventRecorder,
 ) -> Outcome {
     recorder.begin();
-    let stage = Rc::new(RunContext::new(scenario, seed, driver, recorder));
-    let watching = task::spawn("watch", watch::watch(Rc::clone(&stage)));
-    let faults = task::spawn("faults", faults::play(Rc::clone(&stage)));
-    let records = task::spawn("records", records::watch(Rc::clone(&stage)));
-    let agreement = task::spawn("convergence", convergence::check(Rc::clone(&stage)));
-    let equality = task::spawn("equal documents", documents::check(Rc::clone(&stage)));
-    for load in 0..stage.scenario.loads.len() {
-        task::spawn_detached("load", clients::play(Rc::clone(&stage), load));
+    let context = Rc::new(RunContext::new(scenario, seed, driver, recorder));
+    let watching = task::spawn("watch", watch::watch(Rc::clone(&context)));
+    let faults = task::spawn("faults", faults::play(Rc::clone(&context)));
+    let records = task::spawn("records", records::watch(Rc::clone(&context)));
+    let agreement = task::spawn("convergence", convergence::check(Rc::clone(&context)));
+    let equality = task::spawn("equal documents", documents::check(Rc::clone(&context)));
+    for load in 0..context.scenario.loads.len() {
+        task::spawn_detached("load", clients::play(Rc::clone(&context), load));
     }
-    for (position, objective) in stage.scenario.objectives.iter().enumerate() {
+    for (position, objective) in context.scenario.objectives.iter().enumerate() {
         if objective.demand.is_about_traffic() {
-            task::spawn_detached("traffic", traffic::measure(Rc::clone(&stage), position));
+            task::spawn_detached("traffic", traffic::measure(Rc::clone(&context), position));
         }
     }
-    sleep_until(stage.zero + stage.scenario.duration).await;
-    stage.until_answered().await;
-    growth::check(&stage);
-    invariants::within_budgets(&stage);
-    records::read(&stage);
+    sleep_until(context.zero + context.scenario.duration).await;
+    context.until_answered().await;
+    growth::check(&context);
+    invariants::within_budgets(&context);
+    records::read(&context);
     drop((watching, faults, records, agreement, equality));
-    stage.outcome()
+    context.outcome()
 }
 
 impl RunContext {

@@ -28,7 +28,6 @@ pub struct Survey {
     pub nodes: u16,
     /// The number of regions.
     pub regions: usize,
-    /// The seed.
     pub seed: u64,
     /// Time from the start of all nodes until all gossip views were equal.
     pub agreed_after_start_ms: u64,
@@ -208,10 +207,10 @@ impl Death {
 
     /// Returns the time until all other nodes' gossip views show it as dead, or `None` if some never do.
     fn agreed_after_ms(&self, outcome: &Outcome) -> Option<u64> {
-        let told = outcome.views.iter().filter(|change| change.about == self.node && !change.alive);
-        let told: Vec<_> = told.filter(|change| change.at_ms >= self.at_ms).collect();
-        let last = told.iter().map(|change| change.at_ms).max()?;
-        (told.len() + 1 == outcome.nodes.len()).then(|| u64::try_from(last - self.at_ms).ok())?
+        let detections = outcome.views.iter().filter(|change| change.about == self.node && !change.alive);
+        let detections: Vec<_> = detections.filter(|change| change.at_ms >= self.at_ms).collect();
+        let last = detections.iter().map(|change| change.at_ms).max()?;
+        (detections.len() + 1 == outcome.nodes.len()).then(|| u64::try_from(last - self.at_ms).ok())?
     }
 }
 

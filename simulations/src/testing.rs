@@ -30,8 +30,8 @@ const SAMPLE: [&str; 9] = [
 
 fn parse(changes: &[&str]) -> (Option<Scenario>, Vec<Diagnostic>) {
     let key = |line: &str| line.split(" = ").next().map(str::to_owned);
-    let kept = SAMPLE.iter().filter(|line| changes.iter().all(|change| key(change) != key(line)));
-    let lines: Vec<_> = kept.chain(changes).copied().collect();
+    let unchanged = SAMPLE.iter().filter(|line| changes.iter().all(|change| key(change) != key(line)));
+    let lines: Vec<_> = unchanged.chain(changes).copied().collect();
     Scenario::parse("sample", &Source::new("sample.toml", lines.join("\n")))
 }
 

@@ -48,8 +48,8 @@ fn run_exits_with_0_if_passed_and_1_if_failed() {
     let outcome: Outcome = serde_json::from_slice(&failed.stdout).unwrap();
     assert!(!outcome.passed && outcome.objectives.len() == 1 && outcome.violations.is_empty());
     let missed = text(&sim(&["run", bad.to_str().unwrap()]).stdout);
-    let told = missed.lines().filter(|line| line.trim_start().starts_with("at ")).count();
-    assert_eq!(told, 6, "the first three and the last three: {missed}");
+    let examples = missed.lines().filter(|line| line.trim_start().starts_with("at ")).count();
+    assert_eq!(examples, 6, "the first three and the last three: {missed}");
     assert!(missed.contains(": any/0 to one-1: served by one after "), "{missed}");
 }
 
@@ -133,8 +133,11 @@ fn errors_in_files_are_reported_with_location_and_exit_status_1() {
 fn missing_scenarios_result_in_exit_status_2() {
     let output = sim(&["run", "region-lots"]);
     assert_eq!(output.status.code(), Some(2));
-    let said = text(&output.stderr);
-    assert!(said.contains("no file and no scenario `region-lots`; did you mean `region-lost`?"), "{said}");
+    let stderr = text(&output.stderr);
+    assert!(
+        stderr.contains("no file and no scenario `region-lots`; did you mean `region-lost`?"),
+        "{stderr}"
+    );
     let directory = sim(&["run", env!("CARGO_MANIFEST_DIR")]);
     assert_eq!(directory.status.code(), Some(2));
     assert!(text(&directory.stderr).contains("is a directory: name one of the scenarios in it"));
@@ -203,8 +206,8 @@ fn scale_prints_one_scenario_at_a_time() {
 fn live_reports_unsupported_scenarios_with_their_location() {
     let output = sim(&["live", &own("fleets/forty-death.toml")]);
     assert_eq!(output.status.code(), Some(2));
-    let said = text(&output.stderr);
-    assert!(said.contains("forty-death.toml:9:2: error: 40 nodes are too many"), "{said}");
+    let stderr = text(&output.stderr);
+    assert!(stderr.contains("forty-death.toml:9:2: error: 40 nodes are too many"), "{stderr}");
 }
 
 #[test]

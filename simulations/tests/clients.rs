@@ -98,8 +98,8 @@ fn timeouts_count_against_an_objective_that_lists_the_first_and_last() {
         "the retransmitted SYN was also too early: {last:?}"
     );
     assert_eq!((&*first.edge, &*first.fate), ("eu-central-1", "no-answer"));
-    let asked = lines("ask", "patient").into_iter().find(|line| line.who == first.request);
-    assert_eq!(asked.map(|line| line.at_us), Some(first.at_us), "the trace contains the request");
+    let request_line = lines("ask", "patient").into_iter().find(|line| line.who == first.request);
+    assert_eq!(request_line.map(|line| line.at_us), Some(first.at_us), "the trace contains the request");
 }
 
 #[test]
@@ -123,8 +123,8 @@ fn failovers_are_counted_at_the_first_edge_and_every_retry_is_traced() {
     );
     let retries = lines("retry", "visitors");
     assert!(retries.len() as u64 >= elsewhere, "{} of {elsewhere}", retries.len());
-    let told = "eu-central-1 gave no connection within 1s; eu-west-1 is next";
-    assert!(retries.iter().all(|line| line.what == told), "{retries:?}");
+    let expected_text = "eu-central-1 gave no connection within 1s; eu-west-1 is next";
+    assert!(retries.iter().all(|line| line.what == expected_text), "{retries:?}");
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn nothing_is_violated(stage: &Stage, faults: &[&str]) -> Outcome {
 }
 
 /// Returns the trace events of a node.
-fn said_of<'o>(outcome: &'o Outcome, node: &str) -> Vec<&'o str> {
+fn lines_of<'o>(outcome: &'o Outcome, node: &str) -> Vec<&'o str> {
     let lines = outcome.trace.iter().filter(|line| line.kind == "node" && line.who == node);
     lines.map(|line| &*line.what).collect()
 }
@@ -138,7 +138,7 @@ fn a_node_that_is_down_ignores_other_faults() {
     for after in ["drain", "stall"] {
         let done = format!("kind = \"{after}\"\nat = \"5s\"\nnodes = [\"de-1\"]");
         let outcome = nothing_is_violated(&PLAIN, &[dies, &done]);
-        assert_eq!(said_of(&outcome, "de-1").len(), 3, "it crashes, ignores the fault, and starts");
+        assert_eq!(lines_of(&outcome, "de-1").len(), 3, "it crashes, ignores the fault, and starts");
     }
 }
 
@@ -160,10 +160,10 @@ fn a_node_that_cannot_start_is_retried_until_it_does() {
         |lasts: &str| format!("kind = \"geo\"\nat = \"3s\"\n{lasts}\nnodes = [\"de-1\"]\nhow = \"garbage\"");
     let dies = "kind = \"crash\"\nat = \"4s\"\nfor = \"3s\"\nnodes = [\"de-1\"]";
     let never = nothing_is_violated(&PLAIN, &[&broken(""), dies]);
-    let said = said_of(&never, "de-1");
-    assert!(matches!(said[..], ["dies", why] if why.starts_with("cannot start: ")), "{said:?}");
+    let logged = lines_of(&never, "de-1");
+    assert!(matches!(logged[..], ["dies", why] if why.starts_with("cannot start: ")), "{logged:?}");
     let late = nothing_is_violated(&PLAIN, &[&broken("for = \"9s\""), dies]);
-    assert_eq!(said_of(&late, "de-1").last(), Some(&"starts"));
+    assert_eq!(lines_of(&late, "de-1").last(), Some(&"starts"));
 }
 
 #[test]

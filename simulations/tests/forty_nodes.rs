@@ -39,16 +39,16 @@ fn a_crash_is_detected_by_all_in_time_and_views_agree_within_three_seconds() {
         latest = latest.max(after);
     }
 
-    let told = outcome.views.iter().filter(|change| change.about == DEAD && change.at_ms >= death);
-    let told: BTreeMap<_, _> =
-        told.map(|change| (change.from.clone(), (change.at_ms, change.alive))).collect();
+    let detections = outcome.views.iter().filter(|change| change.about == DEAD && change.at_ms >= death);
+    let detections: BTreeMap<_, _> =
+        detections.map(|change| (change.from.clone(), (change.at_ms, change.alive))).collect();
     assert_eq!(
-        told.keys().cloned().collect::<BTreeSet<_>>(),
+        detections.keys().cloned().collect::<BTreeSet<_>>(),
         survivors,
         "the nodes whose gossip view changed"
     );
-    assert!(told.values().all(|(at, alive)| !alive && at - death <= 3_000), "{told:?}");
-    let agreed = told.values().map(|(at, _)| at - death).max().unwrap();
+    assert!(detections.values().all(|(at, alive)| !alive && at - death <= 3_000), "{detections:?}");
+    let agreed = detections.values().map(|(at, _)| at - death).max().unwrap();
     println!("detected by all after {latest} ms; all views agree after {agreed} ms");
 }
 

@@ -95,10 +95,11 @@ fn peers_reconnect_to_a_restarted_node_before_the_idle_timeout() {
 
 /// Sends requests continuously, in turn to all ready nodes of a region. Counts successes and records
 /// failures.
-async fn ask_for_ever(
+async fn request_for_ever(
     fleet: Rc<Fleet>,
-    (region, tenant): (&'static str, &'static str),
-    told: Rc<RequestCounts>,
+    region: &'static str,
+    tenant: &'static str,
+    counts: Rc<RequestCounts>,
 ) {
     for at in 0usize.. {
         let ready: Vec<_> = fleet
@@ -108,8 +109,8 @@ async fn ask_for_ever(
             .collect();
         let edge = &ready[at % ready.len()];
         match fleet.get(edge, &format!("{tenant}.example"), "/").await {
-            Ok(answer) if answer.status == 200 => told.served.set(told.served.get() + 1),
-            other => told.failed.borrow_mut().push(format!("{edge}: {other:?}")),
+            Ok(answer) if answer.status == 200 => counts.served.set(counts.served.get() + 1),
+            other => counts.failed.borrow_mut().push(format!("{edge}: {other:?}")),
         }
         sleep(7 * MS).await;
     }
@@ -126,10 +127,10 @@ fn nodes_are_upgraded_in_turn_without_failing_requests() {
     let (served, failed) = story(7, 2, async |_, fleet| {
         let all_ready = || fleet.machines().all(graticule_sim::fleet::Machine::is_ready);
         until("all are ready", 3 * SECOND, all_ready).await;
-        let told = Rc::new(RequestCounts::default());
+        let counts = Rc::new(RequestCounts::default());
         let clients = ["eu-central", "us-east"].into_iter().flat_map(|region| {
             ["berlin", "boston"].map(|tenant| {
-                task::spawn("client", ask_for_ever(Rc::clone(&fleet), (region, tenant), Rc::clone(&told)))
+                task::spawn("client", request_for_ever(Rc::clone(&fleet), region, tenant, Rc::clone(&counts)))
             })
         });
         let clients: Vec<_> = clients.collect();
@@ -141,7 +142,7 @@ fn nodes_are_upgraded_in_turn_without_failing_requests() {
             fleet.wait_until_connected(2 * SECOND).await.unwrap();
         }
         drop(clients);
-        (told.served.get(), told.failed.take())
+        (counts.served.get(), counts.failed.take())
     });
     assert!(failed.is_empty(), "{} of {served}: {failed:#?}", failed.len());
     assert!(served > 1_000, "too little load: {served}");
@@ -153,9 +154,9 @@ fn a_draining_node_is_known_to_drain_and_never_suspected() {
         let node = fleet.machine("eu-central-1").unwrap();
         node.drain().unwrap();
         let seen = || fleet.condition("us-east-1", "eu-central-1").unwrap();
-        let told =
+        let counts =
             until("the peer knows about the drain", SECOND, || seen() == Some(Condition::Draining)).await;
-        assert!(told < 300 * MS, "known after {told:?}");
+        assert!(counts < 300 * MS, "known after {counts:?}");
         node.undrain().unwrap();
         until("the peer knows that the drain is cancelled", SECOND, || seen() == Some(Condition::Usable))
             .await;

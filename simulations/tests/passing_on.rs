@@ -11,7 +11,7 @@ use graticule_sim::fleet::{Fleet, FleetPlan, RegionPlan, TenantPlan};
 use serde_json::Value;
 
 /// A node that is not a seed, because all nodes dial the seeds.
-const ASKED: &str = "eu-central-9";
+const REQUESTED: &str = "eu-central-9";
 
 fn plan() -> FleetPlan {
     let region = |name: &str, country: &str, latitude, longitude| {
@@ -42,11 +42,11 @@ fn admin_requests_reach_nodes_without_a_tunnel_through_neighbours() {
         let fleet = Fleet::start(&simulation, &plan()).await.unwrap();
         fleet.wait_until_agreed(Duration::from_mins(1)).await.unwrap();
         let tunnels: Value =
-            serde_json::from_slice(&fleet.admin(ASKED, "/v1/tunnels").await.unwrap().body).unwrap();
+            serde_json::from_slice(&fleet.admin(REQUESTED, "/v1/tunnels").await.unwrap().body).unwrap();
         assert!(tunnels.as_array().unwrap().len() < 31, "there is a tunnel to every node");
         for edge in fleet.plan().node_names() {
             let path = format!("/v1/why?tenant=globe&edge={edge}");
-            let answer = fleet.admin(ASKED, &path).await.unwrap();
+            let answer = fleet.admin(REQUESTED, &path).await.unwrap();
             assert_eq!(answer.status, 200, "{edge}: {}", answer.text());
             assert!(answer.text().contains(&format!("\"edge\":\"{edge}\"")), "{}", answer.text());
         }

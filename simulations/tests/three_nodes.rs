@@ -76,14 +76,15 @@ fn plan(third: &str) -> FleetPlan {
 
 /// Runs a test with this fleet, starting when all nodes are connected.
 fn story<T: Send + 'static>(
-    (seed, third): (u64, &'static str),
+    seed: u64,
+    third: &'static str,
     tell: impl AsyncFnOnce(Simulation, Fleet) -> T + Send + 'static,
 ) -> T {
     crate::logging::init();
     Simulation::run(seed, move |simulation| async move {
         let fleet = Fleet::start(&simulation, &plan(third)).await.unwrap();
-        let met = fleet.wait_until_connected(10 * SECOND).await.unwrap();
-        assert!(met < 2 * SECOND, "the nodes were connected after {met:?}");
+        let connected = fleet.wait_until_connected(10 * SECOND).await.unwrap();
+        assert!(connected < 2 * SECOND, "the nodes were connected after {connected:?}");
         tell(simulation, fleet).await
     })
     .unwrap()
@@ -102,7 +103,7 @@ fn reason(answer: &Answer) -> String {
 
 #[test]
 fn requests_are_served_in_the_nearest_allowed_region() {
-    story((1, "ap-southeast"), async |_, fleet| {
+    story(1, "ap-southeast", async |_, fleet| {
         // Tenant, edge, the region that serves, and the round trip between edge and region.
         let cases = [
             ("berlin", EU, "eu-central", Duration::ZERO),
@@ -142,7 +143,7 @@ fn requests_are_served_in_the_nearest_allowed_region() {
 
 #[test]
 fn forbidden_requests_are_refused_and_reach_no_backend() {
-    story((2, "ap-southeast"), async |_, fleet| {
+    story(2, "ap-southeast", async |_, fleet| {
         for edge in [EU, US, AP] {
             // The location of 10.0.0.0/8 is unknown, and this tenant's rules depend on the location.
             let answer = fleet.get(edge, "careful.example", "/").await.unwrap();
@@ -168,16 +169,18 @@ struct TimedResponse {
 
 /// Sends requests for `span`, every 10 ms for at most two seconds or else every 100 ms, and waits for
 /// all responses.
-async fn ask_steadily(
+async fn request_steadily(
     fleet: &Fleet,
-    (edge, method, tenant): (&str, &Method, &str),
+    edge: &str,
+    method: &Method,
+    tenant: &str,
     span: Duration,
 ) -> Vec<TimedResponse> {
     let began = Instant::now();
     let host = format!("{tenant}.example");
     let pause = if span > 2 * SECOND { 100 * MS } else { 10 * MS };
     let count = span.as_millis() / pause.as_millis();
-    let asked = (0..count as u32).map(|number| {
+    let responses = (0..count as u32).map(|number| {
         let host = &host;
         async move {
             let after = pause * number;
@@ -185,7 +188,7 @@ async fn ask_steadily(
             TimedResponse { after, answer: fleet.send(edge, request(method, host)).await.unwrap() }
         }
     });
-    join_all(asked).await
+    join_all(responses).await
 }
 
 fn request(method: &Method, host: &str) -> Request<Full<Bytes>> {
@@ -212,17 +215,17 @@ async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output>
 
 #[test]
 fn a_crashed_region_gets_no_requests_and_its_tenants_fail_over_where_allowed() {
-    story((3, "uk-south"), async |_, fleet| {
+    story(3, "uk-south", async |_, fleet| {
         // By now, preferences have settled and every round trip is known.
         sleep(3 * SECOND).await;
         fleet.machine(EU).unwrap().crash();
         // 3 x RTT is shorter than this for both remaining nodes.
         let promised = 250 * MS;
         let (dead_end, spread, posted, global) = tokio::join!(
-            ask_steadily(&fleet, (US, &Method::GET, "berlin"), 2 * SECOND),
-            ask_steadily(&fleet, (US, &Method::GET, "zurich"), 2 * SECOND),
-            ask_steadily(&fleet, (UK, &Method::POST, "zurich"), SECOND),
-            ask_steadily(&fleet, (US, &Method::GET, "globe"), 2 * SECOND),
+            request_steadily(&fleet, US, &Method::GET, "berlin", 2 * SECOND),
+            request_steadily(&fleet, US, &Method::GET, "zurich", 2 * SECOND),
+            request_steadily(&fleet, UK, &Method::POST, "zurich", SECOND),
+            request_steadily(&fleet, US, &Method::GET, "globe", 2 * SECOND),
         );
         let us_uk_rtt = 60 * MS;
         for TimedResponse { after, answer } in spread.iter().chain(&posted) {
@@ -256,7 +259,7 @@ fn a_crashed_region_gets_no_requests_and_its_tenants_fail_over_where_allowed() {
 #[test]
 fn every_peer_suspects_a_crashed_node_within_three_round_trips() {
     for (seed, dead) in [(4, EU), (5, US), (6, AP)] {
-        story((seed, "ap-southeast"), async move |_, fleet| {
+        story(seed, "ap-southeast", async move |_, fleet| {
             sleep(3 * SECOND).await;
             fleet.machine(dead).unwrap().crash();
             let crashed = Instant::now();
@@ -283,7 +286,7 @@ fn every_peer_suspects_a_crashed_node_within_three_round_trips() {
 #[test]
 fn a_restarted_node_is_used_again_within_seconds() {
     for (seed, down) in [(7, 500 * MS), (8, 3 * SECOND), (9, 20 * SECOND), (10, 90 * SECOND)] {
-        story((seed, "ap-southeast"), async move |_, fleet| {
+        story(seed, "ap-southeast", async move |_, fleet| {
             let machine = fleet.machine(EU).unwrap();
             let generation = async |fleet: &Fleet| {
                 let view = fleet.view(US).await.unwrap();
@@ -308,8 +311,8 @@ fn a_restarted_node_is_used_again_within_seconds() {
             assert!(started.elapsed() < promised, "after {:?}, {down:?} down", started.elapsed());
             sleep(SECOND).await;
             assert!(generation(&fleet).await > Some(before), "the restart has a higher generation");
-            let served = ask_steadily(&fleet, (US, &Method::GET, "berlin"), SECOND).await;
-            assert!(served.iter().all(|asked| asked.answer.status == 200));
+            let served = request_steadily(&fleet, US, &Method::GET, "berlin", SECOND).await;
+            assert!(served.iter().all(|responses| responses.answer.status == 200));
         });
     }
 }
@@ -336,7 +339,7 @@ async fn all_see_all_alive(fleet: &Fleet) -> bool {
 }
 
 /// Cuts or restores the link from one node to another, in this direction only.
-fn cut(simulation: &Simulation, fleet: &Fleet, (from, to): (&str, &str), cut: bool) {
+fn cut(simulation: &Simulation, fleet: &Fleet, from: &str, to: &str, cut: bool) {
     let host = |node| fleet.machine(node).unwrap().host();
     simulation.change_link(host(from), host(to), |link| link.cut = cut);
 }
@@ -349,9 +352,9 @@ fn conditions(fleet: &Fleet) -> [Condition; 4] {
 #[test]
 fn a_link_cut_in_one_direction_makes_both_nodes_suspect_until_it_is_restored() {
     use Condition::{Suspect, Usable};
-    story((11, "ap-southeast"), async |simulation, fleet| {
+    story(11, "ap-southeast", async |simulation, fleet| {
         sleep(3 * SECOND).await;
-        cut(&simulation, &fleet, (EU, US), true);
+        cut(&simulation, &fleet, EU, US, true);
         let suspected = until(SECOND, async || conditions(&fleet)[..2] == [Suspect; 2]).await;
         assert!(suspected < 300 * MS, "suspected after {suspected:?}");
         // Responses between these two nodes are lost, but Singapore receives messages from both, so
@@ -363,7 +366,7 @@ fn a_link_cut_in_one_direction_makes_both_nodes_suspect_until_it_is_restored() {
         let refused = fleet.get(US, "berlin.example", "/").await.unwrap();
         assert_eq!((refused.status.as_u16(), &*reason(&refused)), (503, "no-compliant-region"));
 
-        cut(&simulation, &fleet, (EU, US), false);
+        cut(&simulation, &fleet, EU, US, false);
         let trusted = until(SECOND, async || conditions(&fleet) == [Usable; 4]).await;
         assert!(trusted < 300 * MS, "trusted after {trusted:?}");
         assert_eq!(fleet.get(US, "berlin.example", "/").await.unwrap().text(), "eu-central");
@@ -373,11 +376,11 @@ fn a_link_cut_in_one_direction_makes_both_nodes_suspect_until_it_is_restored() {
 #[test]
 fn views_agree_again_after_a_partition() {
     use Condition::{Suspect, Unreachable, Usable};
-    story((12, "ap-southeast"), async |simulation, fleet| {
+    story(12, "ap-southeast", async |simulation, fleet| {
         sleep(3 * SECOND).await;
         let ways = [(EU, US), (US, EU), (EU, AP), (AP, EU)];
         for way in ways {
-            cut(&simulation, &fleet, way, true);
+            cut(&simulation, &fleet, way.0, way.1, true);
         }
         let suspected = until(SECOND, async || conditions(&fleet) == [Suspect; 4]).await;
         assert!(suspected < 350 * MS, "suspected after {suspected:?}");
@@ -392,7 +395,7 @@ fn views_agree_again_after_a_partition() {
         assert_eq!(local.text(), "eu-central", "tenants continue to be served in their own region");
 
         for way in ways {
-            cut(&simulation, &fleet, way, false);
+            cut(&simulation, &fleet, way.0, way.1, false);
         }
         // The backoff between connection attempts had grown to 10 s, and an attempt takes 3 s. A
         // successful attempt ends the backoff of the other node.
@@ -410,23 +413,26 @@ fn lose(simulation: &Simulation, fleet: &Fleet, share: f64) {
 }
 
 /// Returns the number of successful requests and the median of their durations.
-fn answered(asked: &[TimedResponse]) -> (usize, Duration) {
-    let mut took: Vec<_> =
-        asked.iter().filter(|asked| asked.answer.status == 200).map(|asked| asked.answer.took).collect();
+fn answered(responses: &[TimedResponse]) -> (usize, Duration) {
+    let mut took: Vec<_> = responses
+        .iter()
+        .filter(|responses| responses.answer.status == 200)
+        .map(|responses| responses.answer.took)
+        .collect();
     took.sort_unstable();
     (took.len(), took.get(took.len() / 2).copied().unwrap_or_default())
 }
 
 #[test]
 fn packet_loss_of_a_fifth_for_a_minute_fails_requests_but_evicts_no_node() {
-    story((13, "ap-southeast"), async |simulation, fleet| {
+    story(13, "ap-southeast", async |simulation, fleet| {
         sleep(3 * SECOND).await;
         lose(&simulation, &fleet, 0.2);
         let (us, ap, posted, local) = tokio::join!(
-            ask_steadily(&fleet, (US, &Method::GET, "berlin"), MINUTE),
-            ask_steadily(&fleet, (AP, &Method::GET, "berlin"), MINUTE),
-            ask_steadily(&fleet, (AP, &Method::POST, "berlin"), MINUTE),
-            ask_steadily(&fleet, (US, &Method::GET, "globe"), MINUTE),
+            request_steadily(&fleet, US, &Method::GET, "berlin", MINUTE),
+            request_steadily(&fleet, AP, &Method::GET, "berlin", MINUTE),
+            request_steadily(&fleet, AP, &Method::POST, "berlin", MINUTE),
+            request_steadily(&fleet, US, &Method::GET, "globe", MINUTE),
         );
         println!("of {}: {:?} {:?} {:?}", us.len(), answered(&us), answered(&ap), answered(&posted));
         assert_eq!(answered(&local).0, local.len(), "requests served locally do not fail");
@@ -446,7 +452,7 @@ fn packet_loss_of_a_fifth_for_a_minute_fails_requests_but_evicts_no_node() {
         until(15 * SECOND, async || fleet.is_fully_connected().unwrap() && all_see_all_alive(&fleet).await)
             .await;
         sleep(SECOND).await;
-        let after = ask_steadily(&fleet, (AP, &Method::POST, "berlin"), SECOND).await;
+        let after = request_steadily(&fleet, AP, &Method::POST, "berlin", SECOND).await;
         assert_eq!(answered(&after).0, after.len());
     });
 }
@@ -454,7 +460,7 @@ fn packet_loss_of_a_fifth_for_a_minute_fails_requests_but_evicts_no_node() {
 /// Runs 15 seconds with a crash after 2 s, a restart after 5 s, and a cut from 10 s to 12 s. Returns the
 /// requests that backends received and the responses that clients received.
 fn eventful(seed: u64) -> (Vec<ReceivedRequest>, Vec<TimedResponse>) {
-    story((seed, "ap-southeast"), async |simulation, fleet| {
+    story(seed, "ap-southeast", async |simulation, fleet| {
         // The time until all nodes are connected depends on the peers that gossip selects.
         sleep(BEGIN.saturating_sub(simulation.elapsed())).await;
         let events = async {
@@ -463,18 +469,18 @@ fn eventful(seed: u64) -> (Vec<ReceivedRequest>, Vec<TimedResponse>) {
             sleep(3 * SECOND).await;
             fleet.machine(EU).unwrap().start().await.unwrap();
             sleep(5 * SECOND).await;
-            cut(&simulation, &fleet, (AP, EU), true);
+            cut(&simulation, &fleet, AP, EU, true);
             sleep(2 * SECOND).await;
-            cut(&simulation, &fleet, (AP, EU), false);
+            cut(&simulation, &fleet, AP, EU, false);
         };
-        let (mut asked, posted, global, ()) = tokio::join!(
-            ask_steadily(&fleet, (US, &Method::GET, "berlin"), 15 * SECOND),
-            ask_steadily(&fleet, (AP, &Method::POST, "berlin"), 15 * SECOND),
-            ask_steadily(&fleet, (EU, &Method::GET, "globe"), SECOND),
+        let (mut responses, posted, global, ()) = tokio::join!(
+            request_steadily(&fleet, US, &Method::GET, "berlin", 15 * SECOND),
+            request_steadily(&fleet, AP, &Method::POST, "berlin", 15 * SECOND),
+            request_steadily(&fleet, EU, &Method::GET, "globe", SECOND),
             events,
         );
-        asked.extend(posted.into_iter().chain(global));
-        (fleet.received(), asked)
+        responses.extend(posted.into_iter().chain(global));
+        (fleet.received(), responses)
     })
 }
 
@@ -482,17 +488,17 @@ fn eventful(seed: u64) -> (Vec<ReceivedRequest>, Vec<TimedResponse>) {
 /// own random numbers and of hash maps: included are all events before the crash, with millisecond
 /// precision, and later the results of requests that were not sent while views were changing.
 fn decided_by_seed(
-    (received, asked): &(Vec<ReceivedRequest>, Vec<TimedResponse>),
+    (received, responses): &(Vec<ReceivedRequest>, Vec<TimedResponse>),
 ) -> (Vec<ReceivedRequest>, Vec<(Duration, u16, String)>) {
     let early = received.iter().take_while(|receipt| receipt.at < BEGIN + 2 * SECOND).cloned().collect();
     let settled = [2_500..5_000, 9_000..10_000, 10_500..12_000, 12_500..15_000];
     let is_settled =
-        |asked: &&TimedResponse| settled.iter().any(|span| span.contains(&asked.after.as_millis()));
+        |responses: &&TimedResponse| settled.iter().any(|span| span.contains(&responses.after.as_millis()));
     let outcome = |TimedResponse { after, answer }: &TimedResponse| {
         let what = if answer.status == 200 { answer.text() } else { reason(answer) };
         (*after, answer.status.as_u16(), what)
     };
-    (early, asked.iter().filter(is_settled).map(outcome).collect())
+    (early, responses.iter().filter(is_settled).map(outcome).collect())
 }
 
 const BEGIN: Duration = Duration::from_secs(3);

@@ -62,9 +62,9 @@ fn found_nothing(passed: bool) -> Result<(), Failure> {
 
 /// Returns the verdict as lines: the amount of data checked, every objective, every violation.
 fn verdict(outcome: &Outcome) -> Vec<String> {
-    let word = if outcome.passed { "passed" } else { "FAILED" };
+    let status = if outcome.passed { "passed" } else { "FAILED" };
     let mut lines = vec![
-        format!("{} with seed {}: {word}", outcome.scenario, outcome.seed),
+        format!("{} with seed {}: {status}", outcome.scenario, outcome.seed),
         format!("  {}: {}", outcome.world.name(), judged(outcome)),
     ];
     for verdict in &outcome.objectives {
@@ -100,9 +100,9 @@ fn judged(outcome: &Outcome) -> String {
 /// Returns the first and the last requests that missed an objective.
 fn misses(misses: &Misses) -> Vec<String> {
     let mut lines: Vec<_> = misses.first.iter().map(|miss| format!("            {}", miss.text())).collect();
-    let told = misses.told().count() as u64;
-    if misses.count > told {
-        lines.push(format!("            ... {} between", counted(misses.count - told, "other")));
+    let examples = misses.examples().count() as u64;
+    if misses.count > examples {
+        lines.push(format!("            ... {} between", counted(misses.count - examples, "other")));
     }
     lines.extend(misses.last.iter().map(|miss| format!("            {}", miss.text())));
     lines

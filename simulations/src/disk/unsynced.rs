@@ -32,9 +32,9 @@ impl Unsynced {
     /// part or nothing survives. File systems journal lengths, so these survive up to some change.
     pub(super) fn after_crash(self, random: &mut impl Rng) -> Vec<u8> {
         let mut contents = self.durable;
-        let lengths_kept = random.random_range(0..=self.changes.len());
+        let surviving_lengths = random.random_range(0..=self.changes.len());
         for (number, change) in self.changes.iter().enumerate() {
-            if number < lengths_kept {
+            if number < surviving_lengths {
                 contents.resize(change.length, 0);
             }
             let written = match random.random_range(0..3) {

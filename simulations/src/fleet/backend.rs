@@ -38,7 +38,6 @@ pub struct ReceivedRequest {
     pub region: String,
     /// The `Host` header.
     pub host: String,
-    /// The method.
     pub method: Method,
     /// Path and query.
     pub target: String,
@@ -119,13 +118,13 @@ impl Journal {
     /// Returns the additional latency of a request to `host`, and the share of such requests that fail.
     fn trouble(&self, region: &str, host: &str, is_check: bool) -> (Duration, f64) {
         let faults = self.0.faults.borrow();
-        let meets = |wrong: &&ActiveBackendFault| {
+        let applies = |wrong: &&ActiveBackendFault| {
             wrong.regions.iter().any(|name| name == region)
                 && wrong.host.as_ref().is_none_or(|of| of == host)
                 && !(is_check && wrong.how.checks == Checks::Healthy)
         };
-        let met = faults.values().filter(meets);
-        met.fold((Duration::ZERO, 0.0), |(latency, errors), wrong| {
+        let matching = faults.values().filter(applies);
+        matching.fold((Duration::ZERO, 0.0), |(latency, errors), wrong| {
             (latency + wrong.how.latency, f64::max(errors, wrong.how.errors))
         })
     }

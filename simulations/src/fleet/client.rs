@@ -17,11 +17,8 @@ use tokio::time::{Instant, timeout};
 /// A response as received by the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// The status.
     pub status: StatusCode,
-    /// The headers.
     pub headers: HeaderMap,
-    /// The body.
     pub body: Bytes,
     /// Virtual time from the first packet of the connection to the last byte of the body.
     pub took: Duration,

@@ -139,12 +139,12 @@ impl Machine {
 
     /// Drains the node, as `graticule drain` does. Fails if the node is down.
     pub fn drain(&self) -> io::Result<()> {
-        self.tell(ShutdownInput::Drain)
+        self.send_shutdown_input(ShutdownInput::Drain)
     }
 
     /// Cancels a drain. Fails if the node is down, or the drain has completed.
     pub fn undrain(&self) -> io::Result<()> {
-        self.tell(ShutdownInput::Undrain)
+        self.send_shutdown_input(ShutdownInput::Undrain)
     }
 
     /// Waits until the node has ended, then takes the machine down.
@@ -195,7 +195,7 @@ impl Machine {
         self.lay_out_disk();
     }
 
-    fn tell(&self, input: ShutdownInput) -> io::Result<()> {
+    fn send_shutdown_input(&self, input: ShutdownInput) -> io::Result<()> {
         let running = self.running.borrow();
         let running = running.as_ref().ok_or_else(|| io::Error::other(format!("{} is down", self.name())))?;
         running.departure.tell(input).map_err(io::Error::other)?;

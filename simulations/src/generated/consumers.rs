@@ -122,7 +122,8 @@ impl Script {
                  from = \"{from_ms}ms\"\nuntil = \"{until_ms}ms\"\n{keys}\n"
             );
         }
-        (self.loads, self.now_ms) = (period + 1, until_ms);
+        self.loads = period + 1;
+        self.now_ms = until_ms;
     }
 }
 

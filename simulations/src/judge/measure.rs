@@ -95,7 +95,7 @@ fn recovery_time(
 fn refusals(samples: &[&Sample], only: &[String], most: f64) -> Measured {
     let mut by_reason = BTreeMap::<&str, u64>::new();
     for sample in samples.iter().filter(|sample| sample.is_refused()) {
-        *by_reason.entry(sample.fate.word()).or_default() += 1;
+        *by_reason.entry(sample.fate.label()).or_default() += 1;
     }
     let value = by_reason.values().sum::<u64>() as f64 / samples.len() as f64;
     let allowed = by_reason.keys().all(|reason| only.iter().any(|name| name == reason));

@@ -11,18 +11,18 @@ use crate::words::milliseconds;
 /// ones. `samples` must be in chronological order, as is the result.
 pub(super) fn misses(scenario: &Scenario, objective: &Objective, samples: &[&Sample]) -> Misses {
     let against = against(objective, samples);
-    let told = |samples: &[&Sample]| samples.iter().map(|sample| told(scenario, sample)).collect();
-    let (first, rest) = against.split_at(against.len().min(TOLD_MAX));
-    let last = &rest[rest.len().saturating_sub(TOLD_MAX)..];
-    Misses { count: against.len() as u64, first: told(first), last: told(last) }
+    let examples = |samples: &[&Sample]| samples.iter().map(|sample| describe(scenario, sample)).collect();
+    let (first, rest) = against.split_at(against.len().min(EXAMPLES_MAX));
+    let last = &rest[rest.len().saturating_sub(EXAMPLES_MAX)..];
+    Misses { count: against.len() as u64, first: examples(first), last: examples(last) }
 }
 
-fn told(scenario: &Scenario, sample: &Sample) -> Miss {
+fn describe(scenario: &Scenario, sample: &Sample) -> Miss {
     Miss {
         at_us: i64::try_from(sample.sent.as_micros()).unwrap_or(i64::MAX),
         request: format!("{}/{}", scenario.loads[sample.load].name, sample.number),
         edge: sample.edge.clone(),
-        fate: sample.fate.word().to_owned(),
+        fate: sample.fate.label().to_owned(),
         served_by: sample.fate.region().map(str::to_owned),
         took_ms: milliseconds(sample.took),
     }
@@ -49,7 +49,7 @@ fn contradicts(objective: &Objective, sample: &Sample) -> bool {
         Demand::Recovery { within, slower_than } => {
             sample.has_failed(*slower_than) && after(objective, sample) > *within
         }
-        Demand::Refusals { only, .. } => sample.is_refused() && lacks(only, sample.fate.word()),
+        Demand::Refusals { only, .. } => sample.is_refused() && lacks(only, sample.fate.label()),
         Demand::Latency { most, .. } => sample.fate.is_served() && sample.took > *most,
         Demand::Served { by, .. } => sample.fate.region().is_some_and(|region| lacks(by, region)),
     }
@@ -69,4 +69,4 @@ pub(super) fn after(objective: &Objective, sample: &Sample) -> Duration {
 }
 
 /// Number of requests reported from the start and from the end.
-const TOLD_MAX: usize = 3;
+const EXAMPLES_MAX: usize = 3;

@@ -110,7 +110,7 @@ fn failures_until_the_end_are_never_a_recovery() {
 
 /// Returns the names of the reported requests, in order.
 fn requests(misses: &Misses) -> Vec<&str> {
-    misses.told().map(|miss| &*miss.request).collect()
+    misses.examples().map(|miss| &*miss.request).collect()
 }
 
 #[test]
@@ -129,23 +129,23 @@ fn missed_objective_lists_the_first_and_last_failed_requests() {
 
 #[test]
 fn only_requests_that_violate_the_objective_are_listed() {
-    let told = |objective: &str, fate: fn(u64) -> Fate| {
+    let examples = |objective: &str, fate: fn(u64) -> Fate| {
         let verdict = judged(objective, fate);
         assert!(!verdict.met, "{objective}");
         requests(&verdict.misses).join(" ")
     };
     // Requests 4 and 5 fail; 4 was sent in time.
-    assert_eq!(told("kind = \"recovery\"\nfrom = \"3s\"\nwithin = \"1s\"", failing), "all/5");
+    assert_eq!(examples("kind = \"recovery\"\nfrom = \"3s\"\nwithin = \"1s\"", failing), "all/5");
     let two_reasons = |number| match number {
         3 => refused("overloaded"),
         other => failing(other),
     };
-    assert_eq!(told("kind = \"refusals\"\nonly = [\"overloaded\"]", two_reasons), "all/4 all/5");
+    assert_eq!(examples("kind = \"refusals\"\nonly = [\"overloaded\"]", two_reasons), "all/4 all/5");
     let both = "kind = \"refusals\"\nonly = [\"overloaded\", \"no-compliant-region\"]\nmost = 0.1";
-    assert_eq!(told(both, two_reasons), "all/3 all/4 all/5");
-    assert_eq!(told("kind = \"latency\"\nquantile = 1\nmost = \"80ms\"", failing), "all/8 all/9");
+    assert_eq!(examples(both, two_reasons), "all/3 all/4 all/5");
+    assert_eq!(examples("kind = \"latency\"\nquantile = 1\nmost = \"80ms\"", failing), "all/8 all/9");
     let elsewhere = |number| if number == 7 { served("other") } else { failing(number) };
-    assert_eq!(told("kind = \"served\"\nby = [\"region:one\"]", elsewhere), "all/7");
+    assert_eq!(examples("kind = \"served\"\nby = [\"region:one\"]", elsewhere), "all/7");
 }
 
 #[test]

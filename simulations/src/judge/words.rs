@@ -55,7 +55,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn said(demand: Demand, whose: (Option<&str>, Option<&str>), time: (u32, u32)) -> String {
+    fn described(demand: Demand, whose: (Option<&str>, Option<&str>), time: (u32, u32)) -> String {
         let tenant = whose.0.map(str::to_owned);
         let load = whose.1.map(str::to_owned);
         let from = SECOND * time.0;
@@ -107,7 +107,7 @@ mod tests {
                 "served of tenant berlin: at least 100 % by eu-west",
             ),
         ] {
-            assert_eq!(said(demand, whose, time), expected);
+            assert_eq!(described(demand, whose, time), expected);
         }
     }
 

@@ -19,7 +19,7 @@ pub(super) async fn watch(latest: Latest, recorder: EventRecorder) {
         sleep(INTERVAL).await;
         let late = began.elapsed().saturating_sub(INTERVAL);
         latest.set(late.max(latest.get()));
-        if late >= TOLD_FROM {
+        if late >= REPORTED_LAG_MIN {
             recorder.note("log", "-", format!("timers on this machine were {} ms late", late.as_millis()));
         }
     }
@@ -27,4 +27,4 @@ pub(super) async fn watch(latest: Latest, recorder: EventRecorder) {
 
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Shorter than the shortest time after which nodes suspect each other.
-pub(super) const TOLD_FROM: Duration = Duration::from_millis(100);
+pub(super) const REPORTED_LAG_MIN: Duration = Duration::from_millis(100);

@@ -22,7 +22,7 @@ pub(super) struct Logs(Vec<Reader>);
 #[derive(Debug, Default)]
 struct Reader {
     lines: WholeLines,
-    told_of_end: bool,
+    is_end_reported: bool,
 }
 
 /// A line of a node's JSON log.
@@ -51,7 +51,7 @@ impl Reader {
         // If reading a log fails, the next attempt continues from the same position.
         let new = self.lines.read(&node.local.log_file()).unwrap_or_default();
         let lines = new.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        lines.for_each(|line| heard(recorder, name, line));
+        lines.for_each(|line| record_line(recorder, name, line));
     }
 
     /// Reports once that the process of a node has ended by itself.
@@ -60,7 +60,7 @@ impl Reader {
         // The end of a process that has not responded yet is reported to the caller that starts it.
         let ended =
             node.local.ended().ok().flatten().filter(|_| node.has_started.get() && !node.leaves.get());
-        if let Some(how) = ended.as_ref().filter(|_| !self.told_of_end) {
+        if let Some(how) = ended.as_ref().filter(|_| !self.is_end_reported) {
             let what = format!("the process of {name} exited unexpectedly: {how}");
             recorder.violation(InvariantViolation {
                 invariant: "no-task-died",
@@ -68,11 +68,11 @@ impl Reader {
                 what,
             });
         }
-        self.told_of_end = ended.is_some();
+        self.is_end_reported = ended.is_some();
     }
 }
 
-fn heard(recorder: &EventRecorder, node: &str, line: &[u8]) {
+fn record_line(recorder: &EventRecorder, node: &str, line: &[u8]) {
     let text = String::from_utf8_lossy(line);
     let Ok(Line { level, mut fields }) = serde_json::from_str(&text) else {
         // Only a panic writes to the log without the logger.

@@ -107,8 +107,10 @@ impl Links {
     pub(crate) fn cross(
         &mut self,
         hosts: &Hosts,
-        (from, to): (HostId, HostId),
-        (bytes, now): (usize, Moment),
+        from: HostId,
+        to: HostId,
+        bytes: usize,
+        now: Moment,
     ) -> Option<Delivery> {
         self.path(hosts, from, to).cross(bytes, now)
     }
@@ -208,10 +210,7 @@ mod tests {
     }
 
     /// Returns the deliveries of many packets of 1,000 bytes, with a pause before each.
-    fn passages(
-        change: impl FnOnce(&mut Link),
-        (packets, pause): (usize, Duration),
-    ) -> Vec<Option<Delivery>> {
+    fn passages(change: impl FnOnce(&mut Link), packets: usize, pause: Duration) -> Vec<Option<Delivery>> {
         let mut hosts = Hosts::default();
         let from = hosts.add("a", point(0.0, 0.0), &[]).unwrap();
         let to = hosts.add("b", point(0.0, 0.0), &[]).unwrap();
@@ -222,7 +221,7 @@ mod tests {
         let mut now = Moment::default();
         let crossed = (0..packets).map(|_| {
             now = now + pause;
-            links.cross(&hosts, (from, to), (1_000, now))
+            links.cross(&hosts, from, to, 1_000, now)
         });
         crossed.collect()
     }
@@ -231,7 +230,7 @@ mod tests {
 
     #[test]
     fn loss_and_jitter_match_their_configuration() {
-        let passages = passages(|link| (link.jitter, link.loss) = (10 * MS, 0.2), (10_000, 20 * MS));
+        let passages = passages(|link| (link.jitter, link.loss) = (10 * MS, 0.2), 10_000, 20 * MS);
         let late: Vec<_> = passages.into_iter().flatten().map(|passage| passage.late).collect();
         assert!((7_800..8_200).contains(&late.len()), "{} of 10,000 arrived", late.len());
         assert!(late.iter().all(|late| (5 * MS..=15 * MS).contains(late)));
@@ -241,7 +240,7 @@ mod tests {
 
     #[test]
     fn jitter_keeps_packets_in_order() {
-        let passages = passages(|link| link.jitter = 10 * MS, (1_000, MS));
+        let passages = passages(|link| link.jitter = 10 * MS, 1_000, MS);
         let arrivals =
             (1..).zip(passages.into_iter().flatten()).map(|(sent, passage)| sent * MS + passage.late);
         let arrivals: Vec<_> = arrivals.collect();
@@ -253,7 +252,7 @@ mod tests {
     #[test]
     fn duplicates_and_reordering_match_their_configuration() {
         let passages =
-            passages(|link| (link.duplicates, link.reordered) = (0.1, 0.3), (10_000, Duration::ZERO));
+            passages(|link| (link.duplicates, link.reordered) = (0.1, 0.3), 10_000, Duration::ZERO);
         let passages: Vec<_> = passages.into_iter().flatten().collect();
         let twice = passages.iter().filter(|passage| passage.twice).count();
         let held = passages.iter().filter(|passage| !passage.held.is_zero()).count();
@@ -263,7 +262,7 @@ mod tests {
     #[test]
     fn limited_bandwidth_queues_packets_and_drops_the_excess() {
         // 1,000 bytes at 100,000 bytes/s take 10 ms: after 250 ms the queue is full.
-        let passages = passages(|link| link.bytes_per_second = Some(100_000), (40, Duration::ZERO));
+        let passages = passages(|link| link.bytes_per_second = Some(100_000), 40, Duration::ZERO);
         let late: Vec<_> = passages.into_iter().flatten().map(|passage| passage.late.as_millis()).collect();
         assert_eq!(late, (1..=25).map(|nth| 5 + 10 * nth).collect::<Vec<_>>());
     }
@@ -289,8 +288,8 @@ mod tests {
         let to = hosts.add("b", point(0.0, 1.0), &[]).unwrap();
         let mut links = Links::new(1);
         links.link(&hosts, from, to).cut = true;
-        let now = (1, Moment::default());
-        assert_eq!(links.cross(&hosts, (from, to), now), None);
-        assert!(links.cross(&hosts, (to, from), now).is_some());
+        let now = Moment::default();
+        assert_eq!(links.cross(&hosts, from, to, 1, now), None);
+        assert!(links.cross(&hosts, to, from, 1, now).is_some());
     }
 }

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 
 use graticule_node_core::Moment;
 
-/// A recorded datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordedDatagram {
     /// When it was sent, since the simulation began.
@@ -38,7 +37,6 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Adds one datagram.
     pub(crate) fn add(&mut self, crossing: RecordedDatagram) {
         if self.crossings.len() < CROSSINGS_MAX {
             self.crossings.push(crossing);

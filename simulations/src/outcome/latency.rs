@@ -12,7 +12,6 @@ use crate::words::milliseconds;
 pub struct Latency {
     /// The name of the load.
     pub load: String,
-    /// The tenant.
     pub tenant: String,
     /// The number of requests sent.
     pub requests: u64,

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The result of an objective.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ObjectiveResult {
     /// A description of the objective for people.
@@ -30,7 +29,6 @@ pub struct ObjectiveResult {
 pub struct Misses {
     /// Their number.
     pub count: u64,
-    /// The first ones.
     pub first: Vec<Miss>,
     /// The last ones, excluding `first`.
     pub last: Vec<Miss>,
@@ -55,7 +53,7 @@ pub struct Miss {
 
 impl Misses {
     /// Returns the listed requests in order.
-    pub fn told(&self) -> impl Iterator<Item = &Miss> {
+    pub fn examples(&self) -> impl Iterator<Item = &Miss> {
         self.first.iter().chain(&self.last)
     }
 }

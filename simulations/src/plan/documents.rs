@@ -11,7 +11,6 @@ use super::{
 };
 
 impl FleetPlan {
-    /// Returns the fleet document.
     pub fn document(&self) -> String {
         let mut text = format!("version = 1\nmesh = \"{MESH}\"\n");
         for region in &self.regions {

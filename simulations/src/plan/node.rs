@@ -13,7 +13,6 @@ pub(crate) struct NodePlan {
 }
 
 impl NodePlan {
-    /// Returns the node's DNS name.
     pub(crate) fn dns_name(&self) -> String {
         dns_name(&self.name)
     }

@@ -118,9 +118,9 @@ pub(super) const HOSTILE: &str = "\"'></script></style><img src=x onerror=alert(
 
 /// Replaces all text except the names on which the page depends.
 fn replace(value: &mut Value) {
-    const KEPT: [&str; 6] = ["served", "suspect", "usable", "unreachable", "violation", "fault"];
+    const RETAINED: [&str; 6] = ["served", "suspect", "usable", "unreachable", "violation", "fault"];
     match value {
-        Value::String(text) if !KEPT.contains(&text.as_str()) => HOSTILE.clone_into(text),
+        Value::String(text) if !RETAINED.contains(&text.as_str()) => HOSTILE.clone_into(text),
         Value::Array(values) => values.iter_mut().for_each(replace),
         Value::Object(fields) => fields.values_mut().for_each(replace),
         _ => {}

@@ -24,39 +24,39 @@ use crate::scenario::{Load, MARK};
 use crate::words::millis;
 
 /// Sends all requests of a load.
-pub(super) async fn play(stage: Rc<RunContext>, position: usize) {
-    let mut random = generator(stage.seed, Purpose::Load, &[position as u64]);
-    let load = &stage.scenario.loads[position];
+pub(super) async fn play(context: Rc<RunContext>, position: usize) {
+    let mut random = generator(context.seed, Purpose::Load, &[position as u64]);
+    let load = &context.scenario.loads[position];
     let in_flight = Rc::new(Cell::new(0));
     for at in load.moments(&mut random) {
-        sleep_until(stage.zero + at).await;
+        sleep_until(context.zero + at).await;
         if load.in_flight_max.is_some_and(|max| in_flight.get() >= max) {
             continue;
         }
-        let stage = Rc::clone(&stage);
+        let context = Rc::clone(&context);
         let in_flight = Rc::clone(&in_flight);
-        let number = stage.sent.borrow()[position].len() as u64;
+        let number = context.sent.borrow()[position].len() as u64;
         in_flight.set(in_flight.get() + 1);
-        stage.sent.borrow_mut()[position].push(stage.now());
-        stage.wallets.borrow_mut()[position].draw(&stage, load);
-        stage.waiting.set(stage.waiting.get() + 1);
+        context.sent.borrow_mut()[position].push(context.now());
+        context.wallets.borrow_mut()[position].draw(&context, load);
+        context.waiting.set(context.waiting.get() + 1);
         task::spawn_detached("client", async move {
-            ask(&stage, position, number).await;
+            send_request(&context, position, number).await;
             in_flight.set(in_flight.get() - 1);
-            stage.waiting.set(stage.waiting.get() - 1);
+            context.waiting.set(context.waiting.get() - 1);
         });
     }
 }
 
-async fn ask(stage: &RunContext, position: usize, number: u64) {
-    let load = &stage.scenario.loads[position];
+async fn send_request(context: &RunContext, position: usize, number: u64) {
+    let load = &context.scenario.loads[position];
     let who = format!("{}/{number}", load.name);
-    let edges = edges(stage, load, number, &who);
-    let sent = stage.now();
+    let edges = edges(context, load, number, &who);
+    let sent = context.now();
     let began = Instant::now();
     let trying = Cell::new(0);
     let since = Cell::new(began);
-    let visit = SimulatedRequest { stage, load: position, number, who, edges, trying, since };
+    let visit = SimulatedRequest { context, load: position, number, who, edges, trying, since };
     let answered = visit.answer().await;
     let took = began.elapsed();
     let (at_edge, fate, why) = match answered {
@@ -66,24 +66,24 @@ async fn ask(stage: &RunContext, position: usize, number: u64) {
     let edge = visit.edges[0].to_owned();
     let last_edge = visit.edge().to_owned();
     let sample = Sample { load: position, number, edge, last_edge, sent, took, at_edge, fate };
-    stage.recorder.note("answer", &visit.who, format!("{}{why}", shown(&sample)));
-    invariants::answered(stage, &sample);
-    stage.samples.borrow_mut().push(sample);
+    context.recorder.note("answer", &visit.who, format!("{}{why}", shown(&sample)));
+    invariants::answered(context, &sample);
+    context.samples.borrow_mut().push(sample);
 }
 
 fn shown(sample: &Sample) -> String {
     let took = millis(sample.took);
-    let word = sample.fate.word();
+    let label = sample.fate.label();
     match &sample.fate {
-        Fate::Answered { status, region } => format!("{status} {word} by {region} after {took}"),
-        Fate::Refused { status, .. } => format!("{status} {word} after {took}"),
-        Fate::NoAnswer => format!("{word} after {took}"),
+        Fate::Answered { status, region } => format!("{status} {label} by {region} after {took}"),
+        Fate::Refused { status, .. } => format!("{status} {label} after {took}"),
+        Fate::NoAnswer => format!("{label} after {took}"),
     }
 }
 
 /// Returns the edges that a client tries until a connection succeeds, and records that the request is
 /// sent.
-fn edges<'s>(stage: &'s RunContext, load: &'s Load, number: u64, who: &str) -> Vec<&'s str> {
+fn edges<'s>(context: &'s RunContext, load: &'s Load, number: u64, who: &str) -> Vec<&'s str> {
     let first = number as usize % load.edges.len();
     let edges = load.edges.iter().map(String::as_str).cycle().skip(first).take(load.edges.len());
     let mut edges: Vec<_> = edges.collect();
@@ -91,18 +91,18 @@ fn edges<'s>(stage: &'s RunContext, load: &'s Load, number: u64, who: &str) -> V
     if load.tries_others {
         // Nodes that are not ready come last; they are still tried if no other edge accepts a
         // connection.
-        edges.sort_by_key(|edge| stage.driver.is_unready(edge));
+        edges.sort_by_key(|edge| context.driver.is_unready(edge));
     } else {
         edges.truncate(1);
     }
     let instead = if edges[0] == own { String::new() } else { format!(", because {own} is not ready") };
-    stage.recorder.note("ask", who, format!("{}{instead}", edges[0]));
+    context.recorder.note("ask", who, format!("{}{instead}", edges[0]));
     edges
 }
 
 /// A client's request and the edges that it tries.
 struct SimulatedRequest<'s> {
-    stage: &'s RunContext,
+    context: &'s RunContext,
     /// The load's position.
     load: usize,
     number: u64,
@@ -122,16 +122,16 @@ impl SimulatedRequest<'_> {
     /// Returns the response, or the reason why there is none. The client gives up after the load's
     /// timeout.
     async fn answer(&self) -> Result<Answer, String> {
-        let limit = self.stage.scenario.loads[self.load].timeout;
+        let limit = self.context.scenario.loads[self.load].timeout;
         let given_up = |_| format!("the client gave up waiting for {}", self.edge());
         timeout(limit, self.go()).await.map_err(given_up)?
     }
 
     async fn go(&self) -> Result<Answer, String> {
-        let load = &self.stage.scenario.loads[self.load];
+        let load = &self.context.scenario.loads[self.load];
         loop {
             let edge = self.edge();
-            let client = self.stage.driver.client(edge, load.country).map_err(|error| error.to_string())?;
+            let client = self.context.driver.client(edge, load.country).map_err(|error| error.to_string())?;
             match connect(&client, load).await {
                 Ok(stream) => return self.exchange(stream, &client).await.map_err(|error| error.to_string()),
                 Err(error) => self.select_next_edge(&error)?,
@@ -148,7 +148,7 @@ impl SimulatedRequest<'_> {
         };
         let next = self.trying.get() + 1;
         let Some(other) = self.edges.get(next) else { return Err(refused) };
-        self.stage.recorder.note("retry", &self.who, format!("{refused}; {other} is next"));
+        self.context.recorder.note("retry", &self.who, format!("{refused}; {other} is next"));
         self.trying.set(next);
         self.since.set(Instant::now());
         Ok(())
@@ -157,10 +157,10 @@ impl SimulatedRequest<'_> {
     async fn exchange(&self, stream: Stream, client: &Client) -> io::Result<Answer> {
         let count = |status: StatusCode, data: &[u8]| {
             if status.is_success() {
-                self.stage.downloaded_bytes.borrow_mut()[self.load] += data.len() as u64;
+                self.context.downloaded_bytes.borrow_mut()[self.load] += data.len() as u64;
             }
         };
-        ask_over(stream, request(self.stage, self.load, self.number, client)?, count).await
+        ask_over(stream, request(self.context, self.load, self.number, client)?, count).await
     }
 }
 
@@ -171,20 +171,20 @@ async fn connect(client: &Client, load: &Load) -> io::Result<Stream> {
 }
 
 fn request(
-    stage: &RunContext,
+    context: &RunContext,
     position: usize,
     number: u64,
     client: &Client,
 ) -> io::Result<Request<Full<Bytes>>> {
-    let load = &stage.scenario.loads[position];
-    let host = stage.scenario.fleet.tenant(&load.tenant).map(TenantPlan::host).unwrap_or_default();
+    let load = &context.scenario.loads[position];
+    let host = context.scenario.fleet.tenant(&load.tenant).map(TenantPlan::host).unwrap_or_default();
     let joint = if load.path.contains('?') { '&' } else { '?' };
     let target = format!("{}{joint}{MARK}{}/{number}", load.path, load.name);
     let mut request = Request::builder().method(load.method.clone()).uri(target).header(header::HOST, host);
     request = request.header(TRACEPARENT, trace_of(position, number));
-    request = stage.wallets.borrow()[position].present(number, request);
-    if let Some(told) = client.told {
-        request = request.header(X_FORWARDED_FOR, told.to_string());
+    request = context.wallets.borrow()[position].present(number, request);
+    if let Some(forwarded_for) = client.forwarded_for {
+        request = request.header(X_FORWARDED_FOR, forwarded_for.to_string());
     }
     if let Some(bytes) = load.response_bytes {
         request = request.header(X_RESPONSE_BYTES, bytes);

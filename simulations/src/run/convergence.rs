@@ -8,59 +8,61 @@ use tokio::time::sleep_until;
 
 use super::RunContext;
 use super::truth::Component;
-use super::watch::word;
+use super::watch::condition_label;
 
 /// Performs the check once at the required time, or never if the scenario ends earlier.
-pub(super) async fn check(stage: Rc<RunContext>) {
-    let last = stage.scenario.last_change();
-    sleep_until(stage.zero + last + stage.scenario.convergence).await;
-    let names: Vec<_> = stage.scenario.fleet.node_names().collect();
-    let (alive, all_heard) = {
-        let truth = stage.truth.borrow();
+pub(super) async fn check(context: Rc<RunContext>) {
+    let last = context.scenario.last_change();
+    sleep_until(context.zero + last + context.scenario.convergence).await;
+    let names: Vec<_> = context.scenario.fleet.node_names().collect();
+    let (alive, are_links_sound) = {
+        let truth = context.truth.borrow();
         let alive: BTreeSet<_> = names.iter().filter(|node| truth.can_respond(node)).cloned().collect();
         (alive, !truth.is_any_link_affected())
     };
-    for node in names.iter().filter(|node| is_well(&stage, node)) {
-        stage.count_check();
-        conditions(&stage, node, &names);
+    for node in names.iter().filter(|node| is_well(&context, node)) {
+        context.count_check();
+        conditions(&context, node, &names);
         // Over degraded links, gossip views may legitimately differ.
-        if all_heard {
-            view(&stage, node, &alive).await;
+        if are_links_sound {
+            view(&context, node, &alive).await;
         }
     }
 }
 
-fn is_well(stage: &RunContext, node: &str) -> bool {
-    stage.truth.borrow().is_node_healthy(node)
+fn is_well(context: &RunContext, node: &str) -> bool {
+    context.truth.borrow().is_node_healthy(node)
 }
 
 /// Checks that peers are usable exactly if they are healthy.
-fn conditions(stage: &RunContext, node: &str, names: &[String]) {
-    let peer_conditions = stage.driver.peer_conditions(node).unwrap_or_default();
+fn conditions(context: &RunContext, node: &str, names: &[String]) {
+    let peer_conditions = context.driver.peer_conditions(node).unwrap_or_default();
     for peer in names.iter().filter(|peer| *peer != node) {
         let ways = [Component::way(node, peer), Component::way(peer, node)];
-        if ways.iter().any(|way| !stage.truth.borrow().is_healthy(way)) {
+        if ways.iter().any(|way| !context.truth.borrow().is_healthy(way)) {
             continue;
         }
-        let condition = peer_conditions.get(peer).copied().map(word);
+        let condition = peer_conditions.get(peer).copied().map(condition_label);
         let usable = condition == Some("usable");
-        let well = is_well(stage, peer);
+        let well = is_well(context, peer);
         // In a large region, a node keeps tunnels to some nodes only, and may have forgotten one that is
         // down.
         let chosen = condition.is_some() || (well && names.len() <= ALL_KNOWN_NODES_MAX);
         let is = if well { "healthy" } else { "not healthy" };
         if usable != well && chosen {
             let condition = condition.unwrap_or("unknown");
-            tell(stage, node, format!("{node} considers {peer} {condition}, but it is {is}"));
+            report_violation(context, node, format!("{node} considers {peer} {condition}, but it is {is}"));
         }
     }
 }
 
 /// Checks that the gossip view contains exactly the nodes that can be heard.
-async fn view(stage: &RunContext, node: &str, alive: &BTreeSet<String>) {
-    let seen = match stage.driver.view(node).await {
+async fn view(context: &RunContext, node: &str, alive: &BTreeSet<String>) {
+    let seen = match context.driver.view(node).await {
         Ok(view) => view,
-        Err(error) => return tell(stage, node, format!("cannot get the gossip view of {node}: {error}")),
+        Err(error) => {
+            return report_violation(context, node, format!("cannot get the gossip view of {node}: {error}"));
+        }
     };
     let seen: BTreeSet<_> =
         seen.into_iter().filter(|node| node.alive).map(|node| node.name.to_string()).collect();
@@ -72,12 +74,12 @@ async fn view(stage: &RunContext, node: &str, alive: &BTreeSet<String>) {
             missing.join(", "),
             surplus.join(", ")
         );
-        tell(stage, node, what);
+        report_violation(context, node, what);
     }
 }
 
-fn tell(stage: &RunContext, node: &str, what: String) {
-    stage.violation("views-converge", Some(node), what);
+fn report_violation(context: &RunContext, node: &str, what: String) {
+    context.violation("views-converge", Some(node), what);
 }
 
 /// Maximum size of a fleet in which every node keeps tunnels to all others.
@@ -122,7 +124,7 @@ mod tests {
 
     /// Performs the check, and returns the node of each violation.
     fn disagreeing(run: &TestRun) -> Vec<String> {
-        run.block_on(check(Rc::clone(&run.stage)));
+        run.block_on(check(Rc::clone(&run.context)));
         run.outcome().violations.into_iter().filter_map(|violation| violation.node).collect()
     }
 
@@ -163,7 +165,7 @@ mod tests {
     fn missing_view_is_reported_the_convergence_time_after_the_last_fault() {
         let run = agreeing(&["convergence = '7s'", CRASH], &["eu-1", "eu-2"]);
         run.fleet().views.remove("eu-2");
-        run.block_on(check(Rc::clone(&run.stage)));
+        run.block_on(check(Rc::clone(&run.context)));
         let violation = run.outcome().violations.remove(0);
         assert_eq!((violation.at_ms, &*violation.invariant), (12_000, "views-converge"));
     }

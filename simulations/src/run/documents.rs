@@ -91,19 +91,19 @@ impl SignedVersion {
 }
 
 /// Checks the documents that nodes have begun to use since the last call.
-pub(super) fn observe(stage: &RunContext) {
-    if stage.scenario.fleet.history_voters == 0 {
+pub(super) fn observe(context: &RunContext) {
+    if context.scenario.fleet.history_voters == 0 {
         return;
     }
-    for node in stage.scenario.fleet.node_names() {
-        let Some(policy) = stage.driver.documents(&node) else { continue };
-        let before = stage.documents.by_node.borrow_mut().insert(node.clone(), Arc::clone(&policy));
+    for node in context.scenario.fleet.node_names() {
+        let Some(policy) = context.driver.documents(&node) else { continue };
+        let before = context.documents.by_node.borrow_mut().insert(node.clone(), Arc::clone(&policy));
         if before.as_ref().is_some_and(|before| Arc::ptr_eq(before, &policy)) {
             continue;
         }
         for tenant in &policy.tenants {
             let before = before.as_ref().and_then(|before| version_of(before, tenant.id.as_str()));
-            Activation { node: &node, before, document: tenant }.check(stage);
+            Activation { node: &node, before, document: tenant }.check(context);
         }
     }
 }
@@ -122,65 +122,65 @@ struct Activation<'a> {
 }
 
 impl Activation<'_> {
-    fn check(&self, stage: &RunContext) {
+    fn check(&self, context: &RunContext) {
         let Self { node, before, document } = *self;
         let tenant = document.id.as_str();
         let version = document.version.0;
         if before == Some(version) {
             return;
         }
-        stage.count_check();
+        context.count_check();
         if before.is_some_and(|before| version < before) {
             let what = format!("{node} returned from version {before:?} of {tenant} to {version}");
-            stage.violation("versions-never-fall", Some(node), what);
+            context.violation("versions-never-fall", Some(node), what);
         }
-        let mut versions = stage.documents.versions.borrow_mut();
+        let mut versions = context.documents.versions.borrow_mut();
         let Some(signed) = versions.get_mut(&(tenant.to_owned(), version)) else {
             let what = format!("{node} uses version {version} of {tenant}, which was never signed");
-            return stage.violation("one-text-per-version", Some(node), what);
+            return context.violation("one-text-per-version", Some(node), what);
         };
-        self.check_contents(stage, signed);
-        self.record(stage, signed);
+        self.check_contents(context, signed);
+        self.record(context, signed);
     }
 
-    fn check_contents(&self, stage: &RunContext, signed: &mut SignedVersion) {
+    fn check_contents(&self, context: &RunContext, signed: &mut SignedVersion) {
         let Self { node, document, .. } = *self;
         let Some(first) = signed.conflicting_node(node, &format!("{document:?}")) else { return };
         let tenant = document.id.as_str();
         let version = document.version.0;
         let what = format!("{node} and {first} have different documents as version {version} of {tenant}");
-        stage.violation("one-text-per-version", Some(node), what);
+        context.violation("one-text-per-version", Some(node), what);
     }
 
     /// Adds the change to the trace and the ground truth, which begins with the first version.
-    fn record(&self, stage: &RunContext, signed: &SignedVersion) {
+    fn record(&self, context: &RunContext, signed: &SignedVersion) {
         let node = self.node;
         let tenant = self.document.id.as_str();
         let version = self.document.version.0;
         if self.before.is_none() && version == FIRST_VERSION {
             return;
         }
-        stage.recorder.note("document", node, format!("uses version {version} of {tenant}"));
-        let change = DocumentChange { node, tenant, version, rules: &signed.rules, at: stage.now() };
-        stage.truth.borrow_mut().document_changed(&change, signed.works);
+        context.recorder.note("document", node, format!("uses version {version} of {tenant}"));
+        let change = DocumentChange { node, tenant, version, rules: &signed.rules, at: context.now() };
+        context.truth.borrow_mut().document_changed(&change, signed.works);
     }
 }
 
 /// Forgets what a node used, because its disk is lost.
-pub(super) fn forget(stage: &RunContext, node: &str) {
-    stage.documents.by_node.borrow_mut().remove(node);
+pub(super) fn forget(context: &RunContext, node: &str) {
+    context.documents.by_node.borrow_mut().remove(node);
 }
 
 /// Counts the requests of clients at edges that use a document without backends.
-pub(super) fn count_failure(stage: &RunContext, sample: &Sample, load: &Load) {
-    let by_node = stage.documents.by_node.borrow();
+pub(super) fn count_failure(context: &RunContext, sample: &Sample, load: &Load) {
+    let by_node = context.documents.by_node.borrow();
     let Some(version) = by_node.get(&sample.last_edge).and_then(|policy| version_of(policy, &load.tenant))
     else {
         return;
     };
-    let mut versions = stage.documents.versions.borrow_mut();
+    let mut versions = context.documents.versions.borrow_mut();
     if let Some(signed) = versions.get_mut(&(load.tenant.clone(), version)).filter(|signed| !signed.works) {
-        signed.count(sample, stage.now());
+        signed.count(sample, context.now());
     }
 }
 
@@ -195,10 +195,10 @@ fn is_failure_of_document(fate: &Fate) -> bool {
 
 /// Checks that no node uses a document that does not work, once its failures must have been noticed. Under
 /// other faults, the leader may not learn of them in time.
-pub(super) fn check_withdrawal(stage: &RunContext) {
-    let now = stage.now();
-    let quiet = stage.truth.borrow().last_changes() == (None, None);
-    let mut versions = stage.documents.versions.borrow_mut();
+pub(super) fn check_withdrawal(context: &RunContext) {
+    let now = context.now();
+    let quiet = context.truth.borrow().last_changes() == (None, None);
+    let mut versions = context.documents.versions.borrow_mut();
     let late = versions.iter_mut().filter(|(_, signed)| {
         signed.is_staged && signed.noticeable.is_some_and(|noticeable| now > noticeable + WITHDRAWN_WITHIN)
     });
@@ -206,7 +206,7 @@ pub(super) fn check_withdrawal(stage: &RunContext) {
         // Reports it once.
         signed.noticeable = None;
         signed.is_staged = false;
-        let by_node = stage.documents.by_node.borrow();
+        let by_node = context.documents.by_node.borrow();
         let users = by_node.iter().filter(|(_, policy)| version_of(policy, tenant) == Some(*version));
         let users: Vec<_> = users.map(|(node, _)| node.as_str()).collect();
         if quiet && !users.is_empty() {
@@ -214,7 +214,7 @@ pub(super) fn check_withdrawal(stage: &RunContext) {
                 "version {version} of {tenant} has no backends, and {WITHDRAWN_WITHIN:?} after requests failed it is still in use on {}",
                 users.join(", ")
             );
-            stage.violation("broken-documents-are-withdrawn", None, what);
+            context.violation("broken-documents-are-withdrawn", None, what);
         }
     }
 }
@@ -232,29 +232,29 @@ fn keeps_majority(scenario: &Scenario) -> bool {
 
 /// Checks once that all rollouts have ended and all healthy nodes use the same documents, or never if the
 /// scenario ends earlier.
-pub(super) async fn check(stage: Rc<RunContext>) {
-    let scenario = &stage.scenario;
+pub(super) async fn check(context: Rc<RunContext>) {
+    let scenario = &context.scenario;
     if scenario.fleet.history_voters == 0 {
         return;
     }
-    sleep_until(stage.zero + scenario.documents_settled()).await;
-    if stage.truth.borrow().is_any_link_affected() {
+    sleep_until(context.zero + scenario.documents_settled()).await;
+    if context.truth.borrow().is_any_link_affected() {
         return;
     }
-    stage.count_check();
-    if stage.documents.rolling.get() > 0 && keeps_majority(scenario) {
-        stage.violation("rollouts-end", None, "a published document is still being rolled out".to_owned());
+    context.count_check();
+    if context.documents.rolling.get() > 0 && keeps_majority(scenario) {
+        context.violation("rollouts-end", None, "a published document is still being rolled out".to_owned());
     }
-    check_equality(&stage);
+    check_equality(&context);
 }
 
 /// Checks that all healthy nodes use the same documents, except those of halted changes.
-fn check_equality(stage: &RunContext) {
-    let halted = stage.documents.halted.borrow();
+fn check_equality(context: &RunContext) {
+    let halted = context.documents.halted.borrow();
     let mut first = None;
-    for node in stage.scenario.fleet.node_names() {
-        let is_well = stage.truth.borrow().is_node_healthy(&node);
-        let Some(policy) = stage.driver.documents(&node).filter(|_| is_well) else { continue };
+    for node in context.scenario.fleet.node_names() {
+        let is_well = context.truth.borrow().is_node_healthy(&node);
+        let Some(policy) = context.driver.documents(&node).filter(|_| is_well) else { continue };
         let tenants = policy.tenants.iter().filter(|tenant| !halted.contains(tenant.id.as_str()));
         let versions: Vec<_> = tenants.map(|tenant| (tenant.id.to_string(), tenant.version.0)).collect();
         let documents = (versions, halted.is_empty().then_some(policy.digest));
@@ -264,7 +264,7 @@ fn check_equality(stage: &RunContext) {
         };
         if *expected != documents {
             let what = format!("{node} uses {documents:?}, and {other} uses {expected:?}");
-            stage.violation("documents-converge", Some(&node), what);
+            context.violation("documents-converge", Some(&node), what);
         }
     }
 }

@@ -142,7 +142,7 @@ pub(crate) struct Client {
     /// The node's listener address.
     pub(crate) to: SocketAddr,
     /// The client address to send in a header, where connections do not have it as their source.
-    pub(crate) told: Option<IpAddr>,
+    pub(crate) forwarded_for: Option<IpAddr>,
 }
 
 /// The conditions that a node assigns to its peers, by name.

@@ -27,22 +27,21 @@ use ways::LinkFaults;
 use words::words;
 
 /// Applies every fault of the scenario.
-pub(super) async fn play(stage: Rc<RunContext>) {
-    let ways = Rc::new(LinkFaults::new(&stage));
+pub(super) async fn play(context: Rc<RunContext>) {
+    let ways = Rc::new(LinkFaults::new(&context));
     let replaced = Rc::new(Replaced::default());
-    for (number, occurrence) in (0u64..).zip(stage.scenario.occurrences()) {
-        sleep_until(stage.zero + occurrence.at).await;
-        let stage = Rc::clone(&stage);
+    for (number, occurrence) in (0u64..).zip(context.scenario.occurrences()) {
+        sleep_until(context.zero + occurrence.at).await;
+        let context = Rc::clone(&context);
         let ways = Rc::clone(&ways);
         let replaced = Rc::clone(&replaced);
-        let act = ActiveFault { stage, ways, replaced, number, leaving: RefCell::default() };
+        let act = ActiveFault { context, ways, replaced, number, leaving: RefCell::default() };
         task::spawn_detached("fault", act.play(occurrence));
     }
 }
 
-/// An active fault.
 struct ActiveFault {
-    stage: Rc<RunContext>,
+    context: Rc<RunContext>,
     ways: Rc<LinkFaults>,
     replaced: Rc<Replaced>,
     number: u64,
@@ -52,29 +51,29 @@ struct ActiveFault {
 
 impl ActiveFault {
     async fn play(self, occurrence: Occurrence) {
-        let fault = &self.stage.scenario.faults[occurrence.fault].fault;
-        let told = self.stage.recorder.fault(fault.kind(), words(fault), fault.nodes());
+        let fault = &self.context.scenario.faults[occurrence.fault].fault;
+        let record_index = self.context.recorder.fault(fault.kind(), words(fault), fault.nodes());
         if let Fault::Publish { .. } = fault {
-            self.report(publications::publish(&self.stage, self.number, fault).await);
-            return self.stage.recorder.fault_over(told);
+            self.report(publications::publish(&self.context, self.number, fault).await);
+            return self.context.recorder.fault_over(record_index);
         }
         let parts = parts_of(fault);
-        self.stage.truth.borrow_mut().fault_started(&parts, self.number, self.stage.now());
+        self.context.truth.borrow_mut().fault_started(&parts, self.number, self.context.now());
         self.report(self.begin(fault).await);
         if let Fault::Upgrade { .. } | Fault::Issuer { how: IssuerFault::Rotated { .. }, .. } = fault {
-            return self.stage.recorder.fault_over(told);
+            return self.context.recorder.fault_over(record_index);
         }
         let Some(ends) = occurrence.ends else { return };
-        sleep_until(self.stage.zero + ends).await;
+        sleep_until(self.context.zero + ends).await;
         self.report(self.end(fault).await);
-        self.stage.truth.borrow_mut().fault_ended(&parts, self.number, self.stage.now());
-        self.stage.recorder.fault_over(told);
+        self.context.truth.borrow_mut().fault_ended(&parts, self.number, self.context.now());
+        self.context.recorder.fault_over(record_index);
     }
 
     /// Records an error. A fault that cannot be applied is a mistake in the scenario.
     fn report(&self, result: io::Result<()>) {
         if let Err(error) = result {
-            self.stage.recorder.note("log", "-", format!("cannot apply a fault: {error}"));
+            self.context.recorder.note("log", "-", format!("cannot apply a fault: {error}"));
         }
     }
 
@@ -94,8 +93,8 @@ impl ActiveFault {
                 nodes.iter().try_for_each(|node| self.replace_clock(node, *drift_ppm))
             }
             Fault::Backends { regions, tenant, how } => {
-                let tenant = tenant.as_ref().and_then(|tenant| self.stage.scenario.fleet.tenant(tenant));
-                self.stage.driver.start_backend_fault(
+                let tenant = tenant.as_ref().and_then(|tenant| self.context.scenario.fleet.tenant(tenant));
+                self.context.driver.start_backend_fault(
                     self.number,
                     regions,
                     tenant.map(TenantPlan::host),
@@ -124,7 +123,7 @@ impl ActiveFault {
             }
             Fault::Clock { nodes, .. } => nodes.iter().try_for_each(|node| self.restore_clock(node)),
             Fault::Backends { .. } => {
-                self.stage.driver.end_backend_fault(self.number);
+                self.context.driver.end_backend_fault(self.number);
                 Ok(())
             }
             Fault::Names { nodes, .. } => nodes.iter().try_for_each(|node| self.restore_name(node)),
@@ -137,13 +136,16 @@ impl ActiveFault {
     }
 
     fn issuer(&self, name: &str) -> io::Result<&Issuer> {
-        self.stage.driver.issuer(name).ok_or_else(|| io::Error::other(format!("there is no issuer `{name}`")))
+        self.context
+            .driver
+            .issuer(name)
+            .ok_or_else(|| io::Error::other(format!("there is no issuer `{name}`")))
     }
 
     /// Updates the expected state of a node's process.
     fn update_process<R>(&self, node: &str, what: impl FnOnce(&mut ProcessState, Duration) -> R) -> R {
-        let now = self.stage.now();
-        self.stage.truth.borrow_mut().update_process(node, now, |life| what(life, now))
+        let now = self.context.now();
+        self.context.truth.borrow_mut().update_process(node, now, |life| what(life, now))
     }
 }
 

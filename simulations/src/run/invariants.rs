@@ -22,11 +22,11 @@ use residency::{Decider, Deciders};
 pub(super) use residency::{RecordedRequest, recording_places};
 
 /// Checks a request that a backend has received.
-pub(super) fn received(stage: &RunContext, receipt: &ReceivedRequest) {
-    stage.count_check();
-    let delivery = match Delivery::new(stage, receipt) {
+pub(super) fn received(context: &RunContext, receipt: &ReceivedRequest) {
+    context.count_check();
+    let delivery = match Delivery::new(context, receipt) {
         Ok(delivery) => delivery,
-        Err(what) => return stage.violation("nothing-invented", None, what),
+        Err(what) => return context.violation("nothing-invented", None, what),
     };
     delivery.check_residency();
     delivery.check_server_is_not_draining();
@@ -34,13 +34,13 @@ pub(super) fn received(stage: &RunContext, receipt: &ReceivedRequest) {
 }
 
 /// Checks a request whose client has a response or has given up.
-pub(super) fn answered(stage: &RunContext, sample: &Sample) {
-    stage.count_check();
-    documents::observe(stage);
-    let load = &stage.scenario.loads[sample.load];
-    documents::count_failure(stage, sample, load);
-    let Some(edge_region) = stage.scenario.fleet.region_of(&sample.last_edge) else { return };
-    let request = FinishedRequest { stage, sample, load, edge_region };
+pub(super) fn answered(context: &RunContext, sample: &Sample) {
+    context.count_check();
+    documents::observe(context);
+    let load = &context.scenario.loads[sample.load];
+    documents::count_failure(context, sample, load);
+    let Some(edge_region) = context.scenario.fleet.region_of(&sample.last_edge) else { return };
+    let request = FinishedRequest { context, sample, load, edge_region };
     request.check_served_in_place();
     request.check_received_in_place();
     access::answered(&request);
@@ -51,7 +51,7 @@ pub(super) fn answered(stage: &RunContext, sample: &Sample) {
 
 /// A request that a client has sent and a backend has received through nodes of the fleet.
 struct Delivery<'d> {
-    stage: &'d RunContext,
+    context: &'d RunContext,
     receipt: &'d ReceivedRequest,
     load: &'d Load,
     edge: Decider<'d>,
@@ -63,25 +63,25 @@ struct Delivery<'d> {
 
 impl<'d> Delivery<'d> {
     /// Finds the origin of a request. Fails with a description if no client or no node has sent it.
-    fn new(stage: &'d RunContext, receipt: &'d ReceivedRequest) -> Result<Self, String> {
+    fn new(context: &'d RunContext, receipt: &'d ReceivedRequest) -> Result<Self, String> {
         let target = &receipt.target;
-        let load = load_of(stage, receipt).ok_or_else(|| format!("no client sent {target}"))?;
+        let load = load_of(context, receipt).ok_or_else(|| format!("no client sent {target}"))?;
         let nodes = forwarding_nodes(receipt);
         let (Some(&edge), Some(&server)) = (nodes.first(), nodes.last()) else {
             return Err(format!("{target} was not forwarded by any node"));
         };
-        let Some(server_region) = stage.scenario.fleet.region_of(server) else {
+        let Some(server_region) = context.scenario.fleet.region_of(server) else {
             return Err(format!("{target} was forwarded by {server}, which is not in the fleet"));
         };
-        let at = stage.recorder.since_beginning(receipt.at);
-        let Deciders { edge, server } = Deciders::new(stage, edge, server, at);
-        Ok(Self { stage, receipt, load, edge, server, server_region, at })
+        let at = context.recorder.since_beginning(receipt.at);
+        let Deciders { edge, server } = Deciders::new(context, edge, server, at);
+        Ok(Self { context, receipt, load, edge, server, server_region, at })
     }
 }
 
 /// A request whose client has a response or has given up.
 struct FinishedRequest<'r> {
-    stage: &'r RunContext,
+    context: &'r RunContext,
     sample: &'r Sample,
     load: &'r Load,
     /// The region of the last edge that it was sent to.
@@ -99,7 +99,7 @@ impl<'r> FinishedRequest<'r> {
         let Self { load, sample, .. } = self;
         let what =
             format!("{}/{} of {} at {} {what}", load.name, sample.number, load.tenant, self.last_edge());
-        self.stage.violation(invariant, Some(self.last_edge()), what);
+        self.context.violation(invariant, Some(self.last_edge()), what);
     }
 }
 
@@ -108,18 +108,18 @@ fn forwarding_nodes(receipt: &ReceivedRequest) -> Vec<&str> {
     receipt.via.iter().map(|via| via.trim_start_matches("1.1 ")).collect()
 }
 
-fn load_of<'s>(stage: &'s RunContext, receipt: &ReceivedRequest) -> Option<&'s Load> {
+fn load_of<'s>(context: &'s RunContext, receipt: &ReceivedRequest) -> Option<&'s Load> {
     let (name, _) = marked(&receipt.target)?;
-    let load = stage.scenario.loads.iter().find(|load| load.name == name)?;
-    (stage.scenario.fleet.tenant(&load.tenant)?.host() == receipt.host).then_some(load)
+    let load = context.scenario.loads.iter().find(|load| load.name == name)?;
+    (context.scenario.fleet.tenant(&load.tenant)?.host() == receipt.host).then_some(load)
 }
 
 /// Returns when the request with this target was sent.
-fn sent_of(stage: &RunContext, target: &str) -> Duration {
+fn sent_of(context: &RunContext, target: &str) -> Duration {
     let sent = marked(target).and_then(|(name, number)| {
-        stage.sent(stage.scenario.loads.iter().position(|load| load.name == name)?, number)
+        context.sent(context.scenario.loads.iter().position(|load| load.name == name)?, number)
     });
-    sent.unwrap_or_else(|| stage.now())
+    sent.unwrap_or_else(|| context.now())
 }
 
 /// The time after which a fault has no more effects: the backoff between connection attempts to a peer
@@ -165,8 +165,8 @@ mod tests {
     #[test]
     fn each_response_and_each_request_at_a_backend_counts_as_one_check() {
         let run = TestRun::new(&[]);
-        run.check(|stage| super::received(stage, &receipt(&["eu-1"], "eu", 0)));
-        run.check(|stage| answered(stage, &sample("eu-1", 0, served("eu"))));
+        run.check(|context| super::received(context, &receipt(&["eu-1"], "eu", 0)));
+        run.check(|context| answered(context, &sample("eu-1", 0, served("eu"))));
         assert_eq!(run.outcome().invariant_checks, 2);
     }
 
@@ -174,7 +174,7 @@ mod tests {
     fn violation_is_attributed_to_the_last_edge_that_a_client_has_tried() {
         let run = TestRun::new(&["tenants.shop.residency = { allow = ['set:EU'] }"]);
         answered(
-            &run.stage,
+            &run.context,
             &Sample { edge: "eu-1".to_owned(), number: 7, ..sample("eu-2", 0, served("us")) },
         );
         let violation = run.outcome().violations.remove(0);

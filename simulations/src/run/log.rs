@@ -88,9 +88,9 @@ impl Subscriber for LogSubscriber {
         let mut text = Text::default();
         event.record(&mut text);
         let process = self.spans().process().unwrap_or("-").to_owned();
-        let heard =
+        let event =
             LogEvent { level: *event.metadata().level(), message: &text.message, fields: &text.fields };
-        process_log_event(&self.recorder, &process, &heard);
+        process_log_event(&self.recorder, &process, &event);
     }
 
     fn enter(&self, span: &Id) {
@@ -113,8 +113,8 @@ pub(crate) struct LogEvent<'t> {
 }
 
 /// Processes a log event of `node`: detects violations and adds warnings to the trace.
-pub(crate) fn process_log_event(recorder: &EventRecorder, node: &str, heard: &LogEvent<'_>) {
-    let LogEvent { level, message, fields } = heard;
+pub(crate) fn process_log_event(recorder: &EventRecorder, node: &str, event: &LogEvent<'_>) {
+    let LogEvent { level, message, fields } = event;
     let says = |what: &str| message.contains(what) || fields.contains(what);
     let violation = |invariant, what| {
         recorder.violation(InvariantViolation { invariant, node: Some(node.to_owned()), what });
@@ -169,7 +169,7 @@ mod tests {
 
     fn logged(level: Level, message: &str, fields: &str) -> TestRun {
         let run = TestRun::new(&[]);
-        process_log_event(&run.stage.recorder, "eu-1", &LogEvent { level, message, fields });
+        process_log_event(&run.context.recorder, "eu-1", &LogEvent { level, message, fields });
         run
     }
 

@@ -58,7 +58,7 @@ impl Driver for Memory {
         let client = self.fleet.client_in_country(machine.region(), country)?;
         let address = machine.host().addresses().first().copied();
         let address = address.ok_or_else(|| io::Error::other("a node without an address"))?;
-        Ok(Client { world: client.world(), to: SocketAddr::new(address, HTTP_PORT), told: None })
+        Ok(Client { world: client.world(), to: SocketAddr::new(address, HTTP_PORT), forwarded_for: None })
     }
 
     fn is_unready(&self, node: &str) -> bool {

@@ -26,45 +26,45 @@ struct Publication<'f> {
 
 /// Publishes a document, and waits until its rollout has ended. Repeats what fails, with one node after the
 /// other.
-pub(super) async fn publish(stage: &RunContext, number: u64, fault: &Fault) -> io::Result<()> {
+pub(super) async fn publish(context: &RunContext, number: u64, fault: &Fault) -> io::Result<()> {
     let Fault::Publish { tenant, rules, backends, now } = fault else { return Ok(()) };
-    let Some(plan) = stage.scenario.fleet.tenant(tenant) else { return Ok(()) };
+    let Some(plan) = context.scenario.fleet.tenant(tenant) else { return Ok(()) };
     let publication =
         Publication { note: format!("fault {number}"), tenant: plan, rules, works: *backends, now: *now };
-    let documents = &stage.documents;
+    let documents = &context.documents;
     documents.rolling.set(documents.rolling.get() + 1);
     let operator = documents.operator.lock().await;
-    let result = publication.until_ended(stage).await;
+    let result = publication.until_ended(context).await;
     drop(operator);
     documents.rolling.set(documents.rolling.get() - 1);
-    publication.record_end(stage, &result);
+    publication.record_end(context, &result);
     Ok(())
 }
 
 impl Publication<'_> {
     /// Records the state in which the rollout has ended, and checks that a valid document was kept.
-    fn record_end(&self, stage: &RunContext, result: &str) {
+    fn record_end(&self, context: &RunContext, result: &str) {
         let tenant = &self.tenant.id;
-        stage.recorder.note("document", "-", format!("the change of {tenant} is {result}"));
+        context.recorder.note("document", "-", format!("the change of {tenant} is {result}"));
         if result == "halted" {
-            stage.documents.halted.borrow_mut().insert(tenant.clone());
+            context.documents.halted.borrow_mut().insert(tenant.clone());
         } else {
-            stage.documents.halted.borrow_mut().remove(tenant);
+            context.documents.halted.borrow_mut().remove(tenant);
         }
         let is_harmless =
-            stage.scenario.faults.iter().all(|timed| matches!(timed.fault, Fault::Publish { .. }));
+            context.scenario.faults.iter().all(|timed| matches!(timed.fault, Fault::Publish { .. }));
         if self.works && result != "active" && is_harmless {
             let what =
                 format!("the valid document of {tenant} is {result}, although nothing else has happened");
-            stage.violation("valid-documents-are-kept", None, what);
+            context.violation("valid-documents-are-kept", None, what);
         }
     }
 
     /// Returns the state in which the rollout has ended.
-    async fn until_ended(&self, stage: &RunContext) -> String {
-        let mut said = String::new();
+    async fn until_ended(&self, context: &RunContext) -> String {
+        let mut last_error = String::new();
         loop {
-            match self.advance_through_any(stage, &mut said).await {
+            match self.advance_through_any(context, &mut last_error).await {
                 Some(result) if result != "rolling" => return result,
                 _ => sleep(POLL_INTERVAL).await,
             }
@@ -72,54 +72,54 @@ impl Publication<'_> {
     }
 
     /// Calls [`advance`](Self::advance) with one node after the other until one responds. Notes an error
-    /// unless it is the one that was `said` last.
-    async fn advance_through_any(&self, stage: &RunContext, said: &mut String) -> Option<String> {
-        let is_up = |node: &String| stage.truth.borrow().can_respond(node);
-        for node in stage.scenario.fleet.node_names().filter(is_up) {
-            let error = match self.advance(stage, &node).await {
+    /// unless it is `last_error`.
+    async fn advance_through_any(&self, context: &RunContext, last_error: &mut String) -> Option<String> {
+        let is_up = |node: &String| context.truth.borrow().can_respond(node);
+        for node in context.scenario.fleet.node_names().filter(is_up) {
+            let error = match self.advance(context, &node).await {
                 Ok(result) => return Some(result),
                 Err(error) => format!("cannot publish through {node}: {error}"),
             };
-            if *said != error {
-                said.clone_from(&error);
-                stage.recorder.note("document", "-", error);
+            if *last_error != error {
+                last_error.clone_from(&error);
+                context.recorder.note("document", "-", error);
             }
         }
         None
     }
 
     /// Returns the state of the change. If the node does not know it, publishes it through this node.
-    async fn advance(&self, stage: &RunContext, node: &str) -> io::Result<String> {
-        let history = call(stage, node, &client::history()).await?;
+    async fn advance(&self, context: &RunContext, node: &str) -> io::Result<String> {
+        let history = call(context, node, &client::history()).await?;
         if let Some(change) = history.changes.into_iter().find(|change| change.note == self.note) {
             return Ok(change.state);
         }
         let path = tenant_path(&self.tenant.id);
-        let documents = call(stage, node, &client::history_documents()).await?;
+        let documents = call(context, node, &client::history_documents()).await?;
         let known = documents.iter().find(|known| known.path == path);
         let known = known.ok_or_else(|| io::Error::other("it has no document of the tenant"))?;
-        self.sign(stage, known);
-        let revisions = vec![history::revision(known, self.text(stage, known.latest + 1))?];
+        self.sign(context, known);
+        let revisions = vec![history::revision(known, self.text(context, known.latest + 1))?];
         let change = NewChange { note: self.note.clone(), now: self.now, revisions };
-        call(stage, node, &client::change_documents(&change)).await?;
+        call(context, node, &client::change_documents(&change)).await?;
         Ok("rolling".to_owned())
     }
 
     /// Registers the version after `known`, and the one that restores `known` if the rollout fails.
-    fn sign(&self, stage: &RunContext, known: &HistoryDocument) {
+    fn sign(&self, context: &RunContext, known: &HistoryDocument) {
         let tenant = self.tenant.id.as_str();
         let next = known.latest + 1;
-        let current = stage.documents.version(tenant, known.version);
-        stage.documents.sign(tenant, next, SignedVersion::new(self.rules.clone(), self.works, !self.now));
+        let current = context.documents.version(tenant, known.version);
+        context.documents.sign(tenant, next, SignedVersion::new(self.rules.clone(), self.works, !self.now));
         if let Some(current) = current {
             let fallback = SignedVersion::new(current.rules, current.works, current.is_staged);
-            stage.documents.sign(tenant, next + 1, fallback);
+            context.documents.sign(tenant, next + 1, fallback);
         }
     }
 
     /// Returns the text of the document as this version.
-    fn text(&self, stage: &RunContext, version: u64) -> String {
-        let text = stage.scenario.fleet.tenant_document(&self.rules.applied_to(self.tenant), version);
+    fn text(&self, context: &RunContext, version: u64) -> String {
+        let text = context.scenario.fleet.tenant_document(&self.rules.applied_to(self.tenant), version);
         if self.works {
             return text;
         }
@@ -127,8 +127,8 @@ impl Publication<'_> {
     }
 }
 
-async fn call<T: DeserializeOwned>(stage: &RunContext, node: &str, call: &Call<T>) -> io::Result<T> {
-    let asking = stage.driver.ask_admin(node, history::request(call)?);
+async fn call<T: DeserializeOwned>(context: &RunContext, node: &str, call: &Call<T>) -> io::Result<T> {
+    let asking = context.driver.ask_admin(node, history::request(call)?);
     history::read(call, &timeout(CALL_TIMEOUT, asking).await??)
 }
 

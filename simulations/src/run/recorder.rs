@@ -37,7 +37,6 @@ struct Line {
     what: String,
 }
 
-/// A violation of an invariant.
 #[derive(Debug, Clone)]
 pub(crate) struct InvariantViolation {
     pub(crate) invariant: &'static str,

@@ -20,33 +20,33 @@ struct Line {
 }
 
 /// Checks all access logs until the task is dropped.
-pub(super) async fn watch(stage: Rc<RunContext>) {
+pub(super) async fn watch(context: Rc<RunContext>) {
     loop {
-        sleep(stage.look_interval(LOOK_INTERVAL)).await;
-        read(&stage);
+        sleep(context.look_interval(LOOK_INTERVAL)).await;
+        read(&context);
     }
 }
 
 /// Checks the new lines of all access logs.
-pub(super) fn read(stage: &RunContext) {
-    for node in stage.scenario.fleet.node_names() {
-        let written = stage.driver.take_access_log(&node);
+pub(super) fn read(context: &RunContext) {
+    for node in context.scenario.fleet.node_names() {
+        let written = context.driver.take_access_log(&node);
         for line in String::from_utf8_lossy(&written).lines() {
-            Record { stage, node: &node, text: line }.check();
+            Record { context, node: &node, text: line }.check();
         }
     }
 }
 
 /// A line that a node has written to its access log.
 struct Record<'r> {
-    stage: &'r RunContext,
+    context: &'r RunContext,
     node: &'r str,
     text: &'r str,
 }
 
 impl Record<'_> {
     fn check(&self) {
-        self.stage.count_check();
+        self.context.count_check();
         if credentials::is_revealed_in(self.text) {
             self.violation("credentials-are-not-logged", "contains a credential");
         }
@@ -60,16 +60,17 @@ impl Record<'_> {
 
     /// Checks that the line may be recorded in the node's region, for any load that it can belong to.
     fn check_place(&self, line: &Line) {
-        let Some(region) = self.stage.scenario.fleet.region_of(self.node) else { return };
+        let Some(region) = self.context.scenario.fleet.region_of(self.node) else { return };
         let traced = self.traced(line);
         if let (Some(traced), Some(tenant)) = (traced, &line.tenant)
-            && self.stage.scenario.loads[traced.load].tenant != *tenant
+            && self.context.scenario.loads[traced.load].tenant != *tenant
         {
             self.violation("recorded-in-place", "has the wrong tenant");
         }
         let requests = traced.map_or_else(|| self.mentioned(line), |traced| vec![traced]);
-        let mut places =
-            requests.iter().flat_map(|request| invariants::recording_places(self.stage, self.node, *request));
+        let mut places = requests
+            .iter()
+            .flat_map(|request| invariants::recording_places(self.context, self.node, *request));
         if !requests.is_empty() && !places.any(|places| places.contains(&region.name)) {
             let what = format!("is not allowed in {} by any document of the node", region.name);
             self.violation("recorded-in-place", &what);
@@ -79,12 +80,12 @@ impl Record<'_> {
     /// Returns the request that the line belongs to, if its trace ID identifies one.
     fn traced(&self, line: &Line) -> Option<RecordedRequest> {
         let (load, number) = line.trace_id.as_deref().and_then(clients::traced)?;
-        Some(RecordedRequest { load, sent: Some(self.stage.sent(load, number)?) })
+        Some(RecordedRequest { load, sent: Some(self.context.sent(load, number)?) })
     }
 
     /// Returns an unidentified request of each load whose tenant the line mentions.
     fn mentioned(&self, line: &Line) -> Vec<RecordedRequest> {
-        let scenario = &self.stage.scenario;
+        let scenario = &self.context.scenario;
         let loads = scenario.loads.iter().enumerate().filter(|(_, load)| {
             let host = scenario.fleet.tenant(&load.tenant).map(TenantPlan::host);
             line.tenant.as_ref() == Some(&load.tenant) || host.is_some_and(|host| self.text.contains(&host))
@@ -93,7 +94,7 @@ impl Record<'_> {
     }
 
     fn violation(&self, invariant: &'static str, what: &str) {
-        self.stage.violation(invariant, Some(self.node), format!("access log line {what}: {}", self.text));
+        self.context.violation(invariant, Some(self.node), format!("access log line {what}: {}", self.text));
     }
 }
 

@@ -76,10 +76,10 @@ mod tests {
     #[test]
     fn run_fails_with_a_violation_although_its_objectives_are_met() {
         let run = TestRun::new(&[AVAILABLE]);
-        run.stage.samples.replace(vec![sample("eu-1", 0, served("eu"))]);
+        run.context.samples.replace(vec![sample("eu-1", 0, served("eu"))]);
         assert!(run.outcome().passed);
-        run.stage.samples.replace(vec![sample("eu-1", 0, served("eu"))]);
-        run.stage.violation("no-task-died", None, "a task panicked".to_owned());
+        run.context.samples.replace(vec![sample("eu-1", 0, served("eu"))]);
+        run.context.violation("no-task-died", None, "a task panicked".to_owned());
         let outcome = run.outcome();
         assert!(!outcome.passed && outcome.objectives[0].met);
         assert!(
@@ -91,9 +91,9 @@ mod tests {
     fn requests_are_evaluated_in_the_order_of_sending() {
         let run = TestRun::new(&[AVAILABLE]);
         let failed = |number| Sample { number, ..sample("eu-1", 1_000 * number, refused(503, "overloaded")) };
-        run.stage.samples.replace([2, 0, 1].map(failed).into());
+        run.context.samples.replace([2, 0, 1].map(failed).into());
         let outcome = run.outcome();
-        let missed: Vec<_> = outcome.objectives[0].misses.told().map(|miss| &*miss.request).collect();
+        let missed: Vec<_> = outcome.objectives[0].misses.examples().map(|miss| &*miss.request).collect();
         assert_eq!(missed, ["web/0", "web/1", "web/2"]);
         assert!(!outcome.passed && outcome.findings()[0].contains("first at 0.000 s: web/0"));
     }

@@ -34,7 +34,7 @@ pub(super) const NONE: [&str; 0] = [];
 
 /// A run of the sample scenario without nodes and clients, in paused time.
 pub(super) struct TestRun {
-    pub(super) stage: Rc<RunContext>,
+    pub(super) context: Rc<RunContext>,
     fleet: Rc<FakeFleet>,
     tasks: LocalSet,
     runtime: Runtime,
@@ -48,11 +48,11 @@ impl TestRun {
         let entered = runtime.enter();
         let fleet = Rc::new(FakeFleet { zero: Instant::now(), state: RefCell::default() });
         let recorder = EventRecorder::new(fleet.zero);
-        let stage = Rc::new(RunContext::new(scenario(changes), 1, Box::new(Rc::clone(&fleet)), recorder));
+        let context = Rc::new(RunContext::new(scenario(changes), 1, Box::new(Rc::clone(&fleet)), recorder));
         let tasks = LocalSet::new();
-        tasks.spawn_local(faults::play(Rc::clone(&stage)));
+        tasks.spawn_local(faults::play(Rc::clone(&context)));
         drop(entered);
-        Self { stage, fleet, tasks, runtime }
+        Self { context, fleet, tasks, runtime }
     }
 
     /// Returns the state of the fake fleet, which the test determines.
@@ -62,7 +62,7 @@ impl TestRun {
 
     /// Applies the faults until `time`.
     pub(super) fn advance_to(&self, time: Duration) -> &Self {
-        self.block_on(async { sleep_until(self.stage.zero + time).await });
+        self.block_on(async { sleep_until(self.context.zero + time).await });
         self
     }
 
@@ -74,14 +74,14 @@ impl TestRun {
     /// Records that the first load sends its next request at `time`.
     pub(super) fn send(&self, time: Duration) {
         let _entered = self.runtime.enter();
-        self.stage.sent.borrow_mut()[0].push(time);
-        self.stage.wallets.borrow_mut()[0].draw(&self.stage, &self.stage.scenario.loads[0]);
+        self.context.sent.borrow_mut()[0].push(time);
+        self.context.wallets.borrow_mut()[0].draw(&self.context, &self.context.scenario.loads[0]);
     }
 
     /// Performs a check at the current time, and returns the invariants that were violated.
     pub(super) fn check(&self, check: impl FnOnce(&RunContext)) -> Vec<String> {
         let _entered = self.runtime.enter();
-        check(&self.stage);
+        check(&self.context);
         self.violations()
     }
 
@@ -92,7 +92,7 @@ impl TestRun {
 
     /// Takes everything that was recorded.
     pub(super) fn outcome(&self) -> Outcome {
-        self.stage.outcome()
+        self.context.outcome()
     }
 }
 
@@ -101,7 +101,7 @@ impl TestRun {
 pub(super) fn answered(changes: &[&str], sample: &Sample) -> Vec<String> {
     let run = TestRun::new(changes);
     run.advance_to(sample.sent + sample.took).send(sample.sent);
-    run.check(|stage| invariants::answered(stage, sample))
+    run.check(|context| invariants::answered(context, sample))
 }
 
 /// Returns the invariants that the first request violates when a backend has received it.
@@ -109,12 +109,13 @@ pub(super) fn answered(changes: &[&str], sample: &Sample) -> Vec<String> {
 pub(super) fn received(changes: &[&str], receipt: &ReceivedRequest) -> Vec<String> {
     let run = TestRun::new(changes);
     run.advance_to(receipt.at).send(receipt.at);
-    run.check(|stage| invariants::received(stage, receipt))
+    run.check(|context| invariants::received(context, receipt))
 }
 
 /// Returns the first request of the sample load, which has taken 4 ms.
 pub(super) fn sample(edge: &str, sent_ms: u64, fate: Fate) -> Sample {
-    let (edge, last_edge) = (edge.to_owned(), edge.to_owned());
+    let last_edge = edge.to_owned();
+    let edge = edge.to_owned();
     Sample { load: 0, number: 0, edge, last_edge, sent: ms(sent_ms), took: ms(4), at_edge: ms(4), fate }
 }
 

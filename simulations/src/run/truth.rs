@@ -19,7 +19,7 @@ pub(super) use residency::{ClientLocation, permitted, permitted_to_anybody};
 pub(super) struct GroundTruth {
     parts: BTreeMap<Component, ComponentFaults>,
     /// When the last fault started.
-    last_begun: Option<Duration>,
+    last_started: Option<Duration>,
     /// When the last fault ended.
     last_ended: Option<Duration>,
     /// The process of every node.
@@ -83,7 +83,7 @@ impl GroundTruth {
 
     /// Marks components as affected by a fault.
     pub(super) fn fault_started(&mut self, parts: &[Component], fault: u64, now: Duration) {
-        self.last_begun = Some(now);
+        self.last_started = Some(now);
         for part in parts {
             let wounds = self.parts.entry(part.clone()).or_default();
             wounds.open.insert(fault);
@@ -139,7 +139,7 @@ impl GroundTruth {
 
     /// Returns when the last fault started and when the last one ended.
     pub(super) fn last_changes(&self) -> (Option<Duration>, Option<Duration>) {
-        (self.last_begun, self.last_ended)
+        (self.last_started, self.last_ended)
     }
 
     /// Applies a change to a node's process.
@@ -153,7 +153,7 @@ impl GroundTruth {
         let was_well = life.is_well();
         let became = what(life);
         match life.turn(was_well, now) {
-            Some(HealthChange::Ill) => self.last_begun = Some(now),
+            Some(HealthChange::Ill) => self.last_started = Some(now),
             Some(HealthChange::Well) => self.last_ended = Some(now),
             None => {}
         }

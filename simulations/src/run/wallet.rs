@@ -41,7 +41,7 @@ pub(super) struct Wallet {
     /// What each request has presented, by number.
     shown: Vec<Credential>,
     /// The token that clients reuse until shortly before it expires.
-    kept: Option<Rc<Token>>,
+    cached: Option<Rc<Token>>,
 }
 
 impl Wallet {
@@ -55,35 +55,38 @@ impl Wallet {
     }
 
     /// Chooses the credential of the next request.
-    pub(super) fn draw(&mut self, stage: &RunContext, load: &Load) {
+    pub(super) fn draw(&mut self, context: &RunContext, load: &Load) {
         if self.is_used {
-            let credential = self.next(stage, load).unwrap_or(Credential::Nothing);
+            let credential = self.next(context, load).unwrap_or(Credential::Nothing);
             self.shown.push(credential);
         }
     }
 
-    fn next(&mut self, stage: &RunContext, load: &Load) -> Option<Credential> {
+    fn next(&mut self, context: &RunContext, load: &Load) -> Option<Credential> {
         let caller = &load.caller;
-        let consumer = stage.scenario.consumer_of(load)?;
+        let consumer = context.scenario.consumer_of(load)?;
         if caller.shows == Shows::Nothing {
             return None;
         }
         let Some(issuer) = &consumer.issuer else {
             let name = caller.key.as_ref().or(consumer.keys.first())?;
             // No consumer has an empty name, so no document lists such a key.
-            let owner = caller.consumer.as_deref().filter(|_| caller.shows != Shows::Forged);
-            return Some(Credential::Key(credentials::api_key(owner.unwrap_or_default(), name).into()));
+            let consumer_name = caller.consumer.as_deref().filter(|_| caller.shows != Shows::Forged);
+            return Some(Credential::Key(
+                credentials::api_key(consumer_name.unwrap_or_default(), name).into(),
+            ));
         };
-        let issuer = stage.driver.issuer(issuer)?;
+        let issuer = context.driver.issuer(issuer)?;
         let number = self.shown.len();
-        let now = stage.now();
+        let now = context.now();
         let issue = || Rc::new(TokenOrder { load, consumer, number, now }.issue(issuer));
         // Nodes must verify a new token, and may have cached the result for an old one.
         if caller.shows != Shows::Valid || !number.is_multiple_of(3) {
             return Some(Credential::Token(issue()));
         }
-        let kept = self.kept.take().filter(|kept| kept.expires_seconds > (now + RENEWAL).as_secs_f64());
-        Some(Credential::Token(Rc::clone(self.kept.insert(kept.unwrap_or_else(issue)))))
+        let cached =
+            self.cached.take().filter(|cached| cached.expires_seconds > (now + RENEWAL).as_secs_f64());
+        Some(Credential::Token(Rc::clone(self.cached.insert(cached.unwrap_or_else(issue)))))
     }
 
     /// Adds the credential of a request to its headers. Some requests also claim to be another consumer.
@@ -162,7 +165,7 @@ mod tests {
         let run = TestRun::new(changes);
         let request = |number| {
             run.send(ms(number));
-            run.stage.wallets.borrow()[0]
+            run.context.wallets.borrow()[0]
                 .present(number, Builder::new())
                 .body(())
                 .unwrap()

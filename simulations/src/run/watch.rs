@@ -14,27 +14,27 @@ use super::driver::PeerConditions;
 use super::{RunContext, documents, invariants};
 
 /// Observes the fleet until the task is dropped.
-pub(super) async fn watch(stage: Rc<RunContext>) {
+pub(super) async fn watch(context: Rc<RunContext>) {
     let mut seen = 0;
-    let nodes = stage.scenario.fleet.node_names();
+    let nodes = context.scenario.fleet.node_names();
     let mut nodes: Vec<_> =
         nodes.map(|node| (node, ConditionObserver::default(), GossipObserver::default())).collect();
     loop {
-        documents::observe(&stage);
-        documents::check_withdrawal(&stage);
-        seen += receive(&stage, seen);
+        documents::observe(&context);
+        documents::check_withdrawal(&context);
+        seen += receive(&context, seen);
         for (node, mind, ear) in &mut nodes {
-            mind.note(&stage, node, stage.driver.peer_conditions(node));
-            ear.note(&stage, node, stage.driver.gossip_view(node));
+            mind.note(&context, node, context.driver.peer_conditions(node));
+            ear.note(&context, node, context.driver.gossip_view(node));
         }
-        sleep(stage.look_interval(LOOK_INTERVAL)).await;
+        sleep(context.look_interval(LOOK_INTERVAL)).await;
     }
 }
 
 /// Records and checks the requests that backends have received since the last call. Returns their
 /// number.
-fn receive(stage: &RunContext, seen: usize) -> usize {
-    let new = stage.driver.received_from(seen);
+fn receive(context: &RunContext, seen: usize) -> usize {
+    let new = context.driver.received_from(seen);
     for receipt in &new {
         let what = format!(
             "{} {} for {} via {}",
@@ -43,8 +43,8 @@ fn receive(stage: &RunContext, seen: usize) -> usize {
             receipt.host,
             receipt.via.join(", ")
         );
-        stage.recorder.note_at(receipt.at, "serve", &receipt.region, what);
-        invariants::received(stage, receipt);
+        context.recorder.note_at(receipt.at, "serve", &receipt.region, what);
+        invariants::received(context, receipt);
     }
     new.len()
 }
@@ -54,7 +54,7 @@ fn receive(stage: &RunContext, seen: usize) -> usize {
 struct ConditionObserver(Option<Rc<PeerConditions>>);
 
 impl ConditionObserver {
-    fn note(&mut self, stage: &RunContext, node: &str, peer_conditions: Option<Rc<PeerConditions>>) {
+    fn note(&mut self, context: &RunContext, node: &str, peer_conditions: Option<Rc<PeerConditions>>) {
         if self.0.as_ref().map(Rc::as_ptr) == peer_conditions.as_ref().map(Rc::as_ptr) {
             return;
         }
@@ -63,14 +63,14 @@ impl ConditionObserver {
         let now = peer_conditions.clone().unwrap_or_default();
         for (peer, condition) in now.iter() {
             if before.get(peer) != Some(condition) {
-                stage.recorder.tunnel(node, peer, word(*condition));
+                context.recorder.tunnel(node, peer, condition_label(*condition));
             }
         }
         for peer in before.keys().filter(|peer| !now.contains_key(*peer)) {
             if runs {
-                stage.recorder.tunnel(node, peer, "unknown");
+                context.recorder.tunnel(node, peer, "unknown");
             } else {
-                stage.recorder.tunnel_gone(node, peer);
+                context.recorder.tunnel_gone(node, peer);
             }
         }
         self.0 = peer_conditions;
@@ -87,27 +87,27 @@ struct ObservedView {
 }
 
 impl GossipObserver {
-    fn note(&mut self, stage: &RunContext, node: &str, view: Option<Arc<View>>) {
+    fn note(&mut self, context: &RunContext, node: &str, view: Option<Arc<View>>) {
         let Some(view) = view else { return self.0 = None };
-        if self.0.as_ref().is_some_and(|heard| Arc::ptr_eq(&heard.view, &view)) {
+        if self.0.as_ref().is_some_and(|previous| Arc::ptr_eq(&previous.view, &view)) {
             return;
         }
         let alive: BTreeSet<_> = view.live().map(|member| member.node.clone()).collect();
         // The first view after a start contains no changes.
         if let Some(before) = &self.0 {
             for dead in before.alive.difference(&alive) {
-                stage.recorder.view(node, dead.as_str(), false);
-                invariants::called_dead(stage, node, dead.as_str());
+                context.recorder.view(node, dead.as_str(), false);
+                invariants::called_dead(context, node, dead.as_str());
             }
             for back in alive.difference(&before.alive) {
-                stage.recorder.view(node, back.as_str(), true);
+                context.recorder.view(node, back.as_str(), true);
             }
         }
         self.0 = Some(ObservedView { view, alive });
     }
 }
 
-pub(super) fn word(condition: Condition) -> &'static str {
+pub(super) fn condition_label(condition: Condition) -> &'static str {
     match condition {
         Condition::Usable => "usable",
         Condition::Suspect => "suspect",
@@ -131,7 +131,7 @@ mod tests {
         for state in states {
             let conditions =
                 state.map(|peer| peer.iter().map(|condition| ("us-1".to_owned(), *condition)).collect());
-            observer.note(&run.stage, "eu-1", conditions.map(Rc::new));
+            observer.note(&run.context, "eu-1", conditions.map(Rc::new));
         }
         run.outcome().tunnels.into_iter().map(|change| change.condition).collect()
     }
@@ -154,7 +154,7 @@ mod tests {
     fn new_requests_at_backends_are_traced_at_the_time_of_their_arrival() {
         let run = TestRun::new(&[]);
         run.fleet().receipts = [1, 3, 2].map(|at_ms| receipt(&["eu-1"], "eu", at_ms)).into();
-        assert_eq!(receive(&run.stage, 1), 2);
+        assert_eq!(receive(&run.context, 1), 2);
         let trace: Vec<_> = run.outcome().trace.into_iter().map(|line| (line.kind, line.at_us)).collect();
         assert_eq!(trace, [("serve".to_owned(), 2_000), ("serve".to_owned(), 3_000)]);
     }

@@ -67,7 +67,8 @@ impl<'d> Context<'d> {
         let mut node = self.root;
         for key in path {
             if let Some(entry) = entry(node, key) {
-                (location, node) = (entry.location, &entry.node);
+                location = entry.location;
+                node = &entry.node;
             }
         }
         location

@@ -28,9 +28,11 @@ pub(super) fn tenant(context: &Context<'_>, table: &Node, tenant: &TenantPlan) {
     let text = context.fleet.tenant_document(tenant, 1);
     let (_, found) = document::check_tenant(&Source::new("tenant.toml", text.clone()), Some(fleet));
     for refused in found.iter().filter(|found| found.is_error()) {
-        let begun = |part: &str| text.lines().take(refused.line as usize).any(|line| line.starts_with(part));
-        let rules = entry(table, "residency").filter(|_| begun("[residency]") && !begun("[pools."));
-        let line = text.lines().take(refused.line as usize).last().filter(|_| !begun("[[match]]"));
+        let has_started =
+            |part: &str| text.lines().take(refused.line as usize).any(|line| line.starts_with(part));
+        let rules =
+            entry(table, "residency").filter(|_| has_started("[residency]") && !has_started("[pools."));
+        let line = text.lines().take(refused.line as usize).last().filter(|_| !has_started("[[match]]"));
         let rules = rules.or_else(|| entry(table, line?.split_once(" = ")?.0));
         report(context, rules.map_or(table.location, |rules| rules.node.location), "tenant", refused);
     }

@@ -11,7 +11,6 @@ use super::table::{Kinds, Table, Written};
 
 /// How a value is written.
 pub(super) struct Form<T> {
-    /// Returns the JSON schema.
     pub(super) schema: Box<dyn Fn() -> Json>,
     /// Reads the value. Reports it and returns `None` if it is invalid.
     pub(super) read: Box<Read<T>>,
@@ -78,7 +77,6 @@ enum Absent<T> {
     Error(Cow<'static, str>),
     /// The same as this text.
     Text(&'static str),
-    /// This value.
     Value(T),
 }
 

@@ -131,10 +131,10 @@ fn check_load(context: &Context<'_>, objective: &Node, name: &Located<Option<Str
     let tenant = entry(objective, "tenant").and_then(|entry| entry.node.as_text());
     let tenant = tenant.filter(|tenant| context.names("tenants").any(|name| name == *tenant));
     let load = context.loads.iter().find(|load| Some(&load.name) == name.value.as_ref());
-    if let (Some(tenant), Some(Load { name: load, tenant: owner, .. })) = (tenant, load)
-        && owner != tenant
+    if let (Some(tenant), Some(Load { name: load, tenant: load_tenant, .. })) = (tenant, load)
+        && load_tenant != tenant
     {
-        let message = format!("the load `{load}` is of the tenant `{owner}`, not of `{tenant}`");
+        let message = format!("the load `{load}` is of the tenant `{load_tenant}`, not of `{tenant}`");
         context.diagnostics.error_with(name.location, message, "leave `tenant` out");
     }
 }

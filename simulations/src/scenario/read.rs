@@ -169,10 +169,10 @@ fn check_voters(context: &Context<'_>) {
 
 /// Rejects scenarios whose faults begin too often.
 fn limit_occurrences(context: &Context<'_>, faults: &[TimedFault]) -> Option<()> {
-    let mut begun = 0_u64;
+    let mut requests_started = 0_u64;
     for fault in faults {
-        begun = begun.saturating_add(fault.count(context.duration));
-        if begun > OCCURRENCES_MAX {
+        requests_started = requests_started.saturating_add(fault.count(context.duration));
+        if requests_started > OCCURRENCES_MAX {
             let message = format!("with this one, faults begin more than {OCCURRENCES_MAX} times");
             context.diagnostics.error_with(fault.location, message, "let it begin less often, or end sooner");
             return None;

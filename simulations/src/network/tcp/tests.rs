@@ -189,8 +189,8 @@ fn a_reset_is_reported_without_a_reader_but_an_end_of_stream_is_not() {
                 sleep(25 * MS).await;
             }
             drop(near);
-            let told = timeout(SECOND, arrival.reset).await;
-            assert_eq!(told.is_ok(), resets);
+            let notified = timeout(SECOND, arrival.reset).await;
+            assert_eq!(notified.is_ok(), resets);
         }
     })
     .unwrap();

@@ -18,7 +18,7 @@ mod quic;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns contents and sender of the next datagram, or `None` after a second.
-async fn heard(socket: &dyn quinn::AsyncUdpSocket) -> Option<(Vec<u8>, SocketAddr)> {
+async fn next_datagram(socket: &dyn quinn::AsyncUdpSocket) -> Option<(Vec<u8>, SocketAddr)> {
     timeout(SECOND, receive(socket)).await.ok().map(|(contents, meta)| (contents, meta.addr))
 }
 
@@ -53,9 +53,9 @@ fn a_dual_stack_socket_sends_and_receives_both_families() {
         ] {
             let single = udp(&one, local);
             single.try_send(&datagram(to, b"ping")).unwrap();
-            assert_eq!(heard(&*both).await.unwrap().1, at(seen));
+            assert_eq!(next_datagram(&*both).await.unwrap().1, at(seen));
             both.try_send(&datagram(seen, b"pong")).unwrap();
-            assert_eq!(heard(&*single).await.unwrap().1, at(to));
+            assert_eq!(next_datagram(&*single).await.unwrap().1, at(to));
         }
     })
     .unwrap();
@@ -71,13 +71,16 @@ fn undeliverable_datagrams_are_dropped() {
             sender.try_send(&datagram(to, b"lost")).unwrap();
         }
         sender.try_send(&datagram("10.0.0.2:2", &[0; 1_473])).unwrap();
-        assert_eq!(heard(&*receiver).await, None);
+        assert_eq!(next_datagram(&*receiver).await, None);
         sender.try_send(&datagram("10.0.0.2:2", &[0; 1_472])).unwrap();
-        assert!(heard(&*receiver).await.is_some(), "the largest payload that fits into an Ethernet frame");
+        assert!(
+            next_datagram(&*receiver).await.is_some(),
+            "the largest payload that fits into an Ethernet frame"
+        );
         drop(receiver);
         sender.try_send(&datagram("10.0.0.2:2", b"closed")).unwrap();
         assert_eq!(
-            heard(&*udp(&other, "10.0.0.2:2")).await.map(|(contents, _)| contents),
+            next_datagram(&*udp(&other, "10.0.0.2:2")).await.map(|(contents, _)| contents),
             Some(b"closed".into())
         );
     })
@@ -95,12 +98,12 @@ fn the_receive_queue_is_bounded() {
         }
         tokio::time::sleep(SECOND).await;
         let mut read = 0;
-        while heard(&*receiver).await.is_some() {
+        while next_datagram(&*receiver).await.is_some() {
             read += 1;
         }
         assert_eq!(read, 2_048, "2 MiB of 1 KiB each");
         sender.try_send(&datagram("10.0.0.2:2", b"room again")).unwrap();
-        assert!(heard(&*receiver).await.is_some());
+        assert!(next_datagram(&*receiver).await.is_some());
     })
     .unwrap();
 }
@@ -115,13 +118,16 @@ fn a_crashed_host_neither_sends_nor_receives() {
         other.crash();
         there.try_send(&datagram("10.0.0.1:1", b"ghost")).unwrap();
         assert!(other.world().net.bind_udp(at("10.0.0.2:3")).is_err());
-        assert_eq!(heard(&*here).await, None);
+        assert_eq!(next_datagram(&*here).await, None);
         other.start();
         let anew = udp(&other, "10.0.0.2:2");
         drop(there);
-        assert_eq!(heard(&*anew).await, None, "datagrams sent before the restart are lost");
+        assert_eq!(next_datagram(&*anew).await, None, "datagrams sent before the restart are lost");
         here.try_send(&datagram("10.0.0.2:2", b"anew")).unwrap();
-        assert!(heard(&*anew).await.is_some(), "dropping the dead socket does not unbind the new one");
+        assert!(
+            next_datagram(&*anew).await.is_some(),
+            "dropping the dead socket does not unbind the new one"
+        );
     })
     .unwrap();
 }
@@ -166,7 +172,7 @@ fn one_read_fills_all_buffers_and_truncates_long_datagrams() {
         let read = poll_fn(|cx| receiver.poll_recv(cx, &mut slices, &mut metas)).await.unwrap();
         assert_eq!((read, metas[0].len, metas[1].len), (2, 5, 8));
         assert_eq!((&buffers[0][..5], &buffers[1]), (&b"first"[..], b"a second"));
-        assert_eq!(heard(&*receiver).await.unwrap().0, b"third");
+        assert_eq!(next_datagram(&*receiver).await.unwrap().0, b"third");
     })
     .unwrap();
 }
@@ -209,7 +215,7 @@ async fn numbered(simulation: Simulation, gaps_ms: Vec<u64>) -> (Vec<(u32, Durat
         }
     });
     let mut arrived = Vec::new();
-    while let Some((contents, _)) = heard(&*receiver).await {
+    while let Some((contents, _)) = next_datagram(&*receiver).await {
         arrived.push((u32::from_be_bytes(contents.try_into().unwrap()), simulation.elapsed()));
     }
     (arrived, simulation.recorded())

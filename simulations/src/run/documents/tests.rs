@@ -11,23 +11,23 @@ const HISTORY: &str = "fleet.history = { voters = 1 }";
 /// Returns a run in which version 2 of the tenant's document is signed for a staged rollout.
 fn rolling_out(changes: &[&str], works: bool) -> TestRun {
     let run = TestRun::new(&[&[HISTORY], changes].concat());
-    run.stage.documents.sign(
+    run.context.documents.sign(
         "shop",
         2,
-        SignedVersion::new(run.stage.scenario.rules["shop"].clone(), works, true),
+        SignedVersion::new(run.context.scenario.rules["shop"].clone(), works, true),
     );
     run
 }
 
 fn policy(run: &TestRun, tenant: &TenantPlan, version: u64) -> Arc<Policy> {
-    let fleet = &run.stage.scenario.fleet;
+    let fleet = &run.context.scenario.fleet;
     let tenant = Source::new("tenants/shop.toml", fleet.tenant_document(tenant, version));
     document::load(&Source::new("fleet.toml", fleet.document()), &[tenant]).unwrap().policy.into()
 }
 
 /// Lets a node use a version of the tenant's document, and returns the violations.
 fn activate(run: &TestRun, node: &'static str, version: u64) -> Vec<String> {
-    let policy = policy(run, &run.stage.scenario.fleet.tenants[0], version);
+    let policy = policy(run, &run.context.scenario.fleet.tenants[0], version);
     run.fleet().documents.insert(node, policy);
     run.check(observe)
 }
@@ -36,7 +36,9 @@ fn activate(run: &TestRun, node: &'static str, version: u64) -> Vec<String> {
 fn after_requests(run: &TestRun, fates: &[Fate], waited_ms: u64) -> Vec<String> {
     activate(run, "eu-1", 2);
     for fate in fates {
-        run.check(|stage| count_failure(stage, &sample("eu-1", 0, fate.clone()), &stage.scenario.loads[0]));
+        run.check(|context| {
+            count_failure(context, &sample("eu-1", 0, fate.clone()), &context.scenario.loads[0])
+        });
     }
     run.advance_to(ms(waited_ms)).check(check_withdrawal)
 }
@@ -46,7 +48,7 @@ fn fates(successes: usize, failures: usize) -> Vec<Fate> {
 }
 
 fn at_the_end(run: &TestRun) -> Vec<String> {
-    run.block_on(check(Rc::clone(&run.stage)));
+    run.block_on(check(Rc::clone(&run.context)));
     run.violations()
 }
 
@@ -78,7 +80,7 @@ fn nodes_must_have_the_same_text_under_the_same_version() {
     let run = rolling_out(&[], true);
     activate(&run, "eu-1", 2);
     assert_eq!(activate(&run, "eu-2", 2), NONE);
-    let other = TenantPlan { pools: vec!["eu".to_owned()], ..run.stage.scenario.fleet.tenants[0].clone() };
+    let other = TenantPlan { pools: vec!["eu".to_owned()], ..run.context.scenario.fleet.tenants[0].clone() };
     run.fleet().documents.insert("us-1", policy(&run, &other, 2));
     assert_eq!(run.check(observe), ["one-text-per-version"]);
 }
@@ -112,7 +114,7 @@ fn healthy_nodes_must_use_the_same_versions_in_the_end() {
         let run = rolling_out(changes, true);
         activate(&run, "eu-1", 2);
         activate(&run, "us-1", 1);
-        run.stage.documents.halted.replace(halted.iter().map(ToString::to_string).collect());
+        run.context.documents.halted.replace(halted.iter().map(ToString::to_string).collect());
         at_the_end(&run)
     };
     assert_eq!(ended(&[], &[]), ["documents-converge"]);
@@ -128,7 +130,7 @@ fn rollout_must_end_unless_most_voters_lose_their_disks() {
             "fault = [{{ kind = 'crash', at = '1s', for = '1s', nodes = ['{wiped}'], disk = 'lost' }}]"
         );
         let run = rolling_out(&[&crash], true);
-        run.stage.documents.rolling.set(1);
+        run.context.documents.rolling.set(1);
         at_the_end(&run)
     };
     assert_eq!(unfinished("eu-2"), ["rollouts-end"]);

@@ -16,14 +16,14 @@ use crate::scenario::{DiskFate, Fault};
 
 impl ActiveFault {
     /// Queries the expected state of a node's process.
-    fn really(&self, node: &str, what: impl FnOnce(&ProcessState) -> bool) -> bool {
-        self.stage.truth.borrow().life(node).is_some_and(what)
+    fn process_is(&self, node: &str, what: impl FnOnce(&ProcessState) -> bool) -> bool {
+        self.context.truth.borrow().life(node).is_some_and(what)
     }
 
     pub(super) fn crash(&self, node: &str, disk: DiskFate) -> io::Result<()> {
         if self.update_process(node, |life, now| life.hold(self.number, now)) {
-            self.stage.driver.crash(node)?;
-            self.stage.recorder.note("node", node, "dies");
+            self.context.driver.crash(node)?;
+            self.context.recorder.note("node", node, "dies");
         }
         if disk == DiskFate::Lost { self.lose_disk(node) } else { Ok(()) }
     }
@@ -38,19 +38,19 @@ impl ActiveFault {
         let Some(number) = self.update_process(node, |life, _| life.release(self.number)) else {
             return Ok(());
         };
-        let mut said = None;
-        while self.really(node, |life| life.is_wanted(number)) {
-            let Err(error) = self.stage.driver.start(node).await else {
+        let mut last_error = None;
+        while self.process_is(node, |life| life.should_run(number)) {
+            let Err(error) = self.context.driver.start(node).await else {
                 self.update_process(node, |life, _| life.start());
-                self.stage.truth.borrow_mut().gates.restarted(node, self.stage.now());
-                self.stage.recorder.note("node", node, "starts");
+                self.context.truth.borrow_mut().gates.restarted(node, self.context.now());
+                self.context.recorder.note("node", node, "starts");
                 return Ok(());
             };
             let error = error.to_string();
-            if said.as_ref() != Some(&error) {
-                self.stage.recorder.note("node", node, format!("cannot start: {error}"));
+            if last_error.as_ref() != Some(&error) {
+                self.context.recorder.note("node", node, format!("cannot start: {error}"));
             }
-            said = Some(error);
+            last_error = Some(error);
             sleep(SUPERVISOR_PAUSE).await;
         }
         Ok(())
@@ -69,26 +69,26 @@ impl ActiveFault {
                 Some(false) => return Ok(()),
                 None => "is down and cannot stall",
             };
-            self.stage.recorder.note("node", node, what);
-            if turns.is_some() { self.stage.driver.stall(node, stalled) } else { Ok(()) }
+            self.context.recorder.note("node", node, what);
+            if turns.is_some() { self.context.driver.stall(node, stalled) } else { Ok(()) }
         })
     }
 
     /// Drains a node. Returns false if it is down; it is not draining when it is started again.
     async fn drain(&self, node: &str) -> io::Result<bool> {
         if !self.update_process(node, |life, now| life.leave(self.number, now)) {
-            self.stage.recorder.note("node", node, "is down and cannot drain");
+            self.context.recorder.note("node", node, "is down and cannot drain");
             return Ok(false);
         }
-        self.stage.recorder.note("node", node, "drains");
-        self.stage.driver.drain(node).await.map(|()| true)
+        self.context.recorder.note("node", node, "drains");
+        self.context.driver.drain(node).await.map(|()| true)
     }
 
     /// Drains the nodes that are running. Those that complete their drain are down until the fault ends.
     pub(super) async fn leave(&self, nodes: &[String]) -> io::Result<()> {
         for node in nodes {
             if self.drain(node).await? {
-                let waiting = until_left(Rc::clone(&self.stage), node.clone(), self.number);
+                let waiting = until_left(Rc::clone(&self.context), node.clone(), self.number);
                 self.leaving.borrow_mut().insert(node.clone(), task::spawn("leaving", waiting));
             }
         }
@@ -104,14 +104,14 @@ impl ActiveFault {
     /// drains it too.
     async fn stay(&self, node: &str) -> io::Result<()> {
         let Some(waiting) = self.leaving.borrow_mut().remove(node) else { return Ok(()) };
-        if self.really(node, |life| life.leaves_for_others(self.number)) {
+        if self.process_is(node, |life| life.leaves_for_others(self.number)) {
             self.update_process(node, |life, _| life.keep(self.number));
             return Ok(());
         }
-        if self.really(node, |life| life.leaves_for(self.number)) {
-            if self.stage.driver.undrain(node).await? {
+        if self.process_is(node, |life| life.leaves_for(self.number)) {
+            if self.context.driver.undrain(node).await? {
                 self.update_process(node, |life, _| life.keep(self.number));
-                self.stage.recorder.note("node", node, "cancels its drain");
+                self.context.recorder.note("node", node, "cancels its drain");
                 return Ok(());
             }
             while !waiting.has_ended() {
@@ -127,8 +127,8 @@ impl ActiveFault {
             self.drain(node).await?;
             sleep(*drained).await;
             if self.update_process(node, |life, now| life.hold(self.number, now)) {
-                self.stage.driver.stop(node).await?;
-                self.stage.recorder.note("node", node, "stops");
+                self.context.driver.stop(node).await?;
+                self.context.recorder.note("node", node, "stops");
             }
             sleep(*stopped).await;
             self.start(node).await?;
@@ -140,16 +140,16 @@ impl ActiveFault {
 
 /// Waits until a draining node has ended. From then on, the fault that drained it keeps it down, unless
 /// the node was killed or another fault has observed its end.
-async fn until_left(stage: Rc<RunContext>, node: String, fault: u64) {
-    stage.driver.left(&node).await;
-    let now = stage.now();
-    if !stage.truth.borrow_mut().update_process(&node, now, |life| life.leave_for_good(fault, now)) {
+async fn until_left(context: Rc<RunContext>, node: String, fault: u64) {
+    context.driver.left(&node).await;
+    let now = context.now();
+    if !context.truth.borrow_mut().update_process(&node, now, |life| life.leave_for_good(fault, now)) {
         return;
     }
-    stage.recorder.note("node", &node, "has drained and stopped");
+    context.recorder.note("node", &node, "has drained and stopped");
     // Clean up the rest of the process, so that it does not appear to be running.
-    if let Err(error) = stage.driver.crash(&node) {
-        stage.recorder.note("log", "-", format!("cannot clean up {node}: {error}"));
+    if let Err(error) = context.driver.crash(&node) {
+        context.recorder.note("log", "-", format!("cannot clean up {node}: {error}"));
     }
 }
 

@@ -17,12 +17,12 @@ impl ActiveFault {
 
     pub(super) fn replace_name(&self, node: &String, to: &[String]) -> io::Result<()> {
         self.replaced.names.cover(node, self.number, to.to_vec());
-        self.stage.driver.rename(node, to)
+        self.context.driver.rename(node, to)
     }
 
     pub(super) fn replace_geo(&self, node: &String, how: GeoFault) -> io::Result<()> {
         self.replaced.geo.cover(node, self.number, how);
-        self.stage.driver.put_geo(node, Some(how))
+        self.context.driver.put_geo(node, Some(how))
     }
 
     pub(super) fn replace_document(&self, node: &str, tenant: &str, rules: &Rules) -> io::Result<()> {
@@ -31,7 +31,7 @@ impl ActiveFault {
     }
 
     fn drift(&self, node: &str, ppm: i32) -> io::Result<()> {
-        self.stage.driver.drift(node, ppm)?;
+        self.context.driver.drift(node, ppm)?;
         self.update_process(node, |life, now| life.drift(ppm, now));
         Ok(())
     }
@@ -47,8 +47,8 @@ impl ActiveFault {
     pub(super) fn restore_name(&self, node: &String) -> io::Result<()> {
         match self.replaced.names.uncover(node, self.number) {
             Uncovered::Nothing => Ok(()),
-            Uncovered::Older(to) => self.stage.driver.rename(node, &to),
-            Uncovered::Bottom => self.stage.driver.rename(node, std::slice::from_ref(node)),
+            Uncovered::Older(to) => self.context.driver.rename(node, &to),
+            Uncovered::Bottom => self.context.driver.rename(node, std::slice::from_ref(node)),
         }
     }
 
@@ -58,7 +58,7 @@ impl ActiveFault {
             Uncovered::Older(how) => Some(how),
             Uncovered::Bottom => None,
         };
-        self.stage.driver.put_geo(node, how)
+        self.context.driver.put_geo(node, how)
     }
 
     pub(super) fn restore_document(&self, node: &str, tenant: &str) -> io::Result<()> {
@@ -66,7 +66,7 @@ impl ActiveFault {
         let rules = match self.replaced.documents.uncover(&key, self.number) {
             Uncovered::Nothing => None,
             Uncovered::Older(rules) => Some(rules),
-            Uncovered::Bottom => self.stage.scenario.rules.get(tenant).cloned(),
+            Uncovered::Bottom => self.context.scenario.rules.get(tenant).cloned(),
         };
         rules.map_or(Ok(()), |rules| self.publish(node, tenant, &rules))
     }
@@ -74,23 +74,23 @@ impl ActiveFault {
     /// Writes a tenant document to a node's disk, with a higher version than all earlier ones.
     fn publish(&self, node: &str, tenant: &str, rules: &Rules) -> io::Result<()> {
         let version = self.replaced.next_version();
-        let Some(plan) = self.stage.scenario.fleet.tenant(tenant) else { return Ok(()) };
-        self.stage.driver.put_document(node, &rules.applied_to(plan), version)?;
-        let change = DocumentChange { node, tenant, version, rules, at: self.stage.now() };
-        self.stage.truth.borrow_mut().document_replaced(&change);
+        let Some(plan) = self.context.scenario.fleet.tenant(tenant) else { return Ok(()) };
+        self.context.driver.put_document(node, &rules.applied_to(plan), version)?;
+        let change = DocumentChange { node, tenant, version, rules, at: self.context.now() };
+        self.context.truth.borrow_mut().document_replaced(&change);
         Ok(())
     }
 
     /// Resets a node's disk to the files that an operator created, without those that faults have
     /// replaced.
     pub(super) fn lose_disk(&self, node: &str) -> io::Result<()> {
-        self.stage.driver.lose_disk(node)?;
-        let mut truth = self.stage.truth.borrow_mut();
-        let now = self.stage.now();
-        documents::forget(&self.stage, node);
+        self.context.driver.lose_disk(node)?;
+        let mut truth = self.context.truth.borrow_mut();
+        let now = self.context.now();
+        documents::forget(&self.context, node);
         self.replaced.geo.clear(&node.to_owned());
         truth.mark_repaired(&Component::Geo(node.to_owned()), now);
-        for (tenant, rules) in &self.stage.scenario.rules {
+        for (tenant, rules) in &self.context.scenario.rules {
             self.replaced.documents.clear(&(node.to_owned(), tenant.clone()));
             truth.mark_repaired(&Component::Document(node.to_owned(), tenant.clone()), now);
             truth.document_replaced(&DocumentChange { node, tenant, version: FIRST_VERSION, rules, at: now });

@@ -12,7 +12,7 @@ use crate::scenario::{Fault, LinkImpairment};
 
 /// All active faults of links.
 pub(super) struct LinkFaults {
-    stage: Rc<RunContext>,
+    context: Rc<RunContext>,
     faults: RefCell<BTreeMap<u64, LinkFault>>,
 }
 
@@ -26,8 +26,8 @@ struct LinkFault {
 }
 
 impl LinkFaults {
-    pub(super) fn new(stage: &Rc<RunContext>) -> Self {
-        Self { stage: Rc::clone(stage), faults: RefCell::default() }
+    pub(super) fn new(context: &Rc<RunContext>) -> Self {
+        Self { context: Rc::clone(context), faults: RefCell::default() }
     }
 
     /// Starts a cut, a partition or an impairment of links as the fault with this number.
@@ -50,7 +50,7 @@ impl LinkFaults {
     }
 
     fn reshape(&self, pairs: &Pairs) {
-        let driver = &self.stage.driver;
+        let driver = &self.context.driver;
         let faults = self.faults.borrow();
         for pair @ (from, to) in pairs {
             let Some(base) = driver.base_link(from, to) else { continue };

@@ -38,7 +38,7 @@ struct Expectation<'s> {
 
 /// A request of a tenant with request policies.
 struct Case<'s> {
-    stage: &'s RunContext,
+    context: &'s RunContext,
     truth: &'s GroundTruth,
     load: &'s Load,
     credential: Credential,
@@ -48,12 +48,12 @@ struct Case<'s> {
 /// Checks that the newer of the documents of edge and serving node admits a request that a backend has
 /// received, and that it was changed as the documents say.
 pub(super) fn received(delivery: &Delivery<'_>) {
-    let Delivery { stage, receipt, load, edge, server, .. } = *delivery;
-    let truth = stage.truth.borrow();
-    let Some(case) = Case::of_target(stage, &truth, &receipt.target) else { return };
+    let Delivery { context, receipt, load, edge, server, .. } = *delivery;
+    let truth = context.truth.borrow();
+    let Some(case) = Case::of_target(context, &truth, &receipt.target) else { return };
     let report = |invariant, what: &str| {
         let what = format!("{} of {} through {} {what}", receipt.target, load.tenant, receipt.via.join(", "));
-        stage.violation(invariant, Some(server.node), what);
+        context.violation(invariant, Some(server.node), what);
     };
     let Expectation { newer, verdicts } = case.expectation(edge, server);
     if !verdicts.iter().any(|verdict| matches!(verdict, Verdict::Admit(_))) {
@@ -72,13 +72,13 @@ pub(super) fn received(delivery: &Delivery<'_>) {
 /// Checks that the edge's document, or a newer one of a node that may have served the request, rejects a
 /// request for the reason that its client was given.
 pub(super) fn answered(request: &FinishedRequest<'_>) {
-    let FinishedRequest { stage, sample, .. } = *request;
+    let FinishedRequest { context, sample, .. } = *request;
     let Fate::Refused { reason, .. } = &sample.fate else { return };
-    let truth = stage.truth.borrow();
-    let case = Case::new(stage, &truth, sample.load, sample.number);
+    let truth = context.truth.borrow();
+    let case = Case::new(context, &truth, sample.load, sample.number);
     let Some(case) = case.filter(|_| model::REASONS.contains(&&**reason)) else { return };
     let verdicts = case.possible_verdicts(request);
-    if !verdicts.iter().any(|verdict| verdict.word() == reason) {
+    if !verdicts.iter().any(|verdict| verdict.label() == reason) {
         let what = format!("was refused with {reason}; expected: {}", words(&verdicts));
         request.violation("rejected-by-the-rules", &what);
     }
@@ -86,21 +86,21 @@ pub(super) fn answered(request: &FinishedRequest<'_>) {
 
 impl<'s> Case<'s> {
     /// Returns `None` if the request's tenant never has request policies.
-    fn new(stage: &'s RunContext, truth: &'s GroundTruth, load: usize, number: u64) -> Option<Self> {
-        let credential = stage.wallets.borrow().get(load)?.shown(number)?.clone();
+    fn new(context: &'s RunContext, truth: &'s GroundTruth, load: usize, number: u64) -> Option<Self> {
+        let credential = context.wallets.borrow().get(load)?.shown(number)?.clone();
         Some(Self {
-            stage,
+            context,
             truth,
-            load: &stage.scenario.loads[load],
+            load: &context.scenario.loads[load],
             credential,
-            sent: stage.sent(load, number)?,
+            sent: context.sent(load, number)?,
         })
     }
 
     /// Returns the request that a backend has received with this path and query.
-    fn of_target(stage: &'s RunContext, truth: &'s GroundTruth, target: &str) -> Option<Self> {
+    fn of_target(context: &'s RunContext, truth: &'s GroundTruth, target: &str) -> Option<Self> {
         let (name, number) = marked(target)?;
-        Self::new(stage, truth, stage.scenario.loads.iter().position(|load| load.name == name)?, number)
+        Self::new(context, truth, context.scenario.loads.iter().position(|load| load.name == name)?, number)
     }
 
     /// Evaluates the request with every pair of documents that the two nodes may have applied.
@@ -168,14 +168,14 @@ impl<'s> Case<'s> {
     }
 
     fn client_address(&self, edge: &str) -> IpAddr {
-        let mut regions = (1..).zip(&self.stage.scenario.fleet.regions);
+        let mut regions = (1..).zip(&self.context.scenario.fleet.regions);
         let region = regions.find(|(_, region)| region.node_names().any(|node| node == edge));
         geo::address(self.load.country, region.map_or(0, |(number, _)| number))
     }
 
     /// Returns the nodes to which an edge can relay the request: those of other regions with a pool.
     fn possible_servers(&self, edge: &str) -> Vec<String> {
-        let fleet = &self.stage.scenario.fleet;
+        let fleet = &self.context.scenario.fleet;
         let pools = fleet.tenant(&self.load.tenant).into_iter().flat_map(|tenant| &tenant.pools);
         let others = pools.filter(|pool| fleet.region_of(edge).is_some_and(|own| own.name != **pool));
         others.filter_map(|pool| fleet.region(pool)).flat_map(RegionPlan::node_names).collect()
@@ -183,7 +183,7 @@ impl<'s> Case<'s> {
 }
 
 fn words(verdicts: &[Verdict]) -> String {
-    let mut words: Vec<_> = verdicts.iter().map(Verdict::word).collect();
+    let mut words: Vec<_> = verdicts.iter().map(Verdict::label).collect();
     words.sort_unstable();
     words.dedup();
     words.join(" or ")

@@ -17,7 +17,7 @@ impl FinishedRequest<'_> {
         }
         if let Some(region) = self.alternative() {
             let what =
-                format!("failed with {}, but {} could have served it", self.sample.fate.word(), region.name);
+                format!("failed with {}, but {} could have served it", self.sample.fate.label(), region.name);
             self.violation("answered-if-possible", &what);
         }
     }
@@ -46,7 +46,7 @@ impl FinishedRequest<'_> {
 
     /// Returns how long an attempt in a region may take, with all faults of its backends.
     fn attempt_time_max(&self, region: &RegionPlan) -> Duration {
-        let slower = self.stage.scenario.faults.iter().map(|timed| match &timed.fault {
+        let slower = self.context.scenario.faults.iter().map(|timed| match &timed.fault {
             Fault::Backends { regions, tenant, how }
                 if regions.contains(&region.name)
                     && tenant.as_ref().is_none_or(|tenant| *tenant == self.load.tenant) =>
@@ -72,7 +72,7 @@ impl FinishedRequest<'_> {
     }
 
     fn can_edge_route(&self) -> bool {
-        let fleet = &self.stage.scenario.fleet;
+        let fleet = &self.context.scenario.fleet;
         self.is_node_sound(self.last_edge())
             && self.is_sound(&Component::Geo(self.last_edge().to_owned()))
             && self.has_sound_document(self.last_edge())
@@ -111,16 +111,16 @@ impl FinishedRequest<'_> {
     }
 
     fn is_sound(&self, component: &Component) -> bool {
-        self.stage.truth.borrow().is_sound(component, self.sample.sent.checked_sub(SETTLED))
+        self.context.truth.borrow().is_sound(component, self.sample.sent.checked_sub(SETTLED))
     }
 
     fn is_node_sound(&self, node: &str) -> bool {
-        self.stage.truth.borrow().is_node_sound(node, self.sample.sent.checked_sub(SETTLED))
+        self.context.truth.borrow().is_node_sound(node, self.sample.sent.checked_sub(SETTLED))
     }
 
     /// Returns the regions where the tenant has a pool, in the order of the fleet.
     fn pool_regions(&self) -> impl Iterator<Item = &RegionPlan> {
-        let fleet = &self.stage.scenario.fleet;
+        let fleet = &self.context.scenario.fleet;
         let tenant = fleet.tenant(&self.load.tenant);
         fleet
             .regions
@@ -130,7 +130,7 @@ impl FinishedRequest<'_> {
 
     /// Returns the tenant's response timeout.
     fn response_timeout(&self) -> Duration {
-        let tenant = self.stage.scenario.fleet.tenant(&self.load.tenant);
+        let tenant = self.context.scenario.fleet.tenant(&self.load.tenant);
         tenant.and_then(|tenant| tenant.response_timeout).unwrap_or(RESPONSE_TIMEOUT)
     }
 }

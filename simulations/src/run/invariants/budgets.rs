@@ -10,42 +10,43 @@ use crate::run::RunContext;
 use crate::scenario::{Fault, marked};
 
 /// Checks all requests that backends have received.
-pub(in crate::run) fn within_budgets(stage: &RunContext) {
-    let fleet = &stage.scenario.fleet;
-    if !are_budgets_exact(stage) {
+pub(in crate::run) fn within_budgets(context: &RunContext) {
+    let fleet = &context.scenario.fleet;
+    if !are_budgets_exact(context) {
         return;
     }
     for tenant in &fleet.tenants {
         let Some(budget) = tenant.budget.filter(|budget| budget.strict) else { continue };
-        stage.count_check();
+        context.count_check();
         let rate = f64::from(budget.per_second) * (1.0 + f64::from(DRIFT_PPM_MAX) / 1e6);
         let burst = budget.burst.max(fleet.node_names().count() as u32);
-        let (excess, end) = largest_excess(admissions(stage, &tenant.host()), rate);
+        let (excess, end) = largest_excess(admissions(context, &tenant.host()), rate);
         if excess > f64::from(burst) + 1e-6 {
             let what = format!(
                 "{} got {excess:.1} requests more than its rate in a window until {end:?}; its burst is {burst}",
                 tenant.id
             );
-            stage.violation("within-budget", None, what);
+            context.violation("within-budget", None, what);
         }
     }
 }
 
 /// Returns whether nodes promise to keep strict budgets: with a history, and with tolerable drift.
-fn are_budgets_exact(stage: &RunContext) -> bool {
+fn are_budgets_exact(context: &RunContext) -> bool {
     let drifts =
         |fault: &Fault| matches!(fault, Fault::Clock { drift_ppm, .. } if drift_ppm.abs() > DRIFT_PPM_MAX);
     let has_history =
-        stage.scenario.fleet.history_voters > 0 && stage.driver.world() == crate::outcome::World::Memory;
-    has_history && !stage.scenario.faults.iter().any(|timed| drifts(&timed.fault))
+        context.scenario.fleet.history_voters > 0 && context.driver.world() == crate::outcome::World::Memory;
+    has_history && !context.scenario.faults.iter().any(|timed| drifts(&timed.fault))
 }
 
 /// Returns when each request for `host` was sent, and when it first reached a backend.
-fn admissions(stage: &RunContext, host: &str) -> Vec<(Duration, Duration)> {
+fn admissions(context: &RunContext, host: &str) -> Vec<(Duration, Duration)> {
     let mut first = BTreeMap::new();
-    for receipt in stage.driver.received_from(0) {
+    for receipt in context.driver.received_from(0) {
         if receipt.host == host && marked(&receipt.target).is_some() {
-            let times = (super::sent_of(stage, &receipt.target), stage.recorder.since_beginning(receipt.at));
+            let times =
+                (super::sent_of(context, &receipt.target), context.recorder.since_beginning(receipt.at));
             first.entry(receipt.target).or_insert(times);
         }
     }

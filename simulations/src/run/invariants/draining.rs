@@ -11,17 +11,17 @@ impl Delivery<'_> {
     pub(super) fn check_server_is_not_draining(&self) {
         let edge = self.edge.node;
         let server = self.server.node;
-        let truth = self.stage.truth.borrow();
+        let truth = self.context.truth.borrow();
         let since = self.at.checked_sub(SETTLED);
-        let told = edge != server
+        let is_announced = edge != server
             && truth.draining_since(server).is_some_and(|since| since + LEAVING_KNOWN < self.at)
             && [Component::way(server, edge), Component::way(edge, server)]
                 .iter()
                 .all(|way| truth.is_sound(way, since))
             && truth.is_node_sound(edge, since);
-        if told {
+        if is_announced {
             let what = format!("{} was sent to {server}, which had long been draining", self.receipt.target);
-            self.stage.violation("not-by-who-leaves", Some(edge), what);
+            self.context.violation("not-by-who-leaves", Some(edge), what);
         }
     }
 }
@@ -29,10 +29,10 @@ impl Delivery<'_> {
 impl FinishedRequest<'_> {
     /// Checks that a draining node serves its own clients for a limited time and then accepts nothing new.
     pub(super) fn check_edge_has_not_left(&self) {
-        let asked = self.sample.sent.saturating_sub(LEAVING_KNOWN);
+        let drain_deadline = self.sample.sent.saturating_sub(LEAVING_KNOWN);
         // The node measures this time by its own clock.
-        let closed = self.stage.truth.borrow().life(self.last_edge()).is_some_and(|life| {
-            life.draining_since().is_some_and(|since| life.own_time(since, asked) > ACCEPTING)
+        let closed = self.context.truth.borrow().life(self.last_edge()).is_some_and(|life| {
+            life.draining_since().is_some_and(|since| life.own_time(since, drain_deadline) > ACCEPTING)
         });
         if closed && self.sample.fate.is_served() {
             let what = format!("was accepted by {}, which had long been draining", self.last_edge());

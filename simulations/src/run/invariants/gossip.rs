@@ -8,19 +8,19 @@ use crate::scenario::{Fault, Occurrence, Scenario};
 
 /// Checks a report of gossip that a node is dead. A healthy node must not be reported dead unless packet
 /// loss or latency exceed what gossip must tolerate.
-pub(in crate::run) fn called_dead(stage: &RunContext, node: &str, dead: &str) {
-    stage.count_check();
-    let truth = stage.truth.borrow();
-    let since = stage.now().checked_sub(SETTLED);
+pub(in crate::run) fn called_dead(context: &RunContext, node: &str, dead: &str) {
+    context.count_check();
+    let truth = context.truth.borrow();
+    let since = context.now().checked_sub(SETTLED);
     let well = [node, dead].iter().all(|node| truth.is_node_sound(node, since));
     let borne = || {
-        stage.scenario.faults.iter().all(|timed| is_borne_by_gossip(&timed.fault))
-            && slowest(&stage.scenario) <= SILENCE_BORNE
+        context.scenario.faults.iter().all(|timed| is_borne_by_gossip(&timed.fault))
+            && slowest(&context.scenario) <= SILENCE_BORNE
     };
     if well && borne() {
         drop(truth);
         let what = format!("gossip reports {dead} dead to {node}, but it is healthy");
-        stage.violation("nobody-is-evicted", Some(node), what);
+        context.violation("nobody-is-evicted", Some(node), what);
     }
 }
 
@@ -67,7 +67,7 @@ mod tests {
     fn reported_dead(faults: &[&str]) -> Vec<String> {
         let faults: Vec<_> = faults.iter().map(|fault| format!("{{ {fault} }}")).collect();
         let run = TestRun::new(&[&format!("fault = [{}]", faults.join(", "))]);
-        run.advance_to(ms(30_000)).check(|stage| called_dead(stage, "eu-1", "us-1"))
+        run.advance_to(ms(30_000)).check(|context| called_dead(context, "eu-1", "us-1"))
     }
 
     fn link(keys: &str) -> String {

@@ -100,7 +100,7 @@ impl ProcessState {
     }
 
     /// Returns whether the process should still be started by the holder of this number.
-    pub(in crate::run) fn is_wanted(&self, number: u64) -> bool {
+    pub(in crate::run) fn should_run(&self, number: u64) -> bool {
         self.holds.is_empty() && self.deaths == number
     }
 
@@ -109,7 +109,8 @@ impl ProcessState {
     }
 
     fn end(&mut self, now: Duration) {
-        (self.down, self.draining) = (true, None);
+        self.down = true;
+        self.draining = None;
         self.deaths += 1;
         self.leaves.clear();
         if !mem::take(&mut self.stalls).is_empty() {
@@ -190,7 +191,8 @@ impl ProcessState {
             if ran >= left {
                 break;
             }
-            (until, left) = (*from, left.saturating_sub(ran));
+            until = *from;
+            left = left.saturating_sub(ran);
         }
         until.saturating_sub(left)
     }

@@ -63,7 +63,8 @@ fn rules_by_client_depend_on_its_country() {
     assert_eq!(of(&rules, ClientLocation::In("FR".parse().unwrap())), ["frankfurt"]);
     assert_eq!(of(&rules, ClientLocation::In("JP".parse().unwrap())), ["boston"]);
     assert_eq!(of(&rules, ClientLocation::Nowhere), [""; 0]);
-    (rules.unknown, rules.home) = (Unknown::Home, Some("zurich".to_owned()));
+    rules.unknown = Unknown::Home;
+    rules.home = Some("zurich".to_owned());
     assert_eq!(of(&rules, ClientLocation::Nowhere), ["zurich"]);
     assert_eq!(names(permitted_to_anybody(&rules, &fleet())), ["boston", "frankfurt", "zurich"]);
 }

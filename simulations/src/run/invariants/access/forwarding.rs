@@ -18,7 +18,7 @@ pub(super) fn leak(
     }
     let containing = |text: &str| receipt.other_headers.iter().find(|(_, value)| value.contains(text));
     if let Credential::Key(key) = credential
-        && gates.iter().all(|gate| model::key_owner(gate, key).is_some())
+        && gates.iter().all(|gate| model::key_consumer(gate, key).is_some())
         && let Some((name, _)) = containing(key)
     {
         return Some(format!("brought its API key to the backend in `{name}`"));

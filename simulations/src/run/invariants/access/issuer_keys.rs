@@ -23,8 +23,8 @@ pub(super) struct TokenAtNode<'t> {
 
 impl<'t> TokenAtNode<'t> {
     pub(super) fn new(case: &'t Case<'t>, token: &'t Token, node: &'t str) -> Option<Self> {
-        let issuer = case.stage.driver.issuer(token.holder.issuer.as_ref()?)?;
-        let address = case.stage.scenario.fleet.address_of(node)?;
+        let issuer = case.context.driver.issuer(token.holder.issuer.as_ref()?)?;
+        let address = case.context.scenario.fleet.address_of(node)?;
         Some(Self { case, token, node, issuer, fetches: issuer.fetches_by(address) })
     }
 
@@ -46,12 +46,12 @@ impl<'t> TokenAtNode<'t> {
     /// Returns whether the node has certainly had a key from `from` to `until`: its process has received
     /// it less than a day ago, and no key set without it since.
     fn must_have(&self, key: usize, from: Duration, until: Instant) -> bool {
-        let zero = self.case.stage.zero;
+        let zero = self.case.context.zero;
         let restart = self.case.truth.gates.last_restart(self.node);
         let latest = self.fetches.iter().rev().filter(|fetch| fetch.at <= until);
         latest.take_while(|fetch| fetch.keys.contains(&key)).any(|fetch| {
             self.has_arrived(fetch, from)
-                && until < fetch.at + KEYS_KEPT
+                && until < fetch.at + KEY_RETENTION
                 && restart.is_none_or(|restart| zero + restart < fetch.at)
                 && self.needs_issuer_since(fetch.at.duration_since(zero))
         })
@@ -65,14 +65,14 @@ impl<'t> TokenAtNode<'t> {
         let mut latest = self.fetches.iter().rev().take_while(|fetch| !fetch.keys.contains(&key));
         let Some(withdrawn) = self.issuer.withdrawal(key) else { return false };
         let is_overdue = sent.checked_sub(REFRESHED_WITHIN).is_some_and(|since| {
-            withdrawn < self.case.stage.zero + since && self.is_undisturbed(Some(since))
+            withdrawn < self.case.context.zero + since && self.is_undisturbed(Some(since))
         });
         is_overdue || latest.any(|fetch| fetch.at >= withdrawn && self.has_arrived(fetch, sent))
     }
 
     /// Returns whether the node has certainly processed a response by the given time.
     fn has_arrived(&self, fetch: &Fetch, by: Duration) -> bool {
-        let zero = self.case.stage.zero;
+        let zero = self.case.context.zero;
         let arrived = (fetch.at + ARRIVES_WITHIN).duration_since(zero);
         fetch.is_prompt
             && fetch.at + ARRIVES_WITHIN <= zero + by
@@ -82,7 +82,7 @@ impl<'t> TokenAtNode<'t> {
     /// Returns whether the node can get the key while the request waits: the issuer is healthy, and no
     /// other unknown key has used up the fetch that tokens may cause.
     fn can_fetch(&self) -> bool {
-        let stage = self.case.stage;
+        let context = self.case.context;
         let sent = self.case.sent;
         if !self.is_undisturbed(sent.checked_sub(RECOVERS_WITHIN)) {
             return false;
@@ -93,8 +93,8 @@ impl<'t> TokenAtNode<'t> {
                 .life(self.node)
                 .map_or(sent.saturating_sub(from), |life| life.own_time(from, sent))
         };
-        let wallets = stage.wallets.borrow();
-        let times = stage.sent.borrow();
+        let wallets = context.wallets.borrow();
+        let times = context.sent.borrow();
         !wallets.iter().zip(&*times).any(|(wallet, times)| {
             let recent = times.iter().enumerate().rev().take_while(|(_, at)| own_time(**at) < FETCH_PAUSE);
             recent.into_iter().any(|(number, at)| match wallet.shown(number as u64) {
@@ -107,13 +107,13 @@ impl<'t> TokenAtNode<'t> {
     fn may_cause_other_fetch(&self, other: &Token, sent: Duration) -> bool {
         other.holder.issuer == self.token.holder.issuer
             && other.key != self.token.key
-            && !self.must_have(other.key, sent, self.case.stage.zero + sent + ARRIVES_WITHIN)
+            && !self.must_have(other.key, sent, self.case.context.zero + sent + ARRIVES_WITHIN)
     }
 
     /// Returns whether the issuer has been healthy since the given time, and the node has not stalled.
     fn is_undisturbed(&self, since: Option<Duration>) -> bool {
         self.case.truth.is_sound(&Component::Issuer(self.issuer.name().to_owned()), since)
-            && self.has_run(since.unwrap_or_default(), self.case.stage.now())
+            && self.has_run(since.unwrap_or_default(), self.case.context.now())
     }
 
     fn has_run(&self, from: Duration, until: Duration) -> bool {
@@ -135,13 +135,13 @@ impl<'t> TokenAtNode<'t> {
         let clock = |at| life.map_or(at, |life| life.own_time(Duration::ZERO, at)).as_secs_f64();
         let end = self.token.expires_seconds + CLOCK_SKEW_SECONDS;
         let may_be_current = clock(self.case.sent) < end + ROUNDING_SECONDS;
-        let may_be_expired = clock(self.case.stage.now()) > end - ROUNDING_SECONDS;
+        let may_be_expired = clock(self.case.context.now()) > end - ROUNDING_SECONDS;
         may_be_current.then_some(false).into_iter().chain(may_be_expired.then_some(true)).collect()
     }
 }
 
 /// How long nodes use keys that they cannot refresh.
-const KEYS_KEPT: Duration = Duration::from_hours(24);
+const KEY_RETENTION: Duration = Duration::from_hours(24);
 /// Nodes refresh keys every 10 min, and a fetch may take some seconds.
 const REFRESHED_WITHIN: Duration = Duration::from_secs(630);
 /// Maximum time from the response of an issuer until the node uses it.

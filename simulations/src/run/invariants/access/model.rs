@@ -44,7 +44,7 @@ impl Doubts {
 }
 
 impl Verdict {
-    pub(super) fn word(&self) -> &'static str {
+    pub(super) fn label(&self) -> &'static str {
         match self {
             Self::Admit(_) => "admission",
             Self::Refuse(reason) => reason,
@@ -90,7 +90,7 @@ pub(super) fn rewritten<'g>(gate: &'g Gate, path: &str) -> Option<(&'g Route, St
 }
 
 /// Returns the consumer that has an API key.
-pub(super) fn key_owner<'g>(gate: &'g Gate, key: &str) -> Option<(&'g str, &'g Consumer)> {
+pub(super) fn key_consumer<'g>(gate: &'g Gate, key: &str) -> Option<(&'g str, &'g Consumer)> {
     gate.consumers()
         .find(|(name, consumer)| consumer.keys.iter().any(|own| credentials::api_key(name, own) == key))
 }
@@ -117,9 +117,9 @@ fn identities<'i>(
     match credential {
         Credential::Nothing => vec![Err(UNKNOWN)],
         Credential::Key(key) => {
-            let owner =
-                key_owner(gate, key).map(|(name, consumer)| Identity { name, scopes: &consumer.scopes });
-            vec![owner.ok_or(UNKNOWN)]
+            let key_holder =
+                key_consumer(gate, key).map(|(name, consumer)| Identity { name, scopes: &consumer.scopes });
+            vec![key_holder.ok_or(UNKNOWN)]
         }
         Credential::Token(token) => token_identities(gate, token, doubts),
     }

@@ -10,7 +10,7 @@ fn a_node_kept_down_by_two_faults_restarts_after_the_second() {
     assert!(life.hold(1, SECOND) && !life.hold(2, SECOND) && !life.runs());
     assert_eq!(life.release(1), None);
     let number = life.release(2).unwrap();
-    assert!(life.is_wanted(number) && !life.runs(), "it has not been restarted yet");
+    assert!(life.should_run(number) && !life.runs(), "it has not been restarted yet");
     life.start();
     assert!(life.runs() && life.is_well());
     assert_eq!(life.release(2), None, "no fault keeps it down");
@@ -22,9 +22,9 @@ fn a_second_crash_invalidates_an_earlier_permission_to_restart() {
     life.hold(1, SECOND);
     let first = life.release(1).unwrap();
     assert!(life.hold(2, SECOND), "an attempt to start it is aborted");
-    assert!(!life.is_wanted(first));
+    assert!(!life.should_run(first));
     let second = life.release(2).unwrap();
-    assert!(!life.is_wanted(first) && life.is_wanted(second));
+    assert!(!life.should_run(first) && life.should_run(second));
 }
 
 #[test]
