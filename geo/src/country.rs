@@ -104,7 +104,9 @@ impl CountrySet {
 
 impl Extend<Country> for CountrySet {
     fn extend<I: IntoIterator<Item = Country>>(&mut self, countries: I) {
-        countries.into_iter().for_each(|country| self.insert(country));
+        for country in countries {
+            self.insert(country);
+        }
     }
 }
 

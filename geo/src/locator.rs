@@ -32,7 +32,6 @@ pub enum Location {
     Unknown,
     /// The address is in this country.
     Known {
-        /// The country.
         country: Country,
         /// The position: from the database, or else the representative point of the country.
         coordinates: Option<Coordinates>,

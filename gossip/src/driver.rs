@@ -30,13 +30,13 @@ pub(crate) struct Driver {
     pub(crate) timing: Timing,
     pub(crate) next_generation: Box<dyn FnMut() -> Generation + Send>,
     pub(crate) transport: GossipTransport,
-    pub(crate) pace: GossipInterval,
-    pub(crate) speakers: Rc<RefCell<VerifiedSenders>>,
+    pub(crate) gossip_interval: GossipInterval,
+    pub(crate) senders: Rc<RefCell<VerifiedSenders>>,
     pub(crate) announced: watch::Receiver<Announcement>,
     pub(crate) view: watch::Sender<Arc<View>>,
     pub(crate) counters: Arc<GossipCounters>,
     pub(crate) suspension: DetectionSuspension,
-    pub(crate) heard: LastHeartbeats,
+    pub(crate) last_heartbeats: LastHeartbeats,
     pub(crate) swept: Instant,
     pub(crate) example: Option<String>,
 }
@@ -48,8 +48,8 @@ impl Driver {
     /// case the seeds are gone.
     pub(crate) async fn session(&self) -> anyhow::Result<Session> {
         let view = Arc::clone(&self.view.borrow());
-        let met = view.live().map(|announcement| announcement.mesh.base).take(KNOWN_NODES_CONTACTED_MAX);
-        let seeds: Vec<_> = self.seeds.iter().copied().chain(met).collect();
+        let known = view.live().map(|announcement| announcement.mesh.base).take(KNOWN_NODES_CONTACTED_MAX);
+        let seeds: Vec<_> = self.seeds.iter().copied().chain(known).collect();
         let config = chitchat_config(&self.mesh, &self.own, &seeds, &self.timing);
         Session::start(config, &self.own, &self.transport).await
     }
@@ -87,7 +87,7 @@ impl Driver {
                 // dead because of it.
                 biased;
                 due = ticks.tick() => self.turn(session, due).await,
-                Ok(()) = self.announced.changed() => self.say(session).await,
+                Ok(()) = self.announced.changed() => self.announce(session).await,
                 event = session.event() => match event {
                     SessionEvent::Ended(failure) => Err(failure),
                     SessionEvent::Changed => self.publish(session).await,
@@ -103,20 +103,20 @@ impl Driver {
     async fn turn(&mut self, session: &Session, due: Instant) -> Result<(), Failure> {
         let now = Instant::now();
         self.suspension.turn(due, now);
-        self.speakers.borrow_mut().begin_interval(now);
+        self.senders.borrow_mut().begin_interval(now);
         session.check().await?;
         if now.saturating_duration_since(self.swept) < SWEEP_INTERVAL {
             return Ok(());
         }
         self.swept = now;
-        self.say(session).await
+        self.announce(session).await
     }
 
     /// Updates this node's values to the last announcement. Its identity and address stay those of the
     /// start.
-    async fn say(&mut self, session: &Session) -> Result<(), Failure> {
+    async fn announce(&mut self, session: &Session) -> Result<(), Failure> {
         self.take_announcement();
-        session.say(&self.own).await?;
+        session.announce(&self.own).await?;
         self.publish(session).await
     }
 
@@ -124,8 +124,10 @@ impl Driver {
         let announced = self.announced.borrow_and_update().clone();
         let before = std::mem::replace(&mut self.own, announced);
         let Announcement { node, region, generation, mesh, .. } = before;
-        (self.own.node, self.own.region) = (node, region);
-        (self.own.generation, self.own.mesh) = (generation, mesh);
+        self.own.node = node;
+        self.own.region = region;
+        self.own.generation = generation;
+        self.own.mesh = mesh;
     }
 
     /// Publishes the view if it has changed.
@@ -134,24 +136,24 @@ impl Driver {
         let held = Arc::clone(&self.view.borrow());
         let update = session
             .look(|chitchat| {
-                self.heard.note(chitchat, now);
-                let speakers = &self.speakers.borrow();
+                self.last_heartbeats.note(chitchat, now);
+                let senders = &self.senders.borrow();
                 build_view(
                     chitchat,
                     &ViewContext {
                         own: &self.own,
-                        speakers,
+                        senders,
                         held: &held,
                         doubts_itself: self.suspension.is_detection_suspended(now),
-                        heard: &self.heard,
-                        silence_max: self.pace.silence_max(),
+                        last_heartbeats: &self.last_heartbeats,
+                        silence_max: self.gossip_interval.silence_max(),
                         now,
                     },
                 )
             })
             .await?;
         self.report(&update);
-        if let Some(timing) = self.pace.follow(update.view.live().count()) {
+        if let Some(timing) = self.gossip_interval.follow(update.view.live().count()) {
             self.suspension.set_silence_max(timing.silence_max());
         }
         if *held != update.view {

@@ -54,10 +54,10 @@ impl Gossip {
             return Err(GossipError::NotDialable(own.mesh));
         }
         let counters = Arc::new(GossipCounters::default());
-        let speakers = Rc::new(RefCell::new(VerifiedSenders::default()));
-        let pace = GossipInterval::new(&timing);
+        let senders = Rc::new(RefCell::new(VerifiedSenders::default()));
+        let gossip_interval = GossipInterval::new(&timing);
         let (transport, queues) =
-            transport(own.mesh.base, &counters, RoundFilter::new(&pace, timing.interval));
+            transport(own.mesh.base, &counters, RoundFilter::new(&gossip_interval, timing.interval));
         let (announced, announcements) = watch::channel(own.clone());
         let (views, view) = watch::channel(Arc::new(view_of_one(&own)));
         let pump = Pump {
@@ -65,7 +65,7 @@ impl Gossip {
             codec,
             carrier,
             transport: queues,
-            speakers: Rc::clone(&speakers),
+            senders: Rc::clone(&senders),
             counters: Arc::clone(&counters),
         };
         let driver = Driver {
@@ -73,12 +73,12 @@ impl Gossip {
             own,
             seeds,
             suspension: DetectionSuspension::new(timing.interval, timing.silence_max()),
-            heard: LastHeartbeats::default(),
+            last_heartbeats: LastHeartbeats::default(),
             timing,
             next_generation,
             transport,
-            pace,
-            speakers,
+            gossip_interval,
+            senders,
             announced: announcements,
             view: views,
             counters: Arc::clone(&counters),

@@ -24,7 +24,7 @@ pub(crate) struct GossipInterval {
 /// Decides which rounds of one chitchat instance are sent.
 #[derive(Debug, Clone)]
 pub(crate) struct RoundFilter {
-    pace: GossipInterval,
+    gossip_interval: GossipInterval,
     /// Chitchat's own interval.
     interval: Duration,
     last: Option<Instant>,
@@ -57,8 +57,8 @@ impl GossipInterval {
 
 impl RoundFilter {
     /// Creates the filter for a chitchat instance with this `interval`.
-    pub(crate) fn new(pace: &GossipInterval, interval: Duration) -> Self {
-        Self { pace: pace.clone(), interval, last: None }
+    pub(crate) fn new(gossip_interval: &GossipInterval, interval: Duration) -> Self {
+        Self { gossip_interval: gossip_interval.clone(), interval, last: None }
     }
 
     /// Returns whether a request of chitchat at `now` is sent. Of one round, either all requests are
@@ -70,7 +70,7 @@ impl RoundFilter {
         // closest to the pace.
         match since {
             Some(since) if since < half => true,
-            Some(since) if since + half < self.pace.interval() => false,
+            Some(since) if since + half < self.gossip_interval.interval() => false,
             _ => {
                 self.last = Some(now);
                 true
@@ -88,44 +88,44 @@ mod tests {
     use super::*;
 
     /// Returns how many requests are sent in ten seconds of rounds with three requests each.
-    fn asked(nodes: usize) -> usize {
+    fn rounds_sent(nodes: usize) -> usize {
         let timing = Timing::default();
-        let pace = GossipInterval::new(&timing);
-        pace.follow(nodes);
-        let mut rounds = RoundFilter::new(&pace, timing.interval);
-        let mut asked = 0;
-        let begun = Instant::now();
+        let gossip_interval = GossipInterval::new(&timing);
+        gossip_interval.follow(nodes);
+        let mut rounds = RoundFilter::new(&gossip_interval, timing.interval);
+        let mut rounds_sent = 0;
+        let started = Instant::now();
         for round in 0..40 {
             for question in 0..3 {
-                let at = begun + timing.interval * round + Duration::from_millis(question);
-                asked += usize::from(rounds.should_send(at));
+                let at = started + timing.interval * round + Duration::from_millis(question);
+                rounds_sent += usize::from(rounds.should_send(at));
             }
         }
-        asked
+        rounds_sent
     }
 
     #[tokio::test(start_paused = true)]
     async fn larger_fleet_skips_whole_rounds() {
         for (nodes, rounds) in [(1, 40), (50, 40), (100, 20), (150, 14), (200, 10), (1_000, 10)] {
-            assert_eq!(asked(nodes), rounds * 3, "{nodes} nodes");
+            assert_eq!(rounds_sent(nodes), rounds * 3, "{nodes} nodes");
         }
     }
 
     #[test]
     fn longer_interval_extends_the_maximum_silence() {
-        let pace = GossipInterval::new(&Timing::default());
+        let gossip_interval = GossipInterval::new(&Timing::default());
         for (nodes, silence_ms) in [(3, 0), (50, 0), (100, 4_000), (200, 8_000), (50, 0)] {
-            pace.follow(nodes);
-            assert_eq!(pace.silence_max(), Duration::from_millis(silence_ms), "{nodes} nodes");
+            gossip_interval.follow(nodes);
+            assert_eq!(gossip_interval.silence_max(), Duration::from_millis(silence_ms), "{nodes} nodes");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn timing_is_returned_when_it_changes() {
-        let pace = GossipInterval::new(&Timing::default());
-        assert_eq!(pace.follow(50), None);
-        assert_eq!(pace.follow(200), Some(Timing::for_fleet(200)));
-        assert_eq!(pace.follow(300), None);
-        assert_eq!(pace.follow(3), Some(Timing::for_fleet(3)));
+        let gossip_interval = GossipInterval::new(&Timing::default());
+        assert_eq!(gossip_interval.follow(50), None);
+        assert_eq!(gossip_interval.follow(200), Some(Timing::for_fleet(200)));
+        assert_eq!(gossip_interval.follow(300), None);
+        assert_eq!(gossip_interval.follow(3), Some(Timing::for_fleet(3)));
     }
 }

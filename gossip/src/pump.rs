@@ -23,7 +23,7 @@ pub(crate) struct Pump {
     pub(crate) codec: Box<dyn Codec>,
     pub(crate) carrier: Carrier,
     pub(crate) transport: TransportQueues,
-    pub(crate) speakers: Rc<RefCell<VerifiedSenders>>,
+    pub(crate) senders: Rc<RefCell<VerifiedSenders>>,
     pub(crate) counters: Arc<GossipCounters>,
 }
 
@@ -61,7 +61,7 @@ impl Pump {
     fn is_welcome(&self, inbound: &Inbound) -> bool {
         self.counters.received.one();
         self.counters.received_bytes.add(inbound.message.len());
-        let welcome = self.speakers.borrow_mut().hear(inbound.from, &inbound.node, Instant::now());
+        let welcome = self.senders.borrow_mut().record_message(inbound.from, &inbound.node, Instant::now());
         if !welcome {
             self.counters.refused.one();
         }

@@ -20,7 +20,6 @@ pub(crate) struct Session {
     ended: Pin<Box<dyn Future<Output = anyhow::Result<()>>>>,
 }
 
-/// An event of a session.
 pub(crate) enum SessionEvent {
     /// The live nodes or their values have changed.
     Changed,
@@ -72,8 +71,8 @@ impl Session {
     }
 
     /// Sets this node's values to those of `own`, which also reverts manipulations by other members.
-    pub(crate) async fn say(&self, own: &Announcement) -> Result<(), Failure> {
-        self.with(|chitchat| say(chitchat, own)).await
+    pub(crate) async fn announce(&self, own: &Announcement) -> Result<(), Failure> {
+        self.with(|chitchat| announce(chitchat, own)).await
     }
 
     /// Reads chitchat's state.
@@ -108,7 +107,7 @@ impl Drop for Session {
     }
 }
 
-fn say(chitchat: &mut Chitchat, own: &Announcement) {
+fn announce(chitchat: &mut Chitchat, own: &Announcement) {
     let values = own.to_values();
     let state = chitchat.self_node_state();
     let foreign: Vec<String> = state

@@ -41,12 +41,12 @@ pub(crate) fn transport(
     counters: &Arc<GossipCounters>,
     rounds: RoundFilter,
 ) -> (GossipTransport, TransportQueues) {
-    let (say, said) = mpsc::channel(ENVELOPES_QUEUED_MAX);
-    let (tell, told) = mpsc::channel(ENVELOPES_QUEUED_MAX);
-    let inbound = Arc::new(Mutex::new(told));
+    let (outbound_sender, outbound_receiver) = mpsc::channel(ENVELOPES_QUEUED_MAX);
+    let (inbound_sender, inbound_receiver) = mpsc::channel(ENVELOPES_QUEUED_MAX);
+    let inbound = Arc::new(Mutex::new(inbound_receiver));
     let counters = Arc::clone(counters);
-    let transport = GossipTransport { base, outbound: say, inbound, counters, rounds };
-    (transport, TransportQueues { outbound: said, inbound: tell })
+    let transport = GossipTransport { base, outbound: outbound_sender, inbound, counters, rounds };
+    (transport, TransportQueues { outbound: outbound_receiver, inbound: inbound_sender })
 }
 
 #[async_trait]
@@ -122,7 +122,7 @@ mod tests {
         let (mut transport, end) = transport(address(), &Arc::default(), rounds());
         drop(end);
         transport.send(address(), envelope()).await.unwrap();
-        let heard = tokio::time::timeout(std::time::Duration::from_mins(1), transport.recv()).await;
-        assert!(heard.is_err());
+        let received = tokio::time::timeout(std::time::Duration::from_mins(1), transport.recv()).await;
+        assert!(received.is_err());
     }
 }

@@ -18,13 +18,13 @@ pub(crate) struct ViewContext<'a> {
     /// This node's own announcement, which gossip cannot override.
     pub(crate) own: &'a Announcement,
     /// The certified names that send from each address.
-    pub(crate) speakers: &'a VerifiedSenders,
+    pub(crate) senders: &'a VerifiedSenders,
     /// The previous view.
     pub(crate) held: &'a View,
     /// Whether failure detection is suspended. No node is then declared dead or removed.
     pub(crate) doubts_itself: bool,
     /// The times of the last heartbeats.
-    pub(crate) heard: &'a LastHeartbeats,
+    pub(crate) last_heartbeats: &'a LastHeartbeats,
     /// Nodes with a heartbeat within this time are not declared dead.
     pub(crate) silence_max: Duration,
     /// The current time.
@@ -86,7 +86,7 @@ impl ViewContext<'_> {
         if unheard {
             return Ok(());
         }
-        if self.speakers.contradict(&id.node_id, id.gossip_advertise_addr, self.now) {
+        if self.senders.contradict(&id.node_id, id.gossip_advertise_addr, self.now) {
             return Err(Rejection::Contradicted);
         }
         let mut added = ViewBuilder::default();
@@ -96,7 +96,8 @@ impl ViewContext<'_> {
             if member.announcement.mesh.base != id.gossip_advertise_addr {
                 return Err(Rejection::Unreadable(AnnouncementError::Malformed("mesh")));
             }
-            let too_soon = self.doubts_itself || self.heard.is_recent(id, self.silence_max, self.now);
+            let too_soon =
+                self.doubts_itself || self.last_heartbeats.is_recent(id, self.silence_max, self.now);
             member.alive |= too_soon && self.held_alive(&member.announcement);
             builder.add_member(member);
             Ok(())

@@ -312,7 +312,7 @@ proptest! {
     #[test]
     fn damaged_files_are_rejected_or_usable(
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
-        asked in prop::collection::vec(addresses(), 16),
+        queries in prop::collection::vec(addresses(), 16),
     ) {
         let mut bytes = file(&[
             ("1.1.0.0/16", flat_city("AU", -33.9, 151.2)),
@@ -324,20 +324,20 @@ proptest! {
             let at = at.index(bytes.len());
             bytes[at] = byte;
         }
-        answers(bytes, &asked);
+        answers(bytes, &queries);
     }
 
     /// The metadata is valid, but tree and data are random.
     #[test]
     fn random_data_with_valid_metadata_is_rejected_or_usable(
         noise in prop::collection::vec(any::<u8>(), 3_000),
-        asked in prop::collection::vec(addresses(), 16),
+        queries in prop::collection::vec(addresses(), 16),
     ) {
         let mut bytes = file(&[("1.1.0.0/16", flat("AU")), ("2000::/3", nested("DE"))]);
         let metadata = bytes.windows(MARKER.len()).rposition(|window| window == MARKER).unwrap();
         let noisy = metadata.min(noise.len());
         bytes[..noisy].copy_from_slice(&noise[..noisy]);
-        answers(bytes, &asked);
+        answers(bytes, &queries);
     }
 
     #[test]

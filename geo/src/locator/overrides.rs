@@ -36,13 +36,13 @@ impl Overrides {
             return Err(LocatorError::TooManyOverrides(overrides.len()));
         }
         let prefixes = distinct(overrides)?;
-        let of_family =
-            |v6: bool| prefixes.iter().filter(move |(prefix, _)| v6 == matches!(prefix, IpNet::V6(_)));
-        Ok(Self {
-            v4: flatten(of_family(false).map(Span::new)),
-            v6: flatten(of_family(true).map(Span::new)),
-            prefixes: prefixes.len(),
-        })
+        let spans = |v6: bool| {
+            prefixes
+                .iter()
+                .filter(move |(prefix, _)| v6 == matches!(prefix, IpNet::V6(_)))
+                .map(|(prefix, location)| Span::new(prefix, location))
+        };
+        Ok(Self { v4: flatten(spans(false)), v6: flatten(spans(true)), prefixes: prefixes.len() })
     }
 
     /// Returns the location set by the longest prefix that contains `address`, if there is one. An
@@ -62,7 +62,7 @@ impl Overrides {
 }
 
 impl Span {
-    fn new((prefix, location): &(IpNet, Location)) -> Self {
+    fn new(prefix: &IpNet, location: &Location) -> Self {
         let (first, last) = match prefix {
             IpNet::V4(prefix) => (u32::from(prefix.network()).into(), u32::from(prefix.broadcast()).into()),
             IpNet::V6(prefix) => (u128::from(prefix.network()), u128::from(prefix.broadcast())),

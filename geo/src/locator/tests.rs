@@ -269,9 +269,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20))]
 
     #[test]
-    fn every_address_has_an_assigned_country_or_none(asked in prop::collection::vec(addresses(), 5_000)) {
+    fn every_address_has_an_assigned_country_or_none(queries in prop::collection::vec(addresses(), 5_000)) {
         let locator = Locator::default();
-        for address in asked {
+        for address in queries {
             if let Location::Known { country, coordinates } = locator.locate(address) {
                 prop_assert!(country.is_assigned());
                 prop_assert_eq!(coordinates, country.middle());

@@ -16,7 +16,6 @@ pub struct CountrySets {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`set:{}` is not defined in the fleet document{}", .name.as_str(), defined_names(.defined))]
 pub struct UndefinedSet {
-    /// The undefined name.
     pub name: SetName,
     /// The defined names, the first few in alphabetical order.
     pub defined: Vec<SetName>,

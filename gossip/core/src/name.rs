@@ -80,11 +80,11 @@ name! {
 
 fn checked(text: &str) -> Result<&str, NameError> {
     let bytes = text.as_bytes();
-    let word = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_alphanumeric = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let legal = (1..=NAME_BYTES_MAX).contains(&bytes.len())
-        && bytes.iter().all(|byte| word(byte) || *byte == b'-')
-        && bytes.first().is_some_and(word)
-        && bytes.last().is_some_and(word);
+        && bytes.iter().all(|byte| is_alphanumeric(byte) || *byte == b'-')
+        && bytes.first().is_some_and(is_alphanumeric)
+        && bytes.last().is_some_and(is_alphanumeric);
     if legal { Ok(text) } else { Err(NameError { written: text.chars().take(80).collect() }) }
 }
 

@@ -58,10 +58,12 @@ async fn message_sizes_match_the_encoding_of_chitchat() {
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
     let weighed = scales.weighed.lock().unwrap();
-    for (kind, said, encoded) in &*weighed {
-        assert_eq!(said, encoded, "bytes of a {kind}");
+    for (kind, estimated, encoded) in &*weighed {
+        assert_eq!(estimated, encoded, "bytes of a {kind}");
     }
-    let of = |kind| weighed.iter().filter(move |(said, ..)| *said == kind).map(|(_, bytes, _)| *bytes);
+    let of = |kind| {
+        weighed.iter().filter(move |(weighed_kind, ..)| *weighed_kind == kind).map(|(_, bytes, _)| *bytes)
+    };
     assert!(of("syn").count() > 50 && of("syn-ack").count() > 50);
     assert!(of("ack").any(|bytes| bytes > 40), "no ack contained a value");
     assert!(*scales.repeated.lock().unwrap() > 20, "no envelope was repeated");
@@ -102,7 +104,7 @@ struct WeighingSocket {
     scales: Scales,
     codec: EnvelopeStoreCodec,
     held: BTreeMap<u64, (SocketAddr, Bytes)>,
-    said: u64,
+    sent_count: u64,
 }
 
 #[async_trait]
@@ -111,7 +113,7 @@ impl Transport for Scales {
         let socket = self.channels.open(listen).await?;
         let codec = self.handover.codec();
         let held = BTreeMap::new();
-        Ok(Box::new(WeighingSocket { socket, scales: self.clone(), codec, held, said: 0 }))
+        Ok(Box::new(WeighingSocket { socket, scales: self.clone(), codec, held, sent_count: 0 }))
     }
 }
 
@@ -126,12 +128,12 @@ impl Socket for WeighingSocket {
             *self.scales.repeated.lock().unwrap() += 1;
         }
         let message = self.codec.encode(envelope).await.unwrap();
-        self.said += 1;
-        self.held.insert(self.said, (to, message));
-        let Some((to, message)) = self.held.remove(&(self.said - 1)) else {
+        self.sent_count += 1;
+        self.held.insert(self.sent_count, (to, message));
+        let Some((to, message)) = self.held.remove(&(self.sent_count - 1)) else {
             return Ok(SendOutcome { num_bytes_sent: 0 });
         };
-        let said = message.len();
+        let estimated = message.len();
         let envelope = self.codec.decode(message).await.unwrap();
         let kind = match &envelope.message {
             ChitchatMessage::Syn { .. } => "syn",
@@ -140,7 +142,7 @@ impl Socket for WeighingSocket {
             ChitchatMessage::BadCluster => "bad cluster",
         };
         let sent = self.socket.send(to, envelope).await?;
-        self.scales.weighed.lock().unwrap().push((kind, said, sent.num_bytes_sent.max(TICKET_BYTES)));
+        self.scales.weighed.lock().unwrap().push((kind, estimated, sent.num_bytes_sent.max(TICKET_BYTES)));
         Ok(sent)
     }
 

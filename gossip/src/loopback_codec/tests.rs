@@ -19,13 +19,13 @@ fn bad_cluster() -> ChitchatEnvelope {
 /// directly.
 struct Tap {
     sent: mpsc::Sender<ChitchatEnvelope>,
-    heard: std::sync::Arc<Mutex<mpsc::Receiver<RecvOutcome>>>,
+    inbound: std::sync::Arc<Mutex<mpsc::Receiver<RecvOutcome>>>,
 }
 
 #[async_trait]
 impl Transport for Tap {
     async fn open(&self, _address: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        Ok(Box::new(Self { sent: self.sent.clone(), heard: self.heard.clone() }))
+        Ok(Box::new(Self { sent: self.sent.clone(), inbound: self.inbound.clone() }))
     }
 }
 
@@ -41,7 +41,7 @@ impl Socket for Tap {
     }
 
     async fn recv(&mut self) -> anyhow::Result<RecvOutcome> {
-        match self.heard.lock().await.recv().await {
+        match self.inbound.lock().await.recv().await {
             Some(outcome) => Ok(outcome),
             None => std::future::pending().await,
         }
@@ -70,15 +70,15 @@ fn config() -> ChitchatConfig {
 /// Returns a syn and a syn-ack of a chitchat instance with `values`, and a message without a body.
 async fn real_envelopes(values: Vec<(String, String)>) -> Vec<ChitchatEnvelope> {
     let (sent, mut taken) = mpsc::channel(16);
-    let (hear, heard) = mpsc::channel(16);
-    let tap = Tap { sent, heard: std::sync::Arc::new(Mutex::new(heard)) };
+    let (record_message, inbound) = mpsc::channel(16);
+    let tap = Tap { sent, inbound: std::sync::Arc::new(Mutex::new(inbound)) };
     let _handle = spawn_chitchat(config(), values, &tap).await.unwrap();
     let syn = taken.recv().await.unwrap();
     // A request from a peer that knows nothing makes it respond with all its values.
     let ChitchatMessage::Syn { cluster_id, .. } = &syn.message else { panic!("not a syn") };
     let digest = syn_of_another_node(cluster_id).await;
     let question = RecvOutcome { from_addr: address(2), envelope: digest, num_bytes_received: 0 };
-    hear.send(question).await.unwrap();
+    record_message.send(question).await.unwrap();
     loop {
         let answer = taken.recv().await.unwrap();
         if matches!(answer.message, ChitchatMessage::SynAck { .. }) {
@@ -90,8 +90,8 @@ async fn real_envelopes(values: Vec<(String, String)>) -> Vec<ChitchatEnvelope> 
 /// Returns the first message of another node of the same mesh.
 async fn syn_of_another_node(mesh: &str) -> ChitchatEnvelope {
     let (sent, mut taken) = mpsc::channel(16);
-    let (_hear, heard) = mpsc::channel(16);
-    let tap = Tap { sent, heard: std::sync::Arc::new(Mutex::new(heard)) };
+    let (_hear, inbound) = mpsc::channel(16);
+    let tap = Tap { sent, inbound: std::sync::Arc::new(Mutex::new(inbound)) };
     let mut config = config();
     config.chitchat_id = ChitchatId::new("n2", 1, address(2));
     config.seed_nodes = vec![address(1).to_string()];
@@ -217,8 +217,8 @@ async fn message_about_a_thousand_nodes_is_well_framed() {
     }
     assert_eq!(chitchat.node_states().len(), 1_001);
     let (sent, mut taken) = mpsc::channel(16);
-    let (_hear, heard) = mpsc::channel(16);
-    let tap = Tap { sent, heard: std::sync::Arc::new(Mutex::new(heard)) };
+    let (_hear, inbound) = mpsc::channel(16);
+    let tap = Tap { sent, inbound: std::sync::Arc::new(Mutex::new(inbound)) };
     let handle = spawn_chitchat(config(), Vec::new(), &tap).await.unwrap();
     std::mem::swap(&mut *handle.chitchat().lock().await, &mut chitchat);
     let mut codec = LoopbackCodec::open().await.unwrap();

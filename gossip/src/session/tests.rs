@@ -31,7 +31,7 @@ fn values(chitchat: &Chitchat) -> Vec<(String, String)> {
     state.key_values().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
-fn said(own: &Announcement) -> Vec<(String, String)> {
+fn announced(own: &Announcement) -> Vec<(String, String)> {
     let mut values: Vec<_> =
         own.to_values().into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
     values.sort();
@@ -48,14 +48,14 @@ fn hear_of(chitchat: &mut Chitchat, node: usize, bytes: usize) {
 #[tokio::test(start_paused = true)]
 async fn announcing_reverts_manipulated_values() {
     let (session, _end) = session().await;
-    assert_eq!(session.look(values).await.unwrap(), said(&own()));
+    assert_eq!(session.look(values).await.unwrap(), announced(&own()));
     let tamper = |chitchat: &mut Chitchat| {
         chitchat.self_node_state().set("smuggled", "contraband");
         chitchat.self_node_state().set("software", "evil");
     };
     session.with(tamper).await.unwrap();
-    session.say(&own()).await.unwrap();
-    assert_eq!(session.look(values).await.unwrap(), said(&own()));
+    session.announce(&own()).await.unwrap();
+    assert_eq!(session.look(values).await.unwrap(), announced(&own()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,17 +64,18 @@ async fn unchanged_values_are_not_sent_again() {
     let version =
         |chitchat: &Chitchat| chitchat.node_state(chitchat.self_chitchat_id()).unwrap().max_version();
     let before = session.look(version).await.unwrap();
-    session.say(&own()).await.unwrap();
+    session.announce(&own()).await.unwrap();
     assert_eq!(session.look(version).await.unwrap(), before);
-    session.say(&Announcement { draining: true, ..own() }).await.unwrap();
+    session.announce(&Announcement { draining: true, ..own() }).await.unwrap();
     assert_eq!(session.look(version).await.unwrap(), before + 1, "one value changed");
 }
 
 #[tokio::test(start_paused = true)]
 async fn flood_of_names_is_detected() {
     let (session, _end) = session().await;
-    let hear = |chitchat: &mut Chitchat| (1..STARTS_HELD_MAX).for_each(|node| hear_of(chitchat, node, 1));
-    session.with(hear).await.unwrap();
+    let record_message =
+        |chitchat: &mut Chitchat| (1..STARTS_HELD_MAX).for_each(|node| hear_of(chitchat, node, 1));
+    session.with(record_message).await.unwrap();
     assert_eq!(session.check().await, Ok(()));
     session.with(|chitchat| hear_of(chitchat, STARTS_HELD_MAX, 1)).await.unwrap();
     assert_eq!(session.check().await, Err(Failure::Flooded));
@@ -94,7 +95,7 @@ async fn panic_in_a_call_is_a_failure_and_releases_the_lock() {
     let (session, _end) = session().await;
     let exhaust = |chitchat: &mut Chitchat| chitchat.self_node_state().set_max_version(u64::MAX);
     session.with(exhaust).await.unwrap();
-    assert_eq!(session.say(&Announcement { draining: true, ..own() }).await, Err(Failure::Panicked));
+    assert_eq!(session.announce(&Announcement { draining: true, ..own() }).await, Err(Failure::Panicked));
     assert!(session.look(values).await.is_ok());
 }
 

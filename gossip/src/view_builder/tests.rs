@@ -18,10 +18,10 @@ fn announcement(node: &str, last: u8) -> Announcement {
 struct Holder {
     chitchat: Chitchat,
     own: Announcement,
-    speakers: VerifiedSenders,
+    senders: VerifiedSenders,
     held: View,
     doubts_itself: bool,
-    heard: LastHeartbeats,
+    last_heartbeats: LastHeartbeats,
     silence_max: Duration,
 }
 
@@ -34,10 +34,10 @@ impl Holder {
         Self {
             chitchat,
             own,
-            speakers: VerifiedSenders::default(),
+            senders: VerifiedSenders::default(),
             held: View::default(),
             doubts_itself: false,
-            heard: LastHeartbeats::default(),
+            last_heartbeats: LastHeartbeats::default(),
             silence_max: Duration::ZERO,
         }
     }
@@ -46,11 +46,11 @@ impl Holder {
         let values = announcement.to_values();
         let id =
             ChitchatId::new(announcement.node.as_str(), announcement.generation.0, announcement.mesh.base);
-        self.hear(&id, values.into_iter().map(|(key, value)| (key.to_owned(), value)).collect());
+        self.record_message(&id, values.into_iter().map(|(key, value)| (key.to_owned(), value)).collect());
         self
     }
 
-    fn hear(&mut self, id: &ChitchatId, values: Vec<(String, String)>) {
+    fn record_message(&mut self, id: &ChitchatId, values: Vec<(String, String)>) {
         let versioned = values.into_iter().zip(1..).map(|((key, value), version)| {
             (key, VersionedValue { value, version, status: DeletionStatus::Set })
         });
@@ -59,12 +59,12 @@ impl Holder {
 
     fn build_view(&self) -> ViewUpdate {
         let now = Instant::now();
-        let Self { own, speakers, held, heard, .. } = self;
+        let Self { own, senders, held, last_heartbeats, .. } = self;
         let doubts_itself = self.doubts_itself;
         let silence_max = self.silence_max;
         build_view(
             &self.chitchat,
-            &ViewContext { own, speakers, held, doubts_itself, heard, silence_max, now },
+            &ViewContext { own, senders, held, doubts_itself, last_heartbeats, silence_max, now },
         )
     }
 
@@ -105,8 +105,8 @@ async fn suspended_failure_detection_keeps_the_previous_members() {
     holder.held = builder.build();
     assert_eq!(holder.members(), [member("n1", true), member("n2", false), member("n3", false)]);
     holder.doubts_itself = true;
-    let kept = [member("n1", true), member("n2", true), member("n3", false), member("n4", true)];
-    assert_eq!(holder.members(), kept);
+    let retained = [member("n1", true), member("n2", true), member("n3", false), member("n4", true)];
+    assert_eq!(holder.members(), retained);
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,11 +118,11 @@ async fn node_is_dead_only_after_the_maximum_silence() {
     }
     holder.held = builder.build();
     holder.silence_max = Duration::from_secs(8);
-    holder.heard.note(&holder.chitchat, Instant::now());
+    holder.last_heartbeats.note(&holder.chitchat, Instant::now());
     let alive = [member("n1", true), member("n2", true), member("n3", false)];
     assert_eq!(holder.members(), alive);
     tokio::time::advance(Duration::from_millis(7_999)).await;
-    holder.heard.note(&holder.chitchat, Instant::now());
+    holder.last_heartbeats.note(&holder.chitchat, Instant::now());
     assert_eq!(holder.members(), alive, "the maximum silence has not passed yet");
     tokio::time::advance(Duration::from_millis(1)).await;
     assert_eq!(holder.members(), [member("n1", true), member("n2", false), member("n3", false)]);
@@ -143,7 +143,11 @@ async fn suspended_failure_detection_does_not_revive_a_newer_generation() {
 #[tokio::test(start_paused = true)]
 async fn announced_address_of_another_certificate_is_rejected() {
     let mut holder = Holder::new().hears(&announcement("zoe", 9));
-    holder.speakers.hear(announcement("zoe", 9).mesh.base, &"mallory".parse().unwrap(), Instant::now());
+    holder.senders.record_message(
+        announcement("zoe", 9).mesh.base,
+        &"mallory".parse().unwrap(),
+        Instant::now(),
+    );
     let update = holder.build_view();
     assert_eq!((update.view.members.len(), update.rejected), (1, 1));
     assert!(update.example.unwrap().contains("another certificate speaks from its address"));
@@ -155,8 +159,8 @@ async fn malformed_announcements_are_rejected_and_counted() {
     let values =
         |mesh: &str| vec![("region".to_owned(), "eu".to_owned()), ("mesh".to_owned(), mesh.to_owned())];
     let id = |node: &str| ChitchatId::new(node, 1, ([203, 0, 113, 7], 4400).into());
-    holder.hear(&id("n7"), values("0.0.0.0:4400 1"));
-    holder.hear(&id(&"evil\n".repeat(1_000)), values("203.0.113.7:4400 1"));
+    holder.record_message(&id("n7"), values("0.0.0.0:4400 1"));
+    holder.record_message(&id(&"evil\n".repeat(1_000)), values("203.0.113.7:4400 1"));
     let update = holder.build_view();
     assert_eq!((update.view.members.len(), update.rejected), (2, 2));
     assert!(update.example.unwrap().len() < 300, "a hostile name does not fill the log");
@@ -167,14 +171,15 @@ async fn announced_address_must_match_the_gossip_address() {
     let mut holder = Holder::new();
     let values = announcement("n2", 2).to_values();
     let elsewhere = ChitchatId::new("n2", 1, ([203, 0, 113, 77], 4400).into());
-    holder.hear(&elsewhere, values.into_iter().map(|(key, value)| (key.to_owned(), value)).collect());
+    holder
+        .record_message(&elsewhere, values.into_iter().map(|(key, value)| (key.to_owned(), value)).collect());
     assert_eq!(holder.build_view().rejected, 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn node_without_values_is_ignored() {
     let mut holder = Holder::new();
-    holder.hear(&ChitchatId::new("n2", 1, ([203, 0, 113, 2], 4400).into()), Vec::new());
+    holder.record_message(&ChitchatId::new("n2", 1, ([203, 0, 113, 2], 4400).into()), Vec::new());
     let update = holder.build_view();
     assert_eq!((update.view.members.len(), update.rejected, update.example), (1, 0, None));
 }

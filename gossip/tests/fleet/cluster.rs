@@ -15,9 +15,9 @@ async fn fleet(mesh: &Mesh, size: u8) -> Vec<Node> {
         nodes.push(mesh.start(n, 1).await);
     }
     let all = usize::from(size);
-    let met =
+    let converged =
         time_until("joining", Duration::from_secs(10), || nodes.iter().all(|node| node.live() == all)).await;
-    assert!(met < Duration::from_secs(4), "took {met:?}");
+    assert!(converged < Duration::from_secs(4), "took {converged:?}");
     nodes
 }
 
@@ -75,8 +75,8 @@ async fn changes_propagate_and_an_idle_fleet_publishes_nothing() {
     changed.fleet_version = 18;
     changed.refused = RefusedDocuments::new(["tenants/acme.toml"]);
     nodes[0].gossip.announce(changed.clone());
-    let told = |node: &Node| node.view.borrow().member(&name("n1")).unwrap().announcement == changed;
-    time_until("propagation", Duration::from_secs(3), || nodes.iter().all(told)).await;
+    let has_update = |node: &Node| node.view.borrow().member(&name("n1")).unwrap().announcement == changed;
+    time_until("propagation", Duration::from_secs(3), || nodes.iter().all(has_update)).await;
 
     for node in &mut nodes {
         node.view.mark_unchanged();

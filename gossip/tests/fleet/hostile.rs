@@ -98,7 +98,7 @@ async fn two_real_nodes(mesh: &Mesh) -> [Node; 2] {
 }
 
 /// Asserts that gossip still works: a new announcement of the first node reaches the second.
-async fn assert_heard(nodes: &[Node; 2]) {
+async fn assert_gossip_arrives(nodes: &[Node; 2]) {
     let mut changed = nodes[0].announcement.clone();
     changed.fleet_version += 1_000;
     nodes[0].gossip.announce(changed);
@@ -126,7 +126,7 @@ async fn malformed_messages_do_not_stop_gossip() {
         sleep(Duration::from_millis(20)).await;
     }
     assert!(nodes[0].counters().malformed > 100, "{:?}", nodes[0].counters());
-    assert_heard(&nodes).await;
+    assert_gossip_arrives(&nodes).await;
 }
 
 #[tokio::test(flavor = "local")]
@@ -143,7 +143,7 @@ async fn crashed_chitchat_is_restarted_with_a_newer_generation() {
     assert_eq!(nodes[0].live(), 2, "the last view remains available");
     let newer = || nodes[1].believes("n1") == Some((1_000, true));
     time_until("rejoining", Duration::from_secs(20), newer).await;
-    assert_heard(&nodes).await;
+    assert_gossip_arrives(&nodes).await;
 }
 
 #[tokio::test(flavor = "local")]
@@ -168,7 +168,7 @@ async fn forged_maximum_version_leads_to_a_newer_generation() {
     assert!(mesh.inject(1, 66, "mallory", forged_value(("n1", 1, 1), "software", "evil", u64::MAX)));
     time_until("restart of chitchat", Duration::from_secs(5), || nodes[0].counters().restarts == 1).await;
     time_until("rejoining", Duration::from_secs(20), || nodes[1].believes("n1") == Some((1_000, true))).await;
-    assert_heard(&nodes).await;
+    assert_gossip_arrives(&nodes).await;
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
@@ -221,5 +221,5 @@ async fn generation_increases_even_if_the_counter_does_not() {
     time_until("joining", Duration::from_secs(10), || nodes.iter().all(|node| node.live() == 2)).await;
     assert!(mesh.inject(1, 66, "mallory", forged_value(("n1", 5, 1), "software", "evil", u64::MAX)));
     time_until("rejoining", Duration::from_secs(20), || nodes[1].believes("n1") == Some((6, true))).await;
-    assert_heard(&nodes).await;
+    assert_gossip_arrives(&nodes).await;
 }

@@ -122,17 +122,17 @@ proptest! {
     #[test]
     fn flattening_keeps_the_longest_match(
         written in prop::collection::btree_map(prefixes(), 0..250_usize, 0..40),
-        asked in prop::collection::vec(addresses(), 50),
+        queries in prop::collection::vec(addresses(), 50),
     ) {
         let countries: Vec<crate::Country> = crate::Country::assigned().collect();
-        let said = |index: usize| Location::in_country(countries[index]);
-        let overrides = Overrides::new(written.iter().map(|(prefix, index)| (*prefix, said(*index))).collect()).unwrap();
-        for address in asked {
+        let override_location = |index: usize| Location::in_country(countries[index]);
+        let overrides = Overrides::new(written.iter().map(|(prefix, index)| (*prefix, override_location(*index))).collect()).unwrap();
+        for address in queries {
             let longest = written
                 .iter()
                 .filter(|(prefix, _)| prefix.contains(&address))
                 .max_by_key(|(prefix, _)| prefix.prefix_len());
-            prop_assert_eq!(overrides.find(address.to_canonical()), longest.map(|(_, index)| said(*index)), "{}", address);
+            prop_assert_eq!(overrides.find(address.to_canonical()), longest.map(|(_, index)| override_location(*index)), "{}", address);
         }
     }
 }

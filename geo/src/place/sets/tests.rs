@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::{CountrySets, STARTER_SETS, UndefinedSet};
+use super::{CountrySets, STARTER_SETS};
 use crate::testing::country;
 use crate::{CountrySet, Label, Place, SetName};
 

@@ -26,7 +26,8 @@ proptest! {
 
     #[test]
     fn names_are_ordered_by_their_text(a in "[a-z]{1,4}", b in "[a-z]{1,4}") {
-        let (first, second): (MeshName, MeshName) = (a.parse().unwrap(), b.parse().unwrap());
+        let first: MeshName = a.parse().unwrap();
+        let second: MeshName = b.parse().unwrap();
         prop_assert_eq!(first.cmp(&second), a.cmp(&b));
     }
 }

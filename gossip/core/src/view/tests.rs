@@ -36,7 +36,7 @@ impl ReceivedAnnouncement {
     }
 }
 
-fn heard() -> impl Strategy<Value = ReceivedAnnouncement> {
+fn received() -> impl Strategy<Value = ReceivedAnnouncement> {
     (0u8..6, 1u64..4, 4400u16..4403, any::<bool>(), any::<bool>(), prop::bool::weighted(0.9)).prop_map(
         |(node, generation, port, new, alive, readable)| ReceivedAnnouncement {
             node: format!("n{node}"),
@@ -49,16 +49,16 @@ fn heard() -> impl Strategy<Value = ReceivedAnnouncement> {
     )
 }
 
-fn view_of(nodes_max: usize, heard: &[ReceivedAnnouncement]) -> View {
+fn view_of(nodes_max: usize, received: &[ReceivedAnnouncement]) -> View {
     let mut builder = ViewBuilder { nodes_max, ..ViewBuilder::default() };
-    for one in heard {
+    for one in received {
         assert_eq!(one.add_to(&mut builder).is_ok(), one.readable);
     }
     builder.build()
 }
 
-fn view(heard: &[ReceivedAnnouncement]) -> View {
-    view_of(NODES_MAX, heard)
+fn view(received: &[ReceivedAnnouncement]) -> View {
+    view_of(NODES_MAX, received)
 }
 
 fn name(text: &str) -> NodeName {
@@ -68,29 +68,29 @@ fn name(text: &str) -> NodeName {
 proptest! {
     #[test]
     fn view_does_not_depend_on_the_order(
-        heard in prop::collection::vec(heard(), 0..24),
+        received in prop::collection::vec(received(), 0..24),
         swaps in prop::collection::vec((any::<Index>(), any::<Index>()), 0..24),
         nodes_max in 1usize..8,
     ) {
-        let mut other = heard.clone();
-        for (a, b) in swaps.iter().filter(|_| !heard.is_empty()) {
-            other.swap(a.index(heard.len()), b.index(heard.len()));
+        let mut other = received.clone();
+        for (a, b) in swaps.iter().filter(|_| !received.is_empty()) {
+            other.swap(a.index(received.len()), b.index(received.len()));
         }
-        prop_assert_eq!(view_of(nodes_max, &heard), view_of(nodes_max, &other));
+        prop_assert_eq!(view_of(nodes_max, &received), view_of(nodes_max, &other));
     }
 
     #[test]
-    fn repeated_announcements_change_nothing(heard in prop::collection::vec(heard(), 0..24)) {
-        let twice: Vec<_> = heard.iter().chain(&heard).cloned().collect();
-        prop_assert_eq!(view(&heard), view(&twice));
+    fn repeated_announcements_change_nothing(received in prop::collection::vec(received(), 0..24)) {
+        let twice: Vec<_> = received.iter().chain(&received).cloned().collect();
+        prop_assert_eq!(view(&received), view(&twice));
     }
 
     #[test]
-    fn member_is_the_highest_live_generation(heard in prop::collection::vec(heard(), 0..24)) {
-        let view = view(&heard);
+    fn member_is_the_highest_live_generation(received in prop::collection::vec(received(), 0..24)) {
+        let view = view(&received);
         for member in view.members.values() {
             let name = member.announcement.node.as_str();
-            let starts: Vec<_> = heard.iter().filter(|one| one.node == name && one.readable).collect();
+            let starts: Vec<_> = received.iter().filter(|one| one.node == name && one.readable).collect();
             let alive = starts.iter().any(|one| one.alive);
             let newest = starts.iter().filter(|one| one.alive == alive).map(|one| one.generation).max();
             prop_assert_eq!(member.alive, alive);
@@ -99,9 +99,9 @@ proptest! {
     }
 
     #[test]
-    fn bounded_view_keeps_live_nodes(heard in prop::collection::vec(heard(), 0..24), max in 1usize..8) {
-        let all = view(&heard);
-        let view = view_of(max, &heard);
+    fn bounded_view_keeps_live_nodes(received in prop::collection::vec(received(), 0..24), max in 1usize..8) {
+        let all = view(&received);
+        let view = view_of(max, &received);
         prop_assert_eq!(view.members.len(), all.members.len().min(max));
         prop_assert_eq!(view.live().count(), all.live().count().min(max));
     }
@@ -135,8 +135,8 @@ fn malformed_announcement_is_an_error_and_not_added() {
 
 #[test]
 fn members_are_found_by_region_and_by_name() {
-    let heard = ["n1", "n2", "n4"].map(|node| ReceivedAnnouncement::of(node, 1, node != "n2"));
-    let view = view(&heard);
+    let received = ["n1", "n2", "n4"].map(|node| ReceivedAnnouncement::of(node, 1, node != "n2"));
+    let view = view(&received);
     let names = |region: &str| -> Vec<String> {
         view.live_in(&region.parse().unwrap()).map(|one| one.node.to_string()).collect()
     };
