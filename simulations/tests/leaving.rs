@@ -154,9 +154,9 @@ fn a_draining_node_is_known_to_drain_and_never_suspected() {
         let node = fleet.machine("eu-central-1").unwrap();
         node.drain().unwrap();
         let seen = || fleet.condition("us-east-1", "eu-central-1").unwrap();
-        let counts =
+        let delay =
             until("the peer knows about the drain", SECOND, || seen() == Some(Condition::Draining)).await;
-        assert!(counts < 300 * MS, "known after {counts:?}");
+        assert!(delay < 300 * MS, "known after {delay:?}");
         node.undrain().unwrap();
         until("the peer knows that the drain is cancelled", SECOND, || seen() == Some(Condition::Usable))
             .await;

@@ -312,7 +312,7 @@ fn a_restarted_node_is_used_again_within_seconds() {
             sleep(SECOND).await;
             assert!(generation(&fleet).await > Some(before), "the restart has a higher generation");
             let served = request_steadily(&fleet, US, &Method::GET, "berlin", SECOND).await;
-            assert!(served.iter().all(|responses| responses.answer.status == 200));
+            assert!(served.iter().all(|timed| timed.answer.status == 200));
         });
     }
 }
@@ -414,11 +414,8 @@ fn lose(simulation: &Simulation, fleet: &Fleet, share: f64) {
 
 /// Returns the number of successful requests and the median of their durations.
 fn answered(responses: &[TimedResponse]) -> (usize, Duration) {
-    let mut took: Vec<_> = responses
-        .iter()
-        .filter(|responses| responses.answer.status == 200)
-        .map(|responses| responses.answer.took)
-        .collect();
+    let mut took: Vec<_> =
+        responses.iter().filter(|timed| timed.answer.status == 200).map(|timed| timed.answer.took).collect();
     took.sort_unstable();
     (took.len(), took.get(took.len() / 2).copied().unwrap_or_default())
 }
@@ -493,7 +490,7 @@ fn decided_by_seed(
     let early = received.iter().take_while(|receipt| receipt.at < BEGIN + 2 * SECOND).cloned().collect();
     let settled = [2_500..5_000, 9_000..10_000, 10_500..12_000, 12_500..15_000];
     let is_settled =
-        |responses: &&TimedResponse| settled.iter().any(|span| span.contains(&responses.after.as_millis()));
+        |timed: &&TimedResponse| settled.iter().any(|span| span.contains(&timed.after.as_millis()));
     let outcome = |TimedResponse { after, answer }: &TimedResponse| {
         let what = if answer.status == 200 { answer.text() } else { reason(answer) };
         (*after, answer.status.as_u16(), what)

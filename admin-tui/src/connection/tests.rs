@@ -60,7 +60,8 @@ async fn next_address_is_asked_if_one_fails_and_streams_are_resumed() {
         seen
     };
     let channels = ConnectionChannels { subscriptions, commands, events };
-    let seen = tokio::select! { seen = collect => seen, ended = run(access, channels) => panic!("{ended:?}") };
+    let seen =
+        tokio::select! { seen = collect => seen, ended = run(access, channels) => panic!("{ended:?}") };
     let [lost, link, health, session, nodes, again] = &seen[..] else { panic!("{seen:?}") };
     assert!(matches!(lost, Event::Link(Link::Lost(address, _)) if *address == free), "{lost:?}");
     assert!(matches!(link, Event::Link(Link::Connected(address)) if *address == good), "{link:?}");
