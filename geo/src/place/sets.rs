@@ -16,7 +16,6 @@ pub struct CountrySets {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`set:{}` is not defined in the fleet document{}", .name.as_str(), defined_names(.defined))]
 pub struct UndefinedSet {
-    /// The undefined name.
     pub name: SetName,
     /// The defined names, the first few in alphabetical order.
     pub defined: Vec<SetName>,
@@ -48,16 +47,6 @@ impl CountrySets {
             Place::Set(name) => self.get(name).map(|set| set.contains(country)),
             Place::Label(label) => Ok(labels.contains(label)),
         }
-    }
-
-    /// Returns an error for each undefined set in `places`, once per name and in alphabetical order.
-    pub fn undefined<'a>(&self, places: impl IntoIterator<Item = &'a Place>) -> Vec<UndefinedSet> {
-        let named = places.into_iter().filter_map(|place| match place {
-            Place::Set(name) => Some(name),
-            Place::Country(_) | Place::Label(_) => None,
-        });
-        let missing: BTreeSet<&SetName> = named.filter(|name| !self.sets.contains_key(*name)).collect();
-        missing.into_iter().map(|name| self.undefined_set(name)).collect()
     }
 
     fn undefined_set(&self, name: &SetName) -> UndefinedSet {

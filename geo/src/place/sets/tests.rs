@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::{CountrySets, STARTER_SETS, UndefinedSet};
+use super::{CountrySets, STARTER_SETS};
 use crate::testing::country;
 use crate::{CountrySet, Label, Place, SetName};
 
@@ -66,14 +66,6 @@ fn undefined_set_is_an_error() {
     );
     let nothing = CountrySets::default().get(&name("EU")).unwrap_err();
     assert_eq!(nothing.to_string(), "`set:EU` is not defined in the fleet document, which defines no sets");
-}
-
-#[test]
-fn all_undefined_sets_are_listed_once() {
-    let places = ["set:X", "set:EU", "country:DE", "set:A", "label:X", "set:X"].map(place);
-    let missing: Vec<SetName> =
-        starter_sets().undefined(&places).into_iter().map(|UndefinedSet { name, .. }| name).collect();
-    assert_eq!(missing, [name("A"), name("X")]);
 }
 
 #[test]

@@ -23,7 +23,7 @@
 //! Data is forwarded as it arrives: the payload of a data frame is never collected or copied.
 
 pub use crate::mesh::Probe;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use graticule_node_http::headers::Headers;
 
 mod admin;
@@ -80,7 +80,6 @@ pub enum StreamKind {
 }
 
 impl StreamKind {
-    /// All kinds of streams.
     pub const ALL: [Self; 7] = [
         Self::Request,
         Self::Gossip,
@@ -92,12 +91,14 @@ impl StreamKind {
     ];
 
     /// Returns the two bytes that the opener of a stream of this kind sends first.
+    #[inline]
     pub const fn preface(self) -> [u8; PREFACE_BYTES] {
         [self as u8, FRAMING_VERSION]
     }
 
     /// Returns the kind of a stream that begins with `preface`, or an error if the kind or the version
     /// is unknown.
+    #[inline]
     pub fn from_preface(preface: [u8; PREFACE_BYTES]) -> Result<Self, FramingError> {
         let [kind, version] = preface;
         let known = Self::ALL.into_iter().find(|known| *known as u8 == kind);
@@ -153,11 +154,13 @@ impl ProtocolVersion {
     }
 
     /// Returns whether an upgrade can have a body, and a response with status 426 can name the protocol.
+    #[inline]
     pub fn has_all_upgrades(self) -> bool {
         self >= Self::V3
     }
 
     /// Returns whether long bodies need [`Credit`].
+    #[inline]
     pub fn has_credit(self) -> bool {
         self >= Self::V3
     }
@@ -188,24 +191,12 @@ impl HeadForm {
     }
 }
 
-/// Appends a complete gossip stream: the preface and `message`, which has 1 to [`GOSSIP_BYTES_MAX`]
-/// bytes.
-pub fn encode_gossip(message: &[u8], out: &mut BytesMut) -> Result<(), FramingError> {
-    check_gossip(message.len())?;
-    out.extend_from_slice(&StreamKind::Gossip.preface());
-    out.extend_from_slice(message);
-    Ok(())
-}
-
-/// Returns the message of a gossip stream, given everything after the preface.
+/// Returns the message of a gossip stream, given everything after the preface. A message has 1 to
+/// [`GOSSIP_BYTES_MAX`] bytes.
 pub fn decode_gossip(stream: Bytes) -> Result<Bytes, FramingError> {
-    check_gossip(stream.len()).map(|()| stream)
-}
-
-fn check_gossip(length: usize) -> Result<(), FramingError> {
-    match length {
+    match stream.len() {
         0 => Err(FramingError::Truncated),
-        1..=GOSSIP_BYTES_MAX => Ok(()),
+        1..=GOSSIP_BYTES_MAX => Ok(stream),
         _ => Err(FramingError::TooLarge("gossip message")),
     }
 }

@@ -1,7 +1,5 @@
 //! Classifies headers by the rules that an intermediary applies to them.
 
-use graticule_node_base::text::is_same_text;
-
 /// The rule that applies to a header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -26,12 +24,10 @@ pub enum Kind {
     Host,
 }
 
-/// A set of kinds.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KindSet(u16);
 
 impl KindSet {
-    /// The empty set.
     pub const EMPTY: Self = Self(0);
 
     /// Returns the set with one more kind.
@@ -112,7 +108,7 @@ impl Kind {
     pub(super) fn of_hashed(name: &[u8], hash: u8) -> Self {
         let mut at = usize::from(hash);
         while let Some((known, kind)) = KINDS.get(usize::from(TABLE[at])) {
-            if is_same_text(known.as_bytes(), name) {
+            if known.as_bytes() == name {
                 return *kind;
             }
             at = (at + 1) % SLOTS;
