@@ -10,13 +10,12 @@ use std::sync::Arc;
 use graticule_node_reader::diagnostics::Diagnostics;
 
 use crate::policy::Policy;
+use crate::rules::shared::files;
 
-mod canonical;
 mod certificates;
 pub mod changes;
 mod conflicts;
 mod file_names;
-mod files;
 mod fleet;
 mod formats;
 mod parsed_documents;
@@ -26,9 +25,7 @@ pub mod starter;
 mod tenant;
 mod version_text;
 
-pub use canonical::Canonical;
 pub use file_names::misnamed;
-pub use files::FileReader;
 pub use fleet::FleetDocument;
 pub use formats::DocumentFormat;
 pub use graticule_node_reader::diagnostics::{Diagnostic, Severity};
@@ -37,6 +34,9 @@ pub use parsed_documents::DocumentCache;
 pub use reload::{ReloadedDocuments, load_or_keep_previous};
 pub use tenant::{AuthorityFile, TenantDocument};
 pub use version_text::with_version;
+
+pub use crate::digest::Canonical;
+pub use crate::rules::shared::files::FileReader;
 
 /// The parts that read a document: text, tree, tables, values and diagnostics with locations. Also used
 /// for other files of this form, such as scenarios, so that they report errors in the same way.

@@ -4,21 +4,17 @@
 //! [authorizes](authorize) it. The node that sends it to a backend [asks](ask) the external authorizer and
 //! [prepares](prepare_for_backend) the head. The edge [finishes](finish_response) every response.
 
-pub mod ask;
 mod attestation;
 mod authorization;
 mod challenge;
 mod credential_cache;
-mod explanation;
 mod fingerprint;
 mod forwarding;
 pub mod issuer;
 mod own_response;
 mod presented;
 mod response;
-mod response_rewrite;
 mod screening;
-mod subject;
 mod token;
 mod token_kind;
 
@@ -26,18 +22,28 @@ pub use attestation::{Attestation, must_authorize_again};
 pub use authorization::{Caller, CertificateRefusal, Credentials, Denial, authorize};
 pub use challenge::challenge;
 pub use credential_cache::CredentialCache;
-pub use explanation::{Hypothesis, Stage, explain_access, explain_stages};
 pub use fingerprint::Fingerprint;
 pub use forwarding::{
     CONSUMER, SUBJECT, add_identity, prepare_for_backend, remove_api_keys, remove_reserved_headers,
-    rewritten_target,
 };
-pub use own_response::{OwnResponse, RequestUrl, own_response};
-pub use response::{error_page, finish_response};
-pub use response_rewrite::rewrite_response;
+pub use own_response::own_response;
+pub use response::finish_response;
 pub use screening::{Answer, ScreenedRequest, screen};
-pub use subject::encode_subject;
 pub use token::{MissingKey, TokenError, VerifiedToken, WantedKey, verify_token};
+
+pub use crate::rules::access::explain_access;
+pub use crate::rules::consumers::encode_subject;
+pub use crate::rules::error_pages::error_page;
+pub use crate::rules::explain_stages;
+pub use crate::rules::explanation::{Hypothesis, Stage};
+pub use crate::rules::rewrite::rewritten_target;
+pub use crate::rules::rewrite_responses::rewrite_response;
+pub use crate::rules::shared::{OwnResponse, RequestUrl};
+
+/// The request to an external authorizer, and what is taken from its response.
+pub mod ask {
+    pub use crate::rules::ask::{ApprovalCookies, copy_headers, question, redirect_to_sign_in};
+}
 
 #[cfg(test)]
 mod tests;

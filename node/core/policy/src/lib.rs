@@ -2,6 +2,11 @@
 
 pub mod compression;
 pub mod destination;
+mod digest;
 pub mod document;
+mod effect;
 pub mod gate;
+mod names;
 pub mod policy;
+mod prefix_match;
+mod rules;

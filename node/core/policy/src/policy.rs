@@ -2,7 +2,6 @@
 //!
 //! It is built only by [`document`](crate::document), so that all of its values are within their limits.
 
-use std::fmt;
 use std::sync::Arc;
 
 use graticule_node_base::RegionIndex;
@@ -14,15 +13,9 @@ mod claims;
 mod client_authorities;
 mod client_certificate;
 mod client_country;
-mod compression;
-mod consumer_name;
 mod content;
 mod fleet;
-mod gate;
-mod id;
-mod limits;
 mod pool;
-mod prefix_match;
 mod residency;
 mod signer;
 mod tenant;
@@ -34,29 +27,17 @@ pub use budget::{Budget, BudgetLimit};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
 };
-pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim, HostPattern, HostPatternError};
+pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim};
 pub use client_authorities::{AuthorityNames, ClientAuthorities};
 pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
 pub use client_country::ClientCountry;
-pub use compression::{Compression, Encoding, MediaTypePattern, MediaTypePatternError};
-pub use consumer_name::{ConsumerName, ConsumerNameError};
 pub use content::{Content, ContentCondition, ContentRule, CookieClaim, PoolShare, QueryClaim, TrafficSplit};
 pub use fleet::{Fleet, Region};
-pub use gate::{
-    Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Cors,
-    Credential, Depths, ErrorPages, FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules,
-    Inherited, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, NetworkDenial, NetworkList,
-    Networks, OriginPattern, Page, Respond, SignatureFault, TokenIssuer, TokenKeys, Written,
-};
-pub use gate::{ClaimName, CredentialPlace, IssuerName, KeyFault, PlaceKind, SkippedKey, TokenKind};
-pub(crate) use gate::{Repeated, granted_names};
 pub use graticule_node_base::network_set::NetworkSet;
 pub use graticule_node_base::signer_key::{SignedBy, SignerKey, SignerKeyError};
 pub use graticule_node_http::path_prefix::PathPrefix;
 pub use graticule_node_http::url::IssuerUrl;
 pub use graticule_node_shared::{Quota, Rate, RateError};
-pub use id::{TenantId, TenantIdError};
-pub use limits::RequestLimits;
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
     Pool, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, RetryRule,
@@ -64,6 +45,20 @@ pub use pool::{
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
 pub use signer::{Signer, SignerName};
 pub use tenant::{NamedPools, Tenant};
+
+pub use crate::digest::Digest;
+pub use crate::names::{
+    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, TenantId, TenantIdError,
+};
+pub use crate::rules::{
+    Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, ClaimName, Compression,
+    Consumer, Consumers, Cors, Credential, CredentialPlace, Depths, Encoding, ErrorPages, FixedResponse,
+    Gate, GateRoute, GateRouteIndex, Grant, HeaderRules, Inherited, IssuerName, KeyFault, KeyId, KeyLocation,
+    KeySet, KeySetError, KeySource, MatchedRoutes, MediaTypePattern, MediaTypePatternError, NetworkDenial,
+    NetworkList, Networks, OriginPattern, Page, PlaceKind, RequestLimits, Respond, SignatureFault,
+    SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
+};
+pub(crate) use crate::rules::{Repeated, granted_names};
 
 /// The contents of all documents, in the form that decisions use.
 #[derive(Debug, Clone)]
@@ -83,22 +78,6 @@ pub struct Policy {
 /// The version of one document. It never decreases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DocumentVersion(pub u64);
-
-/// A SHA-256 digest of one or all documents.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Digest(pub [u8; 32]);
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Debug for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
 
 /// The position of a tenant in [`Policy::tenants`]; meaningful only with that policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

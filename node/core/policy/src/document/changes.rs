@@ -27,6 +27,8 @@ mod versions;
 use differences::Difference;
 use versions::{Versions, paired};
 
+pub use crate::effect::Effect;
+
 /// One difference between two versions of the documents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
@@ -45,18 +47,6 @@ pub enum Changed {
     Fleet,
     /// One tenant.
     Tenant(TenantId),
-}
-
-/// The effect of a change on permissions: where requests may be served, recorded or received, how many
-/// are admitted, and how much of client addresses may be recorded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Effect {
-    /// It permits something that was not permitted before, or it is not certain that it does not.
-    Widens,
-    /// It only forbids something.
-    Narrows,
-    /// It does not affect permissions.
-    Neutral,
 }
 
 /// Returns all differences, those of the fleet first, then by tenant. There are none if both versions

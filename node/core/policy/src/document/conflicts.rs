@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
 
-use super::canonical::Canonical;
 use super::fleet::FleetDocument;
 use super::tenant::TenantDocument;
+use crate::digest::Canonical;
 use crate::policy::{
     Claim, ClaimConflict, Claims, ClientAuthorities, Digest, HostPattern, Policy, Tenant, TenantId,
     TenantIndex,

@@ -14,7 +14,7 @@ use graticule_node_reader::toml_tree::{Entry, parse};
 use graticule_node_reader::value_readers::{country, distinct, integer, list, parsed};
 
 use super::Documents;
-use super::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::{Digest, DocumentVersion, Fleet, Region};
 
 mod region;

@@ -6,6 +6,9 @@ use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value, parse};
 
+use crate::rules::POLICIES;
+use crate::rules::route_policy::{Declaration, FormatRow, Scope};
+
 /// The keys that a release can read. Each format includes the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DocumentFormat(pub u32);
@@ -57,8 +60,15 @@ impl DocumentFormat {
 
     /// Returns the kind of table that `key` leads to, which is empty for plain values; `None` if it is unknown.
     fn table_of(self, table: &str, key: &str) -> Option<&'static str> {
+        let is_in_table = |policy: &Declaration| {
+            table == "route" || table == "tenant" && policy.scope == Scope::TenantAndRoutes
+        };
+        if let Some(policy) = POLICIES.iter().find(|policy| policy.key.name == key && is_in_table(policy)) {
+            return (policy.format <= self.0).then_some(policy.key.name);
+        }
         let rows = KEYS
             .iter()
+            .chain(POLICIES.iter().flat_map(|policy| policy.inner_keys))
             .filter(|(format, tables, _)| *format <= self.0 && tables.split(' ').any(|one| one == table));
         let mut keys =
             rows.flat_map(|(_, _, keys)| keys.split(' ')).map(|key| key.split_once(':').unwrap_or((key, "")));
@@ -72,7 +82,7 @@ fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
     url.as_text()?.starts_with("http://").then_some(key)
 }
 
-/// Fails every unit test that reads a valid document with a key that [`KEYS`] lacks.
+/// Fails every unit test that reads a valid document with a key that no format has.
 #[cfg(test)]
 pub(super) fn assert_listed(tree: Option<&Node>, diagnostics: &Diagnostics) {
     let unknown = tree
@@ -81,9 +91,8 @@ pub(super) fn assert_listed(tree: Option<&Node>, diagnostics: &Diagnostics) {
     assert_eq!(unknown, None, "add this key to the current format");
 }
 
-/// The format that has added keys, the kinds of tables that have them, and the keys. `KEY:KIND` leads to a table or
-/// a list of tables, and `*` stands for any name. Rows of released formats never change.
-const KEYS: &[(u32, &str, &str)] = &[
+/// The keys of documents, apart from those that the policies of routes declare.
+const KEYS: &[FormatRow] = &[
     (1, "free", "*:free"),
     (1, "fleet", "version mesh regions:regions sets:free revoked"),
     (1, "regions", "*:region"),
@@ -114,15 +123,11 @@ const KEYS: &[(u32, &str, &str)] = &[
     (1, "pool_limits", "requests_max connecting_max"),
     (1, "retry", "retries_max backoff"),
     (1, "content", "path_prefix methods header:pair query:pair pool split:free"),
-    (1, "limits", "body_bytes_max request_timeout"),
     (1, "record", "address"),
     (2, "fleet", "signers:signers"),
     (2, "signers", "*:signer"),
     (2, "signer", "key tenants retired"),
     (2, "tenant", "budgets:budgets consumers:consumers redirect_host"),
-    (2, "tenant route", "access:access networks:networks cors:cors headers:headers respond:respond ask:ask"),
-    (2, "tenant route", "error_pages:free compression:compression"),
-    (2, "route", "rewrite limits:limits"),
     (2, "tls", "client_certificate"),
     (2, "content", "cookie:pair"),
     (2, "budgets", "*:budget"),
@@ -130,19 +135,8 @@ const KEYS: &[(u32, &str, &str)] = &[
     (2, "budget", "path_prefix methods header:pair query:pair cookie:pair"),
     (2, "consumers", "*:consumer"),
     (2, "consumer", "issuer audience keys scopes claims:free jwks scopes_claim issuer_ca ca subjects"),
-    // The other keys of `access` are methods.
-    (2, "access rule", "consumers scopes claims:free"),
-    (2, "access", "*:rule"),
-    (2, "networks", "allow deny"),
-    (2, "cors", "origins credentials expose max_age"),
-    (2, "headers", "request:free response:free"),
-    (2, "respond", "status redirect file body retry_after except"),
-    (2, "ask", "pool path headers"),
-    (2, "compression", "encodings content_types body_bytes_min"),
     (3, "fleet", "removals_max"),
     (3, "signer", "backend_networks"),
-    (3, "route", "rewrite_responses"),
-    (3, "ask", "sign_in"),
     (3, "consumer", "header cookie allow_kinds"),
     (3, "pool", "idle_timeout header_case buffer_body_bytes_max"),
 ];

@@ -7,11 +7,11 @@ use graticule_node_reader::source::Source;
 
 use super::Documents;
 use super::conflicts::{Claimant, build_policy};
-use super::files::Files;
 use super::fleet::{self, FleetDocument, FleetNames, FleetParseResult};
 use super::resolve::{check_names, resolve};
 use super::tenant::{self, TenantDocument, TenantParseResult};
 use crate::policy::{DocumentVersion, Policy, Tenant};
+use crate::rules::shared::files::Files;
 
 mod cache;
 

@@ -8,10 +8,11 @@ use graticule_gossip_core::RegionName;
 use graticule_node_base::signer_key::SignedBy;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
 
-use super::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::{
     AddressMask, Budget, BudgetLimit, Claim, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId,
 };
+use crate::rules::limits;
 
 mod authority_file;
 mod budgets;
@@ -19,7 +20,6 @@ mod claim;
 mod content;
 mod destinations;
 mod gate;
-mod limits;
 mod place;
 mod pool;
 mod reading;

@@ -1,12 +1,12 @@
 //! Changes the head of a request on its way to a backend: identity, credentials, header rules and path.
 
 use graticule_node_http::headers::{Headers, KnownName};
-use graticule_node_http::path_prefix::PathPrefix;
 use http::uri::PathAndQuery;
 
 use super::authorization::Caller;
 use super::presented::API_KEY;
 use crate::policy::{Gate, GateRoute};
+use crate::rules::rewrite;
 
 /// The header with the name of the authenticated consumer.
 pub const CONSUMER: KnownName = KnownName::new("x-graticule-consumer: ");
@@ -69,84 +69,18 @@ pub fn prepare_for_backend(route: &GateRoute, target: &mut PathAndQuery, headers
     if let Some(rules) = &route.request_headers {
         rules.table.apply_to_request(headers);
     }
-    if let (Some(rewrite), Some(rewritten)) = (&route.rewrite, rewritten_target(route, target)) {
-        *target = rewritten;
-        extend_forwarded_prefix(&rewrite.path_prefix, headers);
-    }
+    rewrite::apply(route, target, headers);
 }
-
-/// Appends `prefix` to those that proxies in front have removed. The edge keeps the header only from trusted ones.
-fn extend_forwarded_prefix(prefix: &PathPrefix, headers: &mut Headers) {
-    let mut extended = Vec::new();
-    for mut outer in headers.elements(FORWARDED_PREFIX) {
-        while let Some(shorter) = outer.strip_suffix(b"/") {
-            outer = shorter;
-        }
-        // Backends begin links with the value, so it must not name a host.
-        if matches!(outer, [b'/', second, ..] if !b"/\\".contains(second))
-            && outer.iter().all(u8::is_ascii_graphic)
-        {
-            extended.extend_from_slice(outer);
-        }
-    }
-    headers.remove_in_any_spelling(FORWARDED_PREFIX);
-    if extended.is_empty() {
-        headers.append(FORWARDED_PREFIX, prefix.as_path());
-    } else {
-        extended.extend_from_slice(prefix.as_str().as_bytes());
-        headers.append(FORWARDED_PREFIX, extended);
-    }
-}
-
-/// Returns the target that backends receive, if the route rewrites it.
-pub fn rewritten_target(route: &GateRoute, target: &PathAndQuery) -> Option<PathAndQuery> {
-    let rewrite = route.rewrite.as_ref().filter(|_| target.as_str() != "*")?;
-    replace_prefix(target, &rewrite.path_prefix, &rewrite.table).try_into().ok()
-}
-
-/// Replaces the prefix in a target whose normalized path has it. The separator after the prefix becomes `/`,
-/// so that the rest cannot extend the last segment or the host of `replacement`. All later bytes are kept.
-pub(super) fn replace_prefix(target: &PathAndQuery, prefix: &PathPrefix, replacement: &str) -> String {
-    let mut rest = if target.as_str() == "*" { "" } else { target.path() };
-    for _ in prefix.as_str().matches('/') {
-        rest = skip_separators(rest);
-        let end = (0..rest.len()).find(|at| separator_bytes(&rest.as_bytes()[*at..]) > 0);
-        rest = &rest[end.unwrap_or(rest.len())..];
-    }
-    let mut replaced = replacement.to_owned();
-    if !rest.is_empty() || replaced.is_empty() {
-        replaced.truncate(replacement.trim_end_matches('/').len());
-        replaced.extend(["/", &rest[separator_bytes(rest.as_bytes())..]]);
-    }
-    replaced.extend(target.query().into_iter().flat_map(|query| ["?", query]));
-    replaced
-}
-
-fn skip_separators(mut path: &str) -> &str {
-    while let bytes @ 1.. = separator_bytes(path.as_bytes()) {
-        path = &path[bytes..];
-    }
-    path
-}
-
-/// Returns the length of the separator of segments that `path` begins with, or 0.
-fn separator_bytes(path: &[u8]) -> usize {
-    match path {
-        [b'/', ..] => 1,
-        [b'%', b'2', b'f' | b'F', ..] => 3,
-        _ => 0,
-    }
-}
-
-const FORWARDED_PREFIX: &str = "x-forwarded-prefix";
 
 #[cfg(test)]
 mod tests {
     use graticule_node_base::testing::seeded;
+    use graticule_node_http::path_prefix::PathPrefix;
     use proptest::prelude::*;
 
     use super::*;
     use crate::document::testing::{gate, lines};
+    use crate::rules::shared::replace_prefix;
 
     fn prepared(route: &str, target: &'static str) -> (PathAndQuery, Headers) {
         let gate = gate(&format!("route = [{{ {route} }}]"));
@@ -181,11 +115,11 @@ mod tests {
             ("/a/1", &["//b.example", "/\\b.example", "https://b.example", "/b c", ""], "/a"),
             ("/1", &["/shop"], "/shop"),
         ] {
-            let mut headers: Headers = outer.iter().map(|value| (FORWARDED_PREFIX, *value)).collect();
+            let mut headers: Headers = outer.iter().map(|value| ("x-forwarded-prefix", *value)).collect();
             headers.append("x_forwarded_prefix", "/other");
             let route = gate.route(gate.match_routes(path).exact);
             prepare_for_backend(route, &mut PathAndQuery::from_static(path), &mut headers);
-            assert_eq!(headers, lines(&[(FORWARDED_PREFIX, expected)]), "{outer:?}");
+            assert_eq!(headers, lines(&[("x-forwarded-prefix", expected)]), "{outer:?}");
         }
     }
 

@@ -1,112 +1,22 @@
 //! Builds the responses that the edge gives itself: redirects, fixed responses and preflight responses.
 
-use bytes::Bytes;
 use graticule_node_http::headers::Headers;
-use graticule_node_http::path_prefix::PathPrefix;
-use http::StatusCode;
-use http::uri::{Authority, PathAndQuery};
 
-use super::forwarding::replace_prefix;
 use super::screening::Answer;
-use crate::policy::{Cors, FixedResponse, Gate, Respond, Written};
-
-/// A complete response.
-#[derive(Debug, Default)]
-pub struct OwnResponse {
-    /// The status.
-    pub status: StatusCode,
-    /// The headers.
-    pub headers: Headers,
-    /// The body.
-    pub body: Bytes,
-}
-
-/// The URL that a client has requested.
-#[derive(Debug, Clone, Copy)]
-pub struct RequestUrl<'a> {
-    /// Whether its scheme is `https`.
-    pub is_secure: bool,
-    /// The host and port.
-    pub authority: &'a Authority,
-    /// The path and query.
-    pub target: &'a PathAndQuery,
-}
+use crate::policy::Gate;
+use crate::rules::shared::{OwnResponse, RequestUrl};
+use crate::rules::{redirect_host, respond};
 
 /// Returns the response for an `answer` of `gate`. [`finish_response`](super::finish_response) adds the rest.
 pub fn own_response(gate: &Gate, answer: Answer, url: RequestUrl<'_>, request: &Headers) -> OwnResponse {
     let response = match answer {
-        Answer::Preflight(route) => {
-            gate.route(route).cors.as_ref().map(|cors| preflight(&cors.table, request))
+        Answer::Preflight(route) => gate.route(route).cors.as_ref().map(|cors| cors.table.preflight(request)),
+        Answer::HostRedirect => gate.redirect_host.as_deref().map(|host| redirect_host::response(host, url)),
+        Answer::Respond(route) => {
+            gate.route(route).respond.as_deref().map(|written| respond::response(written, url))
         }
-        Answer::HostRedirect => gate.redirect_host.as_deref().map(|host| host_redirect(host, url)),
-        Answer::Respond(route) => gate.route(route).respond.as_deref().map(|respond| fixed(respond, url)),
     };
     response.unwrap_or_default()
-}
-
-/// Permits every method and header to a permitted origin: access rules decide about the request itself.
-fn preflight(cors: &Cors, request: &Headers) -> OwnResponse {
-    let mut headers = Headers::new();
-    headers.append("vary", "Access-Control-Request-Method, Access-Control-Request-Headers");
-    if cors.allowed_origin(request.get_only("origin")).is_some() {
-        headers.append(
-            "access-control-allow-methods",
-            request.get("access-control-request-method").unwrap_or_default(),
-        );
-        for names in request.get_all("access-control-request-headers") {
-            headers.append("access-control-allow-headers", names);
-        }
-        headers.append("access-control-max-age", cors.max_age.as_secs().to_string());
-    }
-    OwnResponse { status: StatusCode::NO_CONTENT, headers, body: Bytes::new() }
-}
-
-fn host_redirect(host: &str, url: RequestUrl<'_>) -> OwnResponse {
-    let port = url.authority.port().map_or_else(String::new, |port| format!(":{port}"));
-    let target = if url.target.as_str() == "*" { "" } else { url.target.as_str() };
-    let location = format!("{}://{host}{port}{target}", url.scheme());
-    let headers = Headers::from_iter([("location", location.as_str())]);
-    OwnResponse { status: StatusCode::PERMANENT_REDIRECT, headers, body: Bytes::new() }
-}
-
-fn fixed(written: &Written<Respond>, url: RequestUrl<'_>) -> OwnResponse {
-    let respond = &written.table;
-    let mut response = OwnResponse { status: respond.status, ..OwnResponse::default() };
-    match &respond.response {
-        FixedResponse::Redirect(to) => {
-            response.headers.append("location", url.redirected(&written.path_prefix, to));
-        }
-        FixedResponse::Page(page) => {
-            response.headers.append("content-type", page.content_type);
-            response.body = page.body.clone();
-        }
-        FixedResponse::Empty => {}
-    }
-    if let Some(wait) = respond.retry_after {
-        response.headers.append("retry-after", wait.as_secs().to_string());
-    }
-    if respond.status.is_server_error() || !respond.except.is_empty() {
-        response.headers.append("cache-control", "no-store");
-    }
-    response
-}
-
-impl RequestUrl<'_> {
-    /// Returns the absolute URL in which `to` replaces `prefix`.
-    fn redirected(self, prefix: &PathPrefix, to: &str) -> String {
-        // A target with a query or fragment is complete.
-        let location =
-            if to.contains(['?', '#']) { to.to_owned() } else { replace_prefix(self.target, prefix, to) };
-        if location.starts_with('/') {
-            format!("{}://{}{location}", self.scheme(), self.authority)
-        } else {
-            location
-        }
-    }
-
-    pub(super) fn scheme(self) -> &'static str {
-        if self.is_secure { "https" } else { "http" }
-    }
 }
 
 #[cfg(test)]
@@ -178,7 +88,7 @@ mod tests {
             ("access-control-request-headers", "a, b"),
             ("access-control-request-headers", "c"),
         ]);
-        let headers = preflight(&gate.general.cors.as_ref().unwrap().table, &request).headers;
+        let headers = gate.general.cors.as_ref().unwrap().table.preflight(&request).headers;
         assert_eq!(headers.elements("access-control-allow-headers").collect::<Vec<_>>(), [b"a", b"b", b"c"]);
         assert_eq!(headers.get("access-control-max-age"), Some(&b"3600"[..]));
         assert!(headers.has_element("vary", "access-control-request-headers"));

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use graticule_node_base::Reason;
 use http::Method;
 
-use crate::policy::{Content, Gate, GateRoute, GateRouteIndex, MatchedRoutes};
+use crate::policy::{Content, Gate, GateRoute, GateRouteIndex};
+use crate::rules::respond;
 
 /// The properties of a request that [`screen`] depends on.
 #[derive(Debug, Clone, Copy)]
@@ -54,17 +55,7 @@ pub fn screen(gate: &Gate, request: &ScreenedRequest<'_>) -> Result<Option<Answe
     if gate.redirect_host.as_deref().is_some_and(|host| host != request.host) && !request.is_acme_challenge {
         return Ok(Some(Answer::HostRedirect));
     }
-    Ok(responding_route(gate, &routes, request.client).map(Answer::Respond))
-}
-
-fn responding_route(gate: &Gate, routes: &MatchedRoutes, client: Option<IpAddr>) -> Option<GateRouteIndex> {
-    if gate.all_pass(routes, |depths| depths.respond, |route| route.respond.is_none()) {
-        return None;
-    }
-    gate.applying(routes, |depths| depths.respond).find_map(|(index, route)| {
-        let respond = &route.respond.as_ref()?.table;
-        ((index == routes.exact || respond.is_restriction()) && respond.applies_to(client)).then_some(index)
-    })
+    Ok(respond::responding_route(gate, &routes, request.client).map(Answer::Respond))
 }
 
 #[cfg(test)]

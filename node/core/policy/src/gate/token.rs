@@ -11,8 +11,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
+use super::encode_subject;
 use super::fingerprint::Fingerprint;
-use super::subject::encode_subject;
 use super::token_kind::kinds_of;
 use crate::policy::{
     ClaimName, Consumer, Gate, IssuerName, KeyId, KeySet, KeySource, SignatureFault, TokenIssuer, TokenKeys,

@@ -7,7 +7,7 @@ use http::Method;
 
 use super::ConsumerName;
 use super::content::{Content, ContentCondition};
-use super::prefix_match::PrefixMatch;
+use crate::prefix_match::PrefixMatch;
 
 /// A limit for those requests of a tenant that match a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]

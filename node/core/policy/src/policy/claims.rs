@@ -15,10 +15,9 @@ use http::{HeaderName, HeaderValue};
 
 use super::TenantIndex;
 
-mod host;
 mod scope;
 
-pub use host::{HostPattern, HostPatternError};
+use crate::names::HostPattern;
 use scope::Scope;
 
 /// A condition that identifies requests for a tenant. All parts that are present must match.

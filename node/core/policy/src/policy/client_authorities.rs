@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::claims::{Claim, Claims, HostPattern, suffixes};
-use super::gate::Gate;
+use super::claims::{Claim, Claims, suffixes};
+use crate::names::HostPattern;
+use crate::rules::Gate;
 
 /// The authorities of all consumers with certificates, by the hosts of their tenants.
 #[derive(Debug, Clone, Default)]

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::TenantId;
-use super::id::is_id;
+use crate::names::is_id;
 
 /// A client certificate of one tenant. Its files are stored on the nodes, outside of the documents.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -10,10 +10,9 @@ use http::HeaderName;
 use super::ClientCertificateId;
 
 mod health_check;
-mod name;
 
+pub use crate::names::{PoolIndex, PoolName, PoolNameError};
 pub use health_check::{CheckKind, HealthCheck};
-pub use name::{PoolIndex, PoolName, PoolNameError};
 
 /// The backends of a tenant in one region, under one name.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,14 +7,15 @@ use super::differences::Difference;
 use super::versions::{Versions, paired};
 use crate::document::TenantDocument;
 use crate::document::tenant::TableName;
-use crate::policy::{Access, AccessRule, ApiKeyDigest, Consumer, Credential, Gate, GateRoute, Networks};
+use crate::policy::{Gate, GateRoute};
+use crate::rules::consumers;
+use crate::rules::route_policy::{Comparison, PolicyKey};
 
 /// Returns one difference for each table that was added, removed or changed, in its text or its files.
 pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Vec<Difference> {
     let documents = [before, after].map(|document| document.gate.as_ref());
     let [old, new] = documents.map(|document| document.into_iter().flat_map(|document| &document.tables));
     let [before, after] = documents.map(|document| document.map(|document| &*document.gate));
-    let gates = Gates { before, after };
     let difference = |(name, versions): (&TableName, _)| {
         let change = match versions {
             Versions::Both(old, new) if old == new => return None,
@@ -22,9 +23,17 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
             Versions::Added(_) => "added",
             Versions::Removed(_) => "removed",
         };
-        let keys =
-            if let TableName::Consumer(name) = name { gates.changed_keys(name) } else { String::new() };
-        Some(Difference::new(gates.effect(name), format!("{} {change}{keys}", title(name))))
+        let (effect, keys) = match name {
+            TableName::Consumer(name) => {
+                let [old, new] = [before, after].map(|gate| gate.map(|gate| &gate.consumers));
+                (consumers::changes::effect(old, new, name), consumers::changes::changed_keys(old, new, name))
+            }
+            TableName::Tenant(key) => (policy_effect(before, after, None, *key), String::new()),
+            TableName::Route(prefix, key) => {
+                (policy_effect(before, after, Some(prefix), *key), String::new())
+            }
+        };
+        Some(Difference::new(effect, format!("{} {change}{keys}", title(name))))
     };
     paired(old, new).filter_map(difference).collect()
 }
@@ -32,93 +41,22 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
 fn title(name: &TableName) -> String {
     match name {
         TableName::Consumer(name) => format!("consumer {name}"),
-        TableName::Tenant(key) => (*key).to_owned(),
-        TableName::Route(prefix, key) => format!("path {}: {key}", prefix.as_path()),
+        TableName::Tenant(key) => key.name.to_owned(),
+        TableName::Route(prefix, key) => format!("path {}: {}", prefix.as_path(), key.name),
     }
 }
 
-/// The gates of two versions of a tenant; `None` for a version without request policies.
-#[derive(Clone, Copy)]
-struct Gates<'g> {
-    before: Option<&'g Gate>,
-    after: Option<&'g Gate>,
-}
-
-impl Gates<'_> {
-    /// Returns the effect of a change of one table.
-    fn effect(self, name: &TableName) -> Effect {
-        match name {
-            TableName::Consumer(name) => self.consumer_effect(name),
-            TableName::Tenant(key) => self.table_effect(None, key),
-            TableName::Route(prefix, key) => self.table_effect(Some(prefix), key),
-        }
-    }
-
-    fn consumer_effect(self, name: &str) -> Effect {
-        let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
-        match [self.before, self.after].map(|gate| gate?.consumers.named(name)) {
-            [_, None] => Effect::Narrows,
-            [Some(old), Some(new)] if has_keys(old) && has_keys(new) => {
-                let adds_scope = new.scopes.iter().any(|scope| !old.scopes.contains(scope));
-                let adds_place = new.places.iter().any(|place| !old.places.contains(place));
-                narrows_if(!self.adds_key(name) && !adds_scope && !adds_place)
-            }
-            _ => Effect::Widens,
-        }
-    }
-
-    /// Returns whether the consumer `name` has an API key that it did not have before.
-    fn adds_key(self, name: &str) -> bool {
-        !keys_only_in(self.after, self.before, name).is_empty()
-    }
-
-    /// Names the API keys that the consumer `name` gains and loses, if there are any.
-    fn changed_keys(self, name: &str) -> String {
-        let added = listed_keys(&keys_only_in(self.after, self.before, name), "added");
-        let removed = listed_keys(&keys_only_in(self.before, self.after, name), "removed");
-        let lists: Vec<_> = added.into_iter().chain(removed).collect();
-        if lists.is_empty() { String::new() } else { format!(" ({})", lists.join("; ")) }
-    }
-
-    /// Compares the tables that apply under a prefix, whether they are written there or inherited.
-    fn table_effect(self, prefix: Option<&PathPrefix>, key: &str) -> Effect {
-        let none = GateRoute::default();
-        let [old, new] =
-            [self.before, self.after].map(|gate| gate.map_or(&none, |gate| route_at(gate, prefix)));
-        match key {
-            "access" => narrows_if(access(new).is_within(access(old))),
-            "networks" => narrows_if(old.networks.iter().all(|old| keeps_networks(new, &old.table))),
-            "ask" => narrows_if(old.ask.is_none()),
-            "cors" => narrows_if(new.cors.is_none()),
-            // The new paths may be those that another route protects.
-            "rewrite" if self.after.is_some_and(Gate::has_restrictions) => Effect::Widens,
-            "respond" if responds_with_error(old) => Effect::Widens,
-            "respond" if responds_with_error(new) => Effect::Narrows,
-            _ => Effect::Neutral,
-        }
-    }
-}
-
-/// Returns the API keys that the consumer `name` has in `gate`, but not in `other`.
-fn keys_only_in<'g>(gate: Option<&'g Gate>, other: Option<&'g Gate>, name: &str) -> Vec<&'g ApiKeyDigest> {
-    let [own, others] = [gate, other].map(|gate| {
-        let all = gate.into_iter().flat_map(|gate| gate.consumers.keys());
-        all.filter(|(_, consumer)| consumer.name.as_str() == name).map(|(digest, _)| digest)
-    });
-    let others: Vec<_> = others.collect();
-    own.filter(|key| others.binary_search(key).is_err()).collect()
-}
-
-/// Names the first keys by the beginnings of their digests.
-fn listed_keys(keys: &[&ApiKeyDigest], change: &str) -> Option<String> {
-    let shown: Vec<_> = keys.iter().take(KEYS_SHOWN).map(|key| key.abbreviated()).collect();
-    let shown = shown.join(", ");
-    match keys.len() {
-        0 => None,
-        1 => Some(format!("key {shown} {change}")),
-        2..=KEYS_SHOWN => Some(format!("keys {shown} {change}")),
-        count => Some(format!("keys {shown} and {} more {change}", count - KEYS_SHOWN)),
-    }
+/// Compares the tables that apply under a prefix, whether they are written there or inherited. A version without
+/// request policies has no gate.
+fn policy_effect(
+    before: Option<&Gate>,
+    after: Option<&Gate>,
+    prefix: Option<&PathPrefix>,
+    key: PolicyKey,
+) -> Effect {
+    let none = GateRoute::default();
+    let [old, new] = [before, after].map(|gate| gate.map_or(&none, |gate| route_at(gate, prefix)));
+    (key.effect)(Comparison { old, new, new_gate: after })
 }
 
 /// Returns the tables that apply under a prefix, or the tenant's own.
@@ -126,31 +64,12 @@ fn route_at<'g>(gate: &'g Gate, prefix: Option<&PathPrefix>) -> &'g GateRoute {
     prefix.map_or(&gate.general, |prefix| gate.route(gate.match_routes(prefix.as_str()).exact))
 }
 
-fn access(route: &GateRoute) -> &Access {
-    static OPEN: Access = Access { by_method: Vec::new(), otherwise: AccessRule::Anyone };
-    route.access.as_ref().map_or(&OPEN, |access| &access.table)
-}
-
-/// Returns whether a route refuses all clients that `networks` refuse.
-fn keeps_networks(route: &GateRoute, networks: &Networks) -> bool {
-    route.networks.iter().any(|own| own.table.is_within(networks))
-}
-
-fn responds_with_error(route: &GateRoute) -> bool {
-    route.respond.as_ref().is_some_and(|respond| respond.table.is_restriction())
-}
-
-fn narrows_if(is_within: bool) -> Effect {
-    if is_within { Effect::Narrows } else { Effect::Widens }
-}
-
-const KEYS_SHOWN: usize = 5;
-
 #[cfg(test)]
 mod tests {
+    use Effect::{Narrows, Neutral, Widens};
+
     use super::*;
     use crate::document::testing::{AUTHORIZER, CONSUMERS, Example};
-    use Effect::{Narrows, Neutral, Widens};
 
     /// Returns the effects of the only difference between two documents, and of its reversal.
     fn effects(before: &str, after: &str) -> [Effect; 2] {

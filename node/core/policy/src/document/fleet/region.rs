@@ -11,7 +11,7 @@ use graticule_node_reader::toml_tree::Entry;
 use graticule_node_reader::value_readers::{country, distinct, list, number, parsed};
 
 use super::FleetDocument;
-use crate::document::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::Region;
 
 /// A region whose invalid values are missing.

@@ -7,7 +7,7 @@ use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, key
 use graticule_node_reader::toml_tree::Entry;
 use graticule_node_reader::value_readers::{boolean, distinct, list, parsed};
 
-use crate::document::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::{Signer, TenantId};
 
 /// Reads the table of signers, ordered by name.

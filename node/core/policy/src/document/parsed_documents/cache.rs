@@ -6,9 +6,9 @@ use std::sync::Arc;
 use graticule_node_reader::source::Source;
 
 use super::ParsedTenant;
-use crate::document::canonical::Canonical;
-use crate::document::files::{FileReader, Files};
+use crate::digest::Canonical;
 use crate::policy::Digest;
+use crate::rules::shared::files::{FileReader, Files};
 
 /// A cache of the parsed tenants' documents of one fleet document. Its size is proportional to the
 /// parsed documents.

@@ -6,7 +6,7 @@ use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{boolean, count, mismatch, one_of, parsed};
 
 use super::{TenantDocument, content};
-use crate::document::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::{Budget, BudgetLimit, Gate, Quota, Rate};
 
 /// Reads all budgets of a tenant, ordered by name.

@@ -15,7 +15,7 @@ use graticule_node_reader::value_readers::{header_value, list, text};
 use http::HeaderName;
 
 use super::TenantDocument;
-use crate::document::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::{Claim, HeaderClaim, HostPattern, HostPatternError};
 
 /// Reads every `[[match]]`, and returns a claim for each of its hosts.

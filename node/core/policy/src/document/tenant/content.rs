@@ -9,7 +9,7 @@ use http::Method;
 
 use super::pool::UNNAMED;
 use super::{TenantDocument, path_prefix};
-use crate::document::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::{ContentCondition, CookieClaim, HeaderClaim, PoolName, QueryClaim};
 
 /// A content rule as written in the document.

@@ -4,31 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_node_http::path_prefix::PathPrefix;
-use graticule_node_reader::diagnostics::shortened;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::parsed;
 
-use crate::document::canonical::Canonical;
-use crate::policy::{Consumers, Digest, Gate, GateRoute, HostPattern};
+use crate::digest::Canonical;
+use crate::policy::{Consumers, Digest, Gate};
+use crate::rules::route_policy::PolicyKey;
+use crate::rules::shared::{GateReader, canonical_text};
+use crate::rules::{POLICIES, access, consumers, redirect_host, reserved_headers, tenant_policies};
 
-mod access;
-mod ask;
-mod compression;
-mod consumers;
-mod cors;
-mod credential_places;
-mod grants;
-mod headers;
-mod list_file;
-mod networks;
-mod pages;
-mod reader;
 mod route_checks;
 mod routes;
-
-pub(super) use reader::{GateReader, TenantParts};
-use routes::RouteReader;
 
 /// The table of a route, from which the gate reads its keys.
 pub(super) struct RouteTable<'d> {
@@ -52,17 +38,19 @@ pub(in crate::document) enum TableName {
     /// The consumer with this name.
     Consumer(String),
     /// A key of the tenant.
-    Tenant(&'static str),
+    Tenant(PolicyKey),
     /// A key of the route with this prefix.
-    Route(PathPrefix, &'static str),
+    Route(PathPrefix, PolicyKey),
 }
 
-/// The keys of the gate that both tenants and routes have.
-pub(super) const SHARED_KEYS: &str = "access networks cors headers respond ask error_pages compression";
-/// The keys of the gate that only routes have.
-pub(super) const ROUTE_KEYS: &str = "rewrite rewrite_responses limits";
-/// The keys of the gate that only tenants have.
-pub(super) const TENANT_KEYS: &str = "consumers redirect_host";
+/// Returns the keys of the gate in the table of a tenant.
+pub(super) fn tenant_keys() -> impl Iterator<Item = &'static str> {
+    std::iter::once("consumers").chain(tenant_policy_keys().map(|key| key.name))
+}
+
+fn tenant_policy_keys() -> impl Iterator<Item = PolicyKey> {
+    std::iter::once(redirect_host::KEY).chain(tenant_policies().map(|policy| policy.key))
+}
 
 /// Reads the gate from the tenant's table and those of its routes. Returns `None` if the document has none
 /// of its keys.
@@ -77,8 +65,8 @@ pub(super) fn read(
     }
     let consumers = tenant.or("consumers", Consumers::default(), |_, node| consumers::read(reader, node));
     check_access_is_set(tenant);
-    let redirect_host = tenant.optional("redirect_host", |_, node| redirect_host(reader, node));
-    let (general, read) = RouteReader { reader, consumers: &consumers }.read(tenant, routes);
+    let redirect_host = tenant.optional(redirect_host::KEY.name, |_, node| redirect_host::read(reader, node));
+    let (general, read) = routes::read(reader, &consumers, tenant, routes);
     let gate = Gate {
         reserved_headers: reserved_headers(&general, &read),
         rule_claims: access::claim_names(std::iter::once(&general).chain(&read)),
@@ -88,8 +76,8 @@ pub(super) fn read(
         general,
         routes: read,
     };
-    route_checks::check(&gate, tenant, routes, reader.tenant.claims.iter().map(|claim| &claim.value));
-    let text_digest = written.digest(reader::canonical_text);
+    route_checks::check(&gate, tenant, routes, &reader.tenant.hosts);
+    let text_digest = written.digest(canonical_text);
     Some(GateDocument { gate: Arc::new(gate), text_digest, tables: written.into_digests(reader) })
 }
 
@@ -104,12 +92,7 @@ fn check_access_is_set(tenant: &Table<'_>) {
 
 /// Returns whether the table of a route has a key of the gate.
 pub(super) fn is_in_route(route: &Table<'_>) -> bool {
-    present(route, ROUTE_KEYS).next().is_some()
-}
-
-/// Returns the shared keys and those of `own` that a table has, with their values.
-fn present<'d>(table: &Table<'d>, own: &'static str) -> impl Iterator<Item = (&'static str, &'d Node)> {
-    SHARED_KEYS.split(' ').chain(own.split(' ')).filter_map(|key| Some((key, &table.entry(key)?.node)))
+    POLICIES.iter().any(|policy| route.entry(policy.key.name).is_some())
 }
 
 /// All tables of the gate as they are written.
@@ -119,10 +102,13 @@ impl<'d> WrittenTables<'d> {
     fn of(tenant: &Table<'d>, routes: &[RouteTable<'d>]) -> Self {
         let consumers = tenant.entry("consumers").and_then(|entry| entry.node.as_table()).unwrap_or_default();
         let consumers = consumers.iter().map(|entry| (TableName::Consumer(entry.key.clone()), &entry.node));
-        let own = present(tenant, TENANT_KEYS).filter(|(key, _)| *key != "consumers");
-        let own = own.map(|(key, node)| (TableName::Tenant(key), node));
+        let own = tenant_policy_keys()
+            .filter_map(|key| Some((TableName::Tenant(key), &tenant.entry(key.name)?.node)));
         let of_routes = routes.iter().flat_map(|RouteTable { prefix, table }| {
-            present(table, ROUTE_KEYS).map(|(key, node)| (TableName::Route(prefix.clone(), key), node))
+            POLICIES.iter().filter_map(|policy| {
+                let node = &table.entry(policy.key.name)?.node;
+                Some((TableName::Route(prefix.clone(), policy.key), node))
+            })
         });
         Self(consumers.chain(own).chain(of_routes).collect())
     }
@@ -139,46 +125,12 @@ impl<'d> WrittenTables<'d> {
     }
 }
 
-fn redirect_host(reader: &GateReader<'_>, node: &Node) -> Option<Box<str>> {
-    let diagnostics = reader.diagnostics;
-    let claims = reader.tenant.claims;
-    let host: HostPattern = parsed(diagnostics, node)?;
-    let is_claimed = claims.iter().any(|claim| claim.value.host.as_ref() == Some(&host));
-    if let (HostPattern::Exact(name), true) = (&host, is_claimed) {
-        return Some(name.as_str().into());
-    }
-    let message = format!("no `[[match]]` claims exactly the host `{}`", shortened(&host.to_string()));
-    diagnostics.error_with(node.location, message, "name one of the tenant's hosts, without `*`");
-    None
-}
-
-/// Returns the request headers that clients must not send: those that authorizers set, and those with which
-/// some backends let a client replace the method or path that the rules were checked for.
-fn reserved_headers(general: &GateRoute, routes: &[GateRoute]) -> Vec<Box<str>> {
-    let all = || std::iter::once(general).chain(routes);
-    let asks = all().filter_map(|route| route.ask.as_ref());
-    let mut names: Vec<Box<str>> = asks.flat_map(|ask| ask.table.headers.iter().cloned()).collect();
-    // The authorizer needs the client's credentials. It can replace them in its approval.
-    names.retain(|name| !["authorization", "cookie"].contains(&&**name));
-    if all().filter_map(|route| route.access.as_ref()).any(|access| !access.table.by_method.is_empty()) {
-        names.extend(["x-http-method-override", "x-http-method", "x-method-override"].map(Into::into));
-    }
-    let is_guarded =
-        |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
-    if routes.iter().any(is_guarded) {
-        names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
-    }
-    names.sort_unstable();
-    names.dedup();
-    names
-}
-
 impl TableName {
     fn canonical(&self) -> Canonical {
         match self {
             Self::Consumer(name) => Canonical::of("consumer").text(name),
-            Self::Tenant(key) => Canonical::of("tenant").text(key),
-            Self::Route(prefix, key) => Canonical::of("route").text(prefix.as_str()).text(key),
+            Self::Tenant(key) => Canonical::of("tenant").text(key.name),
+            Self::Route(prefix, key) => Canonical::of("route").text(prefix.as_str()).text(key.name),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Reads a tenant's document, table by table.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::settings::{default, within};
@@ -11,15 +11,15 @@ use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::parse;
 use graticule_node_reader::value_readers::{boolean, integer, one_of, parsed};
 
-use super::gate::{self, GateReader, TenantParts};
 use super::{
     ADDRESSES, ByRegion, GateDocument, RawContentRule, RouteRules, Rules, TenantDocument, budgets, claim,
-    content, exclusive_hosts, pool, residency_rules, route,
+    content, exclusive_hosts, gate, pool, residency_rules, route,
 };
-use crate::document::files::{Files, UsedFiles};
 use crate::policy::{
     AddressMask, Budget, Claim, Digest, DocumentVersion, Gate, PoolName, RequestLimits, TenantId,
 };
+use crate::rules::shared::files::{Files, UsedFiles};
+use crate::rules::shared::{GateReader, TenantParts};
 
 /// The result of reading a tenant's document.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ pub(in crate::document) fn read(
     files: &Files,
 ) -> TenantParseResult {
     let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
-    let Some(table) = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS)) else {
+    let Some(table) = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, &KEYS)) else {
         return TenantParseResult::default();
     };
     let (partial, files) = PartialDocument::read(&table, files);
@@ -98,7 +98,15 @@ impl PartialDocument {
         let residency = table.required("residency", residency_rules::read).map(|at| at.value);
         let (routes, route_tables) = route::read(table);
         let pools = Pools::read(table);
-        let parts = TenantParts { claims: &claims, pools: &pools.unnamed, named_pools: &pools.named };
+        let parts = TenantParts {
+            hosts: claims.iter().filter_map(|claim| claim.value.host.as_ref()).collect(),
+            regions: pools.unnamed.keys().collect(),
+            named_pools: pools
+                .named
+                .iter()
+                .map(|(name, pools)| (name, pools.value.keys().collect()))
+                .collect(),
+        };
         let reader = GateReader::new(table.diagnostics(), files, parts);
         let gate = gate::read(&reader, table, &route_tables);
         let used = reader.into_used_files();
@@ -186,14 +194,15 @@ impl Settings {
     }
 }
 
-const KEYS: &[Key] = &[
-    key("version", "1"),
-    key("id", "\"acme\""),
-    key("match", "[{ host = \"acme.example\" }]"),
-    key("residency", "{ allow = [\"set:EU\"] }"),
-    keys("route"),
-    key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
-    keys("named_pools content expose_region redirect_http informational limits budgets record"),
-    keys(gate::TENANT_KEYS),
-    keys(gate::SHARED_KEYS),
-];
+static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    let own = [
+        key("version", "1"),
+        key("id", "\"acme\""),
+        key("match", "[{ host = \"acme.example\" }]"),
+        key("residency", "{ allow = [\"set:EU\"] }"),
+        keys("route"),
+        key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
+        keys("named_pools content expose_region redirect_http informational limits budgets record"),
+    ];
+    own.into_iter().chain(gate::tenant_keys().map(keys)).collect()
+});

@@ -9,7 +9,7 @@ use graticule_node_reader::value_readers::{list, one_of, parsed};
 
 use super::TenantDocument;
 use super::place::{ANYWHERE, place};
-use crate::document::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::Receive;
 
 /// One table of rules.

@@ -1,12 +1,15 @@
 //! `[[route]]`: rules for some of a tenant's paths.
 
+use std::sync::LazyLock;
+
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::Located;
 use graticule_node_reader::table_reader::{Key, Table, key, keys, tables};
 
 use super::gate::{self, RouteTable};
 use super::{Rules, TenantDocument, path_prefix, residency_rules};
-use crate::document::canonical::Canonical;
+use crate::digest::Canonical;
+use crate::rules::POLICIES;
 
 /// Rules for the paths under a prefix.
 #[derive(Debug, Clone)]
@@ -24,7 +27,7 @@ pub(super) fn read<'d>(tenant: &Table<'d>) -> (Vec<RouteRules>, Vec<RouteTable<'
         tenant.or("route", Vec::new(), |_, node| tables(diagnostics, node, TenantDocument::ROUTES_MAX));
     let mut routes = Vec::new();
     let mut all = Vec::<RouteTable<'d>>::new();
-    for table in nodes.into_iter().filter_map(|node| Table::open(diagnostics, node, KEYS)) {
+    for table in nodes.into_iter().filter_map(|node| Table::open(diagnostics, node, &KEYS)) {
         let path_prefix = table.required("path_prefix", path_prefix);
         let rules = residency(&table);
         let Some(path_prefix) = path_prefix else { continue };
@@ -55,12 +58,10 @@ impl RouteRules {
     }
 }
 
-const KEYS: &[Key] = &[
-    key("path_prefix", "\"/eu\""),
-    key("residency", "{ allow = [\"set:EU\"] }"),
-    keys(gate::SHARED_KEYS),
-    keys(gate::ROUTE_KEYS),
-];
+static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    let own = [key("path_prefix", "\"/eu\""), key("residency", "{ allow = [\"set:EU\"] }")];
+    own.into_iter().chain(POLICIES.iter().map(|policy| keys(policy.key.name))).collect()
+});
 
 #[cfg(test)]
 mod tests {

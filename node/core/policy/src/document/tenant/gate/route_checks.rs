@@ -6,16 +6,13 @@ use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 
 use super::RouteTable;
-use crate::policy::{Claim, FixedResponse, Gate};
+use crate::policy::{FixedResponse, Gate, HostPattern};
+use crate::rules::POLICIES;
+use crate::rules::route_policy::Restriction;
 
 /// Checks the tables of the tenant and its routes, from which `gate` was read.
-pub(super) fn check<'c>(
-    gate: &Gate,
-    tenant: &Table<'_>,
-    routes: &[RouteTable<'_>],
-    claims: impl Iterator<Item = &'c Claim>,
-) {
-    let hosts = claims.filter_map(|claim| Some(claim.host.as_ref()?.to_string())).collect();
+pub(super) fn check(gate: &Gate, tenant: &Table<'_>, routes: &[RouteTable<'_>], hosts: &[&HostPattern]) {
+    let hosts = hosts.iter().map(ToString::to_string).collect();
     let redirects = Redirects { gate, hosts };
     redirects.check(tenant);
     for route in routes {
@@ -116,12 +113,19 @@ impl RouteTable<'_> {
         let reached = other.backend_prefix();
         let is_inherited = other.prefix.matches(self.prefix.as_str());
         let overlaps = target.matches(reached.as_str()) || !is_inherited && reached.matches(target.as_str());
-        // A route keeps the networks above it, and the other restrictions unless it replaces them.
-        let is_lost = |key| !is_inherited || key != "networks" && self.table.entry(key).is_some();
-        let restricts = |key| other.table.entry(key).is_some_and(|entry| is_restriction(key, &entry.node));
+        let is_lost = |key, restriction: fn(&Node) -> Restriction| match other
+            .table
+            .entry(key)
+            .map_or(Restriction::None, |entry| restriction(&entry.node))
+        {
+            Restriction::None => false,
+            Restriction::Replaceable => !is_inherited || self.table.entry(key).is_some(),
+            Restriction::Permanent => !is_inherited,
+        };
         other.prefix != self.prefix
             && overlaps
-            && RESTRICTIONS.into_iter().any(|key| restricts(key) && is_lost(key))
+            && (POLICIES.iter().any(|policy| is_lost(policy.key.name, policy.restriction))
+                || is_lost("residency", |node| Restriction::Replaceable.unless_open(node)))
     }
 
     /// Returns the prefix under which backends receive its requests, in lower case.
@@ -131,14 +135,6 @@ impl RouteTable<'_> {
     }
 }
 
-fn is_restriction(key: &str, node: &Node) -> bool {
-    match key {
-        "respond" => node.get("status").and_then(Node::as_integer).is_some_and(|status| status >= 400),
-        _ => node.as_text() != Some("anyone") && node.as_boolean().is_none(),
-    }
-}
-
-const RESTRICTIONS: [&str; 5] = ["access", "networks", "ask", "respond", "residency"];
 /// Browsers give up after this many redirects.
 const REDIRECTS_MAX: usize = 20;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ByRegion;
-use crate::document::canonical::Canonical;
+use crate::digest::Canonical;
 use crate::policy::{
     Backend, BackendTls, Balance, CheckKind, HashKey, HeaderCase, HealthCheck, Pool, Protocol,
 };

@@ -1,0 +1,117 @@
+//! Digests of documents. Their canonical encoding depends only on the contents, not on layout, order or
+//! comments.
+//!
+//! Every part is preceded by its length, so that different contents cannot have the same encoding.
+
+use std::fmt;
+
+use sha2::{Digest as _, Sha256};
+
+/// A SHA-256 digest of one or all documents.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Digest(pub [u8; 32]);
+
+impl fmt::Display for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl fmt::Debug for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// A canonical encoding under construction.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Canonical(Vec<u8>);
+
+impl Canonical {
+    /// Begins an encoding of the kind `name`, which ends with the version of the encoding.
+    pub fn of(name: &str) -> Self {
+        Self::default().text(name)
+    }
+
+    /// Appends a text.
+    pub fn text(self, text: &str) -> Self {
+        self.bytes(text.as_bytes())
+    }
+
+    /// Appends a number.
+    pub fn number(mut self, number: u64) -> Self {
+        self.0.extend_from_slice(&number.to_be_bytes());
+        self
+    }
+
+    /// Appends a digest or other bytes.
+    pub fn bytes(mut self, bytes: &[u8]) -> Self {
+        self = self.number(bytes.len() as u64);
+        self.0.extend_from_slice(bytes);
+        self
+    }
+
+    /// Appends parts whose order matters.
+    pub fn list(self, parts: impl IntoIterator<Item = Self>) -> Self {
+        let parts: Vec<Self> = parts.into_iter().collect();
+        parts.iter().fold(self.number(parts.len() as u64), |all, part| all.bytes(&part.0))
+    }
+
+    /// Appends parts whose order does not matter.
+    pub fn set(self, parts: impl IntoIterator<Item = Self>) -> Self {
+        let mut parts: Vec<Self> = parts.into_iter().collect();
+        parts.sort_unstable();
+        self.list(parts)
+    }
+
+    /// Appends an optional part.
+    pub fn maybe(self, part: Option<Self>) -> Self {
+        self.list(part)
+    }
+
+    /// Returns the digest of the encoding.
+    pub fn digest(&self) -> Digest {
+        Digest(Sha256::digest(&self.0).into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn texts(texts: &[String]) -> Vec<Canonical> {
+        texts.iter().map(|text| Canonical::default().text(text)).collect()
+    }
+
+    #[test]
+    fn digest_is_sha_256_of_the_encoding() {
+        assert_eq!(
+            Canonical::default().digest().to_string(),
+            "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+        );
+        assert_eq!(Canonical::of("a"), Canonical(vec![0, 0, 0, 0, 0, 0, 0, 1, b'a']));
+    }
+
+    proptest! {
+        #[test]
+        fn different_lists_have_different_encodings(a: Vec<String>, b: Vec<String>) {
+            let equal = Canonical::default().list(texts(&a)) == Canonical::default().list(texts(&b));
+            prop_assert_eq!(equal, a == b);
+        }
+
+        #[test]
+        fn order_of_a_set_does_not_matter(a: Vec<String>, by in 0..8usize) {
+            let mut turned = a.clone();
+            turned.rotate_left(by.min(a.len()));
+            prop_assert_eq!(Canonical::default().set(texts(&a)), Canonical::default().set(texts(&turned)));
+        }
+
+        #[test]
+        fn missing_part_differs_from_an_empty_one(text: String) {
+            let there = Canonical::default().maybe(Some(Canonical::default().text(&text)));
+            prop_assert_ne!(there, Canonical::default().maybe(None));
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The validated names that documents use: of tenants, consumers, pools and hosts.
+
+mod consumer;
+pub(crate) mod host;
+mod pool;
+mod tenant;
+
+pub use consumer::{ConsumerName, ConsumerNameError};
+pub use host::{HostPattern, HostPatternError};
+pub use pool::{PoolIndex, PoolName, PoolNameError};
+pub(crate) use tenant::is_id;
+pub use tenant::{TenantId, TenantIdError};

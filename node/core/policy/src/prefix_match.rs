@@ -1,0 +1,86 @@
+//! Compares a path with the prefix of a route or budget in the ways in which backends do.
+
+use graticule_node_http::path_prefix::PathPrefix;
+
+/// How a path matches a prefix.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PrefixMatch {
+    /// It begins with the segments of the prefix.
+    Exact,
+    /// Some backends read it as if it did: they ignore letter case, a format such as `.json`, or dots and
+    /// white space at the end of a segment.
+    Similar,
+}
+
+impl PrefixMatch {
+    /// Compares a normalized path with a prefix.
+    pub(crate) fn of(prefix: &PathPrefix, path: &str) -> Option<Self> {
+        // Most routes differ from a path in their first letter.
+        let first = |text: &str| text.as_bytes().get(1).map(u8::to_ascii_lowercase);
+        if first(prefix.as_str()).is_some_and(|letter| Some(letter) != first(path)) {
+            None
+        } else if prefix.matches(path) {
+            Some(Self::Exact)
+        } else {
+            is_similar(prefix.as_str(), path).then_some(Self::Similar)
+        }
+    }
+}
+
+fn is_similar(prefix: &str, path: &str) -> bool {
+    let mut expected = prefix.split('/').peekable();
+    let mut segments = path.split('/');
+    while let Some(name) = expected.next() {
+        let parts = segments.next().and_then(|segment| segment.split_at_checked(name.len()));
+        let Some((_, suffix)) = parts.filter(|(start, _)| start.eq_ignore_ascii_case(name)) else {
+            return false;
+        };
+        let is_format = expected.peek().is_none() && suffix.starts_with(['.', '%']);
+        if !is_format && !is_padding(suffix) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Returns whether `suffix` consists of dots, and of encoded spaces and control characters.
+fn is_padding(mut suffix: &str) -> bool {
+    loop {
+        suffix = match suffix.as_bytes() {
+            [] => return true,
+            [b'.', ..] => &suffix[1..],
+            [b'%', b'0' | b'1', _, ..] | [b'%', b'2', b'0', ..] => suffix.get(3..).unwrap_or_default(),
+            _ => return false,
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn compare(prefix: &str, path: &str) -> Option<PrefixMatch> {
+        PrefixMatch::of(&PathPrefix::new(prefix).unwrap(), path)
+    }
+
+    #[test]
+    fn case_formats_and_padding_make_a_path_similar() {
+        for path in ["/API/admin", "/api/Admin/x", "/api/admin.json", "/api./admin", "/api%20/admin%09/x"] {
+            assert_eq!(compare("/api/admin", path), Some(PrefixMatch::Similar), "{path}");
+        }
+    }
+
+    #[test]
+    fn other_names_do_not_match() {
+        for path in
+            ["/", "/api", "/api/", "/api/administrator", "/api.v2/admin", "/apis/admin", "/x/api/admin"]
+        {
+            assert_eq!(compare("/api/admin", path), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn root_matches_every_path_exactly() {
+        assert_eq!([compare("/", "/"), compare("/", "/A.b")], [Some(PrefixMatch::Exact); 2]);
+    }
+}

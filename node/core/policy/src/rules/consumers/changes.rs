@@ -1,0 +1,55 @@
+//! Compares two versions of a consumer.
+
+use super::{ApiKeyDigest, Consumer, Consumers, Credential};
+use crate::effect::Effect;
+
+/// Returns the effect of a change of the consumer `name`. A version without request policies has no consumers.
+pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) -> Effect {
+    let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
+    match [old, new].map(|consumers| consumers?.named(name)) {
+        [_, None] => Effect::Narrows,
+        [Some(before), Some(after)] if has_keys(before) && has_keys(after) => {
+            let adds_key = !keys_only_in(new, old, name).is_empty();
+            let adds_scope = after.scopes.iter().any(|scope| !before.scopes.contains(scope));
+            let adds_place = after.places.iter().any(|place| !before.places.contains(place));
+            Effect::narrows_if(!adds_key && !adds_scope && !adds_place)
+        }
+        _ => Effect::Widens,
+    }
+}
+
+/// Names the API keys that the consumer `name` gains and loses, if there are any.
+pub(crate) fn changed_keys(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) -> String {
+    let added = listed_keys(&keys_only_in(new, old, name), "added");
+    let removed = listed_keys(&keys_only_in(old, new, name), "removed");
+    let lists: Vec<_> = added.into_iter().chain(removed).collect();
+    if lists.is_empty() { String::new() } else { format!(" ({})", lists.join("; ")) }
+}
+
+/// Returns the API keys that the consumer `name` has in `consumers`, but not in `other`.
+fn keys_only_in<'g>(
+    consumers: Option<&'g Consumers>,
+    other: Option<&'g Consumers>,
+    name: &str,
+) -> Vec<&'g ApiKeyDigest> {
+    let [own, others] = [consumers, other].map(|consumers| {
+        let all = consumers.into_iter().flat_map(Consumers::keys);
+        all.filter(|(_, consumer)| consumer.name.as_str() == name).map(|(digest, _)| digest)
+    });
+    let others: Vec<_> = others.collect();
+    own.filter(|key| others.binary_search(key).is_err()).collect()
+}
+
+/// Names the first keys by the beginnings of their digests.
+fn listed_keys(keys: &[&ApiKeyDigest], change: &str) -> Option<String> {
+    let shown: Vec<_> = keys.iter().take(KEYS_SHOWN).map(|key| key.abbreviated()).collect();
+    let shown = shown.join(", ");
+    match keys.len() {
+        0 => None,
+        1 => Some(format!("key {shown} {change}")),
+        2..=KEYS_SHOWN => Some(format!("keys {shown} {change}")),
+        count => Some(format!("keys {shown} and {} more {change}", count - KEYS_SHOWN)),
+    }
+}
+
+const KEYS_SHOWN: usize = 5;

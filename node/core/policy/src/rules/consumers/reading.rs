@@ -1,0 +1,436 @@
+//! `[consumers.NAME]`: the clients of a tenant, with their API keys, token issuers or certificate authorities.
+
+use std::sync::{Arc, LazyLock};
+
+use graticule_node_http::url::IssuerUrl;
+use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::toml_tree::{Entry, Node};
+use graticule_node_reader::value_readers::{mismatch, non_empty, one_of, text, values};
+
+use super::grants::{claims, scopes};
+use super::{
+    ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, IssuerName, KeyLocation, KeySet,
+    KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind, credential_place, encode_subject,
+};
+use crate::digest::{Canonical, Digest};
+use crate::rules::shared::{GateReader, is_file};
+
+pub(crate) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
+    let diagnostics = reader.diagnostics;
+    let entries = at_most(diagnostics, entries(diagnostics, node)?, CONSUMERS_MAX, "consumers");
+    let mut all = Vec::new();
+    let mut locations = Vec::new();
+    let mut keys = Vec::new();
+    for entry in entries {
+        let Some((consumer, digests)) = consumer(reader, entry) else { continue };
+        keys.extend(digests.into_iter().map(|digest| (digest, all.len() as u32)));
+        all.push(consumer);
+        locations.push(entry.location);
+    }
+    keys.sort_unstable();
+    keys.dedup();
+    if let Some(pair) = keys.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+        let [first, second] = [0, 1].map(|at| pair[at].1 as usize);
+        let message = format!("`{}` and `{}` have the same key", all[first].name, all[second].name);
+        diagnostics.error_with(locations[second], message, NEW_KEY);
+    }
+    let consumers = Consumers::new(all, keys);
+    credential_place::check_all(diagnostics, node.location, consumers.places());
+    Some(consumers)
+}
+
+/// Reads one consumer, and the digests of its keys. An invalid one keeps its name, so that rules which name it
+/// cause no further errors.
+fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<ApiKeyDigest>)> {
+    let diagnostics = reader.diagnostics;
+    if entry.node.as_table().is_none() {
+        let message = format!("expected a table for each consumer, found {}", entry.node.kind());
+        diagnostics.error_with(entry.location, message, "give the consumer a name: `[consumers.mobile-app]`");
+        return None;
+    }
+    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let (credential, digests) = credential(reader, &table);
+    let consumer = Consumer {
+        scopes: table.or("scopes", Vec::new(), scopes),
+        name: name(diagnostics, entry)?,
+        places: credential_place::read(&table),
+        credential,
+        verifier: verifier(reader, &table),
+    };
+    Some((consumer, digests))
+}
+
+/// Reads the credential of a consumer, and the digests of its API keys. An invalid one is a key without digests.
+fn credential(reader: &GateReader<'_>, table: &Table<'_>) -> (Credential, Vec<ApiKeyDigest>) {
+    match kind(table) {
+        Some("issuer") => {
+            let issuer = token_issuer(reader, table).map(Box::new);
+            (issuer.map_or(Credential::Key, Credential::Token), Vec::new())
+        }
+        Some("ca") => (Credential::Certificate(certificate_authorities(reader, table)), Vec::new()),
+        _ => (Credential::Key, table.or("keys", Vec::new(), |_, node| all_api_keys(reader, node))),
+    }
+}
+
+fn certificate_authorities(reader: &GateReader<'_>, table: &Table<'_>) -> CertificateAuthorities {
+    let authorities = table.or("ca", Arc::default(), |_, node| reader.authorities(node));
+    CertificateAuthorities {
+        names: authorities.iter().flat_map(|certificate| issuer_names(certificate)).collect(),
+        authorities,
+        subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
+    }
+}
+
+/// Returns the names that the certificates of clients have as their issuer if `ca` lists this one: its subject if it
+/// may issue others, and its own issuer if it may be that of a client.
+fn issuer_names(der: &[u8]) -> Vec<Arc<[u8]>> {
+    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(der) else { return Vec::new() };
+    let is_authority = certificate.basic_constraints().ok().flatten().map(|constraints| constraints.value.ca);
+    let subject = (is_authority != Some(false)).then(|| certificate.subject());
+    let issuer = (is_authority != Some(true)).then(|| certificate.issuer());
+    subject.into_iter().chain(issuer).map(|name| name.as_raw().into()).collect()
+}
+
+/// Returns the digest of the keys or authorities that the credentials of a consumer are verified with.
+fn verifier(reader: &GateReader<'_>, table: &Table<'_>) -> Digest {
+    let value = |key| Canonical::default().maybe(table.entry(key).map(|entry| reader.canonical(&entry.node)));
+    Canonical::of("verifier/1").list(["issuer", "jwks", "issuer_ca", "ca"].map(value)).digest()
+}
+
+/// Returns the key that determines the kind of credential, and reports keys of other kinds.
+fn kind(table: &Table<'_>) -> Option<&'static str> {
+    let Some((kind, own)) = KINDS.into_iter().find(|(kind, _)| table.entry(kind).is_some()) else {
+        let help =
+            "add `keys` for API keys, `issuer` and `audience` for tokens, or `ca` for client certificates";
+        table.diagnostics().error_with(table.location, "this consumer has no credentials", help);
+        return None;
+    };
+    let is_foreign = |key: &str| !own.contains(&key) && KINDS.iter().any(|(_, keys)| keys.contains(&key));
+    for entry in table.entries().iter().filter(|entry| is_foreign(&entry.key)) {
+        let message = format!("`{}` does not apply to a consumer with `{kind}`", entry.key);
+        let help = match (kind, entry.key.as_str()) {
+            ("keys", "cookie") => "API keys are read from headers only",
+            ("ca", "header") => "certificates are read from the TLS handshake only",
+            _ => "use one consumer for each kind of credential",
+        };
+        table.diagnostics().error_with(entry.location, message, help);
+    }
+    Some(kind)
+}
+
+/// Reads `keys`. Errors do not show the text, which may be a key itself.
+fn all_api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKeyDigest>> {
+    if node.as_list().is_none() {
+        let message = format!("expected a list of digests in `[..]`, found {}", node.kind());
+        reader.diagnostics.error_with(node.location, message, NEW_KEY);
+        return None;
+    }
+    Some(values(KEYS_MAX, |_, node| api_keys(reader, node))(reader.diagnostics, node)?.concat())
+}
+
+/// Reads a digest, or a file of digests.
+fn api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKeyDigest>> {
+    if is_file(node) {
+        let entry = |line: &str| key_digest(line).map_err(|problem| format!("{problem}; {NEW_KEY}"));
+        return Some(
+            reader.parse_list(&reader.file(node)?, entry)?.into_iter().map(|(digest, _)| digest).collect(),
+        );
+    }
+    let report = |problem| reader.diagnostics.error_with(node.location, problem, NEW_KEY);
+    Some(vec![key_digest(node.as_text().unwrap_or_default()).map_err(report).ok()?])
+}
+
+/// Parses a digest, which may be followed by the `-` that `sha256sum` prints.
+fn key_digest(written: &str) -> Result<ApiKeyDigest, &'static str> {
+    match ApiKeyDigest::from_hex(written.trim_end_matches(['-', '*', ' '])) {
+        None => Err("expected the SHA-256 digest of a key, as 64 hexadecimal digits"),
+        Some(digest) if digest == *EMPTY_KEY => Err("this is the digest of an empty key"),
+        Some(digest) => Ok(digest),
+    }
+}
+
+fn token_issuer(reader: &GateReader<'_>, table: &Table<'_>) -> Option<TokenIssuer> {
+    let audience = table.required("audience", non_empty(values(AUDIENCES_MAX, boxed_text)));
+    let claims = table.or("claims", Vec::new(), claims);
+    let scopes_claim = table.optional("scopes_claim", boxed_text).map(|claim| (*claim.value).into());
+    let allowed_kinds = table.or("allow_kinds", Vec::new(), values(TOKEN_KINDS.len(), one_of(TOKEN_KINDS)));
+    let authorities = table.or("issuer_ca", Arc::default(), |_, node| reader.authorities(node));
+    let fetched =
+        |location| TokenKeys::Fetched(Arc::new(KeySource { location, authorities, networks: None }));
+    let (issuer, keys) = match table.entry("jwks").map(|entry| &entry.node) {
+        // Without discovery, the issuer is only a name.
+        Some(node) if is_file(node) => (table.required("issuer", boxed_text), key_file(reader, node)),
+        Some(node) => (
+            table.required("issuer", boxed_text),
+            issuer_url(reader.diagnostics, node).map(KeyLocation::KeySet).map(fetched),
+        ),
+        None => {
+            let issuer = table.required("issuer", issuer_url);
+            if let Some(url) = issuer.as_ref().filter(|url| url.value.contains("/.well-known/")) {
+                let help = "write the value of `issuer` in that document, or name the key set in `jwks`";
+                reader.diagnostics.warn(
+                    url.location,
+                    "this is the address of a document, not an issuer",
+                    help,
+                );
+            }
+            let keys = issuer.as_ref().map(|issuer| fetched(KeyLocation::Discovery(issuer.value.clone())));
+            (issuer, keys)
+        }
+    };
+    let issuer = IssuerName::new(issuer?.value, claims.iter().any(|claim| claim.name == "tid".into()));
+    Some(TokenIssuer { issuer, audience: audience?.value, claims, scopes_claim, allowed_kinds, keys: keys? })
+}
+
+fn key_file(reader: &GateReader<'_>, node: &Node) -> Option<TokenKeys> {
+    let file = reader.file(node)?;
+    let keys = reader.parse_text(&file, |text, diagnostics| {
+        let report = |error: KeySetError| {
+            let location = match error {
+                KeySetError::Malformed { line, column } => {
+                    Location::Text { line: line as u32, column: column.max(1) as u32 }
+                }
+                KeySetError::TooLarge => Location::Document,
+            };
+            diagnostics.error_with(location, error.to_string(), "save the issuer's `jwks_uri` as this file");
+        };
+        KeySet::parse(text.as_bytes()).map_err(report).ok()
+    })?;
+    for skipped in keys.skipped() {
+        let help = "tokens that are signed with this key are refused; remove it from the file";
+        reader.diagnostics.warn(node.location, format!("in `{}`, {skipped}", file.path), help);
+    }
+    // An error would keep the last good version of the document, with the keys that the issuer has withdrawn.
+    if keys.is_empty() {
+        let message = format!("`{}` has no usable key, so all tokens are refused", file.path);
+        reader.diagnostics.warn(node.location, message, "save the issuer's `jwks_uri` as this file");
+    }
+    Some(TokenKeys::Fixed(Arc::new(keys)))
+}
+
+fn issuer_url(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let written = text(diagnostics, node)?;
+    if IssuerUrl::parse(&written).is_none() {
+        let message = format!("expected a URL that begins with `https://`, found `{}`", shortened(&written));
+        let help = "`http://` is for loopback only; for a private authority, add `issuer_ca = \"FILE.pem\"`; for keys in a file, `jwks = \"file:PATH\"`";
+        diagnostics.error_with(node.location, message, help);
+        return None;
+    }
+    Some(written.into())
+}
+
+fn subject(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let written = boxed_text(diagnostics, node)?;
+    if written.starts_with("*.")
+        || ["CN=", "/CN=", "DNS:", "URI:"].iter().any(|start| written.starts_with(start))
+    {
+        let message = format!("a certificate must have exactly the name `{}`", shortened(&written));
+        diagnostics.warn(node.location, message, "write each name alone, such as \"billing.acme.example\"");
+    }
+    Some((*encode_subject(&written)).into())
+}
+
+fn boxed_text(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let written = text(diagnostics, node)?;
+    if written.is_empty() {
+        mismatch(diagnostics, node, "a string that is not empty");
+    }
+    Some(written.into())
+}
+
+const KEYS: &[Key] = &[
+    key("issuer", "\"https://login.example\""),
+    key("audience", "[\"orders-api\"]"),
+    keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds"),
+];
+/// The key that selects each kind of credential, with the keys that it has and another kind lacks.
+const KINDS: [(&str, &[&str]); 3] = [
+    ("keys", &["keys", "header"]),
+    (
+        "issuer",
+        &[
+            "issuer",
+            "audience",
+            "claims",
+            "jwks",
+            "scopes_claim",
+            "issuer_ca",
+            "header",
+            "cookie",
+            "allow_kinds",
+        ],
+    ),
+    ("ca", &["ca", "subjects"]),
+];
+const TOKEN_KINDS: &[(&str, TokenKind)] = &[
+    ("logout", TokenKind::Logout),
+    ("security-event", TokenKind::SecurityEvent),
+    ("bound", TokenKind::Bound),
+];
+static EMPTY_KEY: LazyLock<ApiKeyDigest> = LazyLock::new(|| ApiKeyDigest::of(b""));
+const NEW_KEY: &str = "`graticule consumer key` generates a key and its digest";
+const CONSUMERS_MAX: usize = 10_000;
+const KEYS_MAX: usize = 256;
+const AUDIENCES_MAX: usize = 32;
+const SUBJECTS_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::testing::{
+        Example, assert_accepted, assert_limit, assert_rejected, gate, key_digest,
+    };
+
+    const OPEN: &str = "access = 'anyone'\n";
+
+    fn verifier(table: &str, pem: &str) -> Digest {
+        let gate = Example::new(&format!("{OPEN}consumers.a = {{ {table} }}")).file("ca.pem", pem).gate();
+        gate.consumers.all()[0].verifier
+    }
+
+    #[test]
+    fn list_of_keys_accepts_the_output_of_sha256sum() {
+        let [text, binary, upper] = ["one", "two", "three"].map(key_digest);
+        let list = format!("{text}  -\n{binary} *-\n{} # old\n", upper.to_uppercase());
+        let gate = Example::new(&format!("{OPEN}consumers.a.keys = ['file:keys.txt']"))
+            .file("keys.txt", list)
+            .gate();
+        for key in ["one", "two", "three"] {
+            assert_eq!(gate.consumers.with_key(key.as_bytes()), Some(0), "{key}");
+        }
+    }
+
+    #[test]
+    fn key_may_be_repeated_for_one_consumer_but_not_shared_through_a_file() {
+        let with = |consumers: &str| {
+            Example::new(&format!("{OPEN}{consumers}")).file("k.txt", key_digest("app-key"))
+        };
+        assert_eq!(with("consumers.a.keys = ['$app-key', 'file:k.txt']").gate().consumers.keys().count(), 1);
+        let shared = with("consumers.a.keys = ['$app-key']\nconsumers.b.keys = ['file:k.txt']");
+        assert_eq!(shared.messages(), "`a` and `b` have the same key");
+    }
+
+    #[test]
+    fn discovery_document_as_the_issuer_causes_a_warning() {
+        let issuer = "issuer = 'https://login.example/.well-known/openid-configuration'";
+        let example = Example::new(&format!("{OPEN}consumers.a = {{ {issuer}, audience = ['api'] }}"));
+        assert_eq!(example.messages(), "this is the address of a document, not an issuer");
+    }
+
+    #[test]
+    fn subject_with_a_type_or_wildcard_causes_a_warning() {
+        for subject in ["CN=billing", "*.acme.example"] {
+            let example =
+                Example::new(&format!("{OPEN}consumers.a = {{ ca = 'ca.pem', subjects = ['{subject}'] }}"));
+            assert!(example.messages().contains(&format!("must have exactly the name `{subject}`")));
+        }
+    }
+
+    #[test]
+    fn consumer_needs_a_name() {
+        assert_rejected(
+            &format!("{OPEN}consumers.keys = ['$app-key']"),
+            "expected a table for each consumer",
+        );
+    }
+
+    #[test]
+    fn invalid_consumer_causes_no_error_in_rules_that_name_it() {
+        let example = Example::new("access.consumers = ['a']\nconsumers.a.issuer = 'https://login.example'");
+        assert_eq!(example.messages(), "missing key `audience`");
+    }
+
+    #[test]
+    fn keys_of_other_kinds_of_credentials_are_rejected() {
+        let token = "issuer = 'https://login.example', audience = ['api']";
+        for (table, expected) in [
+            ("keys = [], subjects = ['a']".to_owned(), "`subjects` does not apply to a consumer with `keys`"),
+            ("keys = [], claims.org = 'a'".to_owned(), "`claims` does not apply to a consumer with `keys`"),
+            (format!("{token}, ca = 'ca.pem'"), "`ca` does not apply to a consumer with `issuer`"),
+            (
+                "ca = 'ca.pem', audience = ['api']".to_owned(),
+                "`audience` does not apply to a consumer with `ca`",
+            ),
+        ] {
+            assert_rejected(&format!("{OPEN}consumers.a = {{ {table} }}"), expected);
+        }
+    }
+
+    #[test]
+    fn keys_of_an_issuer_are_discovered_unless_jwks_is_set() {
+        let location = |table: &str| {
+            let gate = gate(&format!("{OPEN}consumers.a = {{ audience = ['api'], {table} }}"));
+            let sources: Vec<_> =
+                gate.consumers.key_sources().map(|source| source.location.clone()).collect();
+            sources
+        };
+        assert_eq!(
+            location("issuer = 'https://a.example/'"),
+            [KeyLocation::Discovery("https://a.example/".into())]
+        );
+        let direct = location("issuer = 'any name', jwks = 'https://keys.example/k'");
+        assert_eq!(direct, [KeyLocation::KeySet("https://keys.example/k".into())]);
+    }
+
+    #[test]
+    fn file_without_a_usable_key_is_valid_with_a_warning_for_each_key() {
+        let example = Example::new(&format!(
+            "{OPEN}consumers.a = {{ issuer = 'a', audience = ['a'], jwks = 'file:k' }}"
+        ));
+        let loaded = example.file("k", r#"{"keys": [{"kid": "shared", "kty": "oct"}]}"#).loaded();
+        let warnings = crate::document::testing::shown(&loaded.warnings);
+        assert!(warnings.contains("in `k`, key `shared` is skipped: it is not a key for RSA"), "{warnings}");
+        assert!(warnings.contains("`k` has no usable key"), "{warnings}");
+    }
+
+    #[test]
+    fn audiences_and_subjects_are_not_empty() {
+        let audience = "consumers.a = { issuer = 'https://a.example', audience = [''] }";
+        assert_rejected(&format!("{OPEN}{audience}"), "a string that is not empty");
+        assert_rejected(
+            &format!("{OPEN}consumers.a = {{ ca = 'ca.pem', subjects = [] }}"),
+            "at least one item",
+        );
+    }
+
+    #[test]
+    fn number_of_audiences_and_keys_is_limited() {
+        assert_limit(
+            &format!("{OPEN}consumers.a = {{ issuer = 'https://a.example', audience = [..] }}"),
+            "'a#'",
+            32,
+        );
+        let keys = |count: usize| {
+            let digests: Vec<_> = (0..count).map(|key| key_digest(&key.to_string())).collect();
+            format!("{OPEN}consumers.a.keys = {digests:?}")
+        };
+        assert_accepted(&keys(256));
+        assert_rejected(&keys(257), "more than 256 items");
+    }
+
+    #[test]
+    fn subjects_are_compared_as_header_values() {
+        let keys = format!("{OPEN}consumers.a = {{ ca = 'ca.pem', subjects = ['Jos\u{e9} M'] }}");
+        let gate = Example::new(&keys).file("ca.pem", "authority").gate();
+        let (_, authorities) = gate.consumers.with_certificates().next().unwrap();
+        assert!(authorities.accepts("Jos%C3%A9%20M"));
+        assert!(!authorities.accepts("jos%C3%A9%20M"));
+    }
+
+    #[test]
+    fn verifier_of_tokens_depends_on_the_source_of_keys_only() {
+        let token = |more: &str| verifier(&format!("issuer = 'https://a.example', {more}"), "authority");
+        let plain = token("audience = ['api']");
+        assert_eq!(plain, token("audience = ['other'], scopes = ['a'], claims.org = 'a'"));
+        assert_ne!(plain, token("audience = ['api'], jwks = 'https://a.example/keys'"));
+        assert_ne!(plain, token("audience = ['api'], issuer_ca = 'ca.pem'"));
+    }
+
+    #[test]
+    fn verifier_of_certificates_depends_on_the_contents_of_the_file() {
+        let old = verifier("ca = 'ca.pem'", "old authority");
+        assert_eq!(old, verifier("ca = 'ca.pem', subjects = ['a']", "old authority"));
+        assert_ne!(old, verifier("ca = 'ca.pem'", "new authority"));
+    }
+}

@@ -1,0 +1,203 @@
+//! `headers.request` and `headers.response`: headers that are set or removed.
+
+use graticule_node_http::headers::{Headers, Kind};
+use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, keys};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{mismatch_with, text};
+use http::HeaderName;
+
+use super::GateRoute;
+use super::explanation::{Explanation, Phase};
+use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use crate::effect::Effect;
+
+/// Changes to the headers of requests or responses.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct HeaderRules {
+    /// The names, in lower case, of all headers that are removed or replaced.
+    pub names: Vec<Box<str>>,
+    /// The lines that are added.
+    pub lines: Headers,
+}
+
+impl RoutePolicy for HeaderRules {
+    const KEY: &'static str = "headers";
+    const SCOPE: Scope = Scope::TenantAndRoutes;
+    const FORMAT: u32 = 2;
+    const INNER_KEYS: &'static [FormatRow] = &[(2, "headers", "request:free response:free")];
+
+    fn read(section: Section<'_>, route: &mut GateRoute) {
+        // Each direction is inherited separately. `headers = false` removes both.
+        if section.table.entry(Self::KEY).is_some_and(|entry| entry.node.as_boolean() == Some(false)) {
+            route.request_headers = None;
+            route.response_headers = None;
+        } else if let Some(table) =
+            section.table.optional(Self::KEY, |diagnostics, node| Table::open(diagnostics, node, KEYS))
+        {
+            let directions = Section { table: &table.value, ..section };
+            let read = |node: &Node| read(section.diagnostics(), node);
+            directions.replace(&mut route.request_headers, "request", read);
+            directions.replace(&mut route.response_headers, "response", read);
+        }
+    }
+
+    fn effect(_: Comparison<'_>) -> Effect {
+        Effect::Neutral
+    }
+
+    fn restriction(_: &Node) -> Restriction {
+        Restriction::None
+    }
+
+    fn explain(explanation: &mut Explanation<'_>) {
+        let route = explanation.route();
+        explanation.applies(Phase::Prepare, "headers.request", route.request_headers.as_ref(), describe);
+        explanation.applies(
+            Phase::ResponseHeaders,
+            "headers.response",
+            route.response_headers.as_ref(),
+            describe,
+        );
+    }
+}
+
+impl HeaderRules {
+    /// Changes the headers of a request. Spellings with `_` are removed too.
+    pub fn apply_to_request(&self, headers: &mut Headers) {
+        self.names.iter().for_each(|name| headers.remove_in_any_spelling(name));
+        headers.append_all(&self.lines);
+    }
+
+    /// Changes the headers of a response.
+    pub fn apply_to_response(&self, headers: &mut Headers) {
+        self.names.iter().for_each(|name| headers.remove(name));
+        headers.append_all(&self.lines);
+    }
+}
+/// Names the headers only, because values can be secrets.
+fn describe(rules: &HeaderRules) -> String {
+    let change =
+        |name: &str| format!("{} {name}", if rules.lines.contains(name) { "sets" } else { "removes" });
+    rules.names.iter().map(|name| change(name)).collect::<Vec<_>>().join(", ")
+}
+
+/// Reads the rules for one direction.
+fn read(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderRules> {
+    let mut rules = HeaderRules::default();
+    for entry in at_most(diagnostics, entries(diagnostics, node)?, RULES_MAX, "headers") {
+        let Some(name) = header_name(diagnostics, &entry.key, entry.location) else { continue };
+        if rules.names.contains(&name) {
+            diagnostics
+                .error(entry.location, format!("`{name}` is written twice; letter case does not count"));
+        }
+        if entry.node.as_boolean() != Some(false)
+            && let Some(value) = value(diagnostics, &entry.node)
+        {
+            rules.lines.append(&name, value);
+        }
+        rules.names.push(name);
+    }
+    Some(rules)
+}
+
+/// Returns a header's name in lower case, if documents may change the header.
+pub(super) fn header_name(diagnostics: &Diagnostics, written: &str, location: Location) -> Option<Box<str>> {
+    let Some(name) = written.parse::<HeaderName>().ok().filter(|_| written.len() <= NAME_BYTES_MAX) else {
+        diagnostics.error(location, format!("expected the name of a header, found `{}`", shortened(written)));
+        return None;
+    };
+    let dashed = name.as_str().replace('_', "-");
+    let is_managed = matches!(
+        Kind::of(dashed.as_bytes()),
+        Kind::HopByHop | Kind::Connection | Kind::Coding | Kind::Address | Kind::ForwardedFor
+    ) || MANAGED.contains(&dashed.as_str())
+        || dashed.starts_with("x-forwarded-")
+        || dashed.starts_with("x-graticule-");
+    if is_managed {
+        let help = "headers about the connection, the length, the host and proxies are set by nodes alone";
+        diagnostics.error_with(location, format!("`{name}` cannot be changed"), help);
+        return None;
+    }
+    if name.as_str().contains('*') {
+        let help = "names are no patterns; list each header";
+        diagnostics.warn(location, format!("`*` in `{name}` is a literal character"), help);
+    }
+    Some(name.as_str().into())
+}
+
+fn value(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    if node.as_text().is_none() {
+        let help = node.as_number().map(|number| format!("write \"{number}\""));
+        mismatch_with(diagnostics, node, "a string, or `false` to remove the header", help);
+        return None;
+    }
+    let written = text(diagnostics, node)?;
+    if written.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {
+        return Some(written.trim().to_owned());
+    }
+    diagnostics.error(node.location, "expected visible ASCII characters and spaces, on one line");
+    None
+}
+
+const KEYS: &[Key] = &[keys("request response")];
+const MANAGED: [&str; 7] =
+    ["content-length", "content-encoding", "content-range", "expect", "host", "trailer", "via"];
+const RULES_MAX: usize = 32;
+const NAME_BYTES_MAX: usize = 128;
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{assert_accepted, assert_limit, assert_rejected, gate, lines};
+
+    #[test]
+    fn false_removes_a_header_and_an_empty_string_sets_it() {
+        let gate = gate("headers.response = { Server = false, x-empty = '', x-padded = ' a  b ' }");
+        let mut headers = lines(&[("server", "nginx"), ("x-empty", "1"), ("x-empty", "2")]);
+        gate.general.response_headers.as_ref().unwrap().table.apply_to_response(&mut headers);
+        assert_eq!(headers, lines(&[("x-empty", ""), ("x-padded", "a  b")]));
+    }
+
+    #[test]
+    fn managed_headers_cannot_be_changed_in_any_direction_or_spelling() {
+        let managed = "connection keep-alive transfer-encoding upgrade content-length content-encoding \
+                       content-range expect host trailer via forwarded x-forwarded-host x-graticule-region";
+        for name in managed.split(' ') {
+            assert_rejected(&format!("headers.request.{} = 'a'", name.to_uppercase()), "cannot be changed");
+            assert_rejected(
+                &format!("headers.response.{} = false", name.replace('-', "_")),
+                "cannot be changed",
+            );
+        }
+    }
+
+    #[test]
+    fn names_that_only_resemble_managed_headers_can_be_changed() {
+        for name in ["content-type", "x-host", "hostname", "x-graticule", "authorization", "cookie"] {
+            assert_accepted(&format!("headers.request.{name} = 'a'"));
+        }
+    }
+
+    #[test]
+    fn name_is_a_token() {
+        for name in ["", "a b", "a:", ":path", "\u{e4}"] {
+            assert_rejected(&format!("headers.request.'{name}' = 'a'"), "expected the name of a header");
+        }
+    }
+
+    #[test]
+    fn value_is_a_string_of_visible_ascii() {
+        for value in ["true", "['a']", "{ a = 'b' }"] {
+            assert_rejected(&format!("headers.request.a = {value}"), "a string, or `false`");
+        }
+        for value in ["\\u0000", "a\\tb", "\\u007f", "\u{e4}"] {
+            assert_rejected(&format!("headers.request.a = \"{value}\""), "visible ASCII");
+        }
+    }
+
+    #[test]
+    fn each_direction_has_at_most_32_headers() {
+        assert_limit("headers = { response.a = 'b', request = { .. } }", "x-# = 'a'", 32);
+        assert_limit("headers.response = { .. }", "x-# = false", 32);
+    }
+}

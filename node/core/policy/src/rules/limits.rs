@@ -1,0 +1,108 @@
+//! `limits`: limits for every request of a tenant, which a route can replace.
+
+use std::time::Duration;
+
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::settings::{optional, settings};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{duration, integer};
+
+use super::GateRoute;
+use super::explanation::Explanation;
+use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use crate::digest::Canonical;
+use crate::effect::Effect;
+
+/// The limits for every request of a tenant, in addition to those of nodes and pools.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct RequestLimits {
+    /// Maximum size of a request body, in bytes; `None` for no limit.
+    pub body_bytes_max: Option<u64>,
+    /// Maximum time from a request's head to the head of its response, including retries; `None` for no
+    /// limit.
+    pub request_timeout: Option<Duration>,
+}
+
+// The tenant's own `limits` is not part of its gate, so this covers routes only.
+impl RoutePolicy for RequestLimits {
+    const KEY: &'static str = "limits";
+    const SCOPE: Scope = Scope::Routes;
+    const FORMAT: u32 = 2;
+    const INNER_KEYS: &'static [FormatRow] = &[(1, "limits", "body_bytes_max request_timeout")];
+
+    fn read(section: Section<'_>, route: &mut GateRoute) {
+        section.replace(&mut route.limits, Self::KEY, |node| Self::read(section.diagnostics(), node));
+    }
+
+    fn effect(_: Comparison<'_>) -> Effect {
+        Effect::Neutral
+    }
+
+    fn restriction(_: &Node) -> Restriction {
+        Restriction::None
+    }
+
+    fn explain(_: &mut Explanation<'_>) {
+        // A hypothetical request has no body and takes no time.
+    }
+}
+
+settings! {
+    RequestLimits {
+        body_bytes_max = optional(body_bytes);
+        request_timeout = optional(duration(Duration::from_millis(1)..=Duration::from_hours(24)));
+    }
+}
+
+/// Reads a size of up to 1 TiB.
+fn body_bytes(diagnostics: &Diagnostics, node: &Node) -> Option<u64> {
+    integer(0..=1 << 40)(diagnostics, node).map(i64::unsigned_abs)
+}
+
+pub(crate) fn canonical(limits: RequestLimits) -> Canonical {
+    let milliseconds = |timeout: Duration| u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+    let number = |number: u64| Canonical::default().number(number);
+    Canonical::default()
+        .maybe(limits.body_bytes_max.map(number))
+        .maybe(limits.request_timeout.map(milliseconds).map(number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::load;
+    use crate::document::testing::{fleet_source, shown, tenant};
+
+    fn limits(table: &str) -> Result<RequestLimits, String> {
+        let mut source = tenant("a", "allow = [\"any\"]");
+        source.text = format!("limits = {{ {table} }}\n{}", String::from_utf8_lossy(&source.text)).into();
+        let loaded = load(&fleet_source(), &[source]).map_err(|diagnostics| shown(&diagnostics))?;
+        Ok(loaded.policy.tenants[0].limits)
+    }
+
+    #[test]
+    fn limits_are_read_and_optional() {
+        assert_eq!(limits(""), Ok(RequestLimits::default()));
+        let read = RequestLimits { body_bytes_max: Some(0), request_timeout: Some(Duration::from_secs(30)) };
+        assert_eq!(limits("body_bytes_max = 0, request_timeout = \"30s\""), Ok(read));
+    }
+
+    #[test]
+    fn invalid_limit_is_an_error() {
+        for wrong in [
+            "body_bytes_max = -1",
+            "body_bytes_max = 1.5",
+            "request_timeout = 30",
+            "request_timeout = \"0s\"",
+        ] {
+            assert!(limits(wrong).unwrap_err().contains("tenants/a.toml:1:"), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn limits_are_part_of_the_digest() {
+        let some = RequestLimits { body_bytes_max: Some(1), ..RequestLimits::default() };
+        let none = RequestLimits::default();
+        assert_ne!(canonical(some).digest(), canonical(none).digest());
+    }
+}

@@ -1,0 +1,301 @@
+//! `networks`: allowlists and denylists of client networks.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
+use graticule_node_reader::table_reader::{Key, Table, keys};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{list, text};
+use ipnet::{IpNet, Ipv4Net};
+
+use super::explanation::{Explanation, Phase, verdict};
+use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::shared::{GateReader, NetworkList, is_file};
+use super::{GateRoute, Inherited};
+use crate::effect::Effect;
+
+/// The networks from which a tenant or route accepts clients.
+#[derive(Debug, Clone, Default)]
+pub struct Networks {
+    /// The lists of which one must contain the client; `None` if all clients are allowed.
+    pub allow: Option<Vec<Arc<NetworkList>>>,
+    /// The lists of which none may contain the client.
+    pub deny: Vec<Arc<NetworkList>>,
+}
+
+/// Why a client's network is not permitted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NetworkDenial<'n> {
+    /// An entry of `deny` contains it.
+    Denied {
+        /// The path of the file; `None` for the tenant's document.
+        file: Option<&'n str>,
+        /// The line of the entry.
+        line: u32,
+    },
+    /// No entry of `allow` contains it.
+    NotAllowed,
+}
+
+impl RoutePolicy for Networks {
+    const KEY: &'static str = "networks";
+    const SCOPE: Scope = Scope::TenantAndRoutes;
+    const FORMAT: u32 = 2;
+    const INNER_KEYS: &'static [FormatRow] = &[(2, "networks", "allow deny")];
+
+    fn read(section: Section<'_>, route: &mut GateRoute) {
+        // A route adds to the networks above it, and cannot turn them off.
+        let networks = section.table.optional(Self::KEY, |_, node| read(section.reader, node));
+        route.networks.extend(networks.map(|networks| section.written(networks.value)));
+    }
+
+    fn effect(change: Comparison<'_>) -> Effect {
+        let is_enforced =
+            |old: &Inherited<Self>| change.new.networks.iter().any(|new| new.table.is_within(&old.table));
+        Effect::narrows_if(change.old.networks.iter().all(is_enforced))
+    }
+
+    fn restriction(node: &Node) -> Restriction {
+        Restriction::Permanent.unless_open(node)
+    }
+
+    fn explain(explanation: &mut Explanation<'_>) {
+        let client = explanation.request.client;
+        for networks in explanation.gate.restricting(explanation.routes).flat_map(|route| &route.networks) {
+            let checked = networks.table.check(client);
+            explanation.add(
+                Phase::Screen,
+                "network",
+                &networks.path_prefix,
+                verdict(checked.is_ok()),
+                describe(checked, client),
+            );
+        }
+    }
+}
+
+impl Networks {
+    /// Checks a client. One whose address is unknown is in no list.
+    pub fn check(&self, client: Option<IpAddr>) -> Result<(), NetworkDenial<'_>> {
+        let line_in = |list: &NetworkList| list.line_of(client?.to_canonical());
+        if let Some((list, line)) = self.deny.iter().find_map(|list| Some((list, line_in(list)?))) {
+            return Err(NetworkDenial::Denied { file: list.file.as_deref(), line });
+        }
+        let is_allowed =
+            self.allow.as_ref().is_none_or(|lists| lists.iter().any(|list| line_in(list).is_some()));
+        is_allowed.then_some(()).ok_or(NetworkDenial::NotAllowed)
+    }
+
+    /// Returns whether no client can pass.
+    fn denies_everything(&self) -> bool {
+        let is_denied = |network: &IpNet| self.deny.iter().any(|list| list.containing(network).is_some());
+        match &self.allow {
+            Some(lists) => {
+                lists.iter().flat_map(|list| &list.networks).all(|(network, _)| is_denied(network))
+            }
+            None => {
+                [IpNet::V4(Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())].iter().all(is_denied)
+            }
+        }
+    }
+
+    /// Returns whether every entry of `other` is still enforced, so that no further client can pass.
+    fn is_within(&self, other: &Self) -> bool {
+        let covers = |outer: &[Arc<NetworkList>], inner: &[Arc<NetworkList>]| {
+            let mut networks = inner.iter().flat_map(|list| &list.networks);
+            networks.all(|(network, _)| outer.iter().any(|list| list.containing(network).is_some()))
+        };
+        let allows_less = |wider: &Vec<_>| self.allow.as_ref().is_some_and(|allow| covers(wider, allow));
+        covers(&self.deny, &other.deny) && other.allow.as_ref().is_none_or(allows_less)
+    }
+}
+
+fn describe(checked: Result<(), NetworkDenial<'_>>, client: Option<IpAddr>) -> String {
+    match (checked, client) {
+        (Ok(()), _) => "the client is permitted".to_owned(),
+        (Err(NetworkDenial::Denied { file: Some(file), line }), _) => format!("denied by {file}:{line}"),
+        (Err(NetworkDenial::Denied { file: None, line }), _) => {
+            format!("denied by line {line} of the document")
+        }
+        (Err(NetworkDenial::NotAllowed), Some(_)) => "the client is not in `allow`".to_owned(),
+        (Err(NetworkDenial::NotAllowed), None) => {
+            "there is an `allow`, and the client's address is unknown".to_owned()
+        }
+    }
+}
+
+fn read(reader: &GateReader<'_>, node: &Node) -> Option<Networks> {
+    let table = Table::open(reader.diagnostics, node, KEYS)?;
+    let read = |key| table.optional(key, |_, node| lists(reader, node)).map(|lists| lists.value);
+    let networks = Networks { allow: read("allow"), deny: read("deny").unwrap_or_default() };
+    let allows_by_file = table
+        .entry("allow")
+        .and_then(|allow| allow.node.as_list())
+        .is_some_and(|all| all.iter().any(is_file));
+    if !reader.diagnostics.has_errors() && networks.denies_everything() {
+        let message = "these networks deny every client";
+        let help = "`deny` takes precedence over `allow`, and `allow` alone excludes all other clients";
+        if !allows_by_file {
+            reader.diagnostics.error_with(node.location, message, help);
+        } else if reader.files.reader().is_some() {
+            // An error would keep the last entry that was removed from the file in force.
+            reader.diagnostics.warn(node.location, message, help);
+        }
+    }
+    Some(networks)
+}
+
+/// One item of a list of networks.
+enum Item {
+    Network(IpNet),
+    File(Arc<NetworkList>),
+}
+
+/// Reads a list of networks and files. Returns one list for each file, and one for the other items.
+pub(super) fn lists(reader: &GateReader<'_>, node: &Node) -> Option<Vec<Arc<NetworkList>>> {
+    let mut inline = Vec::new();
+    let mut lists = Vec::new();
+    for item in list(ITEMS_MAX, |_, node| item(reader, node))(reader.diagnostics, node)? {
+        match (item.value, item.location) {
+            (Item::Network(network), Location::Text { line, .. }) => inline.push((network, line)),
+            (Item::Network(network), _) => inline.push((network, 0)),
+            (Item::File(list), _) => lists.push(list),
+        }
+    }
+    if lists.len() > FILES_MAX {
+        reader.diagnostics.error(node.location, format!("more than {FILES_MAX} files in one list"));
+    }
+    lists.extend((!inline.is_empty()).then(|| Arc::new(NetworkList::new(None, inline))));
+    Some(lists)
+}
+
+fn item(reader: &GateReader<'_>, node: &Node) -> Option<Item> {
+    if !is_file(node) {
+        return inline_network(reader.diagnostics, node).map(Item::Network);
+    }
+    let named = reader.file(node)?;
+    let parse = || Some(NetworkList::new(Some(&named.path), reader.parse_list(&named, network)?));
+    reader.files.network_list(&named.path, &named.file, parse).map(Item::File)
+}
+
+/// Reads a network in the document, and warns if it has bits beyond its prefix length.
+fn inline_network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
+    let report =
+        |message: String| diagnostics.error_with(node.location, message, "for a file, write `file:PATH`");
+    let written = text(diagnostics, node)?;
+    let network = network(&written).map_err(report).ok()?;
+    if written.parse::<IpNet>().is_ok_and(|exact| exact != exact.trunc()) {
+        let help = format!("write `{network}`, or the address alone for one client");
+        diagnostics.warn(node.location, format!("`{written}` stands for all of `{network}`"), help);
+    }
+    Some(network)
+}
+
+fn network(written: &str) -> Result<IpNet, String> {
+    NetworkList::parse_network(written).ok_or_else(|| {
+        format!("expected an address or a network such as `198.51.100.0/24`, found `{}`", shortened(written))
+    })
+}
+
+const KEYS: &[Key] = &[keys("allow deny")];
+const ITEMS_MAX: usize = 4_096;
+/// Each file costs one search for every request.
+const FILES_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::testing::{Example, assert_accepted, assert_limit, assert_rejected, gate};
+
+    fn list(networks: &[&str]) -> Vec<Arc<NetworkList>> {
+        let networks =
+            networks.iter().zip(1..).map(|(text, line)| (NetworkList::parse_network(text).unwrap(), line));
+        vec![Arc::new(NetworkList::new(Some("list.txt"), networks.collect()))]
+    }
+
+    #[test]
+    fn deny_takes_precedence_and_names_its_line() {
+        let networks =
+            Networks { allow: Some(list(&["10.0.0.0/8"])), deny: list(&["2001:db8::/32", "10.1.0.0/16"]) };
+        let check = |address: &str| networks.check(address.parse().ok());
+        assert_eq!(check("10.2.0.1"), Ok(()));
+        assert_eq!(check("10.1.0.1"), Err(NetworkDenial::Denied { file: Some("list.txt"), line: 2 }));
+        assert_eq!(check("::ffff:10.1.0.1"), check("10.1.0.1"));
+        assert_eq!([check("11.0.0.1"), check("unknown")], [Err(NetworkDenial::NotAllowed); 2]);
+    }
+
+    #[test]
+    fn mapped_network_contains_ipv4_clients() {
+        assert!(list(&["::ffff:192.0.2.0/120"])[0].contains("192.0.2.9".parse().unwrap()));
+    }
+
+    proptest! {
+        #[test]
+        fn search_agrees_with_a_scan(entries in prop::collection::vec((0..4_096u32, 20..=32u8), 0..20), address in 0..4_096u32) {
+            let networks: Vec<IpNet> =
+                entries.iter().map(|(start, bits)| IpNet::new(Ipv4Addr::from(*start).into(), *bits).unwrap().trunc()).collect();
+            let address = IpAddr::from(Ipv4Addr::from(address));
+            let list = NetworkList::new(None, networks.iter().map(|network| (*network, 1)).collect());
+            prop_assert_eq!(list.contains(address), networks.iter().any(|network| network.contains(&address)));
+        }
+    }
+
+    #[test]
+    fn inline_items_and_files_form_one_list() {
+        let gate = Example::new("networks.allow = ['file:a.txt', '192.0.2.1']")
+            .file("a.txt", "2001:db8::/32")
+            .gate();
+        let check = |client: &str| gate.general.networks[0].table.check(client.parse().ok());
+        assert_eq!([check("192.0.2.1"), check("2001:db8::7")], [Ok(()), Ok(())]);
+        assert_eq!(check("192.0.2.2"), Err(NetworkDenial::NotAllowed));
+    }
+
+    #[test]
+    fn inline_denial_names_the_line_of_its_item() {
+        let gate = gate("networks.deny = [\n'192.0.2.0/24',\n'198.51.100.0/24',\n]");
+        let checked = gate.general.networks[0].table.check("198.51.100.9".parse().ok());
+        assert_eq!(checked, Err(NetworkDenial::Denied { file: None, line: 3 }));
+    }
+
+    #[test]
+    fn one_address_family_may_be_denied_completely() {
+        assert_accepted("networks.deny = ['0.0.0.0/0']");
+        assert_accepted("networks = { allow = ['10.0.0.0/8'], deny = ['10.0.0.0/9'] }");
+    }
+
+    #[test]
+    fn ranges_names_and_ports_are_no_networks() {
+        for item in ["192.0.2.1-192.0.2.9", "192.0.2.*", "a.example", "192.0.2.1:80", "::/129", ""] {
+            assert_rejected(&format!("networks.deny = ['{item}']"), "expected an address or a network");
+        }
+    }
+
+    #[test]
+    fn list_has_at_most_4096_items() {
+        assert_limit("networks.deny = [..]", "'2001:db8::#'", 4_096);
+    }
+
+    #[test]
+    fn list_has_at_most_16_files() {
+        let messages = |count: usize| {
+            let items: Vec<_> = (0..count).map(|at| format!("file:{at}.txt")).collect();
+            let example = Example::new(&format!("networks.deny = {items:?}"));
+            (0..count).fold(example, |example, at| example.file(&format!("{at}.txt"), "::1")).messages()
+        };
+        assert_eq!(messages(16), "");
+        assert_eq!(messages(17), "more than 16 files in one list");
+    }
+
+    #[test]
+    fn file_that_is_named_twice_is_in_memory_once() {
+        let keys = "networks.deny = ['file:a.txt']\nrespond = { status = 503, except = ['file:a.txt'] }";
+        let gate = Example::new(keys).file("a.txt", "192.0.2.1").gate();
+        let except = &gate.general.respond.as_ref().unwrap().table.except[0];
+        assert!(Arc::ptr_eq(&gate.general.networks[0].table.deny[0], except));
+    }
+}

@@ -1,0 +1,249 @@
+//! `respond`: a redirect or a fixed response in place of a backend's.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{count, duration, mismatch, text};
+use http::StatusCode;
+
+use super::explanation::{Explanation, Phase, verdict};
+use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::shared::{
+    GateReader, NetworkList, OwnResponse, PLAIN_TEXT, Page, RequestUrl, read_page, read_redirect,
+};
+use super::{Gate, GateRoute, GateRouteIndex, MatchedRoutes, Written, networks};
+use crate::effect::Effect;
+
+/// A response in place of a backend's.
+#[derive(Debug, Clone)]
+pub struct Respond {
+    /// Its status.
+    pub status: StatusCode,
+    /// Its contents.
+    pub response: FixedResponse,
+    /// The value of `retry-after`.
+    pub retry_after: Option<Duration>,
+    /// The clients whose requests are forwarded nevertheless.
+    pub except: Vec<Arc<NetworkList>>,
+}
+
+/// The contents of a response in place of a backend's.
+#[derive(Debug, Clone)]
+pub enum FixedResponse {
+    /// A redirect to a path or URL, which replaces the route's prefix.
+    Redirect(Box<str>),
+    /// A body.
+    Page(Page),
+    /// No body.
+    Empty,
+}
+
+impl RoutePolicy for Respond {
+    const KEY: &'static str = "respond";
+    const SCOPE: Scope = Scope::TenantAndRoutes;
+    const FORMAT: u32 = 2;
+    const INNER_KEYS: &'static [FormatRow] =
+        &[(2, "respond", "status redirect file body retry_after except")];
+
+    fn read(section: Section<'_>, route: &mut GateRoute) {
+        section.replace(&mut route.respond, Self::KEY, |node| read(section.reader, node));
+        section.update_depth(Self::KEY, &mut route.depths.respond);
+    }
+
+    fn effect(change: Comparison<'_>) -> Effect {
+        let restricts =
+            |route: &GateRoute| route.respond.as_ref().is_some_and(|respond| respond.table.is_restriction());
+        if restricts(change.old) {
+            Effect::Widens
+        } else if restricts(change.new) {
+            Effect::Narrows
+        } else {
+            Effect::Neutral
+        }
+    }
+
+    fn restriction(node: &Node) -> Restriction {
+        let is_error = node.get("status").and_then(Node::as_integer).is_some_and(|status| status >= 400);
+        if is_error { Restriction::Replaceable } else { Restriction::None }
+    }
+
+    fn explain(explanation: &mut Explanation<'_>) {
+        let routes = explanation.routes;
+        for (index, route) in explanation.gate.applying(routes, |depths| depths.respond) {
+            if let Some(respond) = &route.respond
+                && (index == routes.exact || respond.table.is_restriction())
+            {
+                let (result, detail) = describe(&respond.table, explanation.request.client);
+                explanation.add(Phase::Answer, Self::KEY, &respond.path_prefix, result, detail);
+            }
+        }
+    }
+}
+
+impl Respond {
+    /// Returns whether a client gets this response.
+    pub fn applies_to(&self, client: Option<IpAddr>) -> bool {
+        !client.is_some_and(|client| self.except.iter().any(|list| list.contains(client)))
+    }
+
+    /// Returns whether the response keeps clients out, so that other spellings of a path get it too.
+    pub fn is_restriction(&self) -> bool {
+        self.status.as_u16() >= 400
+    }
+}
+
+/// Returns the route whose `respond` a client gets, if any.
+pub(crate) fn responding_route(
+    gate: &Gate,
+    routes: &MatchedRoutes,
+    client: Option<IpAddr>,
+) -> Option<GateRouteIndex> {
+    if gate.all_pass(routes, |depths| depths.respond, |route| route.respond.is_none()) {
+        return None;
+    }
+    gate.applying(routes, |depths| depths.respond).find_map(|(index, route)| {
+        let respond = &route.respond.as_ref()?.table;
+        ((index == routes.exact || respond.is_restriction()) && respond.applies_to(client)).then_some(index)
+    })
+}
+
+pub(crate) fn response(written: &Written<Respond>, url: RequestUrl<'_>) -> OwnResponse {
+    let respond = &written.table;
+    let mut response = OwnResponse { status: respond.status, ..OwnResponse::default() };
+    match &respond.response {
+        FixedResponse::Redirect(to) => {
+            response.headers.append("location", url.redirected(&written.path_prefix, to));
+        }
+        FixedResponse::Page(page) => {
+            response.headers.append("content-type", page.content_type);
+            response.body = page.body.clone();
+        }
+        FixedResponse::Empty => {}
+    }
+    if let Some(wait) = respond.retry_after {
+        response.headers.append("retry-after", wait.as_secs().to_string());
+    }
+    if respond.status.is_server_error() || !respond.except.is_empty() {
+        response.headers.append("cache-control", "no-store");
+    }
+    response
+}
+
+fn describe(respond: &Respond, client: Option<IpAddr>) -> (&'static str, String) {
+    let status = respond.status.as_u16();
+    match &respond.response {
+        _ if !respond.applies_to(client) => (verdict(true), "the client is in `except`".to_owned()),
+        FixedResponse::Redirect(target) => ("responds", format!("status {status}, to {target}")),
+        FixedResponse::Page(_) | FixedResponse::Empty => ("responds", format!("status {status}")),
+    }
+}
+
+fn read(reader: &GateReader<'_>, node: &Node) -> Option<Respond> {
+    let diagnostics = reader.diagnostics;
+    let table = Table::open(diagnostics, node, KEYS)?;
+    if let Some(second) = ["redirect", "file", "body"].into_iter().filter_map(|key| table.entry(key)).nth(1) {
+        diagnostics.error(second.location, "expected only one of `redirect`, `file` and `body`");
+    }
+    let retry_after =
+        table.optional("retry_after", duration(Duration::from_secs(1)..=Duration::from_hours(24 * 7)));
+    let except = table.or("except", Vec::new(), |_, node| networks::lists(reader, node));
+    let is_redirect = table.entry("redirect").is_some();
+    let (status, response) =
+        if is_redirect { redirect_response(reader, &table)? } else { page_response(reader, &table)? };
+    Some(Respond { status, response, retry_after: retry_after.map(|wait| wait.value), except })
+}
+
+fn redirect_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
+    let target = table.optional("redirect", |_, node| read_redirect(reader, node));
+    let status = table.or("status", StatusCode::TEMPORARY_REDIRECT, redirect_status);
+    Some((status, FixedResponse::Redirect(target?.value)))
+}
+
+/// Reads a response with `file`, with `body`, or without a body.
+fn page_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
+    let inline =
+        table.optional("body", text).map(|body| Page { content_type: PLAIN_TEXT, body: body.value.into() });
+    let page = table.optional("file", |_, node| read_page(reader, node)).map(|page| page.value).or(inline);
+    let status = table.required("status", |diagnostics, node| page_status(diagnostics, node, page.is_some()));
+    Some((status?.value, page.map_or(FixedResponse::Empty, FixedResponse::Page)))
+}
+
+fn redirect_status(diagnostics: &Diagnostics, node: &Node) -> Option<StatusCode> {
+    let Some(status @ (301 | 302 | 303 | 307 | 308)) = node.as_integer() else {
+        mismatch(diagnostics, node, "the status of a redirect: 301, 302, 303, 307 or 308");
+        return None;
+    };
+    StatusCode::from_u16(u16::try_from(status).ok()?).ok()
+}
+
+fn page_status(diagnostics: &Diagnostics, node: &Node, has_body: bool) -> Option<StatusCode> {
+    match count(200..=599_u16)(diagnostics, node)? {
+        300..=399 => {
+            diagnostics.error_with(node.location, "a redirect needs a target", "add `redirect = \"/new\"`");
+        }
+        204 | 205 if has_body => diagnostics.error(node.location, "a response with this status has no body"),
+        status => return StatusCode::from_u16(status).ok(),
+    }
+    None
+}
+
+const KEYS: &[Key] = &[key("status", "503"), keys("redirect file body retry_after except")];
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{assert_accepted, assert_rejected};
+
+    #[test]
+    fn redirect_has_one_of_five_statuses() {
+        let redirect = |status| format!("respond = {{ redirect = 'https://b.example', status = {status} }}");
+        for status in [301, 302, 303, 307, 308] {
+            assert_accepted(&redirect(status));
+        }
+        for status in [200, 300, 304, 305, 306, 309, 404] {
+            assert_rejected(&redirect(status), "the status of a redirect");
+        }
+    }
+
+    #[test]
+    fn other_responses_are_final_and_no_redirects() {
+        for status in [200, 299, 400, 599] {
+            assert_accepted(&format!("respond.status = {status}"));
+        }
+        for (status, expected) in
+            [(199, "from 200"), (600, "to 599"), (300, "needs a target"), (399, "needs a target")]
+        {
+            assert_rejected(&format!("respond.status = {status}"), expected);
+        }
+    }
+
+    /// RFC 9110, sections 15.3.5 and 15.3.6.
+    #[test]
+    fn statuses_without_content_have_no_body() {
+        for status in [204, 205] {
+            assert_accepted(&format!("respond.status = {status}"));
+            assert_rejected(&format!("respond = {{ status = {status}, body = 'a' }}"), "has no body");
+        }
+    }
+
+    #[test]
+    fn response_has_one_kind_of_contents() {
+        for keys in
+            ["redirect = '/a', body = 'a'", "redirect = '/a', file = 'a.txt'", "file = 'a.txt', body = 'a'"]
+        {
+            assert_rejected(&format!("respond = {{ {keys} }}"), "expected only one of");
+        }
+    }
+
+    #[test]
+    fn target_of_a_redirect_is_an_absolute_path_or_a_web_url() {
+        for target in ["", "new", "b.example/new", "ftp://b.example/", "javascript:a", "/\\b.example", "/a b"]
+        {
+            let route = format!("route = [{{ path_prefix = '/old', respond.redirect = '{target}' }}]");
+            assert_rejected(&route, "expected a path such as");
+        }
+    }
+}

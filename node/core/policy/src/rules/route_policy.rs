@@ -1,0 +1,168 @@
+//! What every policy of a route declares, and how its table is inherited.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use graticule_node_http::path_prefix::PathPrefix;
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::table_reader::Table;
+use graticule_node_reader::toml_tree::Node;
+
+use super::consumers::Consumers;
+use super::explanation::Explanation;
+use super::shared::GateReader;
+use super::{Gate, GateRoute, Inherited, Written};
+use crate::effect::Effect;
+
+/// A key that routes can have. No item has a default, so that a new policy must answer every question.
+pub(super) trait RoutePolicy {
+    const KEY: &'static str;
+    const SCOPE: Scope;
+    /// The [document format](crate::document::DocumentFormat) that has added the key.
+    const FORMAT: u32;
+    /// The keys within its table, whose kind is [`KEY`](Self::KEY). Empty if its value is not a table.
+    const INNER_KEYS: &'static [FormatRow];
+
+    /// Reads the key, if `section` has it, into `route`, which has inherited the tables above it. Most policies
+    /// call [`Section::replace`].
+    fn read(section: Section<'_>, route: &mut GateRoute);
+
+    /// Returns the effect of adding, changing or removing the key. Only [`Effect::Widens`] requires a staged
+    /// rollout, so it is the answer in case of doubt.
+    fn effect(change: Comparison<'_>) -> Effect;
+
+    /// Returns whether this value keeps clients out, so that a rewrite that bypasses it causes a warning. A policy
+    /// that does also belongs in [`Gate::has_restrictions`] and [`reserved_headers`](super::reserved_headers).
+    fn restriction(node: &Node) -> Restriction;
+
+    /// Adds its stages to the answer of `graticule why`.
+    fn explain(explanation: &mut Explanation<'_>);
+}
+
+/// The tables that can have a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    TenantAndRoutes,
+    Routes,
+}
+
+/// The format that has added keys, the kinds of tables that have them, and the keys. `KEY:KIND` leads to a table or
+/// a list of tables, `*` stands for any name, and the kind `free` has any keys. Rows of released formats never change.
+pub(crate) type FormatRow = (u32, &'static str, &'static str);
+
+/// Whether a value keeps clients out of a route.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Restriction {
+    None,
+    /// It does, and the routes below can replace it.
+    Replaceable,
+    /// It does, also in all routes below.
+    Permanent,
+}
+
+impl Restriction {
+    /// Returns `None` for the values that turn a restriction off.
+    pub(crate) fn unless_open(self, node: &Node) -> Self {
+        if node.as_text() == Some("anyone") || node.as_boolean().is_some() { Self::None } else { self }
+    }
+}
+
+/// Two versions of the tables that apply under one prefix, whether they are written there or inherited.
+#[derive(Clone, Copy)]
+pub(crate) struct Comparison<'a> {
+    pub(crate) old: &'a GateRoute,
+    pub(crate) new: &'a GateRoute,
+    /// `None` if the new version has no request policies.
+    pub(crate) new_gate: Option<&'a Gate>,
+}
+
+/// The table of a tenant or route, with the paths that its keys apply to.
+#[derive(Clone, Copy)]
+pub(crate) struct Section<'s> {
+    pub(crate) prefix: &'s PathPrefix,
+    pub(crate) table: &'s Table<'s>,
+    pub(crate) reader: &'s GateReader<'s>,
+    pub(crate) consumers: &'s Consumers,
+}
+
+impl<'s> Section<'s> {
+    pub(super) fn diagnostics(self) -> &'s Diagnostics {
+        self.reader.diagnostics
+    }
+
+    /// Replaces an inherited table by the value of `key`, if there is one. `false` removes it.
+    pub(super) fn replace<T>(
+        self,
+        inherited: &mut Option<Inherited<T>>,
+        key: &str,
+        read: impl FnOnce(&Node) -> Option<T>,
+    ) {
+        if let Some(entry) = self.table.entry(key) {
+            let node = Some(&entry.node).filter(|node| node.as_boolean() != Some(false));
+            *inherited = node.and_then(read).map(|table| self.written(table));
+        }
+    }
+
+    /// Records that the table sets or turns off the restriction `key`, if it does.
+    pub(super) fn update_depth(self, key: &str, depth: &mut usize) {
+        if self.table.entry(key).is_some() {
+            *depth = self.prefix.as_str().len();
+        }
+    }
+
+    pub(super) fn written<T>(self, table: T) -> Inherited<T> {
+        Arc::new(Written { path_prefix: self.prefix.clone(), table })
+    }
+}
+
+/// A [`RoutePolicy`] as a value, for the code that goes through all policies of a document. Requests never use it.
+pub(crate) struct Declaration {
+    pub(crate) key: PolicyKey,
+    pub(crate) scope: Scope,
+    pub(crate) format: u32,
+    pub(crate) inner_keys: &'static [FormatRow],
+    pub(crate) read: fn(Section<'_>, &mut GateRoute),
+    pub(crate) restriction: fn(&Node) -> Restriction,
+    pub(super) explain: fn(&mut Explanation<'_>),
+}
+
+impl Declaration {
+    pub(super) const fn of<P: RoutePolicy>() -> Self {
+        Self {
+            key: PolicyKey { name: P::KEY, effect: P::effect },
+            scope: P::SCOPE,
+            format: P::FORMAT,
+            inner_keys: P::INNER_KEYS,
+            read: P::read,
+            restriction: P::restriction,
+            explain: P::explain,
+        }
+    }
+}
+
+/// The key of a policy, which cannot be named without its comparison. Keys are ordered by name, as in digests.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PolicyKey {
+    pub(crate) name: &'static str,
+    pub(crate) effect: fn(Comparison<'_>) -> Effect,
+}
+
+impl PartialEq for PolicyKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for PolicyKey {}
+
+impl PartialOrd for PolicyKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for PolicyKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.name.cmp(other.name)
+    }
+}

@@ -1,0 +1,155 @@
+//! The state that the readers of the gate's tables share, and access to the files that they name.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::encoding::decode;
+use graticule_node_reader::source_text::Text;
+use graticule_node_reader::toml_tree::{Node, Value};
+use graticule_node_reader::value_readers::{file_path, text};
+
+use super::files::{File, Files, UsedFiles};
+use super::list_file;
+use crate::digest::Canonical;
+use crate::names::{HostPattern, PoolName};
+
+/// Reads the tables of one tenant's gate.
+pub(crate) struct GateReader<'r> {
+    pub(crate) diagnostics: &'r Diagnostics,
+    pub(crate) files: &'r Files,
+    pub(crate) tenant: TenantParts<'r>,
+    used: RefCell<UsedFiles>,
+}
+
+/// The other parts of a tenant's document that the gate refers to.
+pub(crate) struct TenantParts<'r> {
+    /// The hosts of all `[[match]]` tables.
+    pub(crate) hosts: Vec<&'r HostPattern>,
+    /// The regions with an unnamed pool.
+    pub(crate) regions: Vec<&'r RegionName>,
+    /// The names of pools in ascending order, each with its regions.
+    pub(crate) named_pools: Vec<(&'r PoolName, Vec<&'r RegionName>)>,
+}
+
+/// A file that a document names.
+pub(crate) struct NamedFile {
+    pub(crate) path: Box<str>,
+    /// Where the document names it.
+    pub(crate) location: Location,
+    pub(crate) file: File,
+}
+
+impl<'r> GateReader<'r> {
+    pub(crate) fn new(diagnostics: &'r Diagnostics, files: &'r Files, tenant: TenantParts<'r>) -> Self {
+        Self { diagnostics, files, tenant, used: RefCell::default() }
+    }
+
+    /// Returns the files that the tables have named.
+    pub(crate) fn into_used_files(self) -> UsedFiles {
+        self.used.into_inner()
+    }
+
+    /// Reads the file that `node` names, with or without `file:`. Returns `None` after an error, and if documents
+    /// are checked without their files.
+    pub(crate) fn file(&self, node: &Node) -> Option<NamedFile> {
+        let written = text(self.diagnostics, node)?;
+        let path = file_path(self.diagnostics, node.location, path_in(&written))?;
+        let read = self.files.get(&path);
+        self.used
+            .borrow_mut()
+            .insert(path.clone(), read.as_ref().and_then(|read| Some(read.as_ref().ok()?.digest)));
+        let report = |why: String| {
+            let help = "put the file there; paths are relative to the directory that has fleet.toml";
+            self.diagnostics.error_with(node.location, format!("`{path}` cannot be read: {why}"), help);
+        };
+        let file = read?.map_err(report).ok()?;
+        Some(NamedFile { path, location: node.location, file })
+    }
+
+    /// Reads a file of certificate authorities.
+    pub(crate) fn authorities(&self, node: &Node) -> Option<Arc<[Vec<u8>]>> {
+        let NamedFile { path, location, file } = self.file(node)?;
+        let report = |problem: String| {
+            let message = format!("the authorities in `{path}` cannot be used: the file {problem}");
+            self.diagnostics.error_with(location, message, "put their certificates there, in PEM");
+        };
+        self.files.reader()?.authorities(&file.contents).map_err(report).ok().map(Into::into)
+    }
+
+    /// Passes the text of a file to `parse`, which reports errors at their places in that file.
+    pub(crate) fn parse_text<T>(
+        &self,
+        named: &NamedFile,
+        parse: impl FnOnce(&str, &Diagnostics) -> Option<T>,
+    ) -> Option<T> {
+        let diagnostics = Diagnostics::new(&self.files.reader()?.name(&named.path));
+        let parsed = match decode(&named.file.contents) {
+            Ok(text) => parse(&text, &diagnostics),
+            Err(error) => {
+                let location = Text::new(error.before).location(error.before.len());
+                diagnostics.error_with(location, error.problem, "save the file with the encoding UTF-8");
+                None
+            }
+        };
+        if !diagnostics.has_errors() {
+            return parsed;
+        }
+        self.diagnostics.error(named.location, format!("`{}` has errors", named.path));
+        self.diagnostics.include(diagnostics);
+        None
+    }
+
+    /// Parses a list with one entry on each line, and returns the entries with their lines. `#` and `;` begin
+    /// comments. `entry` returns a message for a line that is invalid.
+    pub(crate) fn parse_list<T>(
+        &self,
+        named: &NamedFile,
+        entry: impl Fn(&str) -> Result<T, String>,
+    ) -> Option<Vec<(T, u32)>> {
+        self.parse_text(named, |text, diagnostics| Some(list_file::parse(text, diagnostics, entry)))
+    }
+
+    /// Returns the canonical encoding of a value that has been read, with the digests of the files it names.
+    pub(crate) fn canonical(&self, node: &Node) -> Canonical {
+        let used = self.used.borrow();
+        encode(node, &|written| match used.get(path_in(written)) {
+            Some(Some(digest)) => Canonical::of("file").text(written).bytes(&digest.0),
+            _ => Canonical::of("text").text(written),
+        })
+    }
+}
+
+/// Returns whether a value refers to a file.
+pub(crate) fn is_file(node: &Node) -> bool {
+    node.as_text().is_some_and(|written| written.starts_with(FILE_PREFIX))
+}
+
+/// Returns the path in a reference to a file.
+fn path_in(written: &str) -> &str {
+    written.strip_prefix(FILE_PREFIX).unwrap_or(written)
+}
+
+/// Returns the canonical encoding of a value as it is written.
+pub(crate) fn canonical_text(node: &Node) -> Canonical {
+    encode(node, &|written| Canonical::of("text").text(written))
+}
+
+/// Encodes a value. The order of a list means nothing in any table of the gate.
+fn encode(node: &Node, text: &dyn Fn(&str) -> Canonical) -> Canonical {
+    match &node.value {
+        Value::Text(written) | Value::Loose(written) => text(written),
+        Value::Integer(_) | Value::Float(_) => match node.as_integer() {
+            Some(integer) => Canonical::of("integer").number(integer.cast_unsigned()),
+            None => Canonical::of("float").number(node.as_number().unwrap_or_default().to_bits()),
+        },
+        Value::Boolean(value) => Canonical::of("boolean").number((*value).into()),
+        Value::Date => Canonical::of("date"),
+        Value::List(items) => Canonical::of("list").set(items.iter().map(|item| encode(item, text))),
+        Value::Table(entries) => Canonical::of("table")
+            .list(entries.iter().map(|entry| Canonical::of(&entry.key).list([encode(&entry.node, text)]))),
+    }
+}
+
+const FILE_PREFIX: &str = "file:";
