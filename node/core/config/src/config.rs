@@ -103,7 +103,6 @@ pub enum LogLevel {
     Info,
     /// Individual events.
     Debug,
-    /// All messages.
     Trace,
 }
 

@@ -33,12 +33,10 @@ impl Canonical {
         Self::default().text(name)
     }
 
-    /// Appends a text.
     pub fn text(self, text: &str) -> Self {
         self.bytes(text.as_bytes())
     }
 
-    /// Appends a number.
     pub fn number(mut self, number: u64) -> Self {
         self.0.extend_from_slice(&number.to_be_bytes());
         self
@@ -69,7 +67,6 @@ impl Canonical {
         self.list(part)
     }
 
-    /// Returns the digest of the encoding.
     pub fn digest(&self) -> Digest {
         Digest(Sha256::digest(&self.0).into())
     }

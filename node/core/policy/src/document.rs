@@ -55,7 +55,6 @@ pub mod reading {
 /// All documents, each valid by itself.
 #[derive(Debug, Clone)]
 pub struct Documents {
-    /// The fleet document.
     pub fleet: Arc<FleetDocument>,
     /// The tenants' documents, ordered by id.
     pub tenants: Vec<Arc<TenantDocument>>,
@@ -66,7 +65,6 @@ pub struct Documents {
 pub struct LoadedDocuments {
     /// The policy that they define.
     pub policy: Policy,
-    /// The documents.
     pub documents: Documents,
     /// Warnings about probable mistakes.
     pub warnings: Vec<Diagnostic>,

@@ -9,7 +9,6 @@ use graticule_node_base::RegionIndex;
 mod address_mask;
 mod budget;
 mod certificate_requirements;
-mod claims;
 mod client_authorities;
 mod client_certificate;
 mod client_country;
@@ -19,6 +18,7 @@ mod pool;
 mod residency;
 mod signer;
 mod tenant;
+mod tenant_matcher;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
@@ -27,11 +27,10 @@ pub use budget::{Budget, BudgetLimit};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
 };
-pub use claims::{Claim, ClaimConflict, Claims, HeaderClaim};
 pub use client_authorities::{AuthorityNames, ClientAuthorities};
 pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
 pub use client_country::ClientCountry;
-pub use content::{Content, ContentCondition, ContentRule, CookieClaim, PoolShare, QueryClaim, TrafficSplit};
+pub use content::{Content, ContentCondition, ContentRule, CookieMatch, PoolShare, QueryMatch, TrafficSplit};
 pub use fleet::{Fleet, Region};
 pub use graticule_node_base::network_set::NetworkSet;
 pub use graticule_node_base::signer_key::{SignedBy, SignerKey, SignerKeyError};
@@ -45,6 +44,7 @@ pub use pool::{
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
 pub use signer::{Signer, SignerName};
 pub use tenant::{NamedPools, Tenant};
+pub use tenant_matcher::{HeaderMatch, MatchConflict, TenantMatch, TenantMatcher};
 
 pub use crate::digest::Digest;
 pub use crate::names::{
@@ -60,18 +60,22 @@ pub use crate::rules::{
 };
 pub(crate) use crate::rules::{Repeated, granted_names};
 
+// The names of earlier releases, which were easy to confuse with the claims of tokens.
+pub use self::{
+    CookieMatch as CookieClaim, HeaderMatch as HeaderClaim, MatchConflict as ClaimConflict,
+    QueryMatch as QueryClaim, TenantMatch as Claim, TenantMatcher as Claims,
+};
+
 /// The contents of all documents, in the form that decisions use.
 #[derive(Debug, Clone)]
 pub struct Policy {
-    /// The fleet document.
     pub fleet: Fleet,
     /// All tenants, ordered by id; a [`TenantIndex`] is a position here.
     pub tenants: Vec<Arc<Tenant>>,
     /// The index of the hosts, paths and headers that tenants claim.
-    pub claims: Claims,
+    pub claims: TenantMatcher,
     /// The index of the authorities that issue the certificates of clients.
     pub client_authorities: ClientAuthorities,
-    /// A digest of all documents.
     pub digest: Digest,
 }
 
@@ -92,11 +96,11 @@ impl Policy {
     /// Returns whether both policies are the same. The digest alone does not cover who has signed the documents, and is
     /// the same for the default `response_timeout` and for 30 s.
     pub fn is_same_as(&self, other: &Self) -> bool {
-        let [own, theirs] =
+        let [own, others] =
             [self, other].map(|policy| policy.tenants.iter().map(|tenant| &tenant.backend_networks));
-        let [own_timeouts, their_timeouts] =
+        let [own_timeouts, other_timeouts] =
             [self, other].map(|policy| policy.all_pools().map(|(_, pool)| pool.response_timeout));
-        self.digest == other.digest && own.eq(theirs) && own_timeouts.eq(their_timeouts)
+        self.digest == other.digest && own.eq(others) && own_timeouts.eq(other_timeouts)
     }
 
     /// Returns the tenant at `index`; `None` if the index belongs to another policy.

@@ -120,14 +120,11 @@ pub struct Gate {
     pub digest: Digest,
 }
 
-/// For each restriction that a route can replace, the length of the prefix of the last route that did.
+/// For each restriction that a route can replace, by its key, the length of the prefix of the last route that did.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Depths {
-    /// Of `access`.
     pub access: usize,
-    /// Of `ask`.
     pub ask: usize,
-    /// Of `respond`.
     pub respond: usize,
 }
 
@@ -139,7 +136,6 @@ pub type Inherited<T> = Arc<Written<T>>;
 pub struct Written<T> {
     /// The prefix of its route; empty for a table of the tenant.
     pub path_prefix: PathPrefix,
-    /// The table.
     pub table: T,
 }
 
@@ -242,7 +238,6 @@ impl Gate {
             || self.route(routes.exact).request_headers.is_some()
     }
 
-    /// Returns the route at `index`.
     pub fn route(&self, index: GateRouteIndex) -> &GateRoute {
         self.routes.get(usize::from(index.0)).unwrap_or(&self.general)
     }
@@ -324,9 +319,9 @@ mod tests {
         let gate = gate(&format!(
             "{AUTHORIZER}route = [{{ path_prefix = '/admin', ask = {{ pool = 'auth', path = '/' }} }}]"
         ));
-        let is_asked = |path| gate.ask(&gate.match_routes(path)).is_some();
+        let has_authorizer = |path| gate.ask(&gate.match_routes(path)).is_some();
         assert_eq!(
-            ["/admin", "/Admin/a", "/admin.json", "/administrator"].map(is_asked),
+            ["/admin", "/Admin/a", "/admin.json", "/administrator"].map(has_authorizer),
             [true, true, true, false]
         );
     }
@@ -335,8 +330,8 @@ mod tests {
     fn authorizer_is_turned_off_for_exact_paths_only() {
         let ask = "ask = { pool = 'auth', path = '/' }";
         let gate = gate(&format!("{AUTHORIZER}{ask}\nroute = [{{ path_prefix = '/health', ask = false }}]"));
-        let is_asked = |path| gate.ask(&gate.match_routes(path)).is_some();
-        assert_eq!(["/health/db", "/Health", "/health.json"].map(is_asked), [false, true, true]);
+        let has_authorizer = |path| gate.ask(&gate.match_routes(path)).is_some();
+        assert_eq!(["/health/db", "/Health", "/health.json"].map(has_authorizer), [false, true, true]);
     }
 
     #[test]

@@ -77,12 +77,10 @@ impl Diagnostics {
         }
     }
 
-    /// Reports an error.
     pub fn error(&self, location: Location, message: impl Into<String>) {
         self.report(Severity::Error, location, &message.into(), None);
     }
 
-    /// Reports an error with help.
     pub fn error_with(&self, location: Location, message: impl Into<String>, help: impl Into<String>) {
         self.report(Severity::Error, location, &message.into(), Some(help.into()));
     }
@@ -145,8 +143,8 @@ impl Diagnostics {
     pub fn include(&self, other: Self) {
         let mut found = self.found.borrow_mut();
         // The last place is for the notice that there are more.
-        let room = (DIAGNOSTICS_MAX - 1).saturating_sub(found.diagnostics.len());
-        found.diagnostics.extend(other.into_diagnostics().into_iter().take(room));
+        let remaining = (DIAGNOSTICS_MAX - 1).saturating_sub(found.diagnostics.len());
+        found.diagnostics.extend(other.into_diagnostics().into_iter().take(remaining));
     }
 
     /// Returns whether further diagnostics are not shown, so that callers can skip preparing them.

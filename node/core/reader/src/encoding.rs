@@ -8,7 +8,6 @@ use std::str;
 pub struct DecodeError<'s> {
     /// The valid text before the first undecodable byte; empty if the error concerns the whole file.
     pub before: &'s str,
-    /// The error message.
     pub problem: &'static str,
 }
 

@@ -10,7 +10,6 @@ use crate::source_text::Text;
 pub struct Source {
     /// The name in diagnostics: the document's path, as the operator knows it.
     pub name: String,
-    /// Its contents.
     pub text: Vec<u8>,
     /// The error, if the document could not be read.
     pub unread: Option<String>,

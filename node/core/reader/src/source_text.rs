@@ -48,7 +48,6 @@ impl<'s> Text<'s> {
         Self { whole: text, line_starts, chars_before }
     }
 
-    /// Returns the text.
     pub fn as_str(&self) -> &str {
         &self.whole
     }

@@ -26,7 +26,6 @@ pub const fn keys(names: &'static str) -> Key {
 }
 
 impl Key {
-    /// Returns all names.
     pub fn names(&self) -> impl Iterator<Item = &'static str> + Clone + use<> {
         self.name.split_ascii_whitespace()
     }

@@ -14,26 +14,21 @@ use super::source_text::Text;
 /// A value with its location.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Node {
-    /// The location.
     pub location: Location,
-    /// The value.
     pub value: Value,
 }
 
 /// A value as written.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
-    /// A string.
     Text(String),
     /// An integer; `None` if it does not fit.
     Integer(Option<i64>),
     /// A number with a fraction.
     Float(f64),
-    /// `true` or `false`.
     Boolean(bool),
     /// A date, a time, or both.
     Date,
-    /// A list.
     List(Vec<Node>),
     /// Entries, ordered by key.
     Table(Vec<Entry>),
@@ -44,11 +39,9 @@ pub enum Value {
 /// A key with its value.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Entry {
-    /// The key.
     pub key: String,
     /// Where the key was written.
     pub location: Location,
-    /// Its value.
     pub node: Node,
 }
 
@@ -126,7 +119,6 @@ impl Reader<'_> {
 }
 
 impl Node {
-    /// Creates a table without entries.
     pub fn empty_table(location: Location) -> Self {
         Self { location, value: Value::Table(Vec::new()) }
     }

@@ -85,14 +85,15 @@ pub fn boolean(diagnostics: &Diagnostics, node: &Node) -> Option<bool> {
 }
 
 /// Reads one of several words, and returns its value.
-pub fn one_of<T: Clone>(words: &'static [(&'static str, T)]) -> impl Fn(&Diagnostics, &Node) -> Option<T> {
+pub fn one_of<T: Clone>(keywords: &'static [(&'static str, T)]) -> impl Fn(&Diagnostics, &Node) -> Option<T> {
     move |diagnostics, node| {
-        let known = words.iter().map(|(word, _)| *word);
+        let known = keywords.iter().map(|(keyword, _)| *keyword);
         let Some(written) = node.as_text() else {
             mismatch(diagnostics, node, &format!("one of {}", listed(known)));
             return None;
         };
-        let found = words.iter().find(|(word, _)| *word == written).map(|(_, meaning)| meaning.clone());
+        let found =
+            keywords.iter().find(|(keyword, _)| *keyword == written).map(|(_, meaning)| meaning.clone());
         if found.is_none() {
             let near = nearest(written, known.clone()).map(|near| format!("did you mean `{near}`?"));
             let message = format!("expected one of {}, found `{}`", listed(known), shortened(written));

@@ -22,7 +22,6 @@ settings! {
     }
 }
 
-/// Reads the table.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<ShutdownSettings> {
     let DrainTable { delay, deadline } = DrainTable::read(diagnostics, node)?;
     if delay >= deadline {

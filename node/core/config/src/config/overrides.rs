@@ -95,7 +95,6 @@ fn set(node: &mut Node, path: &[&str], value: Node, diagnostics: &Diagnostics) {
     set(&mut entries[at].node, rest, value, diagnostics);
 }
 
-/// The prefix of environment variables.
 const PREFIX: &str = "GRATICULE_";
 
 /// The settings that are in no table.

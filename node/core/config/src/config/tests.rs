@@ -38,14 +38,14 @@ fn errors_about_files_are_located_where_the_path_was_set() {
     let overrides = [("mesh.key".to_owned(), "other".to_owned())];
     let (config, _) = NodeConfig::parse(&Source::new("node.toml", text), &overrides);
     let places = config.unwrap().places;
-    let told = |key| places.error(Some(key), "x".to_owned()).to_string();
+    let message = |key| places.error(Some(key), "x".to_owned()).to_string();
     assert_eq!(
-        told("mesh.certificate"),
+        message("mesh.certificate"),
         "node.toml:6:15: error: x\n  help: this is what `mesh.certificate` says"
     );
-    assert_eq!(told("mesh.key"), "mesh.key: error: x\n  help: this is what `mesh.key` says");
+    assert_eq!(message("mesh.key"), "mesh.key: error: x\n  help: this is what `mesh.key` says");
     assert_eq!(
-        told("admin.listen"),
+        message("admin.listen"),
         "node.toml: error: x\n  help: this is what `admin.listen` says",
         "by default"
     );

@@ -36,16 +36,13 @@ pub struct Change {
     pub subject: Changed,
     /// The difference in words, without the subject: `us-east no longer allowed`.
     pub text: String,
-    /// The effect on permissions.
     pub effect: Effect,
 }
 
 /// The subject of a change. The fleet comes before the tenants.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Changed {
-    /// The fleet.
     Fleet,
-    /// One tenant.
     Tenant(TenantId),
 }
 

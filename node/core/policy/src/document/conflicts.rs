@@ -10,19 +10,16 @@ use super::fleet::FleetDocument;
 use super::tenant::TenantDocument;
 use crate::digest::Canonical;
 use crate::policy::{
-    Claim, ClaimConflict, Claims, ClientAuthorities, Digest, HostPattern, Policy, Tenant, TenantId,
-    TenantIndex,
+    ClientAuthorities, Digest, HostPattern, MatchConflict, Policy, Tenant, TenantId, TenantIndex,
+    TenantMatch, TenantMatcher,
 };
 
 /// The parts of a tenant's document that can conflict with other tenants.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Claimant<'d> {
-    /// The file of the document.
     pub(super) file: &'d str,
-    /// The tenant's id.
     pub(super) id: &'d Located<TenantId>,
-    /// The tenant's claims.
-    pub(super) claims: &'d [Located<Claim>],
+    pub(super) claims: &'d [Located<TenantMatch>],
     /// The location of `receive = "allowed"`, which forbids sharing hosts, if it is set.
     pub(super) exclusive_hosts: Option<Location>,
 }
@@ -30,7 +27,6 @@ pub(super) struct Claimant<'d> {
 /// A conflict between two tenants, which are given as positions in the checked list.
 #[derive(Debug)]
 pub(super) struct Conflict {
-    /// The first tenant.
     pub(super) first: usize,
     /// The second tenant; the same as the first if a document conflicts with itself.
     pub(super) second: usize,
@@ -45,8 +41,8 @@ pub(super) fn conflicts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
     // is.
     let claims =
         tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), claim_values(tenant.claims)));
-    if let Err(found) = Claims::build(claims) {
-        let of_two = |conflict: &ClaimConflict| {
+    if let Err(found) = TenantMatcher::build(claims) {
+        let of_two = |conflict: &MatchConflict| {
             let first = conflict.first.0 as usize;
             let second = conflict.second.0 as usize;
             first == second || tenants[first].id.value != tenants[second].id.value
@@ -67,36 +63,36 @@ fn same_ids(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
     pairs.map(conflict).collect()
 }
 
-fn same_claim(tenants: &[Claimant<'_>], found: &ClaimConflict) -> Conflict {
+fn same_claim(tenants: &[Claimant<'_>], found: &MatchConflict) -> Conflict {
     let first = found.first.0 as usize;
     let second = found.second.0 as usize;
     let location = |tenant: usize, claim: usize| tenants[tenant].claims[claim].location;
-    let owner = &tenants[first];
+    let first_claimant = &tenants[first];
     let claimant = &tenants[second];
     let there = location(first, found.first_claim);
     let here = location(second, found.second_claim);
-    let same = owner.claims[found.first_claim].value == claimant.claims[found.second_claim].value;
+    let same = first_claimant.claims[found.first_claim].value == claimant.claims[found.second_claim].value;
     let by = if same { "" } else { " by another header" };
     let (message, help) = if first == second {
         let message = format!("{} is claimed already{by}", found.claim);
-        (message, format!("the first claim is {}:{there}", owner.file))
+        (message, format!("the first claim is {}:{there}", first_claimant.file))
     } else {
         let message = format!(
             "tenant `{}` claims {}, which tenant `{}` claims already{by}",
-            claimant.id.value, found.claim, owner.id.value
+            claimant.id.value, found.claim, first_claimant.id.value
         );
         let remedy = if same {
             "give one of them another host, path_prefix or header value"
         } else {
             "use one header name for all tenants of this host and path"
         };
-        (message, format!("the first claim is {}:{there}; {remedy}", owner.file))
+        (message, format!("the first claim is {}:{there}; {remedy}", first_claimant.file))
     };
     Conflict { first, second, diagnostic: claimant.error(here, message, help) }
 }
 
 /// Claims by host. Labels are in reverse order, so that hosts with the same suffix are adjacent.
-type Hosts<'d> = BTreeMap<String, Vec<(usize, &'d Located<Claim>)>>;
+type Hosts<'d> = BTreeMap<String, Vec<(usize, &'d Located<TenantMatch>)>>;
 
 /// Returns the tenants that share a host although they must not.
 fn shared_hosts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
@@ -130,21 +126,26 @@ fn shared_host(
                 diagnostic: tenant.error(location, message, help),
             });
         };
-        let (first, theirs) = overlapping(hosts, host, at)?;
+        let (first, other_host) = overlapping(hosts, host, at)?;
         let other = &tenants[first].id.value;
         let own = &tenant.id.value;
         let message = format!(
             "`receive = \"allowed\"`, but tenant `{other}` shares the host `{host}` of tenant `{own}`"
         );
-        let help = format!("see {}:{}: give it a host of its own", tenants[first].file, theirs.location);
+        let help = format!("see {}:{}: give it a host of its own", tenants[first].file, other_host.location);
         Some(Conflict { first, second: at, diagnostic: tenant.error(location, message, help) })
     })
 }
 
 /// Returns a claim of a tenant other than `at` that matches some of the hosts that `host` matches.
-fn overlapping<'d>(hosts: &Hosts<'d>, host: &HostPattern, at: usize) -> Option<(usize, &'d Located<Claim>)> {
-    let other =
-        |claims: &Vec<(usize, &'d Located<Claim>)>| claims.iter().find(|(tenant, _)| *tenant != at).copied();
+fn overlapping<'d>(
+    hosts: &Hosts<'d>,
+    host: &HostPattern,
+    at: usize,
+) -> Option<(usize, &'d Located<TenantMatch>)> {
+    let other = |claims: &Vec<(usize, &'d Located<TenantMatch>)>| {
+        claims.iter().find(|(tenant, _)| *tenant != at).copied()
+    };
     let name = reversed_labels(host);
     let same = hosts.get(&name).and_then(other);
     let under = || {
@@ -177,7 +178,7 @@ impl Claimant<'_> {
     }
 }
 
-fn claim_values(claims: &[Located<Claim>]) -> Vec<Claim> {
+fn claim_values(claims: &[Located<TenantMatch>]) -> Vec<TenantMatch> {
     claims.iter().map(|claim| claim.value.clone()).collect()
 }
 
@@ -195,7 +196,7 @@ pub(super) fn build_policy(
     Some(Policy {
         client_authorities: ClientAuthorities::build(gates),
         fleet: fleet.fleet().clone(),
-        claims: Claims::build(claims).ok()?,
+        claims: TenantMatcher::build(claims).ok()?,
         tenants: tenants.into_iter().map(|(_, tenant)| tenant).collect(),
         digest,
     })

@@ -44,15 +44,11 @@ pub(super) struct FleetParseResult {
 /// others.
 #[derive(Debug, Default)]
 pub(super) struct FleetNames {
-    /// The regions.
     pub(super) regions: BTreeSet<RegionName>,
-    /// The sets of countries.
     pub(super) sets: BTreeSet<SetName>,
-    /// The labels of the regions.
     pub(super) labels: BTreeSet<Label>,
 }
 
-/// Reads a fleet document.
 pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
     let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
     let table = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS));
@@ -135,12 +131,10 @@ impl FleetDocument {
         &self.fleet
     }
 
-    /// Returns the digest of its contents.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// Returns the sets of countries.
     pub(super) fn sets(&self) -> &CountrySets {
         &self.sets
     }

@@ -90,7 +90,7 @@ impl<'r> DocumentSelection<'r> {
         let mut has_unidentified = false;
         let mut diagnostics = Vec::new();
         for read in &reading.tenants {
-            let Some(id) = before.owner(read) else {
+            let Some(id) = before.tenant_id(read) else {
                 has_unidentified = true;
                 continue;
             };
@@ -162,7 +162,7 @@ impl<'r> DocumentSelection<'r> {
             match (candidates.new, candidates.last_good) {
                 (Some((document, tenant)), _) => tenants.push((document, Arc::clone(tenant))),
                 (None, Some(document)) => {
-                    let tenant = resolve_kept(document, fleet, &mut outcome.diagnostics);
+                    let tenant = resolve_previous(document, fleet, &mut outcome.diagnostics);
                     tenants.push((document, Arc::new(tenant)));
                     outcome.kept.push(id);
                 }
@@ -214,7 +214,7 @@ impl<'r> PreviousDocuments<'r> {
 
     /// Returns the tenant of a document: by its id, else by the previous tenant of its file, else by the
     /// file's name.
-    fn owner(&self, read: &ParsedTenant) -> Option<TenantId> {
+    fn tenant_id(&self, read: &ParsedTenant) -> Option<TenantId> {
         let name = &*read.file;
         let own = read.reading.id.as_ref().map(|id| &id.value);
         let known = own.or_else(|| self.by_file.get(name).copied()).cloned();
@@ -232,7 +232,7 @@ fn claimant(document: &TenantDocument) -> Claimant<'_> {
 }
 
 /// Resolves a document that was valid before in `fleet`.
-fn resolve_kept(document: &TenantDocument, fleet: &FleetDocument, found: &mut Vec<Diagnostic>) -> Tenant {
+fn resolve_previous(document: &TenantDocument, fleet: &FleetDocument, found: &mut Vec<Diagnostic>) -> Tenant {
     let diagnostics = Diagnostics::new(&document.file);
     check_names(document, &fleet.names(), &diagnostics);
     let tenant = resolve(document, fleet, &diagnostics);

@@ -10,7 +10,8 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Locat
 
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, BudgetLimit, Claim, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId,
+    AddressMask, Budget, BudgetLimit, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId,
+    TenantMatch,
 };
 use crate::rules::limits;
 
@@ -41,7 +42,7 @@ pub struct TenantDocument {
     pub(super) file: Arc<str>,
     pub(super) id: Located<TenantId>,
     pub(super) version: Located<DocumentVersion>,
-    pub(super) claims: Arc<[Located<Claim>]>,
+    pub(super) claims: Arc<[Located<TenantMatch>]>,
     pub(super) residency: Rules,
     pub(super) routes: Vec<RouteRules>,
     pub(super) pools: ByRegion,
@@ -88,17 +89,14 @@ impl TenantDocument {
         &self.file
     }
 
-    /// Returns the tenant's id.
     pub fn id(&self) -> &TenantId {
         &self.id.value
     }
 
-    /// Returns the version.
     pub fn version(&self) -> DocumentVersion {
         self.version.value
     }
 
-    /// Returns the digest of the contents.
     pub fn digest(&self) -> Digest {
         self.digest
     }
@@ -130,9 +128,9 @@ impl TenantDocument {
 
     /// Returns whether both documents claim the same requests.
     pub fn has_claims_of(&self, other: &Self) -> bool {
-        let [own, theirs] = [self, other].map(|document| document.claims.iter().map(|claim| &claim.value));
+        let [own, others] = [self, other].map(|document| document.claims.iter().map(|claim| &claim.value));
         let is_exclusive = |document: &Self| document.exclusive_hosts().is_some();
-        own.eq(theirs) && is_exclusive(self) == is_exclusive(other)
+        own.eq(others) && is_exclusive(self) == is_exclusive(other)
     }
 
     /// Returns the files of certificate authorities that the pools name.

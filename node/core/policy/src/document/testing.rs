@@ -47,12 +47,10 @@ pub fn tenant_known_by(id: &str, recognised: &str, residency: &str) -> Source {
     Source::new(format!("tenants/{id}.toml"), text)
 }
 
-/// Returns the fleet document.
 pub fn fleet_source() -> Source {
     Source::new("fleet.toml", FLEET)
 }
 
-/// Returns the parsed fleet document.
 pub fn fleet() -> Arc<FleetDocument> {
     check_fleet(&fleet_source()).0.unwrap()
 }
@@ -110,7 +108,6 @@ impl Example {
         Self { source, files: BTreeMap::new() }
     }
 
-    /// Adds a file.
     pub fn file(mut self, path: &str, contents: impl Into<Vec<u8>>) -> Self {
         self.files.insert(path.to_owned(), contents.into().into());
         self

@@ -174,8 +174,8 @@ proptest! {
             load_or_keep_previous(Some(&before.documents), &fleet_source(), &tenants, &mut DocumentCache::default());
         let policy = after.loaded.unwrap().policy;
         prop_assert!(policy.tenant_by_id(&"b".parse().unwrap()).is_some());
-        let told = after.kept.len() + after.absent.len();
+        let reported = after.kept.len() + after.absent.len();
         prop_assert_eq!(policy.tenants.len() + after.absent.len() >= 2, true);
-        prop_assert_eq!(told > 0, after.diagnostics.iter().any(Diagnostic::is_error));
+        prop_assert_eq!(reported > 0, after.diagnostics.iter().any(Diagnostic::is_error));
     }
 }

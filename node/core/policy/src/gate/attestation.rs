@@ -64,7 +64,7 @@ impl Attestation {
 
     /// Adds it to the headers of a relayed request.
     pub fn write(self, headers: &mut Headers) {
-        let word =
+        let field =
             |part: Option<Fingerprint>| part.map_or_else(|| "-".to_owned(), |part| format!("{:x}", part.0));
         let keys = if self.has_bearer_key {
             "bearer"
@@ -73,7 +73,7 @@ impl Attestation {
         } else {
             "-"
         };
-        headers.insert_known(HEADER, [SCHEME, &word(self.verifier), &word(self.ask), keys].join(" "));
+        headers.insert_known(HEADER, [SCHEME, &field(self.verifier), &field(self.ask), keys].join(" "));
     }
 
     /// Moves the API keys in named headers to further lines of a written attestation. The serving node removes these
@@ -124,15 +124,15 @@ impl Attestation {
     }
 
     fn parse(value: &[u8]) -> Option<Self> {
-        let mut words = str::from_utf8(value).ok()?.split(' ');
-        words.next().filter(|scheme| *scheme == SCHEME)?;
-        let mut part = || match words.next()? {
+        let mut fields = str::from_utf8(value).ok()?.split(' ');
+        fields.next().filter(|scheme| *scheme == SCHEME)?;
+        let mut part = || match fields.next()? {
             "-" => Some(None),
             digits => u128::from_str_radix(digits, 16).ok().map(|number| Some(Fingerprint(number))),
         };
         let verifier = part()?;
         let ask = part()?;
-        let keys = words.next()?;
+        let keys = fields.next()?;
         Some(Self { verifier, ask, has_api_keys: keys != "-", has_bearer_key: keys == "bearer" })
     }
 }

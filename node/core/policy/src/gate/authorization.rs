@@ -62,7 +62,6 @@ pub enum CertificateRefusal {
     Purpose,
     /// It is not valid yet.
     Early,
-    /// It has expired.
     Expired,
     /// It is valid, but has none of the consumer's `subjects`.
     Subject,
@@ -171,15 +170,15 @@ fn by_token(
     permits: impl Fn(&Grant<'_>) -> bool,
 ) -> Result<Caller, Denial> {
     let all = gate.consumers.all();
-    let mut owners = token.consumers.iter().filter(|(at, _)| reads(&all[*at], place));
-    let (first, _) = owners.clone().next().ok_or(Denial::Unauthenticated(PLACE))?;
+    let mut consumers = token.consumers.iter().filter(|(at, _)| reads(&all[*at], place));
+    let (first, _) = consumers.clone().next().ok_or(Denial::Unauthenticated(PLACE))?;
     if now >= token.valid.end {
         return Err(Denial::Expired(*first));
     } else if now < token.valid.start {
         return Err(Denial::Unauthenticated("early"));
     }
     let permitted =
-        owners.find(|(at, scopes)| permits(&Grant { consumer: &all[*at], scopes, claims: &token.claims }));
+        consumers.find(|(at, scopes)| permits(&Grant { consumer: &all[*at], scopes, claims: &token.claims }));
     let (at, _) = permitted.ok_or(Denial::NotPermitted(*first))?;
     let subject = token.subject.clone();
     Ok(Caller { consumer: *at, subject, is_bearer: place.is_none(), place: position(&all[*at], place) })
@@ -215,7 +214,6 @@ impl CertificateRefusal {
 }
 
 impl Denial {
-    /// Returns the reason for the refusal.
     pub fn reason(&self) -> Reason {
         match self {
             Self::Unauthenticated(_) | Self::MissingKey(MissingKey { key: WantedKey::Replacement, .. }) => {

@@ -50,13 +50,13 @@ impl<T: Clone> CredentialCache<T> {
         } else {
             credential
         };
-        let is_wanted = |entry: &Entry<T>| {
+        let is_match = |entry: &Entry<T>| {
             entry.gate == gate.digest
                 && entry.is_digest == is_digest
                 && is_equal(&entry.credential, credential)
         };
         if let Some(set) = self.sets.get_mut(set_of(credential))
-            && let Some(at) = set.iter().position(is_wanted)
+            && let Some(at) = set.iter().position(is_match)
         {
             if set[at].keys_version == keys_version {
                 if at > 0 {
@@ -133,9 +133,9 @@ mod tests {
         let large = vec![b'x'; 4 * WHOLE_BYTES_MAX];
         assert_eq!(cache.get_or_verify(&gate, 0, &large, || Ok::<_, ()>(7)), Ok(7));
         assert_eq!(cache.get_or_verify(&gate, 0, &large, || Err(())), Ok(7));
-        let kept = cache.sets.iter().flatten().next().unwrap().credential.clone();
-        assert_eq!(kept.len(), 32);
-        assert_eq!(cache.get_or_verify(&gate, 0, &kept, || Err(())), Err(()));
+        let stored = cache.sets.iter().flatten().next().unwrap().credential.clone();
+        assert_eq!(stored.len(), 32);
+        assert_eq!(cache.get_or_verify(&gate, 0, &stored, || Err(())), Err(()));
     }
 
     #[test]

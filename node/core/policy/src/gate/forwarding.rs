@@ -27,7 +27,9 @@ pub fn add_identity(gate: &Gate, caller: Option<&Caller>, headers: &mut Headers)
 
 /// Removes the [reserved headers](Gate::reserved_headers) in every spelling.
 pub fn remove_reserved_headers(gate: &Gate, headers: &mut Headers) {
-    gate.reserved_headers.iter().for_each(|name| headers.remove_in_any_spelling(name));
+    for name in &gate.reserved_headers {
+        headers.remove_in_any_spelling(name);
+    }
 }
 
 /// Removes API keys, which neither authorizers nor backends receive. Tokens stay, because backends read them.

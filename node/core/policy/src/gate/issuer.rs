@@ -66,7 +66,6 @@ impl IssuerState {
         }
     }
 
-    /// Returns the trusted keys.
     pub fn keys(&self) -> Option<&Arc<KeySet>> {
         self.keys.as_ref()
     }
@@ -112,30 +111,30 @@ impl IssuerState {
         self.keys.as_ref().is_some_and(|keys| keys.has_key(id))
     }
 
-    /// Returns when the next fetch begins, if tokens have asked for the keys `wanted`.
-    pub fn next_fetch(&self, wanted: &[KeyId]) -> Moment {
+    /// Returns when the next fetch begins, if tokens have asked for the keys `key_ids`.
+    pub fn next_fetch(&self, key_ids: &[KeyId]) -> Moment {
         let permitted = |id| if self.absent.contains(id) { self.absent_key_from } else { self.new_key_from };
-        wanted.iter().map(permitted).fold(self.due, Moment::min)
+        key_ids.iter().map(permitted).fold(self.due, Moment::min)
     }
 
     /// Records that a fetch begins.
-    pub fn begin_fetch(&mut self, wanted: &[KeyId], now: Moment) {
+    pub fn begin_fetch(&mut self, key_ids: &[KeyId], now: Moment) {
         self.is_fetching = true;
-        if wanted.iter().any(|id| !self.absent.contains(id)) {
+        if key_ids.iter().any(|id| !self.absent.contains(id)) {
             self.new_key_from = now + NEW_KEY_INTERVAL_MIN;
         }
         self.absent_key_from = now + ABSENT_KEY_INTERVAL_MIN;
     }
 
-    /// Records the result of a fetch, before whose beginning tokens had asked for the keys `wanted`.
-    pub fn end_fetch(&mut self, wanted: &[KeyId], keys: Option<KeySet>, now: Moment) {
+    /// Records the result of a fetch, before whose beginning tokens had asked for the keys `key_ids`.
+    pub fn end_fetch(&mut self, key_ids: &[KeyId], keys: Option<KeySet>, now: Moment) {
         self.is_fetching = false;
         let Some(keys) = keys else {
             (self.due, self.backoff) = (now + self.backoff, (self.backoff * 2).min(BACKOFF_MAX));
             self.keys.take_if(|_| now.since(self.fetched) >= KEYS_AGE_MAX);
             return;
         };
-        let earlier = self.absent.iter().filter(|id| !wanted.contains(id)).chain(wanted).copied();
+        let earlier = self.absent.iter().filter(|id| !key_ids.contains(id)).chain(key_ids).copied();
         let withdrawn = self.keys.iter().flat_map(|before| before.ids());
         let absent: Vec<_> = earlier.chain(withdrawn).filter(|id| !keys.has_key(*id)).collect();
         self.absent = absent[absent.len().saturating_sub(ABSENT_KEYS_MAX)..].into();

@@ -54,9 +54,9 @@ mod tests {
         let mut response: Headers =
             old.into_iter().chain(["www-authenticate"]).map(|name| (name, "1")).collect();
         assert!(error_page(&gate.general, &request, StatusCode::UNAUTHORIZED, &mut response).is_some());
-        let kept =
+        let expected =
             [("www-authenticate", "1"), ("vary", "Accept"), ("content-type", "text/plain; charset=utf-8")];
-        assert_eq!(response, lines(&kept));
+        assert_eq!(response, lines(&expected));
     }
 
     #[test]

@@ -138,7 +138,8 @@ enum Passage {
 /// Passes a request such as `GET /a` for `a.example` from 192.0.2.1 through all stages.
 fn pass(gate: &Gate, line: &str, headers: &[(&str, &str)]) -> Passage {
     let (method, target) = line.split_once(' ').unwrap();
-    let (method, mut target): (_, PathAndQuery) = (method.parse().unwrap(), target.parse().unwrap());
+    let method = method.parse().unwrap();
+    let mut target: PathAndQuery = target.parse().unwrap();
     let mut headers: Headers = headers.iter().copied().collect();
     let written = target.path().to_owned();
     let Ok(path) = path::read(&written) else { return Passage::Refused(Reason::BadRequest, None) };

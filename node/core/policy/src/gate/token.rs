@@ -202,10 +202,9 @@ impl<'t> Unverified<'t> {
         if kinds_of(media_type, &self.claims).any(|kind| !issuer.allowed_kinds.contains(&kind)) {
             return Err(TokenError::Invalid("kind"));
         }
-        let has_all = issuer
-            .claims
-            .iter()
-            .all(|wanted| wanted.name.find(&self.claims).is_some_and(|value| wanted.is_met_by(value)));
+        let has_all = issuer.claims.iter().all(|condition| {
+            condition.name.find(&self.claims).is_some_and(|value| condition.is_met_by(value))
+        });
         has_all.then_some(()).ok_or(TokenError::Invalid("claims"))
     }
 
@@ -253,8 +252,8 @@ impl<'t> Unverified<'t> {
             None => self.claim("scope").or_else(|| self.claim("scp")),
         };
         match claim {
-            Some(Value::String(words)) => {
-                words.split(' ').filter(|word| !word.is_empty()).map(Into::into).collect()
+            Some(Value::String(scopes)) => {
+                scopes.split(' ').filter(|scope| !scope.is_empty()).map(Into::into).collect()
             }
             Some(Value::Object(members)) => granted_names(members).map(Into::into).collect(),
             other => other.into_iter().flat_map(texts).map(Into::into).collect(),

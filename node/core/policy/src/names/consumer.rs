@@ -16,7 +16,6 @@ pub struct ConsumerNameError {
 }
 
 impl ConsumerName {
-    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -9,7 +9,6 @@ use std::str::FromStr;
 pub struct PoolIndex(pub u8);
 
 impl PoolIndex {
-    /// The unnamed pool.
     pub const UNNAMED: Self = Self(0);
 
     /// Returns the position among the named pools; `None` for the unnamed one.
@@ -28,7 +27,6 @@ pub struct PoolName(Box<str>);
 pub struct PoolNameError(String);
 
 impl PoolName {
-    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -19,7 +19,6 @@ pub struct TenantIdError {
 }
 
 impl TenantId {
-    /// Returns the id as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -6,13 +6,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// at all. Ordered from most to least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum AddressMask {
-    /// The full address.
     Full,
     /// The network of 24 bits (IPv4) or 48 bits (IPv6), which identifies a site or a street, but not a
     /// subscriber.
     #[default]
     Network,
-    /// No address.
     Nothing,
 }
 

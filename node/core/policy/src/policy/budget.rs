@@ -18,7 +18,6 @@ pub struct Budget {
     pub condition: ContentCondition,
     /// The consumer whose requests it counts; `None` for all requests.
     pub consumer: Option<ConsumerName>,
-    /// What it limits.
     pub limit: BudgetLimit,
     /// Whether requests beyond the limit are only counted, and not rejected.
     pub shadow: bool,

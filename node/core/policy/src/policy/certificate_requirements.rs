@@ -22,11 +22,8 @@ pub struct PresentedCertificate {
 /// A host of a tenant without a suitable certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFault {
-    /// The tenant.
     pub tenant: TenantId,
-    /// The host.
     pub host: HostPattern,
-    /// The problem.
     pub problem: CertificateProblem,
 }
 
@@ -40,9 +37,7 @@ pub enum CertificateProblem {
     /// One is also valid for a host of another tenant, and the host's own tenant restricts where
     /// requests are received.
     Shared {
-        /// The certificate's file.
         file: String,
-        /// The other tenant.
         other: TenantId,
         /// The other tenant's host.
         theirs: HostPattern,
@@ -132,7 +127,9 @@ impl<'p> Hosts<'p> {
             match host {
                 HostPattern::Exact(name) => {
                     add(&mut exact, name.as_str(), at);
-                    name.split_once('.').into_iter().for_each(|(_, parent)| add(&mut by_parent, parent, at));
+                    if let Some((_, parent)) = name.split_once('.') {
+                        add(&mut by_parent, parent, at);
+                    }
                 }
                 HostPattern::Wildcard(suffix) => add(&mut wildcards, suffix.as_str(), at),
             }

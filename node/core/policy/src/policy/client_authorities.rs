@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::claims::{Claim, Claims, suffixes};
+use super::tenant_matcher::{TenantMatch, TenantMatcher, suffixes};
 use crate::names::HostPattern;
 use crate::rules::Gate;
 
@@ -28,7 +28,9 @@ pub struct AuthorityNames {
 
 impl ClientAuthorities {
     /// Indexes the gates of tenants by their claims.
-    pub fn build<'t>(tenants: impl Iterator<Item = (&'t Gate, impl Iterator<Item = &'t Claim>)>) -> Self {
+    pub fn build<'t>(
+        tenants: impl Iterator<Item = (&'t Gate, impl Iterator<Item = &'t TenantMatch>)>,
+    ) -> Self {
         let mut index = Self::default();
         for (gate, claims) in tenants.filter(|(gate, _)| gate.consumers.with_certificates().next().is_some())
         {
@@ -50,7 +52,7 @@ impl ClientAuthorities {
 
     /// Returns the authorities to name to a client of a server name (lower case, empty for none), if it is asked for
     /// a certificate. `claims` are those of all tenants.
-    pub fn for_server_name(&self, claims: &Claims, name: &str) -> Option<AuthorityNames> {
+    pub fn for_server_name(&self, claims: &TenantMatcher, name: &str) -> Option<AuthorityNames> {
         let has_hosts = !self.exact.is_empty() || !self.wildcard.is_empty();
         if has_hosts && !claims.has_host(name) {
             // The connection can carry requests for any tenant, and must not reveal all of them.
@@ -114,7 +116,7 @@ mod tests {
 
     /// Returns the names for a client of `server_name`. Each tenant has a host, or `""` for all, and authorities.
     fn named(tenants: &[(&str, &[&str])], server_name: &str) -> Option<String> {
-        let claim = |at: usize| Claim {
+        let claim = |at: usize| TenantMatch {
             host: tenants[at].0.parse().ok(),
             path_prefix: graticule_node_http::path_prefix::PathPrefix::new(&format!("/{at}")),
             header: None,
@@ -125,8 +127,10 @@ mod tests {
         let with_gates =
             gates.iter().zip(&claims).filter_map(|(gate, claims)| Some((gate.as_ref()?, claims.iter())));
         let index = ClientAuthorities::build(with_gates);
-        let names = index
-            .for_server_name(&Claims::build((0..).map(TenantIndex).zip(&claims)).unwrap(), server_name)?;
+        let names = index.for_server_name(
+            &TenantMatcher::build((0..).map(TenantIndex).zip(&claims)).unwrap(),
+            server_name,
+        )?;
         Some(names.iter().map(String::from_utf8_lossy).collect::<Vec<_>>().join(" "))
     }
 

@@ -4,27 +4,22 @@ use graticule_node_http::headers::Headers;
 use graticule_node_http::path_prefix::PathPrefix;
 use http::Method;
 
-use super::{HeaderClaim, PoolIndex};
+use super::{HeaderMatch, PoolIndex};
 
 /// The properties of a request that content rules match.
 #[derive(Debug, Clone, Copy)]
 pub struct Content<'a> {
-    /// The method.
     pub method: &'a Method,
     /// The path, normalized as in [`path`](graticule_node_http::path).
     pub path: &'a str,
     /// The part of the target after `?`, unchanged; empty if there is none.
     pub query: &'a str,
-    /// The headers.
     pub headers: &'a Headers,
 }
 
-/// A content rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentRule {
-    /// The requests that it matches.
     pub condition: ContentCondition,
-    /// The pools for these requests.
     pub split: TrafficSplit,
 }
 
@@ -36,17 +31,16 @@ pub struct ContentCondition {
     /// The methods; empty for all.
     pub methods: Vec<Method>,
     /// The required header, with a value.
-    pub header: Option<HeaderClaim>,
+    pub header: Option<HeaderMatch>,
     /// The required query parameter, with a value.
-    pub query: Option<QueryClaim>,
+    pub query: Option<QueryMatch>,
     /// The required cookie, with a value.
-    pub cookie: Option<CookieClaim>,
+    pub cookie: Option<CookieMatch>,
 }
 
 /// A cookie `name=value`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CookieClaim {
-    /// Its name.
+pub struct CookieMatch {
     pub name: Box<str>,
     /// Its value, without quotes.
     pub value: Box<str>,
@@ -54,10 +48,8 @@ pub struct CookieClaim {
 
 /// A query parameter `name=value`, both percent-encoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueryClaim {
-    /// Its name.
+pub struct QueryMatch {
     pub name: Box<str>,
-    /// Its value.
     pub value: Box<str>,
 }
 
@@ -68,7 +60,6 @@ pub struct TrafficSplit(Vec<PoolShare>);
 /// One pool's share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PoolShare {
-    /// The pool.
     pub pool: PoolIndex,
     /// The weight, relative to the sum of all weights.
     pub weight: u32,
@@ -88,7 +79,6 @@ impl TrafficSplit {
         Self(vec![PoolShare { pool, weight: 1 }])
     }
 
-    /// Returns the shares.
     pub fn shares(&self) -> &[PoolShare] {
         const UNNAMED: &[PoolShare] = &[PoolShare { pool: PoolIndex::UNNAMED, weight: 1 }];
         if self.0.is_empty() { UNNAMED } else { &self.0 }
@@ -126,11 +116,11 @@ impl ContentCondition {
     }
 }
 
-fn has(headers: &Headers, header: &HeaderClaim) -> bool {
+fn has(headers: &Headers, header: &HeaderMatch) -> bool {
     headers.get_all(header.name.as_str()).any(|value| header.matches_value(value))
 }
 
-impl CookieClaim {
+impl CookieMatch {
     fn matches(&self, headers: &Headers) -> bool {
         let mut cookies = headers.get_all("cookie").flat_map(|line| line.split(|byte| *byte == b';'));
         cookies.any(|cookie| match cookie.trim_ascii().strip_prefix(self.name.as_bytes()) {
@@ -140,7 +130,7 @@ impl CookieClaim {
     }
 }
 
-impl QueryClaim {
+impl QueryMatch {
     fn matches(&self, query: &str) -> bool {
         let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         pairs.any(|(name, value)| {
@@ -177,11 +167,11 @@ mod tests {
         ContentCondition {
             path_prefix: PathPrefix::new("/api"),
             methods: vec![Method::GET, Method::POST],
-            header: Some(HeaderClaim {
+            header: Some(HeaderMatch {
                 name: HeaderName::from_static("x-canary"),
                 value: HeaderValue::from_static("1"),
             }),
-            query: Some(QueryClaim { name: "v".into(), value: "2".into() }),
+            query: Some(QueryMatch { name: "v".into(), value: "2".into() }),
             cookie: None,
         }
     }
@@ -208,7 +198,7 @@ mod tests {
 
     #[test]
     fn query_parameter_matches_in_any_encoding() {
-        let claim = |name: &str, value: &str| QueryClaim { name: name.into(), value: value.into() };
+        let claim = |name: &str, value: &str| QueryMatch { name: name.into(), value: value.into() };
         for query in ["v=2", "%76=%32", "a=b&v=%32"] {
             assert!(claim("v", "2").matches(query), "{query}");
         }
@@ -223,7 +213,7 @@ mod tests {
 
     #[test]
     fn cookie_matches_by_its_whole_name_and_value() {
-        let claim = CookieClaim { name: "canary".into(), value: "1".into() };
+        let claim = CookieMatch { name: "canary".into(), value: "1".into() };
         let matches = |line: &str| claim.matches(&Headers::from_iter([("cookie", line)]));
         assert!(["canary=1", "a=b; canary=1;c=d", "canary=\"1\""].into_iter().all(matches));
         assert!(

@@ -11,9 +11,7 @@ use super::{DocumentVersion, Signer};
 /// The validated fleet document.
 #[derive(Debug, Clone)]
 pub struct Fleet {
-    /// Its version.
     pub version: DocumentVersion,
-    /// The name of the mesh.
     pub mesh: MeshName,
     /// All regions, ordered by name, at most [`REGIONS_MAX`](graticule_node_base::RegionSet::REGIONS_MAX); a
     /// [`RegionIndex`] is a position here.
@@ -27,11 +25,9 @@ pub struct Fleet {
 /// One region of the fleet.
 #[derive(Debug, Clone)]
 pub struct Region {
-    /// Its name.
     pub name: RegionName,
     /// The country whose law applies there.
     pub country: Country,
-    /// Its location.
     pub coordinates: Coordinates,
     /// Its labels, which rules can refer to.
     pub labels: BTreeSet<Label>,

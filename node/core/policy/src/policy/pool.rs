@@ -19,7 +19,6 @@ pub use health_check::{CheckKind, HealthCheck};
 pub struct Pool {
     /// The backends, at least one, at most [`Pool::BACKENDS_MAX`].
     pub backends: Vec<Backend>,
-    /// The load balancing algorithm.
     pub balance: Balance,
     /// The protocol of the connections to backends.
     pub protocol: Protocol,
@@ -93,26 +92,21 @@ pub enum HeaderCase {
 /// A server, or all servers behind one name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Backend {
-    /// The address or name.
     pub host: BackendHost,
-    /// The port.
     pub port: u16,
     /// The share relative to other backends, 1 to [`Backend::WEIGHT_MAX`]; for a name, the share of each
     /// address.
     pub weight: u32,
 }
 
-/// The host of a backend.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackendHost {
-    /// An IP address.
     Address(IpAddr),
     /// All addresses that a DNS name resolves to.
     Name(Box<str>),
 }
 
 impl Backend {
-    /// Maximum weight.
     pub const WEIGHT_MAX: u32 = 1_000;
 }
 
@@ -194,7 +188,6 @@ pub enum HashKey {
 /// The protocol of the connections to a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Protocol {
-    /// HTTP/1.1.
     #[default]
     Http1,
     /// HTTP/2: by prior knowledge, or by ALPN with TLS.
@@ -250,7 +243,6 @@ impl Default for PoolLimits {
 /// The conditions under which a request is sent to another backend of the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetryRule {
-    /// Maximum number of retries.
     pub retries_max: u32,
     /// Maximum delay before the first retry; doubled for each further retry, up to ten times this value.
     pub backoff: Duration,

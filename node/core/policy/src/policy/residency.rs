@@ -22,7 +22,6 @@ pub struct Residency {
 pub struct Route {
     /// The paths that they apply to.
     pub path_prefix: PathPrefix,
-    /// The rules.
     pub residency: Residency,
 }
 

@@ -14,7 +14,6 @@ use super::TenantId;
 pub struct Signer {
     /// The name, for the record of changes.
     pub name: SignerName,
-    /// The public key.
     pub key: SignerKey,
     /// The tenants whose documents the signer may sign; `None` for all.
     pub tenants: Option<BTreeSet<TenantId>>,
@@ -35,12 +34,10 @@ impl Signer {
     }
 }
 
-/// The name of a signer.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SignerName(Box<str>);
 
 impl SignerName {
-    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -6,19 +6,17 @@ use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::{
-    AddressMask, Budget, Claim, Content, ContentRule, DocumentVersion, Gate, Permission, Pool, PoolIndex,
-    PoolName, RequestLimits, Residency, Route, TenantId, TrafficSplit,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Permission, Pool, PoolIndex, PoolName,
+    RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
 };
 
 /// The validated document of one tenant.
 #[derive(Debug, Clone)]
 pub struct Tenant {
-    /// Its id.
     pub id: TenantId,
-    /// The document's version.
     pub version: DocumentVersion,
     /// The claims that its requests are recognised by, as written.
-    pub claims: Vec<Claim>,
+    pub claims: Vec<TenantMatch>,
     /// Where it may be served, for requests that no route matches.
     pub residency: Residency,
     /// Rules for some of its paths, longest path prefix first.
@@ -154,7 +152,6 @@ impl Tenant {
 /// The pools with one name.
 #[derive(Debug, Clone)]
 pub struct NamedPools {
-    /// The name.
     pub name: PoolName,
     /// The pools, at most one for each region, ordered by region.
     pub pools: Vec<(RegionIndex, Pool)>,

@@ -10,8 +10,8 @@ use graticule_geo::{Coordinates, Country};
 use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::{
-    Claim, Claims, ClientAuthorities, Digest, DocumentVersion, Fleet, HostPattern, Permission, Policy, Pool,
-    Region, Tenant, TenantId, TenantIndex,
+    ClientAuthorities, Digest, DocumentVersion, Fleet, HostPattern, Permission, Policy, Pool, Region, Tenant,
+    TenantId, TenantIndex, TenantMatch, TenantMatcher,
 };
 
 pub fn region(position: usize) -> RegionIndex {
@@ -72,7 +72,7 @@ pub fn fleet(regions: usize) -> Fleet {
 /// Returns a policy with these tenants in a fleet with this number of regions.
 pub fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
     tenants.sort_by(|a, b| a.id.cmp(&b.id));
-    let claim = |tenant: &Tenant| Claim {
+    let claim = |tenant: &Tenant| TenantMatch {
         host: Some(HostPattern::Exact(format!("{}.example", tenant.id))),
         path_prefix: None,
         header: None,
@@ -80,7 +80,7 @@ pub fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
     let claims = tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), vec![claim(tenant)]));
     Policy {
         fleet: fleet(regions),
-        claims: Claims::build(claims).unwrap(),
+        claims: TenantMatcher::build(claims).unwrap(),
         client_authorities: ClientAuthorities::default(),
         tenants: tenants.into_iter().map(Arc::new).collect(),
         digest: Digest([0; 32]),

@@ -46,7 +46,6 @@ pub enum AccessRule {
 /// What a client's credential proves.
 #[derive(Debug, Clone, Copy)]
 pub struct Grant<'a> {
-    /// The consumer.
     pub consumer: &'a Consumer,
     /// The scopes of the token, in addition to those of the consumer.
     pub scopes: &'a [Box<str>],

@@ -41,12 +41,9 @@ pub struct Consumers {
     places: Vec<CredentialPlace>,
 }
 
-/// One consumer.
 #[derive(Debug, Clone)]
 pub struct Consumer {
-    /// Its name.
     pub name: ConsumerName,
-    /// How it proves its identity.
     pub credential: Credential,
     /// Where its credentials may be sent, in addition to the standard headers.
     pub places: Vec<CredentialPlace>,
@@ -59,7 +56,6 @@ pub struct Consumer {
 /// The kind of credential of a consumer.
 #[derive(Debug, Clone)]
 pub enum Credential {
-    /// An API key.
     Key,
     /// A JSON Web Token.
     Token(Box<TokenIssuer>),
@@ -98,7 +94,6 @@ pub enum TokenKind {
 /// A claim that a token must have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimCondition {
-    /// Its name.
     pub name: ClaimName,
     /// The accepted values.
     pub values: Vec<Value>,
@@ -116,7 +111,6 @@ pub enum TokenKeys {
 /// Where keys are fetched. Consumers with equal sources share the keys, also across tenants.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeySource {
-    /// The URL.
     pub location: KeyLocation,
     /// The certificates, in DER, by which the server is verified; empty for the public authorities.
     pub authorities: Arc<[Vec<u8>]>,
@@ -129,7 +123,6 @@ pub struct KeySource {
 pub enum KeyLocation {
     /// The issuer, whose discovery document names the key set.
     Discovery(Box<str>),
-    /// The key set.
     KeySet(Box<str>),
 }
 
@@ -170,7 +163,6 @@ impl Consumers {
         &self.all
     }
 
-    /// Returns the consumer with this name.
     pub fn named(&self, name: &str) -> Option<&Consumer> {
         self.all.get(self.position(name)?)
     }
@@ -202,8 +194,8 @@ impl Consumers {
 
     /// Returns the position of the consumer that has this API key.
     pub fn with_key(&self, key: &[u8]) -> Option<usize> {
-        let wanted = self.has_key_consumers().then(|| ApiKeyDigest::of(key))?;
-        let found = self.keys.binary_search_by(|(digest, _)| digest.cmp(&wanted)).ok()?;
+        let key_digest = self.has_key_consumers().then(|| ApiKeyDigest::of(key))?;
+        let found = self.keys.binary_search_by(|(digest, _)| digest.cmp(&key_digest)).ok()?;
         Some(self.keys[found].1 as usize)
     }
 
@@ -294,7 +286,6 @@ impl KeyLocation {
 }
 
 impl ApiKeyDigest {
-    /// Returns the digest of a key.
     pub fn of(key: &[u8]) -> Self {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(digest(&SHA256, key).as_ref());
@@ -403,16 +394,16 @@ mod tests {
 
         #[test]
         fn every_key_identifies_its_own_consumer_and_its_digest_none(
-            owners in prop::collection::btree_map("[a-z]{1,8}", "[a-d]", 1..12),
+            consumer_by_key in prop::collection::btree_map("[a-z]{1,8}", "[a-d]", 1..12),
         ) {
             let consumer = |name: &str| {
-                let keys: Vec<_> = owners.iter().filter(|(_, owner)| *owner == name).map(|(key, _)| key_digest(key)).collect();
+                let keys: Vec<_> = consumer_by_key.iter().filter(|(_, consumer)| *consumer == name).map(|(key, _)| key_digest(key)).collect();
                 format!("consumers.{name}.keys = {keys:?}\n")
             };
             let gate = gate(&format!("{}access = 'anyone'", ["c", "a", "d", "b"].map(consumer).concat()));
-            for (key, owner) in &owners {
+            for (key, consumer) in &consumer_by_key {
                 let found = gate.consumers.with_key(key.as_bytes()).unwrap();
-                prop_assert_eq!(gate.consumers.all()[found].name.as_str(), owner);
+                prop_assert_eq!(gate.consumers.all()[found].name.as_str(), consumer);
                 prop_assert_eq!(gate.consumers.with_key(key_digest(key).as_bytes()), None);
             }
         }

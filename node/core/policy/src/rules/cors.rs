@@ -36,9 +36,7 @@ pub struct Cors {
 /// One or several origins, in the form in which browsers send them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OriginPattern {
-    /// All origins.
     Any,
-    /// One origin.
     Exact(Box<str>),
     /// The origins that have one label between a scheme and the rest of a host.
     OneLabel {

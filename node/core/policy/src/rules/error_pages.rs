@@ -46,7 +46,6 @@ impl RoutePolicy for ErrorPages {
 }
 
 impl ErrorPages {
-    /// Returns the page for a status.
     pub fn page(&self, status: StatusCode) -> Option<&Page> {
         let exact = self.by_status.iter().find(|(known, _)| *known == status.as_u16());
         let class = || self.by_class.iter().find(|(class, _)| *class == status.as_u16() / 100);

@@ -13,9 +13,7 @@ use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 /// A request that is not sent. It has no credentials; they are assumed to be valid.
 #[derive(Debug, Clone, Copy)]
 pub struct Hypothesis<'a> {
-    /// The method.
     pub method: &'a Method,
-    /// The path and query.
     pub target: &'a PathAndQuery,
     /// The client's address, if it is known.
     pub client: Option<IpAddr>,
@@ -30,7 +28,6 @@ pub struct Hypothesis<'a> {
 /// What one table of the gate does with a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stage {
-    /// The name of the stage.
     pub name: &'static str,
     /// The prefix of the route that has the table; `None` for the tenant.
     pub route: Option<String>,

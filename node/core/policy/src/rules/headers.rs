@@ -65,13 +65,16 @@ impl RoutePolicy for HeaderRules {
 impl HeaderRules {
     /// Changes the headers of a request. Spellings with `_` are removed too.
     pub fn apply_to_request(&self, headers: &mut Headers) {
-        self.names.iter().for_each(|name| headers.remove_in_any_spelling(name));
+        for name in &self.names {
+            headers.remove_in_any_spelling(name);
+        }
         headers.append_all(&self.lines);
     }
 
-    /// Changes the headers of a response.
     pub fn apply_to_response(&self, headers: &mut Headers) {
-        self.names.iter().for_each(|name| headers.remove(name));
+        for name in &self.names {
+            headers.remove(name);
+        }
         headers.append_all(&self.lines);
     }
 }

@@ -31,7 +31,6 @@ pub enum NetworkDenial<'n> {
     Denied {
         /// The path of the file; `None` for the tenant's document.
         file: Option<&'n str>,
-        /// The line of the entry.
         line: u32,
     },
     /// No entry of `allow` contains it.

@@ -21,9 +21,7 @@ use crate::effect::Effect;
 /// A response in place of a backend's.
 #[derive(Debug, Clone)]
 pub struct Respond {
-    /// Its status.
     pub status: StatusCode,
-    /// Its contents.
     pub response: FixedResponse,
     /// The value of `retry-after`.
     pub retry_after: Option<Duration>,
@@ -36,9 +34,7 @@ pub struct Respond {
 pub enum FixedResponse {
     /// A redirect to a path or URL, which replaces the route's prefix.
     Redirect(Box<str>),
-    /// A body.
     Page(Page),
-    /// No body.
     Empty,
 }
 

@@ -16,13 +16,11 @@ pub struct Diagnostic {
     pub column: u32,
     /// Whether it prevents the document from being used.
     pub severity: Severity,
-    /// The problem.
     pub message: String,
     /// The suggested solution.
     pub help: Option<String>,
 }
 
-/// The severity of a diagnostic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// The document cannot be used.

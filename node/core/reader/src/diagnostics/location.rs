@@ -9,7 +9,6 @@ pub enum Location {
     Document,
     /// A character of the text. Lines and columns start at 1.
     Text {
-        /// The line.
         line: u32,
         /// The column, in characters.
         column: u32,
@@ -21,9 +20,7 @@ pub enum Location {
 /// A value with its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Located<T> {
-    /// The value.
     pub value: T,
-    /// The location.
     pub location: Location,
 }
 

@@ -22,7 +22,6 @@ pub(super) struct Differences {
 }
 
 impl Difference {
-    /// Creates a difference with this effect.
     pub(super) fn new(effect: Effect, text: impl Into<String>) -> Self {
         Self { effect, text: text.into() }
     }
@@ -30,8 +29,8 @@ impl Difference {
 
 impl Differences {
     /// Adds what is said of a thing.
-    pub(super) fn add(&mut self, effect: Effect, thing: &str, said: &str) {
-        self.insert(effect, thing, format!(" {said}"));
+    pub(super) fn add(&mut self, effect: Effect, subject: &str, predicate: &str) {
+        self.insert(effect, subject, format!(" {predicate}"));
     }
 
     /// Adds the differences of a part: `pool in eu-central: retry.backoff 50ms instead of 25ms`.
@@ -42,7 +41,6 @@ impl Differences {
         }
     }
 
-    /// Returns whether there are no differences.
     pub(super) fn is_empty(&self) -> bool {
         self.names.is_empty()
     }
@@ -50,15 +48,15 @@ impl Differences {
     /// Returns one sentence for all things of which the same is said.
     pub(super) fn sentences(self) -> impl Iterator<Item = Difference> {
         let names = self.names.into_iter();
-        names.map(|((effect, noun, said), names)| Difference {
+        names.map(|((effect, noun, predicate), names)| Difference {
             effect,
-            text: format!("{}{said}", listed(&noun, &names)),
+            text: format!("{}{predicate}", listed(&noun, &names)),
         })
     }
 
-    fn insert(&mut self, effect: Effect, thing: &str, said: String) {
-        let (noun, name) = thing.split_once(' ').unwrap_or(("", thing));
-        self.names.entry((effect, noun.to_owned(), said)).or_default().push(name.to_owned());
+    fn insert(&mut self, effect: Effect, subject: &str, predicate: String) {
+        let (noun, name) = subject.split_once(' ').unwrap_or(("", subject));
+        self.names.entry((effect, noun.to_owned(), predicate)).or_default().push(name.to_owned());
     }
 }
 

@@ -18,7 +18,6 @@ pub(super) struct Part {
     is_permission: bool,
 }
 
-/// Creates a part with a value.
 pub(super) fn value(value: &(impl ToString + ?Sized)) -> Part {
     Part { value: value.to_string(), ..Part::default() }
 }
@@ -37,7 +36,6 @@ impl Part {
         self
     }
 
-    /// Adds several parts.
     pub(super) fn with_all(self, parts: impl IntoIterator<Item = (String, Self)>) -> Self {
         parts.into_iter().fold(self, |all, (name, part)| all.with(name, part))
     }
@@ -49,24 +47,24 @@ impl Part {
 
     /// Returns how `after` differs.
     pub(super) fn differences(&self, after: &Self) -> Differences {
-        let mut found = Differences::default();
+        let mut differences = Differences::default();
         for (name, versions) in paired(&self.parts, &after.parts) {
             match versions {
-                Versions::Added(new) => found.add(new.effect(Effect::Widens), name, &new.added()),
-                Versions::Removed(old) => found.add(old.effect(Effect::Narrows), name, "removed"),
-                Versions::Both(old, new) => old.compare(new, name, &mut found),
+                Versions::Added(new) => differences.add(new.effect(Effect::Widens), name, &new.added()),
+                Versions::Removed(old) => differences.add(old.effect(Effect::Narrows), name, "removed"),
+                Versions::Both(old, new) => old.compare(new, name, &mut differences),
             }
         }
-        found
+        differences
     }
 
     /// Adds how the later version `after` of the part `name` differs.
-    fn compare(&self, after: &Self, name: &str, found: &mut Differences) {
+    fn compare(&self, after: &Self, name: &str, differences: &mut Differences) {
         if self.value != after.value {
-            let said = format!("{} instead of {}", after.value, self.value);
-            found.add(after.effect(Effect::Widens), name, &said);
+            let predicate = format!("{} instead of {}", after.value, self.value);
+            differences.add(after.effect(Effect::Widens), name, &predicate);
         }
-        found.add_part(name, self.differences(after).sentences());
+        differences.add_part(name, self.differences(after).sentences());
     }
 
     /// Says that the part is new, with its value if it has one.
@@ -97,8 +95,9 @@ mod tests {
             .with("name", value("a"))
             .with("country", value("DE").permission())
             .with("limits", limits(20));
-        let found: Vec<_> = before.differences(&after).sentences().collect();
-        let texts: Vec<_> = found.iter().map(|found| (found.effect, found.text.as_str())).collect();
+        let differences: Vec<_> = before.differences(&after).sentences().collect();
+        let texts: Vec<_> =
+            differences.iter().map(|differences| (differences.effect, differences.text.as_str())).collect();
         assert_eq!(
             texts,
             [

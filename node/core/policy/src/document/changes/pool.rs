@@ -8,7 +8,6 @@ use crate::policy::{
     PoolLimits, Protocol, RetryRule,
 };
 
-/// Describes a pool.
 pub(super) fn description(pool: &Pool) -> Part {
     let Pool {
         backends,

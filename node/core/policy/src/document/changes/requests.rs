@@ -4,10 +4,10 @@ use graticule_node_http::path_prefix::PathPrefix;
 
 use super::part::{Part, value};
 use crate::document::tenant::{RawContentRule, UNNAMED};
-use crate::policy::{Claim, ContentCondition, HeaderClaim, PoolName};
+use crate::policy::{ContentCondition, HeaderMatch, PoolName, TenantMatch};
 
 /// Describes a claim: `host a.example/shop with x-tenant: acme`.
-pub(super) fn claim(claim: &Claim) -> String {
+pub(super) fn claim(claim: &TenantMatch) -> String {
     let path = claim.path_prefix.as_ref().map_or("", PathPrefix::as_str);
     match (&claim.host, &claim.header) {
         (Some(host), header) => format!("host {host}{path}{}", with_header(header.as_ref())),
@@ -44,15 +44,15 @@ pub(super) fn pools(rule: &RawContentRule) -> Part {
 /// Returns whether the rules that both versions have are in another order.
 pub(super) fn is_reordered(before: &[RawContentRule], after: &[RawContentRule]) -> bool {
     let [before, after] = [before, after].map(|rules| rules.iter().map(rule).collect::<Vec<String>>());
-    let kept_before = before.iter().filter(|rule| after.contains(rule));
-    kept_before.ne(after.iter().filter(|rule| before.contains(rule)))
+    let common_before = before.iter().filter(|rule| after.contains(rule));
+    common_before.ne(after.iter().filter(|rule| before.contains(rule)))
 }
 
-fn with_header(header: Option<&HeaderClaim>) -> String {
+fn with_header(header: Option<&HeaderMatch>) -> String {
     header.map_or_else(String::new, |header| format!(" with {}", header_text(header)))
 }
 
-fn header_text(header: &HeaderClaim) -> String {
+fn header_text(header: &HeaderMatch) -> String {
     format!("{}: {}", header.name, header.value.to_str().unwrap_or_default())
 }
 
@@ -66,15 +66,15 @@ mod tests {
 
     use super::*;
 
-    fn header() -> HeaderClaim {
-        HeaderClaim { name: HeaderName::from_static("x-tenant"), value: HeaderValue::from_static("acme") }
+    fn header() -> HeaderMatch {
+        HeaderMatch { name: HeaderName::from_static("x-tenant"), value: HeaderValue::from_static("acme") }
     }
 
     #[test]
     fn claims_are_described_by_their_conditions() {
         let described = |host: Option<&str>, path, header| {
             let host = host.map(|host| host.parse().unwrap());
-            claim(&Claim { host, path_prefix: PathPrefix::new(path), header })
+            claim(&TenantMatch { host, path_prefix: PathPrefix::new(path), header })
         };
         assert_eq!(described(Some("a.example"), "/shop", None), "host a.example/shop");
         assert_eq!(

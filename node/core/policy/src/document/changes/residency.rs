@@ -95,20 +95,20 @@ fn compare_region((name, region): RegionVersions<'_>, clients: &[Clients<'_>], f
     for some in clients {
         let (old, new) = tiers(some);
         if old != new {
-            changed.entry((new, said(old, new))).or_default().extend_from_slice(&some.countries);
+            changed.entry((new, tier_change(old, new))).or_default().extend_from_slice(&some.countries);
         }
     }
-    for ((new, (effect, said)), countries) in changed {
+    for ((new, (effect, predicate)), countries) in changed {
         let mut served = clients.iter().filter(|some| !some.after.all.is_empty());
         let is_for_all = served.all(|some| tiers(some).1 == new);
-        let whose =
+        let for_clients =
             if is_for_all { String::new() } else { format!(" for clients from {}", listed("", &countries)) };
-        found.add(effect, name.as_str(), &format!("{said}{whose}"));
+        found.add(effect, name.as_str(), &format!("{predicate}{for_clients}"));
     }
 }
 
 /// Returns what changes for a region that moves from tier `old` to tier `new`.
-fn said(old: Option<usize>, new: Option<usize>) -> (Effect, String) {
+fn tier_change(old: Option<usize>, new: Option<usize>) -> (Effect, String) {
     let tier = |tier: usize| format!("fallback tier {tier}");
     match (old, new) {
         (None, Some(0)) => (Effect::Widens, "allowed".to_owned()),
@@ -180,7 +180,7 @@ mod tests {
     fn only_a_change_between_permitted_and_forbidden_affects_permissions() {
         let changes =
             [(None, Some(0)), (None, Some(2)), (Some(1), None), (Some(2), Some(0)), (Some(0), Some(1))];
-        let found = changes.map(|(old, new)| said(old, new));
+        let found = changes.map(|(old, new)| tier_change(old, new));
         let expected = [
             (Effect::Widens, "allowed"),
             (Effect::Widens, "allowed in fallback tier 2"),

@@ -10,7 +10,7 @@ use super::differences::{Difference, listed};
 use super::versions::{Versions, paired};
 use super::{Changed, Effect, RegionVersions, TenantVersion, residency, tenant, tenants};
 use crate::document::LoadedDocuments;
-use crate::policy::{Claim, HostPattern, TenantId};
+use crate::policy::{HostPattern, TenantId, TenantMatch};
 
 /// Returns a difference for every tenant that takes over requests of others.
 pub(super) fn differences(
@@ -45,7 +45,7 @@ fn takeovers<'d>(before: &'d LoadedDocuments, after: &'d LoadedDocuments) -> Opt
     let all = paired(tenants(before), tenants(after)).map(|(_, versions)| versions);
     let changed: Vec<Versions<TenantVersion<'d>>> = all.filter(has_other_claims).collect();
     let hosts = claimed_hosts(&changed);
-    let [mut old_owners, mut new_owners] = [before, after].map(|loaded| Owners::new(loaded, &hosts));
+    let [mut old_matches, mut new_matches] = [before, after].map(|loaded| MatchesByHost::new(loaded, &hosts));
 
     let mut found = Takeovers::new();
     let mut add = |from: TenantVersion<'d>, to: TenantVersion<'d>| {
@@ -55,12 +55,12 @@ fn takeovers<'d>(before: &'d LoadedDocuments, after: &'d LoadedDocuments) -> Opt
     };
     for to in changed.iter().copied().filter_map(Versions::after) {
         for claim in claims(to) {
-            old_owners.of(claim)?.for_each(|from| add(from, to));
+            old_matches.of(claim)?.for_each(|from| add(from, to));
         }
     }
     for from in changed.iter().copied().filter_map(Versions::before) {
         for claim in claims(from) {
-            new_owners.of(claim)?.for_each(|to| add(from, to));
+            new_matches.of(claim)?.for_each(|to| add(from, to));
         }
     }
     Some(found)
@@ -82,13 +82,13 @@ fn has_other_claims(versions: &Versions<TenantVersion<'_>>) -> bool {
     }
 }
 
-fn claims(tenant: TenantVersion<'_>) -> impl Iterator<Item = &Claim> {
+fn claims(tenant: TenantVersion<'_>) -> impl Iterator<Item = &TenantMatch> {
     tenant.document.claims.iter().map(|claim| &claim.value)
 }
 
 /// The claims for some hosts with their tenants.
-struct Owners<'d> {
-    by_host: HashMap<Host<'d>, Vec<(TenantVersion<'d>, &'d Claim)>>,
+struct MatchesByHost<'d> {
+    by_host: HashMap<Host<'d>, Vec<(TenantVersion<'d>, &'d TenantMatch)>>,
     /// How many more claims may be compared.
     comparisons: usize,
 }
@@ -100,7 +100,7 @@ struct Host<'d> {
     name: &'d str,
 }
 
-impl<'d> Owners<'d> {
+impl<'d> MatchesByHost<'d> {
     fn new(loaded: &'d LoadedDocuments, hosts: &HashSet<Host<'_>>) -> Self {
         let mut by_host = HashMap::<_, Vec<_>>::new();
         for (_, tenant) in tenants(loaded) {
@@ -113,24 +113,25 @@ impl<'d> Owners<'d> {
 
     /// Returns the tenants that get requests of `claim` if no more specific claim applies to them;
     /// `None` if there are too many claims to compare.
-    fn of(&mut self, claim: &Claim) -> Option<impl Iterator<Item = TenantVersion<'d>> + use<'d>> {
-        let mut owners = Vec::new();
+    fn of(&mut self, claim: &TenantMatch) -> Option<impl Iterator<Item = TenantVersion<'d>> + use<'d>> {
+        let mut candidates = Vec::new();
         for host in Host::of(claim).and_wildcards() {
             let claims = self.by_host.get(&host).map_or(&[][..], Vec::as_slice);
             self.comparisons = self.comparisons.checked_sub(claims.len())?;
-            let is_owner = |other: &Claim| specificity(other) <= specificity(claim) && overlap(other, claim);
-            owners.extend(claims.iter().filter(|(_, other)| is_owner(other)));
+            let is_candidate =
+                |other: &TenantMatch| specificity(other) <= specificity(claim) && overlap(other, claim);
+            candidates.extend(claims.iter().filter(|(_, other)| is_candidate(other)));
         }
-        owners.sort_by_key(|(_, claim)| Reverse(specificity(claim)));
+        candidates.sort_by_key(|(_, claim)| Reverse(specificity(claim)));
         // Less specific claims get nothing if one of these applies to all requests.
-        let covering = owners.iter().position(|(_, other)| covers(other, claim));
-        owners.truncate(covering.map_or(owners.len(), |at| at + 1));
-        Some(owners.into_iter().map(|(tenant, _)| tenant))
+        let covering = candidates.iter().position(|(_, other)| covers(other, claim));
+        candidates.truncate(covering.map_or(candidates.len(), |at| at + 1));
+        Some(candidates.into_iter().map(|(tenant, _)| tenant))
     }
 }
 
 impl<'d> Host<'d> {
-    fn of(claim: &'d Claim) -> Self {
+    fn of(claim: &'d TenantMatch) -> Self {
         match &claim.host {
             Some(HostPattern::Exact(name)) => Self { is_exact: true, name },
             Some(HostPattern::Wildcard(name)) => Self { is_exact: false, name },
@@ -149,13 +150,13 @@ impl<'d> Host<'d> {
 }
 
 /// Returns a claim's position in the order in which claims are matched, the most specific one last.
-fn specificity(claim: &Claim) -> (bool, usize, usize, bool) {
+fn specificity(claim: &TenantMatch) -> (bool, usize, usize, bool) {
     let Host { is_exact, name } = Host::of(claim);
     (is_exact, name.len(), path(claim).len(), claim.header.is_some())
 }
 
 /// Returns whether some requests match both claims, whose hosts overlap.
-fn overlap(a: &Claim, b: &Claim) -> bool {
+fn overlap(a: &TenantMatch, b: &TenantMatch) -> bool {
     let is_same_header = match (&a.header, &b.header) {
         // A header that is repeated matches no claim.
         (Some(a), Some(b)) => a.name != b.name || a.value == b.value,
@@ -165,15 +166,15 @@ fn overlap(a: &Claim, b: &Claim) -> bool {
 }
 
 /// Returns whether all requests of `inner` match `outer`, whose host includes that of `inner`.
-fn covers(outer: &Claim, inner: &Claim) -> bool {
+fn covers(outer: &TenantMatch, inner: &TenantMatch) -> bool {
     includes_path(outer, inner) && (outer.header.is_none() || outer.header == inner.header)
 }
 
-fn includes_path(outer: &Claim, inner: &Claim) -> bool {
+fn includes_path(outer: &TenantMatch, inner: &TenantMatch) -> bool {
     outer.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path(inner)))
 }
 
-fn path(claim: &Claim) -> &str {
+fn path(claim: &TenantMatch) -> &str {
     claim.path_prefix.as_ref().map_or("", PathPrefix::as_str)
 }
 
@@ -183,7 +184,7 @@ const COMPARISONS_MAX: usize = 10_000_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::HeaderClaim;
+    use crate::policy::HeaderMatch;
 
     #[test]
     fn host_is_included_in_the_wildcards_above_it() {
@@ -195,15 +196,16 @@ mod tests {
 
     #[test]
     fn claim_covers_those_with_longer_paths_and_its_header() {
-        let claim = |path, header: Option<&'static str>| Claim {
+        let claim = |path, header: Option<&'static str>| TenantMatch {
             host: None,
             path_prefix: PathPrefix::new(path),
-            header: header.map(|value| HeaderClaim {
+            header: header.map(|value| HeaderMatch {
                 name: http::HeaderName::from_static("x-tenant"),
                 value: http::HeaderValue::from_static(value),
             }),
         };
-        let (api, version) = (claim("/api", None), claim("/api/v1", Some("acme")));
+        let api = claim("/api", None);
+        let version = claim("/api/v1", Some("acme"));
         assert!(covers(&api, &version) && !covers(&version, &api) && overlap(&version, &api));
         assert!(specificity(&version) > specificity(&api));
         assert!(!overlap(&version, &claim("/api", Some("beta"))), "a header has one value");

@@ -14,7 +14,8 @@ pub(super) fn differences(
     regions: &[RegionVersions<'_>],
 ) -> Vec<Difference> {
     let mut found = residency::differences(before, after, regions);
-    let [old, new] = [before.document, after.document];
+    let old = before.document;
+    let new = after.document;
     if old.is_same_as(new) {
         return found;
     }
@@ -36,8 +37,8 @@ fn written_differences(old: &TenantDocument, new: &TenantDocument) -> Difference
     }
     if old.addresses != new.addresses {
         let effect = if records_more(old, new) { Effect::Widens } else { Effect::Narrows };
-        let said = format!("{} instead of {}", recorded(new.addresses), recorded(old.addresses));
-        found.add(effect, "record.address", &said);
+        let predicate = format!("{} instead of {}", recorded(new.addresses), recorded(old.addresses));
+        found.add(effect, "record.address", &predicate);
     }
     found
 }

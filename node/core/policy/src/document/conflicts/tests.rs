@@ -81,7 +81,7 @@ fn tenant_with_restricted_receiving_must_have_its_own_hosts() {
 
 #[test]
 fn overlapping_hosts_are_a_conflict() {
-    for (mine, theirs, shared) in [
+    for (first_host, second_host, shared) in [
         ("shop.example", "*.example", true),
         ("*.example", "shop.example", true),
         ("*.example", "*.shop.example", true),
@@ -92,10 +92,12 @@ fn overlapping_hosts_are_a_conflict() {
         ("*.shop.example", "*.workshop.example", false),
         ("shop.example", "example", false),
     ] {
-        let both =
-            [alone("a", &format!("host = \"{mine}\"")), known_by("b", &format!("host = \"{theirs}\""))];
+        let both = [
+            alone("a", &format!("host = \"{first_host}\"")),
+            known_by("b", &format!("host = \"{second_host}\"")),
+        ];
         if shared {
-            assert!(errors(&both).contains("shares the host"), "{mine} {theirs}");
+            assert!(errors(&both).contains("shares the host"), "{first_host} {second_host}");
         } else {
             loaded(&both);
         }
@@ -136,10 +138,10 @@ proptest! {
     /// four labels.
     #[test]
     fn overlap_agrees_with_an_exhaustive_search(
-        mine in "(\\*\\.)?[ab](\\.[ab]){0,2}",
-        theirs in "(\\*\\.)?[ab](\\.[ab]){0,2}",
+        first_host in "(\\*\\.)?[ab](\\.[ab]){0,2}",
+        second_host in "(\\*\\.)?[ab](\\.[ab]){0,2}",
     ) {
-        prop_assume!(mine != theirs);
+        prop_assume!(first_host != second_host);
         let mut hosts = vec![String::new()];
         for labels in 0..4 {
             let longest: Vec<String> =
@@ -150,19 +152,19 @@ proptest! {
             Some(suffix) => host.ends_with(&format!(".{suffix}")),
             None => host == pattern,
         };
-        let overlap = hosts.iter().map(|host| host.trim_end_matches('.')).any(|host| matches(&mine, host) && matches(&theirs, host));
+        let overlap = hosts.iter().map(|host| host.trim_end_matches('.')).any(|host| matches(&first_host, host) && matches(&second_host, host));
         let claim = |host: &str| Located {
-            value: Claim { host: Some(host.parse().unwrap()), path_prefix: None, header: None },
+            value: TenantMatch { host: Some(host.parse().unwrap()), path_prefix: None, header: None },
             location: Location::Document,
         };
         let id = |id: &str| Located { value: id.parse().unwrap(), location: Location::Document };
         let a = id("a");
         let b = id("b");
-        let my_claims = [claim(&mine)];
-        let their_claims = [claim(&theirs)];
+        let my_claims = [claim(&first_host)];
+        let second_claims = [claim(&second_host)];
         let tenants = [
             Claimant { file: "a", id: &a, claims: &my_claims, exclusive_hosts: Some(Location::Document) },
-            Claimant { file: "b", id: &b, claims: &their_claims, exclusive_hosts: None },
+            Claimant { file: "b", id: &b, claims: &second_claims, exclusive_hosts: None },
         ];
         prop_assert_eq!(!conflicts(&tenants).is_empty(), overlap);
     }

@@ -17,11 +17,9 @@ use crate::policy::Region;
 /// A region whose invalid values are missing.
 #[derive(Debug)]
 pub(super) struct PartialRegion {
-    /// Its name.
     pub(super) name: RegionName,
     country: Option<Country>,
     coordinates: Option<Coordinates>,
-    /// Its labels.
     pub(super) labels: BTreeSet<Label>,
 }
 

@@ -299,13 +299,13 @@ fn any_document() -> impl Strategy<Value = Option<(usize, &'static str)>> {
     prop::option::weighted(0.8, (0..5usize, rules))
 }
 
-fn documents(said: &[Option<(usize, &'static str)>]) -> Vec<Source> {
-    let source = |(at, said): (usize, &Option<(usize, &str)>)| {
-        said.map(|(host, rules)| {
+fn documents(specs: &[Option<(usize, &'static str)>]) -> Vec<Source> {
+    let source = |(at, specs): (usize, &Option<(usize, &str)>)| {
+        specs.map(|(host, rules)| {
             tenant_known_by(["a", "b", "c", "d"][at], &format!("host = \"h{host}\""), rules)
         })
     };
-    said.iter().enumerate().filter_map(source).collect()
+    specs.iter().enumerate().filter_map(source).collect()
 }
 
 proptest! {
@@ -318,8 +318,8 @@ proptest! {
     ) {
         let mut active: Option<LoadedDocuments> = None;
         let mut cache = DocumentCache::default();
-        for said in &rounds {
-            let sources = documents(said);
+        for specs in &rounds {
+            let sources = documents(specs);
             let previous = active.as_ref().map(|loaded| &loaded.documents);
             let after = load_or_keep_previous(previous, &fleet_source(), &sources);
             let remembering = super::load_or_keep_previous(previous, &fleet_source(), &sources, &mut cache);
@@ -331,7 +331,7 @@ proptest! {
             let mut accounted: Vec<&str> = served(&loaded.policy);
             accounted.extend(ids(&after.absent));
             accounted.sort_unstable();
-            let written = ["a", "b", "c", "d"].into_iter().zip(said).filter(|(_, said)| said.is_some());
+            let written = ["a", "b", "c", "d"].into_iter().zip(specs).filter(|(_, specs)| specs.is_some());
             prop_assert_eq!(accounted, written.map(|(id, _)| id).collect::<Vec<_>>());
 
             match load(&fleet_source(), &sources) {

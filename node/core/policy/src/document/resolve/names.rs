@@ -16,7 +16,9 @@ pub(in crate::document) fn check_names(
     let check = NameCheck { names, diagnostics };
     for rules in document.routes.iter().map(|route| &route.rules).chain([&document.residency]) {
         rules.places().for_each(|place| check.place(place));
-        rules.home.iter().for_each(|home| check.region(&home.value, home.location));
+        if let Some(home) = &rules.home {
+            check.region(&home.value, home.location);
+        }
     }
     document.all_pools().for_each(|(region, pool)| check.region(region, pool.location));
 }

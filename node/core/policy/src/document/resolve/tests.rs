@@ -233,8 +233,8 @@ proptest! {
         let document = check_tenant(&tenant("a", &rules), None).0.unwrap();
         let permission = resolve(&document, &fleet(), &Diagnostics::new("x")).residency.permission;
         let denied = by_hand(&deny);
-        let wanted = fallback.iter().fold(by_hand(&allow), |all, tier| all.union(by_hand(tier)));
-        prop_assert_eq!(permission.all, wanted.difference(denied));
+        let expected = fallback.iter().fold(by_hand(&allow), |all, tier| all.union(by_hand(tier)));
+        prop_assert_eq!(permission.all, expected.difference(denied));
         prop_assert_eq!(permission.tiers.len(), 1 + fallback.len());
         prop_assert_eq!(permission.tiers[0], by_hand(&allow).difference(denied));
         let counted: usize = permission.tiers.iter().map(RegionSet::len).sum();

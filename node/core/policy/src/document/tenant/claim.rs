@@ -16,10 +16,10 @@ use http::HeaderName;
 
 use super::TenantDocument;
 use crate::digest::Canonical;
-use crate::policy::{Claim, HeaderClaim, HostPattern, HostPatternError};
+use crate::policy::{HeaderMatch, HostPattern, HostPatternError, TenantMatch};
 
 /// Reads every `[[match]]`, and returns a claim for each of its hosts.
-pub(super) fn read(table: &Table<'_>) -> Vec<Located<Claim>> {
+pub(super) fn read(table: &Table<'_>) -> Vec<Located<TenantMatch>> {
     let diagnostics = table.diagnostics();
     let written =
         table.required("match", |diagnostics, node| tables(diagnostics, node, TenantDocument::CLAIMS_MAX));
@@ -33,7 +33,7 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Located<Claim>> {
             "add `[[match]]` with `host = \"..\"`",
         );
     }
-    let mut claims: Vec<Located<Claim>> =
+    let mut claims: Vec<Located<TenantMatch>> =
         nodes.into_iter().flat_map(|node| read_match(diagnostics, node)).collect();
     if let Some(over) = claims.get(TenantDocument::CLAIMS_MAX) {
         diagnostics.error(over.location, format!("more than {} claims", TenantDocument::CLAIMS_MAX));
@@ -42,19 +42,22 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Located<Claim>> {
     claims
 }
 
-fn read_match(diagnostics: &Diagnostics, node: &Node) -> Vec<Located<Claim>> {
+fn read_match(diagnostics: &Diagnostics, node: &Node) -> Vec<Located<TenantMatch>> {
     let Some(table) = Table::open(diagnostics, node, KEYS) else {
         return Vec::new();
     };
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
-    let header = table.optional("header", HeaderClaim::read).map(|at| at.value);
+    let header = table.optional("header", HeaderMatch::read).map(|at| at.value);
     let written = |key| table.entry(key).is_some();
     report_if_unconditional(&table);
     // An invalid condition must not result in a claim for all requests.
     let partly_wrong =
         (written("path_prefix") && path_prefix.is_none()) || (written("header") && header.is_none());
-    let claim =
-        |host: Option<HostPattern>| Claim { host, path_prefix: path_prefix.clone(), header: header.clone() };
+    let claim = |host: Option<HostPattern>| TenantMatch {
+        host,
+        path_prefix: path_prefix.clone(),
+        header: header.clone(),
+    };
     match hosts(&table) {
         _ if partly_wrong => Vec::new(),
         Some(hosts) => hosts.into_iter().map(|at| at.map(|host| claim(Some(host)))).collect(),
@@ -155,7 +158,7 @@ fn warn_about_star(diagnostics: &Diagnostics, location: Location, written: &str)
 }
 
 settings! {
-    HeaderClaim {
+    HeaderMatch {
         name = required("\"x-tenant\"", header_name);
         value = required("\"acme\"", header_value);
     }
@@ -178,7 +181,7 @@ fn header_name(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderName> {
 }
 
 /// Returns the canonical encoding of a claim.
-pub(super) fn canonical(claim: &Claim) -> Canonical {
+pub(super) fn canonical(claim: &TenantMatch) -> Canonical {
     let text = |text: String| Canonical::default().text(&text);
     let prefix = claim.path_prefix.as_ref().map_or("", PathPrefix::as_str);
     let header = claim

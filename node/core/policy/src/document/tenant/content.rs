@@ -10,7 +10,7 @@ use http::Method;
 use super::pool::UNNAMED;
 use super::{TenantDocument, path_prefix};
 use crate::digest::Canonical;
-use crate::policy::{ContentCondition, CookieClaim, HeaderClaim, PoolName, QueryClaim};
+use crate::policy::{ContentCondition, CookieMatch, HeaderMatch, PoolName, QueryMatch};
 
 /// A content rule as written in the document.
 #[derive(Debug, Clone)]
@@ -55,9 +55,9 @@ fn rule(diagnostics: &Diagnostics, node: &Node, known: &[&PoolName]) -> Option<R
 pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
     let methods = methods(table);
-    let header = table.optional("header", HeaderClaim::read).map(|at| at.value);
-    let query = table.optional("query", QueryClaim::read).map(|at| at.value);
-    let cookie = table.optional("cookie", CookieClaim::read).map(|at| at.value);
+    let header = table.optional("header", HeaderMatch::read).map(|at| at.value);
+    let query = table.optional("query", QueryMatch::read).map(|at| at.value);
+    let cookie = table.optional("cookie", CookieMatch::read).map(|at| at.value);
     // An invalid condition must not result in a rule for all requests.
     let wrong = |key, read: bool| table.entry(key).is_some() && !read;
     if wrong("path_prefix", path_prefix.is_some())
@@ -151,7 +151,7 @@ fn method(diagnostics: &Diagnostics, node: &Node) -> Option<Method> {
 }
 
 settings! {
-    QueryClaim {
+    QueryMatch {
         name = required("\"version\"", query_part);
         value = required("\"2\"", query_part);
     }
@@ -177,7 +177,7 @@ fn visible_part(diagnostics: &Diagnostics, node: &Node, forbidden: &[u8]) -> Opt
 }
 
 settings! {
-    CookieClaim {
+    CookieMatch {
         name = required("\"canary\"", cookie_part(b"\",;\\="));
         value = required("\"1\"", cookie_part(b"\",;\\"));
     }
@@ -207,7 +207,7 @@ impl RawContentRule {
 
 pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
     let text = |text: &str| Canonical::default().text(text);
-    let header = |header: &HeaderClaim| text(header.name.as_str()).bytes(header.value.as_bytes());
+    let header = |header: &HeaderMatch| text(header.name.as_str()).bytes(header.value.as_bytes());
     let ContentCondition { path_prefix, methods, header: required, query, cookie } = condition;
     let canonical = Canonical::default()
         .maybe(path_prefix.as_ref().map(|prefix| text(prefix.as_str())))

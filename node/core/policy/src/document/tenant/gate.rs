@@ -22,7 +22,6 @@ pub(super) struct RouteTable<'d> {
     pub(super) table: Table<'d>,
 }
 
-/// The gate of a document.
 #[derive(Debug, Clone)]
 pub(in crate::document) struct GateDocument {
     pub(in crate::document) gate: Arc<Gate>,

@@ -25,7 +25,6 @@ pub(super) use canonical::canonical_by_region;
 /// The pools of one name, by region. Boxed, because the map reserves room for eleven entries.
 pub(in crate::document) type ByRegion = BTreeMap<RegionName, Located<Box<Pool>>>;
 
-/// Reads the unnamed pools.
 pub(super) fn read(document: &Table<'_>) -> ByRegion {
     let Some(Located { value, location }) = document.required("pools", entries) else {
         return ByRegion::new();
@@ -37,7 +36,6 @@ pub(super) fn read(document: &Table<'_>) -> ByRegion {
     PoolReader::of(document).by_region(value)
 }
 
-/// Reads the named pools.
 pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
     let written = document.or("named_pools", &[][..], entries);
     let written = at_most(document.diagnostics(), written, Tenant::NAMED_POOLS_MAX, "names of pools");
@@ -49,13 +47,13 @@ pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByR
 struct PoolReader<'d> {
     diagnostics: &'d Diagnostics,
     /// The tenant's id. If it is invalid, that is reported where the id is read.
-    owner: Option<TenantId>,
+    tenant_id: Option<TenantId>,
 }
 
 impl<'d> PoolReader<'d> {
     fn of(document: &Table<'d>) -> Self {
-        let owner = document.entry("id").and_then(|id| id.node.as_text()?.parse().ok());
-        Self { diagnostics: document.diagnostics(), owner }
+        let tenant_id = document.entry("id").and_then(|id| id.node.as_text()?.parse().ok());
+        Self { diagnostics: document.diagnostics(), tenant_id }
     }
 
     /// Reads the pools of one name.
@@ -89,7 +87,7 @@ impl<'d> PoolReader<'d> {
     fn pool(&self, table: &Table<'_>) -> Pool {
         let backends = table.required("backends", backend::list).map_or_else(Vec::new, |at| at.value);
         let protocol = table.or("protocol", Protocol::Http1, protocol);
-        let tls = table.optional("tls", |_, node| tls::read(self.diagnostics, node, self.owner.as_ref()));
+        let tls = table.optional("tls", |_, node| tls::read(self.diagnostics, node, self.tenant_id.as_ref()));
         let tls = tls.map(|at| at.value);
         let default = Pool::of([]);
         let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };

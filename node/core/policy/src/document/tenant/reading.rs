@@ -16,7 +16,7 @@ use super::{
     content, exclusive_hosts, gate, pool, residency_rules, route,
 };
 use crate::policy::{
-    AddressMask, Budget, Claim, Digest, DocumentVersion, Gate, PoolName, RequestLimits, TenantId,
+    AddressMask, Budget, Digest, DocumentVersion, Gate, PoolName, RequestLimits, TenantId, TenantMatch,
 };
 use crate::rules::shared::files::{Files, UsedFiles};
 use crate::rules::shared::{GateReader, TenantParts};
@@ -27,7 +27,7 @@ pub(in crate::document) struct TenantParseResult {
     /// The tenant's id, if it could be read.
     pub(in crate::document) id: Option<Located<TenantId>>,
     /// The valid claims. Conflicts between them are detected even if the document has other errors.
-    pub(in crate::document) claims: Arc<[Located<Claim>]>,
+    pub(in crate::document) claims: Arc<[Located<TenantMatch>]>,
     /// The location of `receive = "allowed"`, if it is set.
     pub(in crate::document) exclusive_hosts: Option<Location>,
     /// The files that the gate names.
@@ -36,7 +36,6 @@ pub(in crate::document) struct TenantParseResult {
     pub(in crate::document) document: Option<Arc<TenantDocument>>,
 }
 
-/// Reads a tenant's document.
 pub(in crate::document) fn read(
     source: &Source,
     diagnostics: &Diagnostics,
@@ -64,7 +63,7 @@ pub(in crate::document) fn read(
 struct PartialDocument {
     version: Option<Located<i64>>,
     id: Option<Located<TenantId>>,
-    claims: Arc<[Located<Claim>]>,
+    claims: Arc<[Located<TenantMatch>]>,
     residency: Option<Rules>,
     routes: Vec<RouteRules>,
     pools: Pools,
@@ -94,7 +93,7 @@ impl PartialDocument {
     fn read(table: &Table<'_>, files: &Files) -> (Self, UsedFiles) {
         let version = table.required("version", integer(1..=i64::MAX));
         let id = table.required("id", parsed);
-        let claims: Arc<[Located<Claim>]> = claim::read(table).into();
+        let claims: Arc<[Located<TenantMatch>]> = claim::read(table).into();
         let residency = table.required("residency", residency_rules::read).map(|at| at.value);
         let (routes, route_tables) = route::read(table);
         let pools = Pools::read(table);

@@ -21,7 +21,6 @@ pub(in crate::document) struct Rules {
     pub(in crate::document) other_clients: PermissionRules,
     /// The rules by the client's country; the first match applies.
     pub(in crate::document) by_client: Vec<ClientRule>,
-    /// The home region.
     pub(in crate::document) home: Option<Located<RegionName>>,
     /// What to do with clients whose country is unknown.
     pub(in crate::document) unknown: UnknownClientRule,
@@ -41,7 +40,6 @@ pub(in crate::document) enum UnknownClientRule {
 /// Permitted places, in order of preference.
 #[derive(Debug, Clone)]
 pub(in crate::document) struct PermissionRules {
-    /// Its location.
     pub(in crate::document) location: Location,
     /// The first choice.
     pub(in crate::document) allow: PermittedPlaces,
@@ -69,7 +67,6 @@ pub(in crate::document) struct ClientRule {
     pub(in crate::document) permission: PermissionRules,
 }
 
-/// Reads a table of rules.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Rules> {
     let table = Table::open(diagnostics, node, KEYS)?;
     let other_clients = permission(&table);

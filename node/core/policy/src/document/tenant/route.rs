@@ -14,7 +14,6 @@ use crate::rules::POLICIES;
 /// Rules for the paths under a prefix.
 #[derive(Debug, Clone)]
 pub(in crate::document) struct RouteRules {
-    /// The prefix.
     pub(in crate::document) path_prefix: Located<PathPrefix>,
     /// The rules. They are independent: nothing is inherited from the tenant's general ones.
     pub(in crate::document) rules: Rules,

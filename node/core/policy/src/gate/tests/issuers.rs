@@ -11,10 +11,10 @@ fn at(seconds: u64) -> Moment {
 }
 
 /// Runs the next fetch, which returns the key of `signer` or fails. Returns its time in seconds.
-fn fetch(state: &mut IssuerState, wanted: &[KeyId], signer: Option<u8>) -> u64 {
-    let now = state.next_fetch(wanted);
-    state.begin_fetch(wanted, now);
-    state.end_fetch(wanted, signer.map(|seed| Signer(seed).key_set()), now);
+fn fetch(state: &mut IssuerState, key_ids: &[KeyId], signer: Option<u8>) -> u64 {
+    let now = state.next_fetch(key_ids);
+    state.begin_fetch(key_ids, now);
+    state.end_fetch(key_ids, signer.map(|seed| Signer(seed).key_set()), now);
     now.as_micros() / 1_000_000
 }
 

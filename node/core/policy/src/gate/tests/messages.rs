@@ -136,12 +136,12 @@ fn preflight_needs_no_credentials_and_precedes_maintenance() {
         "access = 'consumers'\ncors = { origins = ['https://app.example'] }\nrespond = { status = 503 }",
     );
     let preflight = |origin| {
-        let asked = [
+        let preflight_headers = [
             ("origin", origin),
             ("access-control-request-method", "PUT"),
             ("access-control-request-headers", "x-api-key"),
         ];
-        answered(&gate, "OPTIONS /", &asked)
+        answered(&gate, "OPTIONS /", &preflight_headers)
     };
     let permitted = preflight("https://app.example");
     assert_eq!(permitted.status, StatusCode::NO_CONTENT);

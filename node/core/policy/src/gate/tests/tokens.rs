@@ -103,7 +103,8 @@ fn attestation_replaces_only_the_signature_of_the_same_keys() {
 
 #[test]
 fn cached_token_is_verified_again_for_other_keys_or_documents() {
-    let (gate, other) = (gate("access = 'consumers'"), gate("access = 'anyone'"));
+    let other = gate("access = 'anyone'");
+    let gate = gate("access = 'consumers'");
     let token = Signer(1).token(&json!({}));
     let mut cache = CredentialCache::default();
     let mut verified = 0;

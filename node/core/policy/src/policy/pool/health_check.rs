@@ -9,7 +9,6 @@ use super::{BackendTls, Protocol};
 /// An active health check of a backend.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HealthCheck {
-    /// The kind of request.
     pub kind: CheckKind,
     /// The expected certificate; `None` to check without TLS.
     pub tls: Option<BackendTls>,
@@ -23,16 +22,13 @@ pub struct HealthCheck {
     pub rise: u32,
 }
 
-/// The kind of a health check.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckKind {
     /// An HTTP GET request; a 2xx response is a success.
     Http {
-        /// The path of the request.
         path: String,
         /// The requested host; `None` for the backend's address.
         host: Option<String>,
-        /// The protocol of the request.
         protocol: Protocol,
     },
     /// A TCP connection, without a request.

@@ -55,9 +55,12 @@ fn is_for_path(cookie: &[u8], path: &str) -> bool {
 }
 
 /// Returns the last value of an attribute (RFC 6265, section 5.3).
-fn attribute<'c>(cookie: &'c [u8], wanted: &str) -> Option<&'c [u8]> {
+fn attribute<'c>(cookie: &'c [u8], attribute_name: &str) -> Option<&'c [u8]> {
     let attributes = cookie.split(|byte| *byte == b';').skip(1).map(name_and_value);
-    attributes.filter(|(name, _)| name.eq_ignore_ascii_case(wanted.as_bytes())).last().map(|(_, value)| value)
+    attributes
+        .filter(|(name, _)| name.eq_ignore_ascii_case(attribute_name.as_bytes()))
+        .last()
+        .map(|(_, value)| value)
 }
 
 fn name_and_value(pair: &[u8]) -> (&[u8], &[u8]) {

@@ -21,7 +21,6 @@ pub struct CredentialPlace {
     pub digest: Digest,
 }
 
-/// The kind of a [`CredentialPlace`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PlaceKind {
     /// A header with an API key.

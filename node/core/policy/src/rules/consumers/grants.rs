@@ -8,7 +8,6 @@ use serde_json::Value as Json;
 
 use super::ClaimCondition;
 
-/// Reads a list of scopes.
 pub(crate) fn scopes(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Box<str>>> {
     let scope = |diagnostics: &Diagnostics, node: &Node| {
         let scope = node.as_text().filter(|scope| !scope.is_empty() && !scope.contains(char::is_whitespace));

@@ -38,7 +38,6 @@ pub struct SkippedKey {
     pub number: usize,
     /// The beginning of its `kid`.
     pub id: Option<String>,
-    /// What is wrong with it.
     pub fault: KeyFault,
 }
 
@@ -54,12 +53,7 @@ pub enum KeySetError {
     TooLarge,
     /// It is not JSON of the expected form. Only the position is reported, because the text can be a secret.
     #[error("expected a JSON Web Key Set such as {{\"keys\": [..]}}")]
-    Malformed {
-        /// The line of the error.
-        line: usize,
-        /// The column of the error.
-        column: usize,
-    },
+    Malformed { line: usize, column: usize },
 }
 
 /// Why a signature is not accepted.

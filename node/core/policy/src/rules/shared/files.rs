@@ -48,7 +48,6 @@ pub(crate) struct Files {
 /// The path of a file, and the digest of its contents.
 type FileVersion = (Box<str>, Digest);
 
-/// The contents of a file.
 #[derive(Debug, Clone)]
 pub(crate) struct File {
     pub(crate) contents: Bytes,

@@ -15,11 +15,8 @@ use super::reader::GateReader;
 /// A complete response.
 #[derive(Debug, Default)]
 pub struct OwnResponse {
-    /// The status.
     pub status: StatusCode,
-    /// The headers.
     pub headers: Headers,
-    /// The body.
     pub body: Bytes,
 }
 
@@ -28,9 +25,7 @@ pub struct OwnResponse {
 pub struct RequestUrl<'a> {
     /// Whether its scheme is `https`.
     pub is_secure: bool,
-    /// The host and port.
     pub authority: &'a Authority,
-    /// The path and query.
     pub target: &'a PathAndQuery,
 }
 
@@ -55,9 +50,7 @@ impl RequestUrl<'_> {
 /// A body with its type.
 #[derive(Debug, Clone)]
 pub struct Page {
-    /// The value of `content-type`.
     pub content_type: &'static str,
-    /// The body.
     pub body: Bytes,
 }
 

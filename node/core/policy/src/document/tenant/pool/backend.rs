@@ -10,7 +10,6 @@ use graticule_node_reader::value_readers::{count, list as list_of, mismatch, tex
 
 use crate::policy::{Backend, BackendHost, HostPattern, Pool};
 
-/// Reads the list.
 pub(super) fn list(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Backend>>> {
     let written = list_of(Pool::BACKENDS_MAX, backend)(diagnostics, node)?;
     if written.is_empty() && node.as_list().is_some_and(|items| items.is_empty()) {

@@ -16,7 +16,6 @@ pub(super) struct PoolTransport<'a> {
     pub(super) tls: Option<&'a BackendTls>,
 }
 
-/// Reads the table.
 pub(super) fn read(
     diagnostics: &Diagnostics,
     node: &Node,

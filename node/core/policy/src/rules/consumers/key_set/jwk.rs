@@ -107,9 +107,9 @@ fn is_for_signatures(key: &Value) -> bool {
 }
 
 fn from_numbers(key: &Value) -> Result<TypedKey, KeyFault> {
-    let word = |name| key.get(name).and_then(Value::as_str).unwrap_or_default().to_ascii_uppercase();
+    let parameter = |name| key.get(name).and_then(Value::as_str).unwrap_or_default().to_ascii_uppercase();
     let number = |name| member(key, name).and_then(decode).ok_or(KeyFault::Member(name));
-    match (word("kty").as_str(), word("crv").as_str()) {
+    match (parameter("kty").as_str(), parameter("crv").as_str()) {
         ("RSA", _) => rsa(&number("n")?, &number("e")?),
         ("EC", "P-256") => P256.key_at(&number("x")?, &number("y")?),
         ("EC", "P-384") => P384.key_at(&number("x")?, &number("y")?),

@@ -20,29 +20,24 @@ mod scope;
 use crate::names::HostPattern;
 use scope::Scope;
 
-/// A condition that identifies requests for a tenant. All parts that are present must match.
+/// One `[[match]]`, by which a tenant claims requests. All parts that are present must match.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Claim {
-    /// The requested host.
+pub struct TenantMatch {
     pub host: Option<HostPattern>,
-    /// The path prefix.
     pub path_prefix: Option<PathPrefix>,
-    /// A header and its value.
-    pub header: Option<HeaderClaim>,
+    pub header: Option<HeaderMatch>,
 }
 
 /// A header with its required value. It identifies a tenant only if it occurs once in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeaderClaim {
-    /// Its name.
+pub struct HeaderMatch {
     pub name: HeaderName,
-    /// Its value.
     pub value: HeaderValue,
 }
 
 /// Two claims that cannot be distinguished.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClaimConflict {
+pub struct MatchConflict {
     /// The tenant with the first claim.
     pub first: TenantIndex,
     /// The position of the claim among this tenant's claims.
@@ -55,7 +50,7 @@ pub struct ClaimConflict {
     pub claim: String,
 }
 
-impl HeaderClaim {
+impl HeaderMatch {
     /// Returns whether `sent` matches the claimed value. Surrounding whitespace is ignored, because
     /// HTTP/1.1 removes it but HTTP/2 transmits it.
     pub(crate) fn matches_value(&self, sent: &[u8]) -> bool {
@@ -68,31 +63,31 @@ type Hosts = HashMap<Box<str>, Scope, BuildHasherDefault<TextHasher>>;
 
 /// An index of all tenants' claims. A lookup takes a few hash lookups, and does not allocate.
 #[derive(Debug, Clone, Default)]
-pub struct Claims {
+pub struct TenantMatcher {
     exact: Hosts,
     wildcard: Hosts,
     any_host: Scope,
 }
 
-/// The owner of a claim: the tenant, and the position among the tenant's claims.
+/// A tenant, and the position of one `[[match]]` in its document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct ClaimOwner {
+struct MatchPosition {
     tenant: TenantIndex,
     claim: usize,
 }
 
-impl Claims {
+impl TenantMatcher {
     /// Indexes all tenants' claims. Fails with every conflict between them, in the order of the tenants.
-    pub fn build<C: AsRef<[Claim]>>(
+    pub fn build<C: AsRef<[TenantMatch]>>(
         tenants: impl IntoIterator<Item = (TenantIndex, C)>,
-    ) -> Result<Self, Vec<ClaimConflict>> {
+    ) -> Result<Self, Vec<MatchConflict>> {
         let mut index = Self::default();
         let mut conflicts = Vec::new();
         for (tenant, claims) in tenants {
             for (at, claim) in claims.as_ref().iter().enumerate() {
-                let second = ClaimOwner { tenant, claim: at };
+                let second = MatchPosition { tenant, claim: at };
                 if let Err(first) = index.scope(claim.host.as_ref()).insert(claim, second) {
-                    conflicts.push(ClaimConflict::between(first, second, claim));
+                    conflicts.push(MatchConflict::between(first, second, claim));
                 }
             }
         }
@@ -138,8 +133,8 @@ impl Claims {
     }
 }
 
-impl ClaimConflict {
-    fn between(first: ClaimOwner, second: ClaimOwner, claim: &Claim) -> Self {
+impl MatchConflict {
+    fn between(first: MatchPosition, second: MatchPosition, claim: &TenantMatch) -> Self {
         Self {
             first: first.tenant,
             first_claim: first.claim,
@@ -155,7 +150,7 @@ pub(super) fn suffixes(host: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(host), |rest| rest.split_once('.').map(|(_, rest)| rest)).skip(1)
 }
 
-impl std::fmt::Display for Claim {
+impl std::fmt::Display for TenantMatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.host {
             Some(host) => write!(f, "host `{host}`")?,

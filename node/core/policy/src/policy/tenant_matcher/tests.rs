@@ -7,15 +7,15 @@ use proptest::prelude::*;
 use super::*;
 
 /// Parses a claim of the form `host path header=value`, with `-` for a missing part.
-fn claim(text: &str) -> Claim {
+fn claim(text: &str) -> TenantMatch {
     let parts: Vec<&str> = text.split(' ').collect();
     let part = |at: usize| parts.get(at).filter(|part| **part != "-");
-    Claim {
+    TenantMatch {
         host: part(0).map(|host| host.parse().unwrap()),
         path_prefix: part(1).map(|path| PathPrefix::new(path).unwrap()),
         header: part(2).map(|header| {
             let (name, value) = header.split_once('=').unwrap();
-            HeaderClaim {
+            HeaderMatch {
                 name: HeaderName::from_bytes(name.as_bytes()).unwrap(),
                 value: HeaderValue::from_str(value).unwrap(),
             }
@@ -24,20 +24,20 @@ fn claim(text: &str) -> Claim {
 }
 
 /// Returns one tenant for each text, which can contain several claims, separated by `;`.
-fn tenants(texts: &[&str]) -> Vec<(TenantIndex, Vec<Claim>)> {
+fn tenants(texts: &[&str]) -> Vec<(TenantIndex, Vec<TenantMatch>)> {
     let claims = |text: &&str| text.split("; ").map(claim).collect();
     texts.iter().enumerate().map(|(at, text)| (TenantIndex(at as u32), claims(text))).collect()
 }
 
-fn index(texts: &[&str]) -> Claims {
-    Claims::build(tenants(texts)).unwrap()
+fn index(texts: &[&str]) -> TenantMatcher {
+    TenantMatcher::build(tenants(texts)).unwrap()
 }
 
 fn headers(pairs: &[(&str, &str)]) -> Headers {
     pairs.iter().copied().collect()
 }
 
-fn found(claims: &Claims, host: &str, path: &str) -> Option<u32> {
+fn found(claims: &TenantMatcher, host: &str, path: &str) -> Option<u32> {
     claims.recognise(host, path, &Headers::new()).map(|tenant| tenant.0)
 }
 
@@ -102,8 +102,8 @@ fn repeated_header_matches_no_claim() {
 
 #[test]
 fn equal_claims_are_a_conflict() {
-    let conflicts = Claims::build(tenants(&["b.example; a.example /x/", "a.example /x"])).unwrap_err();
-    let expected = ClaimConflict {
+    let conflicts = TenantMatcher::build(tenants(&["b.example; a.example /x/", "a.example /x"])).unwrap_err();
+    let expected = MatchConflict {
         first: TenantIndex(0),
         first_claim: 1,
         second: TenantIndex(1),
@@ -115,22 +115,22 @@ fn equal_claims_are_a_conflict() {
 
 #[test]
 fn claims_without_path_and_for_the_root_are_equal() {
-    assert_eq!(Claims::build(tenants(&["a.example", "a.example /"])).unwrap_err().len(), 1);
-    assert_eq!(Claims::build(tenants(&["-", "- /"])).unwrap_err().len(), 1);
+    assert_eq!(TenantMatcher::build(tenants(&["a.example", "a.example /"])).unwrap_err().len(), 1);
+    assert_eq!(TenantMatcher::build(tenants(&["-", "- /"])).unwrap_err().len(), 1);
 }
 
 #[test]
 fn different_headers_for_the_same_host_and_path_are_a_conflict() {
-    let conflicts = Claims::build(tenants(&["a.example - x=1", "a.example - y=1"])).unwrap_err();
+    let conflicts = TenantMatcher::build(tenants(&["a.example - x=1", "a.example - y=1"])).unwrap_err();
     assert_eq!(conflicts[0].claim, "host `a.example`, header `y: 1`");
-    assert!(Claims::build(tenants(&["a.example - x=1", "a.example - x=2"])).is_ok());
-    assert!(Claims::build(tenants(&["a.example - x=1", "a.example /z y=1"])).is_ok());
+    assert!(TenantMatcher::build(tenants(&["a.example - x=1", "a.example - x=2"])).is_ok());
+    assert!(TenantMatcher::build(tenants(&["a.example - x=1", "a.example /z y=1"])).is_ok());
 }
 
 #[test]
 fn all_conflicts_are_detected() {
     let texts = ["a.example; *.b.example", "a.example; *.b.example", "a.example"];
-    let conflicts = Claims::build(tenants(&texts)).unwrap_err();
+    let conflicts = TenantMatcher::build(tenants(&texts)).unwrap_err();
     let pairs: Vec<(u32, u32)> = conflicts.iter().map(|found| (found.first.0, found.second.0)).collect();
     assert_eq!(pairs, [(0, 1), (0, 1), (0, 2)]);
 }
@@ -146,13 +146,13 @@ fn lookup_of_a_hostile_host_or_path_has_limited_cost() {
 #[test]
 fn ten_thousand_tenants_are_distinguished() {
     let all = (0..10_000).map(|at| (TenantIndex(at), vec![claim(&format!("t{at}.example /p{at}"))]));
-    let claims = Claims::build(all).unwrap();
+    let claims = TenantMatcher::build(all).unwrap();
     assert_eq!(found(&claims, "t9999.example", "/p9999/x"), Some(9_999));
     assert_eq!(found(&claims, "t9999.example", "/p9998/x"), None);
 }
 
 /// Returns how specific a claim is, as defined in the documentation; the greater, the more specific.
-fn rank(claim: &Claim) -> (u8, usize, usize, bool) {
+fn rank(claim: &TenantMatch) -> (u8, usize, usize, bool) {
     let (kind, labels) = match &claim.host {
         Some(HostPattern::Exact(_)) => (2, 0),
         Some(HostPattern::Wildcard(suffix)) => (1, suffix.len()),
@@ -166,7 +166,7 @@ fn rank(claim: &Claim) -> (u8, usize, usize, bool) {
     )
 }
 
-fn matches(claim: &Claim, host: &str, path: &str, headers: &Headers) -> bool {
+fn matches(claim: &TenantMatch, host: &str, path: &str, headers: &Headers) -> bool {
     let host_matches = claim.host.as_ref().is_none_or(|pattern| match pattern {
         HostPattern::Exact(name) => host == name,
         HostPattern::Wildcard(suffix) => {
@@ -206,7 +206,7 @@ proptest! {
             .filter(|(_, claims)| matches(&claims[0], &host, &path, &headers))
             .max_by_key(|(_, claims)| rank(&claims[0]))
             .map(|(tenant, _)| *tenant);
-        let indexed = Claims::build(tenants.iter().map(|(tenant, claims)| (*tenant, claims))).unwrap();
+        let indexed = TenantMatcher::build(tenants.iter().map(|(tenant, claims)| (*tenant, claims))).unwrap();
         prop_assert_eq!(indexed.recognise(&host, &path, &headers), plain);
     }
 

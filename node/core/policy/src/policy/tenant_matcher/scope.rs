@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use graticule_node_http::headers::Headers;
 use http::HeaderName;
 
-use super::{Claim, ClaimOwner};
+use super::{MatchPosition, TenantMatch};
 use crate::policy::TenantIndex;
 
 /// The claims of one host pattern, or those without a host.
@@ -24,7 +24,7 @@ pub(super) struct Scope {
 /// The claims of one host and one path prefix.
 #[derive(Debug, Clone, Default)]
 struct Claimants {
-    plain: Option<ClaimOwner>,
+    plain: Option<MatchPosition>,
     by_header: Option<ByHeader>,
 }
 
@@ -32,19 +32,23 @@ struct Claimants {
 #[derive(Debug, Clone)]
 struct ByHeader {
     name: HeaderName,
-    values: HashMap<Box<[u8]>, ClaimOwner>,
+    values: HashMap<Box<[u8]>, MatchPosition>,
 }
 
 impl Scope {
     /// Adds a claim. If there is an equal one, fails with its owner.
-    pub(super) fn insert(&mut self, claim: &Claim, owner: ClaimOwner) -> Result<(), ClaimOwner> {
-        self.tenants.insert(owner.tenant);
+    pub(super) fn insert(
+        &mut self,
+        claim: &TenantMatch,
+        position: MatchPosition,
+    ) -> Result<(), MatchPosition> {
+        self.tenants.insert(position.tenant);
         let prefix = claim.path_prefix.as_ref().map_or("", |prefix| prefix.as_str());
         if prefix.is_empty() {
-            return self.root.insert(claim, owner);
+            return self.root.insert(claim, position);
         }
         self.segments_max = self.segments_max.max(prefix.matches('/').count());
-        self.by_prefix.entry(prefix.into()).or_default().insert(claim, owner)
+        self.by_prefix.entry(prefix.into()).or_default().insert(claim, position)
     }
 
     /// Returns whether `tenant` has a claim.
@@ -71,38 +75,38 @@ fn prefixes(path: &str, segments_max: usize) -> impl Iterator<Item = &str> {
 }
 
 impl Claimants {
-    fn insert(&mut self, claim: &Claim, owner: ClaimOwner) -> Result<(), ClaimOwner> {
+    fn insert(&mut self, claim: &TenantMatch, position: MatchPosition) -> Result<(), MatchPosition> {
         let Some(header) = &claim.header else {
-            let first = *self.plain.get_or_insert(owner);
-            return if first == owner { Ok(()) } else { Err(first) };
+            let first = *self.plain.get_or_insert(position);
+            return if first == position { Ok(()) } else { Err(first) };
         };
         let by_header = self
             .by_header
             .get_or_insert_with(|| ByHeader { name: header.name.clone(), values: HashMap::new() });
         if by_header.name != header.name {
-            return Err(by_header.first_owner().unwrap_or(owner));
+            return Err(by_header.first_position().unwrap_or(position));
         }
-        let first = *by_header.values.entry(header.value.as_bytes().into()).or_insert(owner);
-        if first == owner { Ok(()) } else { Err(first) }
+        let first = *by_header.values.entry(header.value.as_bytes().into()).or_insert(position);
+        if first == position { Ok(()) } else { Err(first) }
     }
 
     fn find(&self, headers: &Headers) -> Option<TenantIndex> {
         let by_header = self.by_header.as_ref().and_then(|claims| claims.find(headers));
-        by_header.or(self.plain).map(|owner| owner.tenant)
+        by_header.or(self.plain).map(|position| position.tenant)
     }
 }
 
 impl ByHeader {
     /// Returns the owner of the header's value. A repeated header has none: backends may read another
     /// tenant's value.
-    fn find(&self, headers: &Headers) -> Option<ClaimOwner> {
+    fn find(&self, headers: &Headers) -> Option<MatchPosition> {
         let mut values = headers.get_all(self.name.as_str());
         let value = values.next().filter(|_| values.next().is_none())?;
         self.values.get(value.trim_ascii()).copied()
     }
 
     /// Returns the first owner of a claim with this header.
-    fn first_owner(&self) -> Option<ClaimOwner> {
-        self.values.values().copied().min_by_key(|owner| (owner.tenant, owner.claim))
+    fn first_position(&self) -> Option<MatchPosition> {
+        self.values.values().copied().min_by_key(|position| (position.tenant, position.claim))
     }
 }
