@@ -7,7 +7,7 @@ use http::Method;
 
 use super::ConsumerName;
 use super::content::{Content, ContentCondition};
-use super::prefix_match::PrefixMatch;
+use crate::prefix_match::PrefixMatch;
 
 /// A limit for those requests of a tenant that match a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,6 @@ pub struct Budget {
     pub condition: ContentCondition,
     /// The consumer whose requests it counts; `None` for all requests.
     pub consumer: Option<ConsumerName>,
-    /// What it limits.
     pub limit: BudgetLimit,
     /// Whether requests beyond the limit are only counted, and not rejected.
     pub shadow: bool,
